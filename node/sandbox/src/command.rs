@@ -1,14 +1,14 @@
 //! Running commands: one sandbox from start to exit.
 
 use crate::container::Shared;
+use crate::cpu::meter::Metered;
+use crate::cpu::threads;
 use crate::error::StartError;
 use crate::exit::Exit;
 use crate::image::{Command, Image, Linked};
-use crate::meter::Metered;
 use crate::pool::{Holder, Room};
 use crate::runtime::Host;
 use crate::state::{Guest, Limited};
-use crate::threads;
 use crate::trap::Failure;
 use std::future::poll_fn;
 use std::sync::Arc;

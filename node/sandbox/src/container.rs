@@ -1,21 +1,22 @@
 //! A running container: its handle, its end, and what its sandboxes share.
 
-use crate::body::Body;
+use crate::command;
+use crate::cpu::meter::CpuAccount;
 use crate::error::{HandleError, ResizeError, StartError};
 use crate::exit::{CODE_INTERRUPTED, CODE_KILLED, CODE_TERMINATED, Exit};
+use crate::host::mount::{Files, Mount};
+use crate::host::open_files::FileAccounts;
+use crate::http::body::Body;
+use crate::http::reuse::warm::Warm;
+use crate::http::serve;
+use crate::http::serve::Gate;
 use crate::image::{Image, Linked};
 use crate::limits::MemoryAccount;
-use crate::meter::CpuAccount;
-use crate::mount::{Files, Mount};
-use crate::open_files::FileAccounts;
 use crate::pool::Holder;
-use crate::reuse::warm::Warm;
 use crate::runtime::Host;
-use crate::serve::Gate;
 use crate::spec::{ContainerSpec, Entry, Exec, Output, Reuse, StdStream};
 use crate::state::Template;
 use crate::window::{Recent, Window};
-use crate::{command, serve};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -16,60 +16,39 @@
 //! (`wasi:keyvalue`). Everything
 //! else it could reach (files, memory, time on a CPU) is granted by the spec and bounded here.
 //!
-//! Guests run on threads of their own ([`threads`]), so that a guest that spins never takes time from
-//! the tasks that drive the node. Those that want much CPU take turns ([`turns`]), by weight; those that want many
+//! Guests run on threads of their own ([`cpu::threads`]), so that a guest that spins never takes time from
+//! the tasks that drive the node. Those that want much CPU take turns ([`cpu::scheduler`]), by weight; those that want many
 //! sandboxes leave some to others ([`pool`]).
 
-mod appetite;
-mod body;
-mod budget;
-mod code_cache;
 mod command;
-mod compile;
-mod compiler;
 mod container;
-mod effort;
+mod cpu;
 mod engine;
 mod error;
 mod exit;
-mod gather;
-mod hoard;
+mod host;
+mod http;
 mod image;
-mod inspect;
-mod keyvalue;
 mod limits;
-mod link;
-mod meter;
-mod mount;
-mod open_files;
-mod outbound;
 mod plan;
 mod pool;
-mod proposals;
-mod refusals;
-mod reuse;
 mod runtime;
-mod serve;
-pub mod sockets;
 mod spec;
 mod state;
-mod stdio;
 mod tally;
-mod threads;
-mod ticker;
 mod trap;
-mod turns;
 mod window;
 
-pub use body::{Body, BoxError, empty, full};
-pub use compiler::{Compiler, compile_for_parent};
+pub use self::http::body::{Body, BoxError, empty, full};
 pub use container::{Container, Usage};
 pub use error::{HandleError, ImageError, OutboundError, ResizeError, SandboxError, StartError};
 pub use exit::{Exit, ExitReason};
+pub use host::keyvalue::{KeyValue, KeyValueError, Swapped, Versioned};
+pub use host::mount::{Filler, HostDir, Mount};
+pub use host::sockets;
+pub use image::compiler::{Compiler, compile_for_parent};
+pub use image::inspect::{ImageInfo, ImageKind, inspect};
 pub use image::{Entries, Image};
-pub use inspect::{ImageInfo, ImageKind, inspect};
-pub use keyvalue::{KeyValue, KeyValueError, Swapped, Versioned};
-pub use mount::{Filler, HostDir, Mount};
 pub use plan::PoolPlan;
 pub use runtime::{Runtime, RuntimeConfig};
 pub use spec::{

@@ -1,24 +1,24 @@
 //! The host of all sandboxes of a process: engine, compiled code, the threads that guests run on.
 
-use crate::code_cache::{Code, CodeCache};
-use crate::compile::{self, Job, Need, Queues};
-use crate::compiler::Compiler;
 use crate::container::{self, Container};
-use crate::effort::Effort;
+use crate::cpu::threads::Threads;
+use crate::cpu::ticker::{Pulse, Ticker};
 use crate::engine;
 use crate::error::{ImageError, SandboxError, StartError};
+use crate::host::open_files::NodeFiles;
+use crate::host::{Linkers, check_imports};
 use crate::image::Image;
-use crate::inspect::{ImageInfo, ImageKind, inspect};
+use crate::image::code_cache::{Code, CodeCache};
+use crate::image::compile::{self, Job, Need, Queues};
+use crate::image::compiler::Compiler;
+use crate::image::cost::CompileCost;
+use crate::image::failure_cache::CompileFailureCache;
+use crate::image::inspect::{ImageInfo, ImageKind, inspect};
 use crate::limits::MemoryAccount;
-use crate::link::{Linkers, check_imports};
-use crate::open_files::NodeFiles;
 use crate::plan::{Machine, PoolPlan};
 use crate::pool::Pool;
-use crate::refusals::Refusals;
 use crate::spec::ContainerSpec;
 use crate::tally::{RuntimeUsage, Tally};
-use crate::threads::Threads;
-use crate::ticker::{Pulse, Ticker};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -86,7 +86,7 @@ pub(crate) struct Host {
     images: Mutex<HashMap<blake3::Hash, Arc<Preparing>>>,
     compiler: Option<Compiler>,
     compiling: Queues,
-    refusals: Refusals,
+    refusals: CompileFailureCache,
     ticker: Ticker,
     pub(crate) threads: Threads,
 }
@@ -120,7 +120,7 @@ impl Runtime {
                 images: Mutex::new(HashMap::new()),
                 compiler: config.compiler,
                 compiling: Queues::default(),
-                refusals: Refusals::default(),
+                refusals: CompileFailureCache::default(),
                 engine,
                 plan,
                 linkers,
@@ -296,7 +296,9 @@ impl Host {
             return Err(error);
         }
         let looked_at = wasm.clone();
-        let effort = self.blocking(move || Ok(Effort::of(&looked_at))).await?;
+        let effort = self
+            .blocking(move || Ok(CompileCost::of(&looked_at)))
+            .await?;
         let _turn = self.compiling.turn(effort).await;
         let host = Arc::clone(self);
         let compile = move || {
@@ -314,7 +316,7 @@ impl Host {
         };
         let compiled = self.blocking(compile).await;
         if let Err(error) = &compiled
-            && effort != Effort::Little
+            && effort != CompileCost::Little
         {
             self.refusals.note(digest, error);
         }

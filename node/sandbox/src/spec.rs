@@ -1,6 +1,6 @@
 //! What a container is made from, and the two doors it has to the world outside.
 
-use crate::sockets::Sockets;
+use crate::host::sockets::Sockets;
 use crate::{Body, Image, KeyValue, Mount, OutboundError};
 use async_trait::async_trait;
 use futures::future::BoxFuture;

@@ -1,12 +1,12 @@
 //! What a sandbox holds on the host's side: the data of a wasmtime store.
 
+use crate::host::mount::Files;
+use crate::host::open_files::{FileAccounts, OpenFiles};
+use crate::host::outbound::Hooks;
+use crate::host::sockets::{GuestSockets, Sockets, SocketsView};
+use crate::host::stdio::{Sink, Source};
 use crate::limits::{Limits, MemoryAccount};
-use crate::mount::Files;
-use crate::open_files::{FileAccounts, OpenFiles};
-use crate::outbound::Hooks;
-use crate::sockets::{GuestSockets, Sockets, SocketsView};
 use crate::spec::{Exec, Input, OutboundHttp, Output, Settings, SharedEnv, StdStream};
-use crate::stdio::{Sink, Source};
 use crate::{ContainerSpec, KeyValue, StartError};
 use std::sync::Arc;
 use wasmtime::component::{HasData, ResourceTable};
@@ -295,7 +295,7 @@ fn store<T: Limited>(engine: &Engine, data: T) -> Store<T> {
     // tokio's own yield: it lets the worker poll timers and I/O before this guest goes on, which
     // waking ourselves would not.
     store.epoch_deadline_callback(|_| {
-        crate::meter::interrupted();
+        crate::cpu::meter::interrupted();
         Ok(UpdateDeadline::YieldCustom(
             1,
             Box::pin(tokio::task::yield_now()),

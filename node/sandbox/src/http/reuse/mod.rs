@@ -15,13 +15,13 @@ mod ledger;
 mod sandbox;
 pub(crate) mod warm;
 
-use crate::body::Body;
 use crate::container::Shared;
+use crate::cpu::threads;
 use crate::error::HandleError;
-use crate::serve::{deadline, with_url};
+use crate::http::body::Body;
+use crate::http::serve::{deadline, with_url};
 use crate::state::Guest;
-use crate::threads;
-use ledger::Visit;
+use ledger::InFlightRequest;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -39,7 +39,7 @@ const LOOKS: usize = 20;
 /// A request on its way into a sandbox.
 pub(crate) struct Job {
     request: http::Request<Body>,
-    visit: Visit,
+    visit: InFlightRequest,
 }
 
 /// Answers a request. `token` keeps the container from ending before it is answered.
@@ -59,7 +59,7 @@ pub(crate) async fn handle(
     };
     shared.requests.fetch_add(1, Ordering::Relaxed);
     let (head, mut answer) = oneshot::channel();
-    let visit = Visit::new(head, deadline, (permit, token));
+    let visit = InFlightRequest::new(head, deadline, (permit, token));
     let mut job = Box::new(Job { request, visit });
     while let Some(slot) = shared.warm.pop() {
         job = match slot.fill(job) {

@@ -1,9 +1,16 @@
 //! What guests may import: the host functions, linked once per process.
 
+pub(crate) mod keyvalue;
+pub(crate) mod mount;
+pub(crate) mod open_files;
+pub(crate) mod outbound;
+pub(crate) mod proposals;
+pub mod sockets;
+pub(crate) mod stdio;
+
 use crate::error::{ImageError, SandboxError, wasmtime_chain};
-use crate::inspect::{ImageInfo, ImageKind};
+use crate::image::inspect::{ImageInfo, ImageKind};
 use crate::state::{Guest, HasProgram, ModuleGuest, ProgramView};
-use crate::{proposals, sockets};
 use wasmtime::{Engine, Linker, component};
 use wasmtime_wasi::filesystem::WasiFilesystem;
 use wasmtime_wasi::p2::bindings::cli::environment;

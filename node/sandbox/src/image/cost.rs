@@ -26,7 +26,7 @@ const VARIABLES_MAX: usize = 51_000;
 
 /// What compiling a binary takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effort {
+pub(crate) enum CompileCost {
     /// A moment.
     Little,
     /// Seconds, mostly.
@@ -37,7 +37,7 @@ pub(crate) enum Effort {
     TooMuch,
 }
 
-impl Effort {
+impl CompileCost {
     /// Looks at the functions of a module or component. Code that is not valid is left to the compiler, which says what is wrong
     /// with it.
     pub(crate) fn of(wasm: &[u8]) -> Self {
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     /// A function of so many loops in one another, or of so many branches out of a block, that uses so many variables.
-    fn check(loops: usize, branches: usize, variables: usize, expect: Effort) {
+    fn check(loops: usize, branches: usize, variables: usize, expect: CompileCost) {
         let uses: String = (0..variables)
             .map(|index| format!("local.get 0 local.set {index} "))
             .collect();
@@ -177,17 +177,17 @@ mod tests {
         );
         let wasm = wat::parse_str(text).expect("it is WebAssembly");
         let case = format!("{loops} loops, {branches} branches, {variables} variables");
-        assert_eq!(Effort::of(&wasm), expect, "{case}");
+        assert_eq!(CompileCost::of(&wasm), expect, "{case}");
     }
 
     #[test]
     fn small_code_that_takes_long_or_all_memory_is_known() {
-        check(0, 0, 10, Effort::Little);
-        check(1, 1, 20_000, Effort::Much);
-        check(1_000, 1, 10, Effort::Some);
-        check(300, 1, 300, Effort::Much);
-        check(1_000, 1, 1_000, Effort::TooMuch);
-        check(1, 20_000, 10, Effort::Some);
-        check(1, 20_000, 1_000, Effort::TooMuch);
+        check(0, 0, 10, CompileCost::Little);
+        check(1, 1, 20_000, CompileCost::Much);
+        check(1_000, 1, 10, CompileCost::Some);
+        check(300, 1, 300, CompileCost::Much);
+        check(1_000, 1, 1_000, CompileCost::TooMuch);
+        check(1, 20_000, 10, CompileCost::Some);
+        check(1, 20_000, 1_000, CompileCost::TooMuch);
     }
 }

@@ -1,8 +1,8 @@
 //! The process that compiles a single image: it gives up what it may not have, and does it.
 
 use super::{Bounds, Request, write_numbers};
-use crate::compile::{NICENESS, precompile};
 use crate::engine;
+use crate::image::compile::{NICENESS, precompile};
 use rustix::process::{
     Resource, Rlimit, Signal, getrlimit, set_parent_process_death_signal, setpriority_process,
     setrlimit,

@@ -1,9 +1,9 @@
 //! `wasi:http/outgoing-handler`: the requests that a guest sends, over the [`OutboundHttp`] it was
 //! given.
 
-use crate::body::Body;
 use crate::error::OutboundError;
-use crate::hoard::Hoard;
+use crate::http::body::Body;
+use crate::http::memory_budget::HttpMemoryBudget;
 use crate::spec::{OutboundHttp, OutboundOptions};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -36,7 +36,7 @@ pub(crate) struct Hooks {
     open: Arc<AtomicUsize>,
     /// Of the request that the sandbox was made for.
     trace: Vec<(HeaderName, HeaderValue)>,
-    pub(crate) hoard: Hoard,
+    pub(crate) hoard: HttpMemoryBudget,
 }
 
 impl Hooks {
@@ -45,7 +45,7 @@ impl Hooks {
             network: Arc::clone(network),
             open: Arc::new(AtomicUsize::new(0)),
             trace: Vec::new(),
-            hoard: Hoard::default(),
+            hoard: HttpMemoryBudget::default(),
         }
     }
 
@@ -213,7 +213,7 @@ impl http_body::Body for TimedBody {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::body::{empty, full};
+    use crate::http::body::{empty, full};
     use http_body_util::StreamBody;
 
     #[test]

@@ -43,13 +43,13 @@ pub(crate) struct Buffer {
 
 /// What one sandbox has.
 #[derive(Debug, Default)]
-pub(crate) struct Hoard {
+pub(crate) struct HttpMemoryBudget {
     uncounted: usize,
     is_full: bool,
     bodies: usize,
 }
 
-impl Hoard {
+impl HttpMemoryBudget {
     /// Counts one more header. True if the sandbox may have no more.
     pub(crate) fn one_more_header(&mut self) -> bool {
         self.uncounted += 1;

@@ -1,18 +1,18 @@
 //! Answering requests: a fresh sandbox for each.
 
-use crate::body::{Body, BoxError};
 use crate::container::Shared;
+use crate::cpu::meter::Metered;
+use crate::cpu::threads;
 use crate::error::HandleError;
-use crate::gather::Gathered;
+use crate::http::body::{Body, BoxError};
+use crate::http::gather::Gathered;
+use crate::http::reuse;
 use crate::image::{Http, Linked};
 use crate::limits::Limits;
-use crate::meter::Metered;
 use crate::pool::Room;
-use crate::reuse;
 use crate::runtime::FOREVER;
 use crate::spec::{Entry, Queue};
 use crate::state::{Guest, Limited};
-use crate::threads;
 use crate::trap::Failure;
 use bytes::Bytes;
 use http::{HeaderValue, header};

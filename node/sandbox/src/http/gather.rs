@@ -1,6 +1,6 @@
 //! What a guest has written goes out in few pieces.
 
-use crate::body::BoxError;
+use crate::http::body::BoxError;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::pin::Pin;

@@ -1,10 +1,10 @@
 //! The threads that run guests: one set for containers that need little, which run at once, and one of lower priority
 //! for those that take turns. A guest's task changes sides as its container's appetite does.
 
-use crate::appetite::Company;
+use crate::cpu::credit::Contention;
+use crate::cpu::meter::CpuAccount;
+use crate::cpu::scheduler::FairScheduler;
 use crate::error::SandboxError;
-use crate::meter::CpuAccount;
-use crate::turns::Turns;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -30,8 +30,8 @@ const NICENESS: i32 = 10;
 pub(crate) struct Lanes {
     prompt: Handle,
     patient: Handle,
-    pub(crate) turns: Turns,
-    pub(crate) company: Company,
+    pub(crate) turns: FairScheduler,
+    pub(crate) company: Contention,
 }
 
 /// The threads; they end when this is dropped, which does not wait for them.
@@ -65,8 +65,8 @@ impl Threads {
             lanes: Arc::new(Lanes {
                 prompt: prompt.handle().clone(),
                 patient: patient.handle().clone(),
-                turns: Turns::new(workers),
-                company: Company::new(Instant::now()),
+                turns: FairScheduler::new(workers),
+                company: Contention::new(Instant::now()),
             }),
             runtimes: Some([prompt, patient]),
         })

@@ -1,12 +1,12 @@
 //! Drives a guest's future: counts its CPU time, keeps it within the container's CPU limit, makes it wait for its turn
 //! where its container wants much, and tells the ticker that a guest is running.
 
-use crate::appetite::Appetite;
-use crate::budget::Budget;
+use crate::cpu::budget::Budget;
+use crate::cpu::credit::CpuCredit;
+use crate::cpu::scheduler::{Share, Ticket};
+use crate::cpu::threads::Lanes;
+use crate::cpu::ticker::Pulse;
 use crate::spec::Permission;
-use crate::threads::Lanes;
-use crate::ticker::Pulse;
-use crate::turns::{Share, Ticket};
 use parking_lot::RwLock;
 use std::cell::Cell;
 use std::future::Future;
@@ -28,7 +28,7 @@ pub(crate) struct CpuAccount {
     used_nanos: AtomicU64,
     /// Changes when the container is resized; read for each slice that a guest runs.
     budget: RwLock<Option<Budget>>,
-    appetite: Appetite,
+    appetite: CpuCredit,
     share: Arc<Share>,
     lanes: Arc<Lanes>,
     permission: Option<Arc<dyn Permission>>,
@@ -46,7 +46,7 @@ impl CpuAccount {
         Self {
             used_nanos: AtomicU64::new(0),
             budget: RwLock::new(budget(limit_millis, now)),
-            appetite: Appetite::new(now),
+            appetite: CpuCredit::new(now),
             share: Arc::new(Share::new(request_millis)),
             lanes: Arc::clone(lanes),
             permission,
@@ -138,9 +138,9 @@ impl<F: Future> Metered<F> {
         }
     }
 
-    /// Resolves when the guest may run. `true` if that is a turn, which ends with [`Turns::ran`].
+    /// Resolves when the guest may run. `true` if that is a turn, which ends with [`FairScheduler::ran`].
     ///
-    /// [`Turns::ran`]: crate::turns::Turns::ran
+    /// [`FairScheduler::ran`]: crate::cpu::scheduler::FairScheduler::ran
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         let Self {
             account,

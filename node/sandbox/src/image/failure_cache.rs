@@ -11,9 +11,9 @@ const KEPT: Duration = Duration::from_secs(60 * 60);
 const MOST: usize = 1_024;
 
 #[derive(Default)]
-pub(crate) struct Refusals(Mutex<HashMap<blake3::Hash, (Instant, ImageError)>>);
+pub(crate) struct CompileFailureCache(Mutex<HashMap<blake3::Hash, (Instant, ImageError)>>);
 
-impl Refusals {
+impl CompileFailureCache {
     /// Why the binary with that digest cannot be compiled, if it was tried lately.
     pub(crate) fn of(&self, digest: &blake3::Hash) -> Option<ImageError> {
         let refused = self.0.lock();
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn only_what_lasts_is_noted_and_not_without_end() {
-        let refusals = Refusals::default();
+        let refusals = CompileFailureCache::default();
         let digest = |number: usize| blake3::hash(&number.to_le_bytes());
         let reason = || "a reason".to_owned();
         refusals.note(digest(0), &ImageError::Io { reason: reason() });

@@ -1,10 +1,17 @@
 //! An image: code that is compiled, mapped and linked, so that a container can start at once.
 
-use crate::code_cache::Code;
+pub(crate) mod code_cache;
+pub(crate) mod compile;
+pub(crate) mod compiler;
+pub(crate) mod cost;
+pub(crate) mod failure_cache;
+pub(crate) mod inspect;
+
 use crate::error::{ImageError, wasmtime_chain};
-use crate::inspect::{ImageInfo, ImageKind};
+use crate::host::{Linkers, Wasi};
+use crate::image::code_cache::Code;
+use crate::image::inspect::{ImageInfo, ImageKind};
 use crate::limits::MEMORIES_MAX;
-use crate::link::{Linkers, Wasi};
 use crate::state::{Guest, ModuleGuest};
 use std::fmt;
 use wasmtime::{InstancePre, component};

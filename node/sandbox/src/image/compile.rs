@@ -6,9 +6,9 @@
 //!
 //! What may take longer is done by another process ([`Compiler`]), since wasmtime can neither be told how much it may take, nor to stop.
 
-use crate::compiler::Compiler;
-use crate::effort::Effort;
 use crate::error::{ImageError, wasmtime_chain};
+use crate::image::compiler::Compiler;
+use crate::image::cost::CompileCost;
 use rustix::process::setpriority_process;
 use std::io::{Cursor, Read};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -38,7 +38,7 @@ pub(crate) enum Need {
 pub(crate) struct Job<'a> {
     pub(crate) wasm: &'a [u8],
     pub(crate) component: bool,
-    pub(crate) effort: Effort,
+    pub(crate) effort: CompileCost,
     pub(crate) need: Need,
 }
 
@@ -67,14 +67,14 @@ impl Default for Queues {
 
 impl Queues {
     /// Waits for a turn.
-    pub(crate) async fn turn(&self, effort: Effort) -> Turn<'_> {
+    pub(crate) async fn turn(&self, effort: CompileCost) -> Turn<'_> {
         // Never closed, so that there is always a permit.
         let large = match effort {
-            Effort::Much => self.large.acquire().await.ok(),
+            CompileCost::Much => self.large.acquire().await.ok(),
             _ => None,
         };
         let queue = match effort {
-            Effort::Little => &self.little,
+            CompileCost::Little => &self.little,
             _ => &self.others,
         };
         Turn {
@@ -93,14 +93,14 @@ pub(crate) fn compile(
     compiler: Option<&Compiler>,
     job: &Job<'_>,
 ) -> Result<Box<dyn Read>, ImageError> {
-    if job.effort == Effort::TooMuch {
+    if job.effort == CompileCost::TooMuch {
         return Err(ImageError::Compile {
             reason: "one of its functions would take too much memory: it has too many variables for its loops and branches"
                 .to_owned(),
         });
     }
     if let Some(compiler) = compiler
-        && job.effort != Effort::Little
+        && job.effort != CompileCost::Little
     {
         return Ok(Box::new(compiler.compile(job.wasm, job.component)?));
     }

@@ -23,9 +23,9 @@ const EXPECTED: Duration = Duration::from_millis(1);
 pub(crate) struct Share {
     id: u64,
     weight: AtomicU64,
-    /// Virtual nanoseconds. Changed under the lock of [`Turns`] alone, as is the next.
+    /// Virtual nanoseconds. Changed under the lock of [`FairScheduler`] alone, as is the next.
     spent: AtomicU64,
-    /// Turns under way.
+    /// FairScheduler under way.
     running: AtomicU64,
 }
 
@@ -66,7 +66,7 @@ fn weight(request_millis: Option<u32>) -> u64 {
 #[derive(Debug)]
 pub(crate) struct Ticket {
     share: Arc<Share>,
-    /// Changed under the lock of [`Turns`] alone.
+    /// Changed under the lock of [`FairScheduler`] alone.
     state: Mutex<(State, Waker)>,
 }
 
@@ -81,7 +81,7 @@ enum State {
 
 /// The order of all guests of a runtime that have to take turns.
 #[derive(Debug)]
-pub(crate) struct Turns(Mutex<Order>);
+pub(crate) struct FairScheduler(Mutex<Order>);
 
 #[derive(Debug)]
 struct Order {
@@ -94,7 +94,7 @@ struct Order {
     floor: u64,
 }
 
-impl Turns {
+impl FairScheduler {
     pub(crate) fn new(threads: usize) -> Self {
         Self(Mutex::new(Order {
             free: threads.max(1),
@@ -237,7 +237,7 @@ mod tests {
     /// Guests that never stop: how many of which weight, over so many threads. Returns the part of all CPU time that
     /// each container got, in percent.
     fn spin(threads: usize, containers: &[(u32, usize)]) -> Vec<u64> {
-        let turns = Turns::new(threads);
+        let turns = FairScheduler::new(threads);
         let waker = Waker::noop();
         let shares: Vec<_> = containers
             .iter()
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn a_pause_earns_nothing() {
-        let turns = Turns::new(1);
+        let turns = FairScheduler::new(1);
         let waker = Waker::noop();
         let (busy, idle) = (Share::new(Some(100)), Share::new(Some(100)));
         let (busy, idle) = (Arc::new(busy), Arc::new(idle));
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn who_leaves_blocks_nobody() {
-        let turns = Turns::new(1);
+        let turns = FairScheduler::new(1);
         let waker = Waker::noop();
         let share = || Arc::new(Share::new(None));
         let (a, b, c) = (share(), share(), share());

@@ -1,7 +1,7 @@
 //! Which containers run at once, and which take turns.
 //!
 //! A container that needs little CPU has its guests run as soon as they can: that is nearly every server, nearly always.
-//! One that wants more than a tenth of a CPU for longer than a moment shares what the others leave ([`crate::turns`]), on
+//! One that wants more than a tenth of a CPU for longer than a moment shares what the others leave ([`crate::cpu::scheduler`]), on
 //! threads of lower priority. So whoever spins does not delay those who answer requests.
 //!
 //! A server with many short requests and no neighbours delays nobody, and stays where its connections are: from thread to thread
@@ -21,7 +21,7 @@ const LATELY: Duration = Duration::from_secs(1);
 
 /// Whether containers have the node's threads to themselves.
 #[derive(Debug)]
-pub(crate) struct Company {
+pub(crate) struct Contention {
     begun: Instant,
     /// The container that ran last.
     last: AtomicU64,
@@ -29,7 +29,7 @@ pub(crate) struct Company {
     changed: AtomicU64,
 }
 
-impl Company {
+impl Contention {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             begun: now,
@@ -53,7 +53,7 @@ impl Company {
 
 /// How much a container eats. Credit grows with time, and is spent as CPU time.
 #[derive(Debug)]
-pub(crate) struct Appetite {
+pub(crate) struct CpuCredit {
     large: AtomicBool,
     state: Mutex<State>,
 }
@@ -67,7 +67,7 @@ struct State {
     in_the_way: Option<Instant>,
 }
 
-impl Appetite {
+impl CpuCredit {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             large: AtomicBool::new(false),
@@ -126,7 +126,7 @@ mod tests {
             ("spinning", ms(1), ms(1), true),
         ] {
             let mut now = Instant::now();
-            let appetite = Appetite::new(now);
+            let appetite = CpuCredit::new(now);
             for _ in 0..1000 {
                 now += every;
                 appetite.eat(now, used, true);
@@ -142,7 +142,7 @@ mod tests {
     fn who_is_in_nobodys_way_takes_no_turns() {
         let ms = Duration::from_millis;
         let mut now = Instant::now();
-        let (appetite, company) = (Appetite::new(now), Company::new(now));
+        let (appetite, company) = (CpuCredit::new(now), Contention::new(now));
         // Alone for three seconds; somebody else runs once; alone again.
         for (step, expect) in [(0, false), (1, true), (2, false)] {
             if step == 1 {

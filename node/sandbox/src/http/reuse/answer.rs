@@ -1,11 +1,11 @@
 //! The body of a guest's answer.
 
 use super::ledger::Held;
-use super::sandbox::Desk;
-use crate::body::BoxError;
+use super::sandbox::SharedState;
 use crate::container::Shared;
 use crate::error::HandleError;
-use crate::serve::Allowance;
+use crate::http::body::BoxError;
+use crate::http::serve::Allowance;
 use bytes::Bytes;
 use http_body::{Body as _, Frame, SizeHint};
 use parking_lot::Mutex;
@@ -24,7 +24,7 @@ const FINISHED_MAX: usize = 3;
 /// Streams until its request's time is over.
 pub(super) struct Answer {
     source: Arc<Mutex<Source>>,
-    desk: Arc<Desk>,
+    desk: Arc<SharedState>,
     shared: Arc<Shared>,
     left: Allowance,
     deadline: Instant,
@@ -36,7 +36,7 @@ pub(super) struct Answer {
 impl Answer {
     pub(super) fn new(
         body: HyperOutgoingBody,
-        desk: Arc<Desk>,
+        desk: Arc<SharedState>,
         shared: Arc<Shared>,
         deadline: Instant,
         held: Held,
@@ -84,7 +84,7 @@ impl Source {
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
-        desk: &Desk,
+        desk: &SharedState,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         if self.pieces.is_empty() {
             let Poll::Ready(piece) = Pin::new(&mut self.body).poll_frame(cx) else {

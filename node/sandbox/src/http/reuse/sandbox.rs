@@ -4,13 +4,13 @@ use super::Job;
 use super::answer::{Answer, Source};
 use super::ledger::{Ledger, Look};
 use super::warm::{Slot, Warm};
-use crate::body::{Body, BoxError};
 use crate::container::Shared;
+use crate::cpu::meter::Metered;
 use crate::error::HandleError;
-use crate::gather::Gathered;
-use crate::meter::Metered;
+use crate::http::body::{Body, BoxError};
+use crate::http::gather::Gathered;
+use crate::http::serve::{broken_off, refused};
 use crate::pool::Room;
-use crate::serve::{broken_off, refused};
 use crate::state::{Guest, Limited};
 use futures::stream::{FuturesUnordered, StreamExt};
 use http_body_util::BodyExt;
@@ -38,7 +38,7 @@ type Head = Result<http::Response<HyperOutgoingBody>, HandleError>;
 
 /// What a sandbox, the task around it, and the readers of its answers share.
 #[derive(Default)]
-pub(super) struct Desk {
+pub(super) struct SharedState {
     slot: Arc<Slot>,
     ledger: Mutex<Ledger>,
     /// Bodies of answers that somebody reads.
@@ -51,7 +51,7 @@ pub(super) struct Desk {
     failure: OnceLock<HandleError>,
 }
 
-impl Desk {
+impl SharedState {
     pub(super) fn reader_came(&self, answer: &Arc<Mutex<Source>>) {
         self.answers.lock().push(Arc::clone(answer));
     }
@@ -85,7 +85,7 @@ impl Desk {
 /// Takes the sandbox off the list, and answers whoever still waits for it, whatever ended it.
 struct Closing<'a> {
     warm: &'a Warm,
-    desk: &'a Desk,
+    desk: &'a SharedState,
 }
 
 impl Drop for Closing<'_> {
@@ -105,7 +105,7 @@ pub(super) async fn live(
     // Given back last, when the sandbox is gone.
     _held: (Room, TaskTrackerToken),
 ) {
-    let desk = Arc::new(Desk::default());
+    let desk = Arc::new(SharedState::default());
     let _closing = Closing {
         warm: &shared.warm,
         desk: &desk,
@@ -132,7 +132,7 @@ pub(super) async fn live(
 
 /// Resolves when the sandbox has to be ended. Looked at from outside, since a guest that computes
 /// keeps all that runs inside from being polled.
-async fn watch(shared: &Shared, desk: &Desk) -> HandleError {
+async fn watch(shared: &Shared, desk: &SharedState) -> HandleError {
     let late = HandleError::Timeout(shared.request_timeout);
     let mut sleep: Option<Pin<Box<Sleep>>> = None;
     poll_fn(|cx| {
@@ -166,7 +166,7 @@ async fn watch(shared: &Shared, desk: &Desk) -> HandleError {
 async fn run(
     shared: &Arc<Shared>,
     pre: &ServicePre<Guest>,
-    desk: &Arc<Desk>,
+    desk: &Arc<SharedState>,
     first: (u64, http::Request<Body>),
 ) {
     let mut store = match shared.template.component_store(&shared.host.engine).await {
@@ -204,7 +204,7 @@ async fn drive(
     accessor: &Accessor<Guest>,
     shared: &Arc<Shared>,
     service: &Service,
-    desk: &Arc<Desk>,
+    desk: &Arc<SharedState>,
     (id, request): (u64, http::Request<Body>),
 ) -> wasmtime::Result<()> {
     let handler = *service.wasi_http_handler().func_handle().func();
@@ -322,7 +322,7 @@ async fn call(
 }
 
 /// Hands an answer to whoever waits for it.
-fn give(shared: &Arc<Shared>, desk: &Arc<Desk>, id: u64, answer: Head) {
+fn give(shared: &Arc<Shared>, desk: &Arc<SharedState>, id: u64, answer: Head) {
     let Some(visit) = desk.ledger.lock().end(id) else {
         return;
     };

@@ -4,7 +4,7 @@
 //! Their versions are drafts, which are not compatible with one another by their names alone. Those
 //! that are listed here have the same functions.
 
-use crate::keyvalue;
+use crate::host::keyvalue;
 use crate::spec::{LogLevel, Settings};
 use crate::state::Guest;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! What one sandbox owes to whom.
 
-use crate::body::Body;
 use crate::error::HandleError;
+use crate::http::body::Body;
 use std::task::Context;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
@@ -13,7 +13,7 @@ type Head = oneshot::Sender<Result<http::Response<Body>, HandleError>>;
 pub(super) type Held = (OwnedSemaphorePermit, TaskTrackerToken);
 
 /// A request, as the ledger knows it.
-pub(crate) struct Visit {
+pub(crate) struct InFlightRequest {
     id: u64,
     /// `None` once the caller has its answer, or has gone.
     head: Option<Head>,
@@ -21,7 +21,7 @@ pub(crate) struct Visit {
     held: Held,
 }
 
-impl Visit {
+impl InFlightRequest {
     pub(super) fn new(head: Head, deadline: Instant, held: Held) -> Self {
         Self {
             id: 0,
@@ -47,7 +47,7 @@ impl Visit {
 /// The requests in one sandbox that have no answer yet, and the time until which it may work.
 #[derive(Default)]
 pub(super) struct Ledger {
-    visits: Vec<Visit>,
+    visits: Vec<InFlightRequest>,
     last: u64,
     /// The latest deadline of all it was given since it was idle.
     busy_until: Option<Instant>,
@@ -68,7 +68,7 @@ pub(super) enum Look {
 
 impl Ledger {
     /// Notes a request; its id is for [`Ledger::end`].
-    pub(super) fn begin(&mut self, mut visit: Visit) -> u64 {
+    pub(super) fn begin(&mut self, mut visit: InFlightRequest) -> u64 {
         self.last += 1;
         visit.id = self.last;
         self.busy_until = self.busy_until.max(Some(visit.deadline));
@@ -77,7 +77,7 @@ impl Ledger {
     }
 
     /// The guest has answered this request.
-    pub(super) fn end(&mut self, id: u64) -> Option<Visit> {
+    pub(super) fn end(&mut self, id: u64) -> Option<InFlightRequest> {
         let at = self.visits.iter().position(|visit| visit.id == id)?;
         Some(self.visits.swap_remove(at))
     }
@@ -148,7 +148,10 @@ mod tests {
         let (head, answer) = oneshot::channel();
         let permit = Arc::new(Semaphore::new(1)).try_acquire_owned();
         let held = (permit.expect("a permit"), TaskTracker::new().token());
-        (ledger.begin(Visit::new(head, deadline, held)), answer)
+        (
+            ledger.begin(InFlightRequest::new(head, deadline, held)),
+            answer,
+        )
     }
 
     fn look(ledger: &mut Ledger, now: Instant, streaming: bool) -> Look {

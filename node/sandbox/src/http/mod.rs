@@ -1,0 +1,7 @@
+//! Serving HTTP requests with guests.
+
+pub(crate) mod body;
+pub(crate) mod gather;
+pub(crate) mod memory_budget;
+pub(crate) mod reuse;
+pub(crate) mod serve;
