@@ -1,10 +1,14 @@
 //! Fuzz targets: what registries and images may hold. `control/fuzz` has their binaries; see docs/fuzzing.md. Not
 //! part of the public interface.
 
+use std::collections::HashSet;
+use std::path::{Component, Path};
+
 use fuzz_support::Target;
 
-use crate::layout::{Manifest, Program, System};
-use crate::unpack::{Packing, unpack};
+use crate::layout::{ImageConfig, Manifest};
+use crate::rootfs::tree::{Node, Tree};
+use crate::rootfs::{archive, copy};
 use crate::{Contents, Needs, world};
 
 /// All targets of this crate.
@@ -27,38 +31,53 @@ pub fn image_manifest(data: &[u8]) {
     let written = serde_json::to_vec(&manifest).expect("a manifest can be written");
     let read: Manifest = serde_json::from_slice(&written).expect("what was written can be read");
     assert_eq!(read, manifest);
-    if let Some(Ok(entry)) = manifest.entry() {
-        assert!(manifest.manifests.contains(entry));
+    if let Some(Ok(entries)) = manifest.entries() {
+        assert!(
+            entries
+                .iter()
+                .all(|entry| manifest.references().any(|m| m.digest == *entry))
+        );
     }
-    if let Ok(program) = manifest.program() {
-        assert!(!program.layers().is_empty());
-        if let Program::InFileSystem { .. } = program
-            && let Ok(system) = serde_json::from_slice::<System>(parts.next().unwrap_or_default())
-            && let Ok(Some(file)) = manifest.program_file(&system)
-        {
-            assert!(file.ends_with(".wasm"));
-        }
+    if let Ok(found) = manifest.parts() {
+        assert!(found.program.is_some() || found.spin.is_some() || !found.files.is_empty());
+    }
+    if let Ok(image) = serde_json::from_slice::<ImageConfig>(parts.next().unwrap_or_default()) {
+        assert!(manifest.check_platform(&image).is_ok() || !image.platform.is_wasm());
+        assert!(
+            image
+                .config
+                .command_line(&[], &[])
+                .ends_with(&image.config.cmd)
+        );
     }
 }
 
-/// A layer: no more comes out than may, and what is said to be written was.
+/// A layer, applied twice: the size limit holds, every path is below a directory of the tree, and no
+/// link is absolute.
 ///
 /// # Panics
-/// Where it is not so.
+/// When one of these does not hold.
 pub fn image_layer(data: &[u8]) {
     const BYTES_MAX: u64 = 1 << 16;
-    let file = Some("/app.wasm".to_owned());
-    let packings = [
-        Packing::Bare,
-        Packing::FileSystem { file: None },
-        Packing::FileSystem { file },
-    ];
-    for packing in packings {
-        let mut into = Vec::new();
-        let unpacked = unpack(&mut &data[..], &packing, &mut into, BYTES_MAX);
-        assert!(into.len() as u64 <= 2 * BYTES_MAX);
-        if let Ok(size) = unpacked {
-            assert_eq!(into.len() as u64, size.unwrap_or_default());
+    let mut bytes = 0;
+    let changes = archive::read(&mut &data[..], BYTES_MAX, |file, _| {
+        bytes += copy(file, &mut std::io::sink())?;
+        Ok(0)
+    });
+    assert!(bytes <= BYTES_MAX);
+    let Ok(changes) = changes else { return };
+    let mut tree = Tree::default();
+    if tree.apply(changes.clone()).is_err() || tree.apply(changes).is_err() {
+        return;
+    }
+    let mut directories = HashSet::from([Path::new("")]);
+    for (path, node) in tree.entries().flatten() {
+        assert!(path.components().all(|c| matches!(c, Component::Normal(_))));
+        assert!(path.parent().is_some_and(|dir| directories.contains(dir)));
+        match node {
+            Node::Directory => drop(directories.insert(path)),
+            Node::Symlink(target) => assert!(target.is_relative()),
+            Node::File(_) => {}
         }
     }
 }
@@ -80,7 +99,6 @@ pub fn wasm_inspection(data: &[u8]) {
 #[cfg(test)]
 mod tests {
     use std::io::Write;
-    use std::path::Path;
 
     use fuzz_support::{Seed, replay};
     use serde_json::json;
@@ -109,6 +127,12 @@ mod tests {
         header.set_size(wasm.len() as u64);
         let mut tar = tar::Builder::new(Vec::new());
         tar.append_data(&mut header, "app.wasm", &wasm[..]).unwrap();
+        header.set_size(0);
+        tar.append_data(&mut header, "bin/.wh..wh..opq", std::io::empty())
+            .unwrap();
+        header.set_entry_type(tar::EntryType::Symlink);
+        tar.append_link(&mut header, "bin/app", "/app.wasm")
+            .unwrap();
         let tar = tar.into_inner().unwrap();
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         gzip.write_all(&tar).unwrap();

@@ -1,4 +1,4 @@
-//! Which layer of a manifest is the program. Pure: manifest in, layer or a sentence out.
+//! Manifests and indexes, and which of their layers hold the program. No I/O.
 //!
 //! Layouts: <https://tag-runtime.cncf.io/wgs/wasm/deliverables/wasm-oci-artifact/>, the older
 //! `vnd.wasm.config.v1` of wasm-to-oci, Spin's application layers, and file systems for runwasi
@@ -6,9 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::Digest;
+use crate::config::{RunConfig, null_as_default};
 
 pub(crate) const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 pub(crate) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
@@ -17,9 +19,21 @@ pub(crate) const DOCKER_LIST: &str = "application/vnd.docker.distribution.manife
 
 pub(crate) const WASM_CONFIG: &str = "application/vnd.wasm.config.v0+json";
 const LEGACY_CONFIG: &str = "application/vnd.wasm.config.v1+json";
-const SPIN_CONFIG: &str = "application/vnd.fermyon.spin.application.v1+config";
+pub(crate) const IMAGE_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
+const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
+pub(crate) const SPIN_CONFIG: &str = "application/vnd.fermyon.spin.application.v1+config";
 pub(crate) const WASM_LAYER: &str = "application/wasm";
-const CONTENT_LAYER: &str = "application/vnd.wasm.content.layer.v1+wasm";
+pub(crate) const CONTENT_LAYER: &str = "application/vnd.wasm.content.layer.v1+wasm";
+pub(crate) const TAR_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
+
+/// The annotation with the file name of an artifact's layer.
+pub(crate) const TITLE: &str = "org.opencontainers.image.title";
+/// The annotation with the time of creation, RFC 3339.
+pub(crate) const CREATED: &str = "org.opencontainers.image.created";
+/// Set by `oras push` on the archive of a directory.
+const ORAS_UNPACK: &str = "io.deis.oras.content.unpack";
+/// Set by BuildKit on index entries that are attestations.
+const REFERENCE_TYPE: &str = "vnd.docker.reference.type";
 
 /// A pointer to a blob or manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +45,11 @@ pub(crate) struct Descriptor {
     pub(crate) size: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) platform: Option<Platform>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "null_as_default",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
     pub(crate) annotations: BTreeMap<String, String>,
 }
 
@@ -43,6 +61,37 @@ pub(crate) struct Platform {
     pub(crate) os: String,
 }
 
+/// A blob to be pushed.
+#[derive(Clone)]
+pub(crate) struct Layer {
+    pub(crate) descriptor: Descriptor,
+    pub(crate) content: Bytes,
+}
+
+impl Layer {
+    pub(crate) fn new(media_type: &str, content: Bytes) -> Self {
+        let descriptor = Descriptor {
+            media_type: media_type.to_owned(),
+            digest: Digest::of(&content),
+            size: content.len() as u64,
+            platform: None,
+            annotations: BTreeMap::new(),
+        };
+        Self {
+            descriptor,
+            content,
+        }
+    }
+
+    /// Sets its file name. `oras pull` skips layers that have none.
+    pub(crate) fn titled(mut self, title: impl ToString) -> Self {
+        self.descriptor
+            .annotations
+            .insert(TITLE.to_owned(), title.to_string());
+        self
+    }
+}
+
 /// An image manifest or an index; what it is shows in which lists it has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -52,14 +101,26 @@ pub(crate) struct Manifest {
     pub(crate) media_type: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) config: Option<Descriptor>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "null_as_default",
+        skip_serializing_if = "Vec::is_empty"
+    )]
     pub(crate) layers: Vec<Descriptor>,
     /// Of an index.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "null_as_default",
+        skip_serializing_if = "Vec::is_empty"
+    )]
     pub(crate) manifests: Vec<Descriptor>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) subject: Option<Descriptor>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "null_as_default",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
     pub(crate) annotations: BTreeMap<String, String>,
 }
 
@@ -71,60 +132,39 @@ pub enum Layout {
     WasmArtifact,
     /// Its predecessor: `application/vnd.wasm.config.v1+json`.
     Legacy,
-    /// A Spin application with one component.
+    /// A Spin application.
     Spin,
-    /// Some other config, with one layer that is declared to be Wasm.
+    /// Any other image with a Wasm layer, or an artifact of named files (`oras push`).
     Plain,
     /// A container's file system with a `.wasm` file in it, as runwasi has it.
     FileSystem,
 }
 
-/// Where the program of an image is.
+/// The roles of a manifest's blobs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Program {
-    /// It is this layer.
-    Layer(Layout, [Descriptor; 1]),
-    /// It is a file in one of these layers, if the config says that they are for Wasm.
-    InFileSystem {
-        config: Descriptor,
-        layers: Vec<Descriptor>,
-    },
+pub(crate) struct Parts {
+    pub(crate) layout: Layout,
+    /// The image configuration. Artifacts have none.
+    pub(crate) config: Option<Descriptor>,
+    /// The layer that is declared to be Wasm, if there is exactly one.
+    pub(crate) program: Option<Descriptor>,
+    /// The layers of the root file system, lowest first.
+    pub(crate) files: Vec<Descriptor>,
+    /// The description of a Spin application.
+    pub(crate) spin: Option<Descriptor>,
 }
 
-impl Program {
-    pub(crate) fn layout(&self) -> Layout {
-        match self {
-            Self::Layer(layout, _) => *layout,
-            Self::InFileSystem { .. } => Layout::FileSystem,
-        }
-    }
-
-    pub(crate) fn layers(&self) -> &[Descriptor] {
-        match self {
-            Self::Layer(_, layer) => layer,
-            Self::InFileSystem { layers, .. } => layers,
-        }
-    }
-}
-
-/// A container's config, as far as it matters here.
+/// The fields of an image configuration that apply to Wasm.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(crate) struct System {
+pub(crate) struct ImageConfig {
     #[serde(flatten)]
-    platform: Platform,
-    #[serde(default)]
-    config: Option<Start>,
+    pub(crate) platform: Platform,
+    #[serde(default, deserialize_with = "null_as_default")]
+    pub(crate) config: RunConfig,
 }
 
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Start {
-    entrypoint: Option<Vec<String>>,
-    cmd: Option<Vec<String>>,
-}
-
-/// A program is one file, and images for Wasm are built from few steps. Each layer is fetched to look into it.
-const LAYERS_MAX: usize = 16;
+/// Layers of one image: twice the number at which Spin switches to archives.
+const LAYERS_MAX: usize = 1000;
 /// What marks Wasm images that say they are for Linux, for old tools that know no other platform.
 const VARIANT: &str = "module.wasm.image/variant";
 
@@ -134,7 +174,8 @@ pub enum LayoutError {
     /// Built for Linux.
     #[error(
         "it is a Linux container image ({0}); this cluster runs WebAssembly only: build the program \
-         for wasm32-wasip2 and push the .wasm file with `euston image push`"
+         for wasm32-wasip2 and push the .wasm file with `euston image push`, or build the image \
+         with `--platform wasi/wasm`"
     )]
     Linux(String),
     /// More than one layer might be the program.
@@ -151,10 +192,10 @@ pub enum LayoutError {
     /// A file system in which any file may be the program.
     #[error("there are several .wasm files in it, and its entrypoint names none of them")]
     SeveralFiles,
-    /// More layers than anybody needs for one file.
-    #[error("its file system has {0} layers and at most {LAYERS_MAX} are looked through")]
+    /// Too many layers.
+    #[error("it has {0} layers and at most {LAYERS_MAX} are accepted")]
     Layers(usize),
-    /// More files than a volume may have.
+    /// Too many entries in one archive.
     #[error("a layer of it has more than {0} files")]
     Files(usize),
     /// Larger than programs may be.
@@ -163,21 +204,78 @@ pub enum LayoutError {
     /// An index without an entry that can run here.
     #[error("it is an index without an entry for WebAssembly; it has: {0}")]
     NoPlatform(String),
-    /// An index inside an index, or neither lists.
+    /// Neither an image manifest nor an index.
     #[error("its manifest is not an image manifest")]
     NotAnImage,
 }
 
 impl Platform {
-    fn is_wasm(&self) -> bool {
-        self.architecture == "wasm" || self.os.starts_with("wasi")
+    pub(crate) fn is_wasm(&self) -> bool {
+        self.architecture.starts_with("wasm") || self.os.starts_with("wasi")
     }
 }
 
 impl Descriptor {
-    /// Whether it is a layer of a file system.
-    pub(crate) fn is_system(&self) -> bool {
-        is_linux_layer(&self.media_type)
+    pub(crate) fn title(&self) -> Option<&str> {
+        let title = self.annotations.get(TITLE).map(String::as_str);
+        title.filter(|title| !title.is_empty())
+    }
+
+    /// Tools have coined many media types for Wasm layers; all have this suffix.
+    fn is_wasm(&self) -> bool {
+        self.media_type == WASM_LAYER || self.media_type.ends_with("+wasm")
+    }
+
+    fn is_file_system(&self) -> bool {
+        self.media_type
+            .starts_with("application/vnd.oci.image.layer.")
+            || self
+                .media_type
+                .starts_with("application/vnd.docker.image.rootfs.")
+    }
+
+    /// Whether the layer, which begins with `head`, is unpacked rather than stored as one file.
+    pub(crate) fn is_archive(&self, head: &[u8]) -> bool {
+        if self
+            .annotations
+            .get(ORAS_UNPACK)
+            .is_some_and(|v| v == "true")
+        {
+            return true;
+        }
+        match self.title() {
+            // `oras push` gives this media type to any file.
+            Some(title) if self.media_type == TAR_LAYER => {
+                head.get(257..262) == Some(b"ustar")
+                    || [".tar.gz", ".tgz", ".tar.zst"]
+                        .iter()
+                        .any(|end| title.ends_with(end))
+            }
+            _ => self.is_file_system(),
+        }
+    }
+
+    /// The preference for an index entry, lowest first; `None` for an entry that is no image.
+    fn rank(&self) -> Option<u8> {
+        let here = match std::env::consts::ARCH {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        };
+        let known = ["", MANIFEST, INDEX, DOCKER_MANIFEST, DOCKER_LIST];
+        if !known.contains(&self.media_type.as_str())
+            || self.annotations.contains_key(REFERENCE_TYPE)
+        {
+            return None;
+        }
+        match &self.platform {
+            Some(platform) if platform.is_wasm() => Some(0),
+            None => Some(1),
+            Some(platform) if platform.os == "unknown" => None,
+            Some(platform) if platform.os == "linux" && platform.architecture == here => Some(2),
+            Some(platform) if platform.os == "linux" => Some(3),
+            Some(_) => Some(4),
+        }
     }
 }
 
@@ -190,15 +288,6 @@ impl std::fmt::Display for Platform {
     }
 }
 
-fn is_wasm(descriptor: &Descriptor) -> bool {
-    matches!(descriptor.media_type.as_str(), WASM_LAYER | CONTENT_LAYER)
-}
-
-fn is_linux_layer(media_type: &str) -> bool {
-    media_type.starts_with("application/vnd.oci.image.layer.")
-        || media_type.starts_with("application/vnd.docker.image.rootfs.")
-}
-
 impl Manifest {
     /// Every blob and manifest that this one needs.
     pub(crate) fn references(&self) -> impl Iterator<Item = &Descriptor> {
@@ -208,100 +297,101 @@ impl Manifest {
             .chain(&self.manifests)
     }
 
-    /// Where the program is.
-    pub(crate) fn program(&self) -> Result<Program, LayoutError> {
-        let Some(config) = &self.config else {
-            return Err(LayoutError::NotAnImage);
-        };
-        let mut programs = self.layers.iter().filter(|layer| is_wasm(layer));
-        let Some(program) = programs.next() else {
-            if !self.layers.iter().any(Descriptor::is_system) {
-                let types = list(self.layers.iter().map(|l| l.media_type.as_str()));
-                return Err(LayoutError::NoProgram(types));
-            }
-            let layers: Vec<Descriptor> = self
-                .layers
-                .iter()
-                .filter(|layer| layer.is_system())
-                .cloned()
-                .collect();
-            return Ok(Program::InFileSystem {
-                config: config.clone(),
-                layers,
-            });
-        };
-        let more = programs.count();
-        if more > 0 {
-            return Err(LayoutError::SeveralPrograms(1 + more));
-        }
-        let layout = match config.media_type.as_str() {
-            WASM_CONFIG => Layout::WasmArtifact,
-            LEGACY_CONFIG => Layout::Legacy,
-            SPIN_CONFIG => Layout::Spin,
-            _ => Layout::Plain,
-        };
-        Ok(Program::Layer(layout, [program.clone()]))
-    }
-
-    /// Which file of a container's file system is the program, if its config says so.
-    ///
-    /// # Errors
-    /// When the container is not one for Wasm.
-    pub(crate) fn program_file(&self, system: &System) -> Result<Option<String>, LayoutError> {
-        if !system.platform.is_wasm() && !self.annotations.contains_key(VARIANT) {
-            return Err(LayoutError::Linux(system.platform.to_string()));
-        }
+    /// Checks that this is an image manifest within the limits, and returns its config.
+    pub(crate) fn check_image(&self) -> Result<&Descriptor, LayoutError> {
         if self.layers.len() > LAYERS_MAX {
             return Err(LayoutError::Layers(self.layers.len()));
         }
-        let start = system.config.clone().unwrap_or_default();
-        let words = start.entrypoint.into_iter().chain(start.cmd).flatten();
-        Ok(words.into_iter().find(|word| word.ends_with(".wasm")))
+        let config = self.config.as_ref().filter(|_| self.schema_version == 2);
+        config.ok_or(LayoutError::NotAnImage)
     }
 
-    /// Whether this is an index, and then which entry has the files to be mounted: that for Wasm, for machines like this one,
-    /// or the first.
-    pub(crate) fn entry_of_files(&self) -> Option<&Descriptor> {
-        let here = match std::env::consts::ARCH {
-            "x86_64" => "amd64",
-            "aarch64" => "arm64",
-            other => other,
-        };
-        let fits = |entry: &&Descriptor| {
-            let is_here = |p: &Platform| p.os == "linux" && p.architecture == here;
-            entry.platform.as_ref().is_some_and(is_here)
-        };
-        if let Some(Ok(wasm)) = self.entry() {
-            return Some(wasm);
+    /// Determines the layout, and the role of each blob.
+    pub(crate) fn parts(&self) -> Result<Parts, LayoutError> {
+        let config = self.check_image()?;
+        let (mut programs, mut files): (Vec<_>, Vec<_>) =
+            self.layers.iter().cloned().partition(Descriptor::is_wasm);
+        let count = programs.len();
+        let program = programs.pop().filter(|_| count == 1);
+        // Older versions of Spin store the description as the config.
+        let mut blobs = self.layers.iter().chain([config]);
+        if let Some(description) = blobs.find(|blob| blob.media_type == SPIN_CONFIG) {
+            return Ok(Parts {
+                layout: Layout::Spin,
+                config: None,
+                program,
+                files: Vec::new(),
+                spin: Some(description.clone()),
+            });
         }
-        let mut entries = self.manifests.iter().filter(|_| self.config.is_none());
-        let first = entries.clone().next();
-        entries.find(fits).or(first)
+        if count > 1 {
+            return Err(LayoutError::SeveralPrograms(count));
+        }
+        files.retain(|layer| layer.is_file_system() || layer.title().is_some());
+        let may_hold_wasm = |layer: &Descriptor| {
+            layer.is_file_system() || layer.title().is_some_and(|t| t.ends_with(".wasm"))
+        };
+        if program.is_none() && !files.iter().any(may_hold_wasm) {
+            let types = list(self.layers.iter().map(|l| l.media_type.as_str()));
+            return Err(LayoutError::NoProgram(types));
+        }
+        let layout = match config.media_type.as_str() {
+            _ if program.is_none() && files.iter().any(|l| l.title().is_none()) => {
+                Layout::FileSystem
+            }
+            WASM_CONFIG => Layout::WasmArtifact,
+            LEGACY_CONFIG => Layout::Legacy,
+            _ => Layout::Plain,
+        };
+        let has_config = layout == Layout::FileSystem
+            || matches!(config.media_type.as_str(), IMAGE_CONFIG | DOCKER_CONFIG);
+        Ok(Parts {
+            layout,
+            config: (has_config && config.size > 0).then(|| config.clone()),
+            program,
+            files,
+            spin: None,
+        })
     }
 
-    /// Whether this is an index, and then which entry is for this runtime.
-    pub(crate) fn entry(&self) -> Option<Result<&Descriptor, LayoutError>> {
+    /// Rejects a Linux file system before its layers are downloaded. Without `--platform`, Docker
+    /// labels Wasm images as Linux too; their entrypoint identifies them.
+    pub(crate) fn check_platform(&self, image: &ImageConfig) -> Result<(), LayoutError> {
+        let command = image.config.command_line(&[], &[]);
+        let starts_wasm = command
+            .first()
+            .is_some_and(|word| word.ends_with(".wasm") || word.ends_with("spin.toml"));
+        if image.platform.is_wasm() || starts_wasm || self.annotations.contains_key(VARIANT) {
+            return Ok(());
+        }
+        Err(LayoutError::Linux(image.platform.to_string()))
+    }
+
+    /// For an index, the entries to try, best first: those for Wasm, those without a platform
+    /// (nested indexes, artifacts), and one of another platform.
+    pub(crate) fn entries(&self) -> Option<Result<Vec<Digest>, LayoutError>> {
         if self.config.is_some() || self.manifests.is_empty() {
             return None;
         }
-        let wasm = self
+        let ranked = self
             .manifests
             .iter()
-            .find(|m| m.platform.as_ref().is_some_and(Platform::is_wasm));
-        Some(wasm.ok_or_else(|| {
-            let platforms: Vec<String> = self
-                .manifests
-                .iter()
-                .filter_map(|m| m.platform.as_ref())
-                .map(ToString::to_string)
-                .collect();
-            let shown = list(platforms.iter().map(String::as_str));
-            if platforms.iter().any(|p| p.starts_with("linux/")) {
-                LayoutError::Linux(shown)
-            } else {
-                LayoutError::NoPlatform(shown)
-            }
-        }))
+            .filter_map(|m| Some((m.rank()?, m.digest)));
+        let mut ranked: Vec<_> = ranked.collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.truncate(ranked.partition_point(|(rank, _)| *rank <= 1) + 1);
+        if ranked.is_empty() {
+            let name = |m: &Descriptor| {
+                m.platform
+                    .as_ref()
+                    .map_or_else(|| m.media_type.clone(), Platform::to_string)
+            };
+            let names: Vec<_> = self.manifests.iter().map(name).collect();
+            return Some(Err(LayoutError::NoPlatform(list(
+                names.iter().map(String::as_str),
+            ))));
+        }
+        Some(Ok(ranked.into_iter().map(|(_, digest)| digest).collect()))
     }
 }
 
@@ -338,6 +428,12 @@ mod tests {
             (LEGACY_CONFIG, vec![WASM_LAYER], Layout::Legacy),
             (LEGACY_CONFIG, vec![CONTENT_LAYER], Layout::Legacy),
             (SPIN_CONFIG, vec![CONTENT_LAYER], Layout::Spin),
+            (IMAGE_CONFIG, vec![CONTENT_LAYER, SPIN_CONFIG], Layout::Spin),
+            (
+                IMAGE_CONFIG,
+                vec!["application/vnd.w3c.wasm.module.v1+wasm"],
+                Layout::Plain,
+            ),
             (SPIN_CONFIG, vec![tar, WASM_LAYER], Layout::Spin),
             (
                 "application/vnd.oci.empty.v1+json",
@@ -346,9 +442,9 @@ mod tests {
             ),
         ] {
             let manifest = manifest(config, &layers);
-            let program = manifest.program().unwrap();
-            assert_eq!(program.layout(), expect, "{config} {layers:?}");
-            assert!(matches!(program.layers(), [layer] if is_wasm(layer)));
+            let program = manifest.parts().unwrap();
+            assert_eq!(program.layout, expect, "{config} {layers:?}");
+            assert!(program.program.unwrap().is_wasm());
         }
     }
 
@@ -363,8 +459,9 @@ mod tests {
             ),
             (WASM_CONFIG, vec![], "its layers are: none"),
             (WASM_CONFIG, vec!["a"; 9], "and 5 more"),
+            (IMAGE_CONFIG, vec![TAR_LAYER; 1001], "it has 1001 layers"),
         ] {
-            let error = manifest(config, &layers).program().unwrap_err().to_string();
+            let error = manifest(config, &layers).parts().unwrap_err().to_string();
             assert!(error.contains(expect), "{error}");
         }
     }
@@ -373,71 +470,59 @@ mod tests {
     fn a_file_system_is_for_wasm_if_its_config_says_so() {
         let docker = "application/vnd.docker.image.rootfs.diff.tar.gzip";
         let image = manifest("application/vnd.oci.image.config.v1+json", &[docker]);
-        let Program::InFileSystem { layers, .. } = image.program().unwrap() else {
-            panic!("{image:?}");
-        };
-        assert_eq!(layers, image.layers);
-        let start = |entrypoint: Option<&[&str]>, cmd: Option<&[&str]>| json!({"Entrypoint": entrypoint, "Cmd": cmd});
+        assert_eq!(image.parts().unwrap().files, image.layers);
         for (os, architecture, config, expect) in [
-            (
-                "wasi",
-                "wasm",
-                start(Some(&["/app.wasm"]), None),
-                Ok(Some("/app.wasm")),
-            ),
-            (
-                "wasip1",
-                "wasm",
-                start(None, Some(&["x", "b.wasm"])),
-                Ok(Some("b.wasm")),
-            ),
-            ("wasip1", "wasm", start(None, None), Ok(None)),
-            ("wasip1", "wasm", json!(null), Ok(None)),
+            ("wasi", "wasm", json!({"Entrypoint": ["/app"]}), true),
+            ("wasip1", "wasm", json!(null), true),
+            ("linux", "amd64", json!({"Entrypoint": ["/app.wasm"]}), true),
             (
                 "linux",
                 "amd64",
-                start(Some(&["/app.wasm"]), None),
-                Err("a Linux container image (linux/amd64)"),
+                json!({"Cmd": ["wasmtime", "app.wasm"]}),
+                false,
             ),
-            ("", "", json!(null), Err("a Linux container image")),
+            ("", "", json!(null), false),
         ] {
-            let system = json!({"os": os, "architecture": architecture, "config": config});
-            let system = serde_json::from_value(system).unwrap();
-            match (image.program_file(&system), expect) {
-                (Ok(file), Ok(expect)) => assert_eq!(file.as_deref(), expect),
-                (Err(error), Err(expect)) => assert!(error.to_string().contains(expect), "{error}"),
-                (found, expect) => panic!("{found:?} and not {expect:?}"),
-            }
+            let config = json!({"os": os, "architecture": architecture, "config": config});
+            let checked = image.check_platform(&ImageConfig::deserialize(&config).unwrap());
+            assert_eq!(checked.is_ok(), expect, "{config}");
         }
         let mut marked = image.clone();
         marked.annotations.insert(VARIANT.into(), "compat".into());
-        assert_eq!(marked.program_file(&System::default()), Ok(None));
-        marked.layers = vec![marked.layers[0].clone(); LAYERS_MAX + 1];
-        assert!(marked.program_file(&System::default()).is_err());
+        assert_eq!(marked.check_platform(&ImageConfig::default()), Ok(()));
     }
 
     #[test]
-    fn an_index_names_its_wasm_entry() {
-        let index = |platforms: &[(&str, &str)]| -> Manifest {
-            let manifests: Vec<_> = platforms
-                .iter()
-                .map(|(os, arch)| {
-                    json!({"mediaType": MANIFEST, "digest": Digest::of(os.as_bytes()), "size": 1,
-                           "platform": {"os": os, "architecture": arch}})
-                })
-                .collect();
-            serde_json::from_value(json!({"schemaVersion": 2, "manifests": manifests})).unwrap()
+    fn index_entries_are_tried_wasm_first_and_attestations_never() {
+        let digest = |platform: &&str| Digest::of(platform.as_bytes());
+        let entries = |platforms: &[&str]| {
+            let entry = |name: &&str| {
+                let platform = name
+                    .split_once('/')
+                    .map(|(os, arch)| json!({"os": os, "architecture": arch}));
+                json!({"mediaType": MANIFEST, "digest": digest(name), "size": 1, "platform": platform})
+            };
+            let manifests: Vec<_> = platforms.iter().map(entry).collect();
+            let index = json!({"schemaVersion": 2, "manifests": manifests});
+            Manifest::deserialize(index).unwrap().entries().unwrap()
         };
-        let mixed = index(&[("linux", "amd64"), ("wasip1", "wasm")]);
         assert_eq!(
-            mixed.entry().unwrap().unwrap().digest,
-            Digest::of(b"wasip1")
+            entries(&[
+                "unknown/unknown",
+                "windows/amd64",
+                "linux/mips",
+                "none",
+                "wasip1/wasm"
+            ]),
+            Ok(["wasip1/wasm", "none", "linux/mips"]
+                .iter()
+                .map(digest)
+                .collect())
         );
-        let linux = index(&[("linux", "amd64"), ("linux", "arm64")]);
-        let error = linux.entry().unwrap().unwrap_err();
-        assert_eq!(error, LayoutError::Linux("linux/amd64, linux/arm64".into()));
-        let other = index(&[("windows", "amd64")]).entry().unwrap().unwrap_err();
-        assert_eq!(other, LayoutError::NoPlatform("windows/amd64".into()));
-        assert!(manifest(WASM_CONFIG, &[WASM_LAYER]).entry().is_none());
+        assert_eq!(
+            entries(&["unknown/unknown"]),
+            Err(LayoutError::NoPlatform("unknown/unknown".into()))
+        );
+        assert!(manifest(WASM_CONFIG, &[WASM_LAYER]).entries().is_none());
     }
 }

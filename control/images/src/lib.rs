@@ -6,11 +6,12 @@
 //! `kube::Client`, since the registry is served on the API port, behind the same authentication.
 //! [`Puller`] reads images of any registry, with what a [`Keyring`] has for it.
 //!
-//! What an image is follows the CNCF layout for Wasm artifacts
-//! (<https://tag-runtime.cncf.io/wgs/wasm/deliverables/wasm-oci-artifact/>): a manifest whose config is
-//! `application/vnd.wasm.config.v0+json` and whose one layer is `application/wasm`.
+//! An image is a single Wasm binary, a file system or a Spin application ([`Layout`]). [`Found::unpack`]
+//! turns any of them into a [`Bundle`] on disk.
 
+mod bundle;
 mod client;
+mod config;
 mod contents;
 mod credentials;
 mod digest;
@@ -20,22 +21,28 @@ mod files;
 pub mod fuzz;
 mod layout;
 mod needs;
+mod package;
 mod reference;
 mod registry;
-mod unpack;
-mod zstd;
+mod rootfs;
+mod spin;
 
+pub use bundle::{Bundle, ProgramError};
 pub use client::{
     Found, FoundFiles, ImageClient, ImageError, Inspected, Listed, Opened, Pulled, Puller, Pushed,
+    names_server,
 };
+pub use config::{RunConfig, SearchPath};
 pub use contents::{Contents, Kind, NotWasm};
 pub use credentials::{Credential, Keyring};
 pub use digest::Digest;
 pub use files::{Entry, Files};
 pub use layout::{Layout, LayoutError};
 pub use needs::{Needs, world};
+pub use package::Package;
 pub use reference::{Reference, ReferenceError, Version};
 pub use registry::{
     Alone, BlobStream, Catalog, CatalogError, HttpSiblings, Limits, OpenError, Registry,
     SiblingBody, SiblingError, Siblings, Stored, Swap,
 };
+pub use spin::SpinBundle;

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::ImageError;
 use super::error::About;
 use super::read::{Reader, SMALL_BYTES_MAX, Via};
-use crate::layout::{Descriptor, Manifest};
+use crate::layout::{Layer, Manifest};
 use crate::{Digest, Reference, Version};
 
 /// One request, answer included. Half a gigabyte in that time is 2 MB/s.
@@ -63,28 +63,15 @@ impl Call<'_> {
     }
 
     /// Uploads a blob unless the registry has it.
-    pub(super) async fn put_blob(
-        &self,
-        name: &str,
-        media_type: &str,
-        bytes: Bytes,
-    ) -> Result<Descriptor, ImageError> {
-        let digest = Digest::of(&bytes);
-        let descriptor = Descriptor {
-            media_type: media_type.to_owned(),
-            digest,
-            size: bytes.len() as u64,
-            platform: None,
-            annotations: std::collections::BTreeMap::new(),
-        };
-        let encoded = encode(&Version::Digest(digest));
+    pub(super) async fn put_blob(&self, name: &str, blob: Layer) -> Result<(), ImageError> {
+        let encoded = encode(&Version::Digest(blob.descriptor.digest));
         let head = Request::builder()
             .method(Method::HEAD)
             .uri(format!("/v2/{name}/blobs/{encoded}"));
         let there = [StatusCode::OK, StatusCode::NOT_FOUND];
         let found = self.send(head, Bytes::new(), &there).await?;
         if found.status() == StatusCode::OK {
-            return Ok(descriptor);
+            return Ok(());
         }
         let post = Request::post(format!("/v2/{name}/blobs/uploads/"));
         let begun = self
@@ -101,8 +88,8 @@ impl Call<'_> {
         let separator = if location.contains('?') { '&' } else { '?' };
         let put = Request::put(format!("{location}{separator}digest={encoded}"))
             .header(CONTENT_TYPE, "application/octet-stream");
-        self.send(put, bytes, &[StatusCode::CREATED]).await?;
-        Ok(descriptor)
+        self.send(put, blob.content, &[StatusCode::CREATED]).await?;
+        Ok(())
     }
 
     /// The manifest under a name, with its own digest; an index stays one.

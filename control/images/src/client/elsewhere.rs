@@ -14,18 +14,20 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_auth::parser::ChallengeParser;
 use http_body_util::{BodyExt, Limited};
 use parking_lot::Mutex;
 use reqwest::redirect::Policy;
 use reqwest::{RequestBuilder, Url};
+use rustls::pki_types::CertificateDer;
 use serde::Deserialize;
 use tokio::sync::OnceCell;
 
 use super::ImageError;
 use super::error::{About, chain};
 use super::read::{ANSWER_TIMEOUT, ReplyBody};
+use super::throttle::{Account, Throttle};
 use crate::Reference;
 use crate::credentials::Credential;
 
@@ -34,6 +36,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const REDIRECTS_MAX: usize = 5;
 /// A token is a few kilobytes.
 const TOKEN_BYTES_MAX: usize = 256 << 10;
+/// A request waits for a `Retry-After` up to this long. With a longer one it fails without being sent.
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
+const RETRIES_MAX: usize = 2;
 const USER_AGENT: &str = concat!("euston/", env!("CARGO_PKG_VERSION"));
 
 /// The way to all registries of others. Clones share connections.
@@ -43,6 +48,7 @@ pub(super) struct Elsewhere {
     http: Arc<OnceCell<reqwest::Client>>,
     /// `HOST[:PORT]` of registries that are spoken to without TLS.
     plain: Arc<[String]>,
+    throttle: Arc<Throttle>,
 }
 
 impl Elsewhere {
@@ -50,6 +56,7 @@ impl Elsewhere {
         Self {
             http: Arc::default(),
             plain: plain.into(),
+            throttle: Arc::default(),
         }
     }
 
@@ -73,6 +80,7 @@ impl Elsewhere {
             plain,
             credential,
             authorization: Mutex::default(),
+            throttle: self.throttle.clone(),
         })
     }
 }
@@ -100,7 +108,7 @@ fn api_host(host: &str) -> &str {
 }
 
 /// Whether a registry is on this machine, where there is nobody to listen.
-fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     let name = match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or(rest),
         None => host.split(':').next().unwrap_or(host),
@@ -109,9 +117,16 @@ fn is_loopback(host: &str) -> bool {
 }
 
 fn client() -> Result<reqwest::Client, String> {
+    // Without system certificates, plain HTTP registries still work.
+    let roots = rustls_native_certs::load_native_certs().certs;
+    client_builder(roots)?.build().map_err(|e| chain(&e))
+}
+
+pub(super) fn client_builder(
+    trusted: Vec<CertificateDer<'_>>,
+) -> Result<reqwest::ClientBuilder, String> {
     let mut roots = rustls::RootCertStore::empty();
-    // A machine without certificates still reaches plain registries; of others it is told "unknown issuer".
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots.add_parsable_certificates(trusted);
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let tls = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -129,14 +144,12 @@ fn client() -> Result<reqwest::Client, String> {
             attempt.follow()
         }
     });
-    reqwest::Client::builder()
+    Ok(reqwest::Client::builder()
         .tls_backend_preconfigured(tls)
         .redirect(redirects)
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(ANSWER_TIMEOUT)
-        .user_agent(USER_AGENT)
-        .build()
-        .map_err(|e| chain(&e))
+        .user_agent(USER_AGENT))
 }
 
 /// What a registry gets to see of one caller.
@@ -148,17 +161,19 @@ pub(super) struct Session {
     credential: Option<Credential>,
     /// What the last challenge was answered with.
     authorization: Mutex<Option<HeaderValue>>,
+    throttle: Arc<Throttle>,
 }
 
 impl Session {
-    /// Asks, and where it is asked back who is asking, answers that and asks again.
-    pub(super) async fn get(
+    /// Sends a request, and repeats it with authorization after a challenge.
+    pub(super) async fn request(
         &self,
+        method: &Method,
         path: &str,
         accept: Option<&str>,
         about: &About,
     ) -> Result<Response<ReplyBody>, ImageError> {
-        let first = self.once(path, accept, about).await?;
+        let first = self.once(method, path, accept, about).await?;
         if first.status() != StatusCode::UNAUTHORIZED {
             return Ok(first);
         }
@@ -178,16 +193,19 @@ impl Session {
         let mut answer = HeaderValue::try_from(answer).map_err(|e| about.damaged(e))?;
         answer.set_sensitive(true);
         *self.authorization.lock() = Some(answer);
-        self.once(path, accept, about).await
+        self.once(method, path, accept, about).await
     }
 
     async fn once(
         &self,
+        method: &Method,
         path: &str,
         accept: Option<&str>,
         about: &About,
     ) -> Result<Response<ReplyBody>, ImageError> {
-        let mut request = self.http.get(format!("{}{path}", self.base));
+        let mut request = self
+            .http
+            .request(method.clone(), format!("{}{path}", self.base));
         if let Some(accept) = accept {
             request = request.header(ACCEPT, accept);
         }
@@ -196,7 +214,7 @@ impl Session {
             // It is not taken along to other hosts.
             request = request.header(AUTHORIZATION, value);
         }
-        send(request, about).await
+        self.send(request, about).await
     }
 
     /// A token of the place that the registry names.
@@ -247,7 +265,7 @@ impl Session {
                 _ => request,
             }
         };
-        let response = send(request, about).await?;
+        let response = self.send(request, about).await?;
         let status = response.status();
         let body = Limited::new(response.into_body(), TOKEN_BYTES_MAX).collect();
         let body = body.await.map_err(|e| about.transport(e))?.to_bytes();
@@ -266,13 +284,37 @@ impl Session {
             .and_then(|answer| answer.token.or(answer.access_token))
             .ok_or_else(|| about.damaged(format!("{realm} answered without a token")))
     }
-}
 
-async fn send(request: RequestBuilder, about: &About) -> Result<Response<ReplyBody>, ImageError> {
-    let sent = request.send().await;
-    let response = sent.map_err(|e| about.transport(Box::new(e)))?;
-    let response = Response::<reqwest::Body>::from(response);
-    Ok(response.map(|body| body.map_err(std::io::Error::other).boxed_unsync()))
+    /// Sends a request, honouring `Retry-After`.
+    async fn send(
+        &self,
+        mut request: RequestBuilder,
+        about: &About,
+    ) -> Result<Response<ReplyBody>, ImageError> {
+        let account: Account = (self.base.clone(), self.credential.clone());
+        let mut retries = 0;
+        loop {
+            if let Some((status, delay)) = self.throttle.remaining(&account) {
+                if delay > RETRY_WAIT_MAX {
+                    let message = format!("next attempt in {} s (Retry-After)", delay.as_secs());
+                    return Err(about.refused(status, message.as_bytes()));
+                }
+                tokio::time::sleep(delay).await;
+            }
+            let retry = request.try_clone().filter(|_| retries < RETRIES_MAX);
+            let sent = request.send().await;
+            let response = sent.map_err(|e| about.transport(Box::new(e)))?;
+            let limited = self
+                .throttle
+                .observe(&account, response.status(), response.headers());
+            let Some(retry) = retry.filter(|_| limited) else {
+                let response = Response::<reqwest::Body>::from(response);
+                return Ok(response.map(|body| body.map_err(std::io::Error::other).boxed_unsync()));
+            };
+            request = retry;
+            retries += 1;
+        }
+    }
 }
 
 fn basic(user: &str, password: &str) -> String {

@@ -1,35 +1,35 @@
 //! Pushing to the cluster's registry through a `kube::Client`, and pulling from there and elsewhere.
 //!
 //! ```text
-//! Puller -> elsewhere (who asks?) -> read (manifest, program) -> arriving (hashed) -> unpack -> a file
+//! puller -> found (index, layout) -> read (manifests, blobs) -> arriving (verified) -> a file or bundle
 //! ```
 
 mod arriving;
 mod call;
+mod cluster_hosts;
 mod elsewhere;
 mod error;
+mod found;
 mod puller;
+mod push;
 mod read;
+mod throttle;
 
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
 use http::{Request, StatusCode};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-use crate::contents::{Contents, Kind};
-use crate::layout::{Layout, MANIFEST, Manifest, WASM_CONFIG, WASM_LAYER};
+use crate::contents::Contents;
+use crate::layout::{CREATED, Layout};
 use crate::{Digest, Reference, Version};
 use call::{Call, encode};
+pub use cluster_hosts::names_server;
 pub(crate) use elsewhere::is_docker_hub;
 use error::About;
 pub use error::ImageError;
+pub use found::{Found, FoundFiles};
 pub use puller::{Opened, Puller};
-pub use read::{Found, FoundFiles};
 use read::{Reader, Via};
-
-/// When the image was pushed, RFC 3339.
-const CREATED: &str = "org.opencontainers.image.created";
 
 /// A pushed image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -120,52 +120,8 @@ impl ImageClient {
             about: about(action, reference.to_string()),
             name: reference.name.clone(),
         };
-        reader.find(&reference.version).await
-    }
-
-    /// Pushes a Wasm binary as `name`, for example `app:v1`.
-    ///
-    /// # Errors
-    /// When the name is not a tag of the built-in registry, the bytes are not Wasm, or the registry
-    /// cannot be reached or refuses.
-    pub async fn push(&self, name: &str, wasm: Bytes) -> Result<Pushed, ImageError> {
-        let reference = built_in(name)?;
-        let contents = Contents::read(&wasm).map_err(|source| ImageError::NotWasm {
-            reference: reference.to_string(),
-            source,
-        })?;
-        let call = self.call("push", &reference);
-        let Version::Tag(tag) = &reference.version else {
-            return Err(call
-                .about
-                .damaged("an image is pushed to a tag, not to a digest"));
-        };
-        let layer = call.put_blob(&reference.name, WASM_LAYER, wasm).await?;
-        let now = jiff::Timestamp::now();
-        let now = now.round(jiff::Unit::Second).unwrap_or(now).to_string();
-        let config = config_json(&contents, &layer.digest, &now);
-        let config = Bytes::from(config.to_string());
-        let config = call.put_blob(&reference.name, WASM_CONFIG, config).await?;
-        let manifest = Manifest {
-            schema_version: 2,
-            media_type: Some(MANIFEST.to_owned()),
-            config: Some(config),
-            layers: vec![layer.clone()],
-            manifests: Vec::new(),
-            subject: None,
-            annotations: [(CREATED.to_owned(), now)].into(),
-        };
-        let manifest = serde_json::to_vec(&manifest).map_err(|e| call.about.damaged(e))?;
-        let manifest = Bytes::from(manifest);
-        let digest = Digest::of(&manifest);
-        let path = format!("/v2/{}/manifests/{tag}", reference.name);
-        let put = Request::put(path).header(CONTENT_TYPE, MANIFEST);
-        call.send(put, manifest, &[StatusCode::CREATED]).await?;
-        Ok(Pushed {
-            reference: reference.to_string(),
-            digest,
-            size: layer.size,
-        })
+        let top = reader.manifest(&reference.version).await?;
+        Found::select(reader, top).await
     }
 
     /// Fetches the program that `reference` names.
@@ -270,24 +226,6 @@ fn about(action: &'static str, reference: String) -> About {
         host: None,
         known: false,
     }
-}
-
-/// The config blob of the CNCF layout.
-fn config_json(contents: &Contents, layer: &Digest, now: &str) -> serde_json::Value {
-    let mut config = json!({
-        "created": now,
-        "architecture": "wasm",
-        "os": match contents.kind { Kind::Module => "wasip1", Kind::Component => "wasip2" },
-        "layerDigests": [layer],
-    });
-    if contents.kind == Kind::Component {
-        config["component"] = json!({
-            "imports": contents.imports,
-            "exports": contents.exports,
-            "target": null,
-        });
-    }
-    config
 }
 
 fn built_in(text: &str) -> Result<Reference, ImageError> {

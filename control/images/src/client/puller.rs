@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use http::StatusCode;
+
+use super::cluster_hosts::ClusterHosts;
 use super::elsewhere::{Elsewhere, repository};
 use super::error::About;
 use super::read::{Reader, Via};
@@ -17,6 +20,7 @@ const TRIES_MAX: usize = 8;
 #[derive(Clone)]
 pub struct Puller {
     cluster: Option<kube::Client>,
+    cluster_hosts: Option<ClusterHosts>,
     elsewhere: Elsewhere,
 }
 
@@ -42,7 +46,53 @@ impl Puller {
     pub fn new(cluster: Option<kube::Client>, plain_http: Vec<String>) -> Self {
         Self {
             cluster,
+            cluster_hosts: None,
             elsewhere: Elsewhere::new(plain_http),
+        }
+    }
+
+    /// Also uses the cluster's registry for names whose host is one of `server_urls` (see
+    /// [`names_server`](crate::names_server)) or has a certificate from the CA in `ca_pem`.
+    #[must_use]
+    pub fn with_cluster_hosts(
+        self,
+        server_urls: Arc<dyn Fn() -> Vec<String> + Send + Sync>,
+        ca_pem: &str,
+    ) -> Self {
+        let cluster_hosts = Some(ClusterHosts {
+            server_urls,
+            ca_pem: ca_pem.into(),
+        });
+        Self {
+            cluster_hosts,
+            ..self
+        }
+    }
+
+    /// The digest that a name points to, and the credential that was accepted. This is a HEAD
+    /// request, which does not count against pull quotas. `None` means that [`Puller::find`] is
+    /// needed: the registry does not support HEAD, or reports an error, which HEAD cannot explain.
+    ///
+    /// # Errors
+    /// When the registry cannot be reached, or limits the request rate.
+    pub async fn resolve(
+        &self,
+        action: &'static str,
+        reference: &Reference,
+        keyring: &Keyring,
+    ) -> Result<Option<(Digest, Option<Credential>)>, ImageError> {
+        let head = |reader: Reader| async move { reader.digest(&reference.version).await };
+        match self.request(action, reference, keyring, head).await {
+            Ok((_, digest, credential)) => Ok(digest.map(|digest| (digest, credential))),
+            Err(
+                error @ (ImageError::Transport { .. }
+                | ImageError::Damaged { .. }
+                | ImageError::Refused {
+                    status: StatusCode::TOO_MANY_REQUESTS,
+                    ..
+                }),
+            ) => Err(error),
+            Err(_) => Ok(None),
         }
     }
 
@@ -59,7 +109,7 @@ impl Puller {
         keyring: &Keyring,
     ) -> Result<Opened, ImageError> {
         let (reader, top, credential) = self.open(action, reference, keyring).await?;
-        let found = reader.program(top).await?;
+        let found = Found::select(reader, top).await?;
         Ok(Opened { found, credential })
     }
 
@@ -74,7 +124,7 @@ impl Puller {
         keyring: &Keyring,
     ) -> Result<(FoundFiles, Option<Credential>), ImageError> {
         let (reader, top, credential) = self.open(action, reference, keyring).await?;
-        Ok((reader.files(top).await?, credential))
+        Ok((FoundFiles::select(reader, top).await?, credential))
     }
 
     /// What a name points to, with what opened it.
@@ -84,24 +134,69 @@ impl Puller {
         reference: &Reference,
         keyring: &Keyring,
     ) -> Result<(Reader, (Digest, Manifest), Option<Credential>), ImageError> {
+        let get = |reader: Reader| async move { reader.manifest(&reference.version).await };
+        self.request(action, reference, keyring, get).await
+    }
+
+    /// Sends the first request for an image to the registry that its name means.
+    async fn request<T, F: Future<Output = Result<T, ImageError>>>(
+        &self,
+        action: &'static str,
+        reference: &Reference,
+        keyring: &Keyring,
+        send: impl Fn(Reader) -> F,
+    ) -> Result<(Reader, T, Option<Credential>), ImageError> {
         let about = About {
             action,
             reference: reference.to_string(),
             host: reference.host.clone(),
             known: false,
         };
-        let Some(host) = &reference.host else {
-            let Some(cluster) = &self.cluster else {
-                return Err(about.damaged("it is in a cluster's registry, and no cluster is found"));
-            };
-            let reader = Reader {
-                via: Via::Cluster(cluster.clone()),
-                about,
-                name: reference.name.clone(),
-            };
-            let top = reader.manifest(&reference.version).await?;
-            return Ok((reader, top, None));
+        let hosts = self.cluster_hosts.as_ref();
+        if let Some(host) = &reference.host
+            && !hosts.is_some_and(|hosts| hosts.is_known(host))
+        {
+            let result = self
+                .request_external(&about, host, reference, keyring, &send)
+                .await;
+            // Treated as an external registry, an API server fails at the TLS level.
+            let unreachable = matches!(
+                result,
+                Err(ImageError::Transport { .. }
+                    | ImageError::Refused {
+                        status: StatusCode::BAD_REQUEST,
+                        ..
+                    })
+            );
+            match hosts {
+                Some(hosts) if unreachable && hosts.has_cluster_certificate(host).await => {}
+                _ => return result,
+            }
+        }
+        let Some(cluster) = &self.cluster else {
+            return Err(about.damaged("it is in a cluster's registry, and no cluster is found"));
         };
+        let reader = Reader {
+            via: Via::Cluster(cluster.clone()),
+            about: About {
+                host: None,
+                ..about
+            },
+            name: reference.name.clone(),
+        };
+        let response = send(reader.clone()).await?;
+        Ok((reader, response, None))
+    }
+
+    /// Tries the keyring's credentials until one is accepted.
+    async fn request_external<T, F: Future<Output = Result<T, ImageError>>>(
+        &self,
+        about: &About,
+        host: &str,
+        reference: &Reference,
+        keyring: &Keyring,
+        send: &impl Fn(Reader) -> F,
+    ) -> Result<(Reader, T, Option<Credential>), ImageError> {
         let name = repository(reference);
         let mut tries: Vec<_> = keyring.find(reference).into_iter().map(Some).collect();
         if tries.is_empty() {
@@ -120,7 +215,7 @@ impl Puller {
                 },
                 name: name.clone(),
             };
-            match reader.manifest(&reference.version).await {
+            match send(reader.clone()).await {
                 Err(error) if error.is_denied() && tries.peek().is_some() => {}
                 top => return Ok((reader, top?, credential)),
             }

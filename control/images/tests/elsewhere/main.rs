@@ -4,6 +4,9 @@
 // clippy.toml exempts test functions; these are their helpers.
 #![allow(clippy::unwrap_used)]
 
+mod protocol;
+mod spin;
+
 use std::io::Write;
 use std::net::SocketAddr;
 

@@ -1,0 +1,121 @@
+//! An image assembled in memory, ready to push.
+
+use bytes::Bytes;
+use euston_spin::Project;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::contents::{Contents, Kind, NotWasm};
+use crate::layout::{CREATED, IMAGE_CONFIG, Layer, MANIFEST, WASM_CONFIG, WASM_LAYER};
+use crate::{Digest, spin};
+
+/// An image in memory. Unless it is [dated](Self::dated), its digest depends only on its content.
+#[derive(Clone)]
+pub struct Package {
+    layers: Vec<Layer>,
+    config_type: &'static str,
+    config: Value,
+    created: Option<String>,
+}
+
+impl std::fmt::Debug for Package {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Package").field(&self.digest()).finish()
+    }
+}
+
+impl Package {
+    /// A CNCF Wasm artifact. `oras pull` writes the binary to `file_name`.
+    ///
+    /// # Errors
+    /// When the bytes are not a Wasm binary.
+    pub fn wasm(file_name: &str, wasm: Bytes) -> Result<Self, NotWasm> {
+        let contents = Contents::read(&wasm)?;
+        let layer = Layer::new(WASM_LAYER, wasm).titled(file_name);
+        let mut config = json!({
+            "created": Timestamp::UNIX_EPOCH,
+            "architecture": "wasm",
+            "os": match contents.kind { Kind::Module => "wasip1", Kind::Component => "wasip2" },
+            "layerDigests": [layer.descriptor.digest],
+        });
+        if contents.kind == Kind::Component {
+            config["component"] = json!({
+                "imports": contents.imports,
+                "exports": contents.exports,
+                "target": null,
+            });
+        }
+        Ok(Self {
+            layers: vec![layer],
+            config_type: WASM_CONFIG,
+            config,
+            created: None,
+        })
+    }
+
+    /// A Spin application in the layout of `spin registry push`. Hashes all its files.
+    ///
+    /// # Errors
+    /// When the project has pending downloads.
+    pub fn spin(project: &Project) -> std::io::Result<Self> {
+        let layers = spin::layers(project)?;
+        let description = layers.last().map(|layer| layer.descriptor.digest);
+        let config = json!({
+            "architecture": "wasm",
+            "os": "wasip1",
+            "rootfs": {"type": "layers", "diff_ids": []},
+            "config": {"Labels": {"com.fermyon.spin.lockedAppDigest": description}},
+        });
+        Ok(Self {
+            layers,
+            config_type: IMAGE_CONFIG,
+            config,
+            created: None,
+        })
+    }
+
+    /// Records the current time as the time of creation.
+    #[must_use]
+    pub fn dated(mut self) -> Self {
+        self.created = Some(format!("{:.0}", Timestamp::now()));
+        self.config["created"] = json!(self.created);
+        self
+    }
+
+    /// The digest of its manifest.
+    pub fn digest(&self) -> Digest {
+        Digest::of(&self.manifest())
+    }
+
+    /// Bytes of all layers.
+    pub fn size(&self) -> u64 {
+        self.layers.iter().map(|layer| layer.descriptor.size).sum()
+    }
+
+    /// The layers and the config.
+    pub(crate) fn blobs(&self) -> Vec<Layer> {
+        self.layers
+            .iter()
+            .cloned()
+            .chain([self.config_blob()])
+            .collect()
+    }
+
+    pub(crate) fn manifest(&self) -> Bytes {
+        let layers: Vec<_> = self.layers.iter().map(|layer| &layer.descriptor).collect();
+        let mut manifest = json!({
+            "schemaVersion": 2,
+            "mediaType": MANIFEST,
+            "config": self.config_blob().descriptor,
+            "layers": layers,
+        });
+        if let Some(created) = &self.created {
+            manifest["annotations"] = json!({CREATED: created});
+        }
+        manifest.to_string().into()
+    }
+
+    fn config_blob(&self) -> Layer {
+        Layer::new(self.config_type, self.config.to_string().into())
+    }
+}
