@@ -4,74 +4,58 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use euston_images::{
-    Contents, Digest, Inspected, Keyring, Kind, Layout, Needs, Puller, Reference, world,
-};
+use euston_images::{Bundle, Digest, Keyring, Layout, Puller, Reference};
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, ListParams};
-use serde::Serialize;
 
-use crate::output;
+use super::check::SpinReport;
+use super::report::{Compiled, Guest, Report, Start};
+use super::source::{self, Source};
 
 /// For what nodes say of an image, which is not what was asked for in the first place.
 const NODES_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// All that is known of an image.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Report {
-    reference: String,
-    /// Of the manifest; of a file, its own.
-    digest: Digest,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    layout: Option<Layout>,
-    size: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    compiled: Option<Compiled>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    created: Option<String>,
-    world: Option<String>,
-    #[serde(flatten)]
-    contents: Contents,
-    needs: Needs,
-}
-
-/// Its code on nodes that have it.
-#[derive(Serialize)]
-struct Compiled {
-    bytes: u64,
-    nodes: Vec<String>,
-}
-
-/// What is meant: a file where it looks like one and there is one.
+/// The path that `name` means, if it looks like a path and exists.
 pub(super) fn file(name: &str) -> Option<PathBuf> {
     let path = Path::new(name);
-    let looks = name.starts_with(['.', '/', '~']) || path.extension().is_some_and(|e| e == "wasm");
-    (looks && path.is_file()).then(|| path.to_owned())
+    let looks = name.starts_with(['.', '/', '~'])
+        || [".wasm", ".toml", "/"]
+            .iter()
+            .any(|end| name.ends_with(end));
+    (looks && path.exists()).then(|| path.to_owned())
 }
 
-/// Reads a file.
+/// Reads a Wasm binary or a Spin project.
 ///
 /// # Errors
-/// When it cannot be read, or is no Wasm binary.
+/// When it cannot be read or is malformed.
 pub(super) async fn of_file(path: &Path) -> anyhow::Result<Report> {
-    let shown = path.display();
-    let wasm = super::read(path)
-        .await
-        .with_context(|| format!("cannot inspect {shown}"))?;
-    let contents = Contents::read(&wasm).with_context(|| format!("cannot inspect {shown}"))?;
-    let inspected = Inspected {
-        reference: shown.to_string(),
-        digest: Digest::of(&wasm),
-        // Not shown: it is no image yet.
-        layout: Layout::Plain,
-        size: wasm.len() as u64,
-        created: None,
-        contents,
+    let reference = path.display().to_string();
+    let read = async {
+        if source::is_spin_project(path)
+            && let Source {
+                package,
+                verdict,
+                spin: Some(spin),
+                ..
+            } = Source::load(path).await?
+        {
+            return anyhow::Ok((package.digest(), Guest::of_spin(verdict, spin)));
+        }
+        let wasm = source::read(path).await?;
+        Ok((Digest::of(&wasm), Guest::of_wasm(&wasm)?))
     };
+    let (digest, guest) = read
+        .await
+        .with_context(|| format!("cannot inspect {reference}"))?;
     Ok(Report {
+        reference,
+        digest,
         layout: None,
-        ..Report::new(inspected)
+        compiled: None,
+        created: None,
+        start: None,
+        guest,
     })
 }
 
@@ -87,12 +71,43 @@ pub(super) async fn of_image(
     let opened = puller
         .find("inspect image", reference, &docker_logins())
         .await?;
-    let mut report = Report::new(opened.found.inspect().await?);
+    let (found, dir) = (opened.found, tempfile::tempdir()?);
+    let bundle = found.unpack(dir.path()).await?;
+    let config = bundle.config().clone();
+    let mut report = Report {
+        reference: reference.to_string(),
+        digest: found.digest(),
+        layout: Some(bundle.spin().map_or(found.layout(), |_| Layout::Spin)),
+        compiled: None,
+        created: found.created().map(str::to_owned),
+        start: Some(Start {
+            entrypoint: config.entrypoint,
+            cmd: config.cmd,
+            env: config.env,
+            working_dir: config.working_dir,
+            programs: bundle.programs(),
+        }),
+        guest: guest(&bundle).with_context(|| format!("cannot inspect image {reference}"))?,
+    };
     if let Some(client) = cluster {
         let id = format!("{}@{}", reference.repository(), report.digest);
-        report.compiled = compiled(client, &id, report.size).await;
+        report.compiled = compiled(client, &id, bundle.bytes()).await;
     }
     Ok(report)
+}
+
+fn guest(bundle: &Bundle) -> anyhow::Result<Guest> {
+    if let Some(spin) = bundle.spin() {
+        let report = SpinReport::new(spin.app(), |source| spin.read_wasm(source));
+        return Ok(Guest::of_spin(report.verdict(), report));
+    }
+    match bundle.default_program() {
+        Ok(file) => Ok(Guest::of_wasm(&std::fs::read(file)?)?),
+        Err(error) if bundle.programs().is_empty() => Err(error.into()),
+        Err(error) => Ok(Guest::missing(format!(
+            "{error}; set the container's command to one of its programs"
+        ))),
+    }
 }
 
 fn docker_logins() -> Keyring {
@@ -142,70 +157,10 @@ fn compiled_on(nodes: Vec<Node>, id: &str, size: u64) -> Option<Compiled> {
     (!found.nodes.is_empty()).then_some(found)
 }
 
-impl Report {
-    fn new(inspected: Inspected) -> Self {
-        Self {
-            reference: inspected.reference,
-            digest: inspected.digest,
-            layout: Some(inspected.layout),
-            size: inspected.size,
-            compiled: None,
-            created: inspected.created,
-            world: world(&inspected.contents),
-            needs: Needs::of(&inspected.contents),
-            contents: inspected.contents,
-        }
-    }
-
-    /// For people.
-    pub(super) fn text(&self) -> String {
-        let kind = match self.contents.kind {
-            Kind::Component => "component (WASI 0.2 or later)",
-            Kind::Module => "core module (WASI 0.1)",
-        };
-        let world = self.world.as_deref();
-        let mut text = format!(
-            "Name:      {}\nDigest:    {}\nKind:      {kind}\nWorld:     {}\nSize:      {}\n",
-            self.reference,
-            self.digest,
-            world.unwrap_or("none that nodes run by itself"),
-            output::size(self.size),
-        );
-        if let Some(compiled) = &self.compiled {
-            let size = output::size(compiled.bytes);
-            text += &format!("Compiled:  {size} on {}\n", compiled.nodes.join(", "));
-        }
-        if let Some(created) = &self.created {
-            text += &format!("Created:   {created}\n");
-        }
-        let mut section = |title: &str, lines: &[&str]| {
-            text += title;
-            text += ":\n";
-            if lines.is_empty() {
-                text += "  <none>\n";
-            }
-            for line in lines {
-                text += &format!("  {line}\n");
-            }
-        };
-        section("It can", &self.needs.capabilities);
-        if !self.needs.others.is_empty() {
-            let title = "It also needs, and WASI does not have";
-            section(title, &lines(&self.needs.others));
-        }
-        section("Imports", &lines(&self.contents.imports));
-        section("Exports", &lines(&self.contents.exports));
-        text
-    }
-}
-
-fn lines(names: &[String]) -> Vec<&str> {
-    names.iter().map(String::as_str).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::output;
     use serde_json::json;
 
     #[tokio::test]
@@ -227,6 +182,7 @@ mod tests {
         for expect in [
             "World:     wasi_snapshot_preview1 command\n",
             "Size:      37 B\n",
+            "Runnable:  no\nIt cannot run:\n",
             "It can:\n  <none>\n",
             "It also needs, and WASI does not have:\n  env.f\n",
             "Exports:\n  _start\n",

@@ -1,19 +1,29 @@
 //! `euston image`
 
+mod check;
 mod inspect;
+mod report;
+mod source;
 
 use std::path::Path;
 
-use anyhow::{Context, bail};
-use bytes::Bytes;
-use euston_images::{ImageClient, Listed, Pushed, Reference};
+use anyhow::Context;
+use euston_images::{ImageClient, Listed, Pushed, Reference, names_server};
+use serde::Serialize;
 use serde_json::json;
 
 use crate::args::{Format, Global, ImageCommand};
 use crate::{cluster, output};
+pub(crate) use source::Source;
 
-/// The registry's own bound; a larger file is not read into memory first.
-const FILE_BYTES_MAX: u64 = 512 << 20;
+/// The output of `image push`.
+#[derive(Serialize)]
+struct PushReport {
+    #[serde(flatten)]
+    pushed: Pushed,
+    #[serde(flatten)]
+    verdict: check::Verdict,
+}
 
 /// Runs an image command against the cluster that is found.
 ///
@@ -25,8 +35,17 @@ pub(crate) async fn run(command: ImageCommand, global: &Global) -> anyhow::Resul
     }
     let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
     let images = ImageClient::new(client);
-    let done = execute(command, &images, global.output).await;
+    let done = execute(command, &images, &url, global.output).await;
     done.map_err(|e| in_cluster(&e, &url))
+}
+
+/// An image name without its host, if that host is the cluster at `url`.
+fn local_name<'a>(name: &'a str, url: &str) -> &'a str {
+    let host = name.parse::<Reference>().ok().and_then(|name| name.host);
+    match name.split_once('/') {
+        Some((_, rest)) if host.is_some_and(|host| names_server(&host, url)) => rest,
+        _ => name,
+    }
 }
 
 /// The failure first, and then where it happened.
@@ -38,8 +57,11 @@ async fn inspect(name: &str, global: &Global) -> anyhow::Result<()> {
     let report = if let Some(file) = inspect::file(name) {
         inspect::of_file(&file).await?
     } else {
-        let reference: Reference = name.parse()?;
         let cluster = cluster::connect(global.kubeconfig.as_deref()).await;
+        let name = cluster
+            .as_ref()
+            .map_or(name, |(_, url)| local_name(name, url));
+        let reference: Reference = name.parse()?;
         if reference.host.is_some() {
             // A cluster only adds to what is known.
             inspect::of_image(&reference, cluster.ok().map(|(client, _)| client)).await?
@@ -58,13 +80,15 @@ async fn inspect(name: &str, global: &Global) -> anyhow::Result<()> {
 async fn execute(
     command: ImageCommand,
     images: &ImageClient,
+    url: &str,
     format: Format,
 ) -> anyhow::Result<()> {
     match command {
         ImageCommand::Push { file, name } => {
-            let pushed = push(images, &file, &name).await?;
+            let report = check_and_push(images, &file, local_name(&name, url)).await?;
+            let pushed = &report.pushed;
             match format {
-                Format::Json => output::json(&pushed),
+                Format::Json => output::json(&report),
                 Format::Text => output::text(&format!(
                     "{} pushed: {}, {}\n",
                     pushed.reference,
@@ -83,7 +107,7 @@ async fn execute(
         // It may need no cluster.
         ImageCommand::Inspect { .. } => Ok(()),
         ImageCommand::Delete { name } => {
-            images.delete(&name).await?;
+            images.delete(local_name(&name, url)).await?;
             match format {
                 Format::Json => output::json(&json!({"deleted": name})),
                 Format::Text => output::text(&format!("{name} deleted\n")),
@@ -92,35 +116,33 @@ async fn execute(
     }
 }
 
-/// Reads a file and pushes it.
+/// Pushes a Wasm binary or a Spin project. One that cannot run is pushed with a warning on stderr.
 ///
 /// # Errors
-/// When it cannot be read, is no Wasm binary, or the registry refuses.
-pub(crate) async fn push(images: &ImageClient, file: &Path, name: &str) -> anyhow::Result<Pushed> {
-    let shown = file.display();
-    let wasm = read(file)
-        .await
-        .with_context(|| format!("cannot push {shown} as {name}"))?;
-    images
-        .push(name, Bytes::from(wasm))
-        .await
-        .with_context(|| format!("{shown} was not pushed"))
+/// When it cannot be read or is malformed, or the registry refuses.
+pub(crate) async fn push(images: &ImageClient, path: &Path, name: &str) -> anyhow::Result<Pushed> {
+    Ok(check_and_push(images, path, name).await?.pushed)
 }
 
-/// A program's file, if it may be one.
-async fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
-    let metadata = tokio::fs::metadata(file).await?;
-    if !metadata.is_file() {
-        bail!("it is not a file");
+async fn check_and_push(
+    images: &ImageClient,
+    path: &Path,
+    name: &str,
+) -> anyhow::Result<PushReport> {
+    let failed = || format!("cannot push {} as {name}", path.display());
+    name.parse::<Reference>().with_context(failed)?;
+    let Source {
+        package, verdict, ..
+    } = Source::load(path).await.with_context(failed)?;
+    let pushed = images.push_package(name, &package.dated()).await;
+    let pushed = pushed.with_context(|| format!("{} was not pushed", path.display()))?;
+    for problem in &verdict.problems {
+        eprintln!("warning: {name} cannot run: {}", report::printable(problem));
     }
-    if metadata.len() > FILE_BYTES_MAX {
-        bail!(
-            "it has {} and registries take at most {}",
-            output::size(metadata.len()),
-            output::size(FILE_BYTES_MAX)
-        );
+    for warning in &verdict.warnings {
+        eprintln!("warning: {name}: {}", report::printable(warning));
     }
-    Ok(tokio::fs::read(file).await?)
+    Ok(PushReport { pushed, verdict })
 }
 
 fn list(listed: &[Listed]) -> String {

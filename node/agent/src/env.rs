@@ -167,6 +167,23 @@ impl Env {
         own.or_else(linked).map(|(_, value)| value.as_str())
     }
 
+    /// Expands `$(NAME)` in a container's `command` or `args`.
+    pub(crate) fn expand_all(&self, words: &Option<Vec<String>>) -> Vec<String> {
+        let words = words.iter().flatten();
+        words
+            .map(|word| expand(word, |name| self.get(name)))
+            .collect()
+    }
+
+    /// Adds the image's variables that are not set. Of duplicates, the last one counts.
+    pub(crate) fn add_defaults(&mut self, image: &euston_images::RunConfig) {
+        for (name, value) in image.variables().rev() {
+            if self.get(name).is_none() {
+                self.own.push((name.to_owned(), value.to_owned()));
+            }
+        }
+    }
+
     /// Tells guests of WASI 0.1 where they begin, who have no other way to learn it.
     pub(crate) fn begin_in(&mut self, work_dir: &str) {
         if self.get("PWD").is_none() {
@@ -217,19 +234,11 @@ pub(crate) fn expand<'a>(text: &str, value_of: impl Fn(&str) -> Option<&'a str>)
 /// The arguments a command sees: `command` and `args` expanded, the image's name first where there
 /// is no command.
 pub(crate) fn arguments(container: &core::Container, env: &Env) -> Vec<String> {
-    let value_of = |name: &str| env.get(name);
-    let command = container.command.as_deref().unwrap_or_default();
-    let args = container.args.as_deref().unwrap_or_default();
-    let mut all = Vec::with_capacity(1 + command.len() + args.len());
-    if command.is_empty() {
+    let mut all = env.expand_all(&container.command);
+    if all.is_empty() {
         all.push(container.image.clone().unwrap_or_default());
     }
-    all.extend(
-        command
-            .iter()
-            .chain(args)
-            .map(|text| expand(text, value_of)),
-    );
+    all.extend(env.expand_all(&container.args));
     all
 }
 

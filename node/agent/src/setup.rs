@@ -8,7 +8,7 @@ use crate::downward::Fields;
 use crate::env::{self, Env, Sources};
 use crate::env_file;
 use crate::front;
-use crate::images::{For, secrets};
+use crate::images::{For, Launch, secrets};
 use crate::node::Node;
 use crate::pod::desire::{PullPolicy, as_container};
 use crate::pod::wishes::RequestLimits;
@@ -43,6 +43,20 @@ pub(crate) struct Built {
     /// What it may read through `wasi:config`.
     pub(crate) settings: Vec<settings::Source>,
     pub(crate) reuse: Reuse,
+}
+
+impl Built {
+    /// Applies the image's execution parameters. As in Kubernetes, `$(NAME)` does not see its variables.
+    pub(crate) fn apply(&mut self, launch: &Launch) {
+        let config = launch.programs.unpacked.bundle.config();
+        self.args.clone_from(&launch.args);
+        if self.work_dir.is_none() && !config.working_dir.is_empty() {
+            let dir = format!("/{}", config.working_dir.trim_start_matches('/'));
+            self.env.begin_in(&dir);
+            self.work_dir = Some(dir);
+        }
+        self.env.add_defaults(config);
+    }
 }
 
 /// Gives a pod its address, and its volumes but for those with tokens.
@@ -116,19 +130,18 @@ pub(crate) fn namespace(pod: &Pod) -> &str {
     pod.metadata.namespace.as_deref().unwrap_or_default()
 }
 
-/// Puts together what a container is started with. `opens_files` says whether its image can.
+/// A container's spec, and the environment that the pod gives it.
 ///
 /// # Errors
-/// A sentence that names what is missing.
-pub(crate) async fn container(
+/// A message that names what is missing.
+pub(crate) async fn environment(
     node: &Node,
     pod: &Pod,
     name: &str,
     dir: &Path,
     ip: IpAddr,
     since: Instant,
-    opens_files: bool,
-) -> Result<Built, String> {
+) -> Result<(Container, Env), String> {
     let spec = spec_of(pod);
     let container = find(spec, name).ok_or_else(|| format!("the pod has no container {name:?}"))?;
     let keys = env::needs(namespace(pod), &container);
@@ -151,7 +164,25 @@ pub(crate) async fn container(
     let sources: Sources = found.into_iter().collect();
     let files = env_file::read(dir, &container).await?;
     let own = fields(node, pod, Some(ip));
-    let mut env = env::resolve(&own, &container, links, &sources, &files)?;
+    let env = env::resolve(&own, &container, links, &sources, &files)?;
+    Ok((container, env))
+}
+
+/// Puts together what a container is started with. `opens_files` says whether its image can.
+///
+/// # Errors
+/// A sentence that names what is missing.
+pub(crate) async fn container(
+    node: &Node,
+    pod: &Pod,
+    name: &str,
+    dir: &Path,
+    ip: IpAddr,
+    since: Instant,
+    opens_files: bool,
+) -> Result<Built, String> {
+    let spec = spec_of(pod);
+    let (container, mut env) = environment(node, pod, name, dir, ip, since).await?;
     let work_dir = container.working_dir.clone().filter(|dir| !dir.is_empty());
     if let Some(dir) = &work_dir {
         env.begin_in(dir);

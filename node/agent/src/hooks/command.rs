@@ -1,9 +1,9 @@
-//! Probes and hooks by a command: the image once more, with other arguments, in the container's own
+//! Probes and hooks by a command: a program of the image, in the container's own
 //! files, environment, network and limits.
 
-use super::Bad;
-use crate::remote::exec::explain;
-use euston_sandbox::{Container, Exec, Input, Output, StartError, StdStream};
+use super::{Asked, Bad};
+use crate::remote::exec;
+use euston_sandbox::{Exec, Input, Output, StdStream};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,11 @@ const OUTPUT_BYTES_MAX: usize = 10 << 10;
 
 /// Runs it; 0 is good.
 pub(super) async fn run(
-    container: &Container,
+    asked: Asked<'_>,
     command: &[String],
     timeout: Duration,
 ) -> Result<(), Bad> {
-    match exit_code(container, command, timeout).await? {
+    match exit_code(asked, command, timeout).await? {
         (0, _) => Ok(()),
         (code, output) if output.trim().is_empty() => Err(Bad::Failed(format!(
             "command {:?} exited with code {code}",
@@ -30,7 +30,7 @@ pub(super) async fn run(
 /// Runs it and returns its exit code and the beginning of what it printed. It is killed when the
 /// time is over.
 pub(super) async fn exit_code(
-    container: &Container,
+    asked: Asked<'_>,
     command: &[String],
     timeout: Duration,
 ) -> Result<(i32, String), Bad> {
@@ -40,16 +40,15 @@ pub(super) async fn exit_code(
         input: Input::default(),
         output: head.clone(),
     };
-    let running = container.exec(exec).map_err(|error| match &error {
-        // The next probe may find room.
-        StartError::Full { .. } => Bad::Errored(error.to_string()),
-        _ => Bad::Errored(explain(&error)),
-    })?;
+    let started =
+        tokio::time::timeout(timeout, exec::start(asked.container, asked.programs, exec)).await;
+    let started = started.unwrap_or_else(|_| Err("the program is still being compiled".into()));
+    let running = started.map_err(Bad::Errored)?;
     let ended = async {
         tokio::select! {
             biased;
             exit = running.wait() => Some(exit),
-            _ = container.wait() => None,
+            _ = asked.container.wait() => None,
         }
     };
     // Whatever still runs when this returns ends with its last handle.

@@ -19,6 +19,7 @@ pub(crate) struct Asked<'a> {
     pub(crate) net: &'a Arc<PodNet>,
     pub(crate) ip: Option<IpAddr>,
     pub(crate) container: &'a Container,
+    pub(crate) programs: Option<&'a crate::images::Programs>,
 }
 
 /// Why an answer is not good.
@@ -52,7 +53,7 @@ pub(crate) async fn check(asked: Asked<'_>, check: &Check, timeout: Duration) ->
         None => Err(Bad::Errored("the pod has no address".into())),
     };
     match check {
-        Check::Exec(command) => command::run(asked.container, command, timeout).await,
+        Check::Exec(command) => command::run(asked, command, timeout).await,
         Check::Listening { port } => {
             let to = at(*port)?;
             // Who has just started listens in a moment, and is ready then instead of at its next probe.
@@ -104,7 +105,7 @@ pub(crate) async fn run(asked: Asked<'_>, hook: &Hook, at_most: Duration) -> Res
             Ok(())
         }
         Hook::Check(Check::Exec(command)) => {
-            match command::exit_code(asked.container, command, at_most).await {
+            match command::exit_code(asked, command, at_most).await {
                 Ok((0, _)) => Ok(()),
                 Ok((code, _)) => Err(format!("the command exited with code {code}")),
                 Err(bad) => Err(bad.why()),

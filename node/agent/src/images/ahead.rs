@@ -1,9 +1,12 @@
 //! Code belongs to the engine that made it: a node that starts with another version has the images, and no code. So it is made
 //! ahead, or the first request to each application that sleeps would wait for a compiler.
 
-use super::store::FILES;
+use super::store::{BUNDLE, FILES};
+use super::unpacked::Program;
 use super::{Images, Shared};
+use crate::disk::on_disk;
 use std::cmp::Reverse;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -23,12 +26,20 @@ impl Images {
 
 impl Shared {
     /// One after the other, what was used last first.
-    async fn compile_all(&self) {
+    async fn compile_all(self: &Arc<Self>) {
         let mut stored = self.store.list();
         stored.retain(|stored| !stored.content.ends_with(FILES));
         stored.sort_by_key(|stored| Reverse(stored.used));
         for stored in stored {
-            if self.runtime.code_bytes(&stored.content) > 0 {
+            let programs = self.store.programs(&stored.content);
+            if programs
+                .iter()
+                .all(|program| self.runtime.code_bytes(program) > 0)
+            {
+                continue;
+            }
+            if stored.content.ends_with(BUNDLE) {
+                self.compile_bundle(&stored.content).await;
                 continue;
             }
             let _room = self.room.take(stored.bytes).await;
@@ -38,6 +49,21 @@ impl Shared {
             if let Err(error) = self.runtime.compile_ahead(wasm).await {
                 // Whoever starts it is told the same.
                 tracing::debug!(images = ?stored.names, %error, "cannot compile ahead");
+            }
+        }
+    }
+
+    async fn compile_bundle(self: &Arc<Self>, content: &str) {
+        let Some(unpacked) = self.open_bundle(content).await else {
+            return;
+        };
+        for program in Program::defaults(&unpacked.bundle) {
+            let _room = self.room.take(program.bytes(&unpacked.bundle)).await;
+            let unpacked = unpacked.clone();
+            if let Ok(Ok(wasm)) = on_disk(move || program.read(&unpacked.bundle)).await
+                && let Err(error) = self.runtime.compile_ahead(wasm).await
+            {
+                tracing::debug!(content, %error, "cannot compile ahead");
             }
         }
     }

@@ -97,7 +97,9 @@ impl Images {
     fn stored(&self) -> Vec<Stored> {
         let mut stored = self.shared.store.list();
         for stored in &mut stored {
-            stored.bytes += self.shared.runtime.code_bytes(&stored.content);
+            for program in self.shared.store.programs(&stored.content) {
+                stored.bytes += self.shared.runtime.code_bytes(&program);
+            }
         }
         stored
     }
@@ -132,7 +134,7 @@ impl Images {
     }
 
     /// Removes what is too much, but nothing that is `wanted` by name. Returns how many images, and how many bytes lack.
-    async fn collect(&self, wanted: &HashSet<String>, disk: Disk) -> (usize, u64) {
+    pub(super) async fn collect(&self, wanted: &HashSet<String>, disk: Disk) -> (usize, u64) {
         let shared = &self.shared;
         let running = |name: &String| {
             let slot = shared.slots.lock().get(name).cloned();
@@ -155,6 +157,7 @@ impl Images {
         let stored = self.stored().into_iter().map(|stored| {
             let mut names = stored.names.iter();
             let in_use = names.any(|name| wanted.contains(name) || running(name))
+                || shared.bundle_in_use(&stored.content)
                 || linked.contains(&shared.store.path(&stored.content));
             (stored, in_use)
         });
@@ -171,11 +174,21 @@ impl Images {
             tracing::info!(image = name, "removing an unused image to free disk");
             shared.slots.lock().remove(name);
         }
+        shared
+            .bundles
+            .lock()
+            .retain(|content, _| !gone.contains(content));
+        let programs = |stored: &(Stored, bool)| shared.store.programs(&stored.0.content);
+        let (removed, kept): (Vec<_>, Vec<_>) = stored
+            .iter()
+            .partition(|(stored, _)| gone.contains(&stored.content));
+        let removed: HashSet<_> = removed.into_iter().flat_map(programs).collect();
+        let kept: HashSet<_> = kept.into_iter().flat_map(programs).collect();
         if let Err(error) = shared.store.remove(&gone).await {
             tracing::warn!(%error, "cannot remove unused images");
         }
-        for content in &gone {
-            shared.runtime.forget(content);
+        for program in removed.difference(&kept) {
+            shared.runtime.forget(program);
         }
         shared.changes.send_modify(|count| *count += 1);
         (gone.len(), lacking)

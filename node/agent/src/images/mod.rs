@@ -1,6 +1,7 @@
 //! Images on this node: pulled once however many containers wait, compiled once, kept on disk.
 //!
-//! [`Images::ensure`] decides by pull policy whether a registry is asked, [`files`] does so for volumes; [`store`] has what was pulled;
+//! [`Images::ensure`] decides by pull policy whether a registry is asked, [`files`] does so for volumes; [`pull`] downloads;
+//! [`store`] has what was pulled; [`unpacked`] and [`spin`] compile the programs of images that are more than one file;
 //! [`collect`] keeps that within its budget; [`ahead`] compiles what a new version has no code of; [`secrets`] has what opens
 //! private registries; [`turns`] sees to it that a slow registry holds up its own images only, and [`room`] that images which take long to
 //! compile hold up few others.
@@ -8,16 +9,26 @@
 mod ahead;
 pub(crate) mod collect;
 mod files;
+mod pull;
+mod ready;
 mod room;
 pub(crate) mod secrets;
+mod spin;
 mod store;
+#[cfg(test)]
+mod tests;
 mod turns;
+mod unpacked;
+
+pub(crate) use ready::{Launch, Programs, Ready};
+pub(crate) use spin::SpinImage;
+pub use spin::compose_spin_component;
+pub(crate) use unpacked::Unpacked;
 
 use crate::pod::desire::PullPolicy;
 use crate::pod::state::HoldReason;
-use bytes::Bytes;
 use euston_client::{EventRecorder, EventType};
-use euston_images::{Keyring, Puller, Reference};
+use euston_images::{Puller, Reference};
 use euston_sandbox::{Image, Runtime};
 use k8s_openapi::api::core::v1::ObjectReference;
 use parking_lot::Mutex;
@@ -27,7 +38,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use store::{Access, Store};
+use store::{Access, BUNDLE, Store};
 use tokio::sync::{OwnedMutexGuard, watch};
 use turns::Turns;
 
@@ -39,14 +50,33 @@ const LONG_BYTES: u64 = 4 << 20;
 /// Compiled images kept in memory beyond those in use.
 const IDLE_MAX: usize = 256;
 
-/// An image that can be started.
-#[derive(Clone)]
-pub(crate) struct Ready {
+/// An image on this node.
+pub(crate) struct Present {
     /// `NAME@sha256:...`, what `imageID` shows.
     pub(crate) id: String,
-    pub(crate) image: Arc<Image>,
+    pub(crate) loaded: Loaded,
     /// Set if it came from the registry just now: how long that took, and its bytes.
     pub(crate) pulled: Option<(Duration, u64)>,
+}
+
+impl Present {
+    fn pulled(id: String, loaded: Loaded, took: Duration) -> Self {
+        let bytes = match &loaded {
+            Loaded::Program(image) => image.info().size_bytes,
+            Loaded::Bundle(unpacked) => unpacked.bundle.bytes(),
+        };
+        Self {
+            id,
+            loaded,
+            pulled: Some((took, bytes)),
+        }
+    }
+}
+
+pub(crate) enum Loaded {
+    /// A single-file image, compiled.
+    Program(Arc<Image>),
+    Bundle(Arc<Unpacked>),
 }
 
 /// The pod that an image is for, which is told what becomes of it.
@@ -71,6 +101,13 @@ pub(crate) struct NoImage {
 }
 
 impl NoImage {
+    pub(crate) fn cannot_run(name: &str, why: impl std::fmt::Display) -> Self {
+        Self {
+            why: HoldReason::ImageInspect,
+            message: format!("the image {name:?} cannot be run: {why}"),
+        }
+    }
+
     fn pull(name: &str, why: impl std::fmt::Display) -> Self {
         Self {
             why: HoldReason::ImagePull,
@@ -94,13 +131,16 @@ struct Shared {
     turns: Turns,
     room: Room,
     slots: Mutex<HashMap<String, Arc<tokio::sync::Mutex<Slot>>>>,
+    /// Open bundles, by content.
+    bundles: Mutex<HashMap<String, Arc<Unpacked>>>,
     /// Counts changes of what is stored, for the node's status and the collector.
     changes: watch::Sender<u64>,
 }
 
 #[derive(Default)]
 struct Slot {
-    ready: Option<Ready>,
+    /// The ID and the code of a single-file image.
+    program: Option<(String, Arc<Image>)>,
     /// When a registry was last asked: nobody who came before that has to ask again.
     asked: Option<Instant>,
     /// What came of it, for those who would ask with the same credentials.
@@ -122,11 +162,18 @@ impl Images {
             turns: Turns::default(),
             room: Room::default(),
             slots: Mutex::default(),
+            bundles: Mutex::default(),
             changes: watch::Sender::new(0),
         };
         Ok(Self {
             shared: Arc::new(shared),
         })
+    }
+
+    /// Makes the next start check the registry whatever the pull policy, except `Never`: the stored
+    /// image cannot run, and a fixed one may be pushed under the same tag.
+    pub(crate) fn recheck_next_time(&self, name: &str) {
+        self.shared.store.mark_suspect(name);
     }
 
     /// The image of that name by that policy, for a container that wants it since `since`.
@@ -137,7 +184,7 @@ impl Images {
         since: Instant,
         secrets: &PullSecrets,
         pod: For<'_>,
-    ) -> Result<Ready, NoImage> {
+    ) -> Result<Present, NoImage> {
         let reference = name.parse::<Reference>().map_err(|error| NoImage {
             why: HoldReason::InvalidImageName,
             message: format!("cannot use the image name: {error}"),
@@ -160,8 +207,14 @@ impl Images {
         }
         // An image that only some may pull is theirs also when it is here.
         let open = secrets.unreadable || shared.store.opens(name, &keys);
+        let if_not_present = open && policy == PullPolicy::IfNotPresent;
+        if if_not_present && slot.program.is_none() && shared.store.is_legacy(name) {
+            Box::pin(shared.upgrade(name, &secrets.keyring, pod)).await;
+        }
+        let recheck =
+            policy == PullPolicy::Always || (if_not_present && shared.store.take_suspect(name));
         if open
-            && (policy != PullPolicy::Always || asked_since)
+            && (!recheck || asked_since)
             && let Some(ready) = Box::pin(shared.present(name, &mut slot)).await
         {
             return Ok(ready);
@@ -211,54 +264,55 @@ impl Shared {
     }
 
     /// The image as it is on this node.
-    async fn present(&self, name: &str, slot: &mut Slot) -> Option<Ready> {
-        let ready = match &slot.ready {
-            Some(ready) => ready.clone(),
+    async fn present(self: &Arc<Self>, name: &str, slot: &mut Slot) -> Option<Present> {
+        self.store.touch(name);
+        let (id, loaded) = match slot.program.clone() {
+            Some((id, image)) => (id, Loaded::Program(image)),
             None => {
                 let (id, content) = self.store.find(name)?;
-                self.load(id, &content).await?
+                (id, self.load(&content).await?)
             }
         };
-        self.store.touch(name);
-        slot.ready = Some(Ready {
+        let present = Present {
+            id,
+            loaded,
             pulled: None,
-            ..ready
-        });
-        slot.ready.clone()
+        };
+        slot.remember(&present);
+        Some(present)
     }
 
-    async fn load(&self, id: String, content: &str) -> Option<Ready> {
+    async fn load(self: &Arc<Self>, content: &str) -> Option<Loaded> {
+        if content.ends_with(BUNDLE) {
+            return self.open_bundle(content).await.map(Loaded::Bundle);
+        }
         let _room = self.room.take(self.store.bytes(content)?).await;
         let image = match self.runtime.prepare(self.store.read(content).await?).await {
             Ok(image) => image,
             Err(error) => {
-                tracing::warn!(image = id, %error, "an image on disk cannot be used; it is pulled again");
+                tracing::warn!(content, %error, "an image on disk cannot be used; it is pulled again");
                 return None;
             }
         };
         // A file that changed on disk is another image; the registry has the right one.
-        (image.digest() == content).then_some(Ready {
-            id,
-            image,
-            pulled: None,
-        })
+        (image.digest() == content).then_some(Loaded::Program(image))
     }
 
     async fn pull_into(
-        &self,
+        self: &Arc<Self>,
         mut slot: OwnedMutexGuard<Slot>,
         name: String,
         reference: Reference,
         keys: Vec<String>,
         secrets: PullSecrets,
         pod: For<'_>,
-    ) -> Result<Ready, NoImage> {
+    ) -> Result<Present, NoImage> {
         slot.asked = Some(Instant::now());
         slot.failed = None;
-        let pulled = self.pull(&name, &reference, &secrets.keyring, pod).await;
+        let pulled = Box::pin(self.pull(&name, &reference, &secrets.keyring, pod)).await;
         match pulled {
             Ok(ready) => {
-                slot.ready = Some(ready.clone());
+                slot.remember(&ready);
                 Ok(ready)
             }
             Err(mut failed) => {
@@ -269,75 +323,11 @@ impl Shared {
         }
     }
 
-    async fn pull(
-        &self,
-        name: &str,
-        reference: &Reference,
-        keyring: &Keyring,
-        pod: For<'_>,
-    ) -> Result<Ready, NoImage> {
-        let host = reference.host.as_deref();
-        let mut turn = self.turns.take(host).await;
-        let began = Instant::now();
-        let find = self.registries.find("pull image", reference, keyring);
-        let opened = find.await.map_err(|e| NoImage::pull(name, e))?;
-        let id = format!("{}@{}", reference.repository(), opened.found.digest());
-        let access = match &opened.credential {
-            Some(credential) => Access::keys([self.store.hash(credential)]),
-            None => Access::Everybody,
-        };
-        // What a tag points to is mostly here already.
-        if let Some(content) = self.store.content_of(&id) {
-            // It may have to be compiled, and the registry is for others meanwhile.
-            drop(turn);
-            if let Some(ready) = self.load(id.clone(), &content).await {
-                self.note(name, &id, &content, access).await;
-                let size = ready.image.info().size_bytes;
-                return Ok(Ready {
-                    pulled: Some((began.elapsed(), size)),
-                    ..ready
-                });
-            }
-            turn = self.turns.take(host).await;
-        }
-        let file = self.store.begin().map_err(|e| NoImage::pull(name, e))?;
-        let fetched = tokio::time::timeout(PULL_TIMEOUT, opened.found.fetch(file)).await;
-        let (file, size) = fetched
-            .map_err(|_| NoImage::pull(name, format_args!("it took longer than {PULL_TIMEOUT:?}")))?
-            .map_err(|e| NoImage::pull(name, e))?;
-        let took = began.elapsed();
-        drop(turn);
-        if size >= LONG_BYTES {
-            let message = format!("Compiling image {name:?} of {size} bytes for this node, once");
-            pod.tell("Compiling", message);
-        }
-        let image = {
-            let _room = self.room.take(size).await;
-            let wasm = tokio::fs::read(file.path()).await;
-            let wasm = wasm.map_err(|e| NoImage::pull(name, e))?;
-            let prepared = self.runtime.prepare(Bytes::from(wasm)).await;
-            prepared.map_err(|error| NoImage {
-                why: HoldReason::ImageInspect,
-                message: format!("the image {name:?} cannot be run: {error}"),
-            })?
-        };
-        let content = image.digest();
-        if let Err(error) = self.store.keep(file, &content, size) {
-            tracing::warn!(%error, image = name, "cannot keep a pulled image on disk; it is pulled again after a restart");
-        }
-        // Also then: the list says whose it is.
-        self.note(name, &id, &content, access).await;
-        Ok(Ready {
-            id,
-            image,
-            pulled: Some((took, size)),
-        })
-    }
-
     async fn note(&self, name: &str, id: &str, content: &str, access: Access) {
         if let Err(error) = self.store.name(name, id, content, access).await {
             tracing::warn!(%error, image = name, "cannot write the list of images; this one is pulled again after a restart");
         }
+        self.store.touch(name);
         self.changes.send_modify(|count| *count += 1);
     }
 }
@@ -345,7 +335,14 @@ impl Shared {
 impl Slot {
     /// Whether a container has its image.
     fn runs(&self) -> bool {
-        let ready = self.ready.as_ref();
-        ready.is_some_and(|ready| Arc::strong_count(&ready.image) > 1)
+        let program = self.program.as_ref();
+        program.is_some_and(|(_, image)| Arc::strong_count(image) > 1)
+    }
+
+    fn remember(&mut self, present: &Present) {
+        self.program = match &present.loaded {
+            Loaded::Program(image) => Some((present.id.clone(), image.clone())),
+            Loaded::Bundle(_) => None,
+        };
     }
 }

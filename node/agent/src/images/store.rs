@@ -3,7 +3,8 @@
 //! ```text
 //! DIR/index.json        names, who may use them, and when contents were used
 //! DIR/CONTENT.wasm      CONTENT is the BLAKE3 hash of the file
-//! DIR/DIGEST#files      a directory with the files of the image of that digest
+//! DIR/DIGEST#files      the files of the image of that digest, for volumes
+//! DIR/DIGEST#bundle     the image of that digest, unpacked for containers
 //! ```
 //! Files that the index does not know are removed when it is opened.
 
@@ -12,7 +13,7 @@ use crate::volumes::tree;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use euston_images::Credential;
+use euston_images::{Credential, Digest};
 use parking_lot::Mutex;
 use rand::RngCore;
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,16 @@ const INDEX: &str = "index.json";
 /// At the end of contents that are directories, and of the names that point to them: an image may be both a program and
 /// a volume. No name of an image has it.
 pub(super) const FILES: &str = "#files";
+/// At the end of contents that are bundles.
+pub(super) const BUNDLE: &str = "#bundle";
+
+pub(super) fn bundle_of(digest: Digest) -> String {
+    format!("{}{BUNDLE}", digest.hex())
+}
+
+fn is_directory(content: &str) -> bool {
+    content.ends_with(FILES) || content.ends_with(BUNDLE)
+}
 
 /// What the files of an image are called, by its name; and by its digest, their content.
 pub(super) fn files_of(image: &str) -> String {
@@ -86,10 +97,19 @@ struct Named {
     id: String,
     content: String,
     access: Access,
+    /// Absent in indexes of version 0.1.0, which stored only the program of any image.
+    #[serde(default)]
+    complete: bool,
+    /// Its program failed to load.
+    #[serde(skip)]
+    suspect: bool,
 }
 
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Content {
+    /// For a bundle, the digests of the programs that were compiled.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    programs: BTreeSet<String>,
     bytes: u64,
     /// Seconds since 1970. A clock that was set changes what is removed first, and nothing else.
     used: u64,
@@ -194,10 +214,13 @@ impl Store {
         Some((named.id.clone(), named.content.clone()))
     }
 
-    /// The content of an image that was pulled under any name.
+    /// The content of a single-file image that was pulled under any name.
     pub(super) fn content_of(&self, id: &str) -> Option<String> {
         let index = self.index.lock();
-        let named = index.names.values().find(|named| named.id == id)?;
+        let named = index
+            .names
+            .values()
+            .find(|named| named.id == id && !is_directory(&named.content))?;
         Some(named.content.clone())
     }
 
@@ -235,9 +258,13 @@ impl Store {
     }
 
     /// Takes note of a content that is in its place.
-    pub(super) fn note(&self, content: &str, bytes: u64) {
+    fn note(&self, content: &str, bytes: u64) {
         let used = seconds();
-        let kept = Content { bytes, used };
+        let kept = Content {
+            bytes,
+            used,
+            ..Content::default()
+        };
         self.index.lock().contents.insert(content.to_owned(), kept);
     }
 
@@ -248,6 +275,55 @@ impl Store {
             .map_err(|error| error.error)?;
         self.note(content, bytes);
         Ok(())
+    }
+
+    /// Moves a complete directory into place, replacing a damaged one.
+    pub(super) async fn keep_directory(
+        &self,
+        dir: PathBuf,
+        content: &str,
+        bytes: u64,
+    ) -> io::Result<()> {
+        let path = self.path(content);
+        on_disk(move || remove(&path).and_then(|()| std::fs::rename(dir, path))).await??;
+        self.note(content, bytes);
+        Ok(())
+    }
+
+    /// Records that compiled code belongs to a bundle.
+    pub(super) async fn add_program(&self, content: &str, digest: String) -> io::Result<()> {
+        let add = |content: &mut Content| content.programs.insert(digest);
+        let added = self.index.lock().contents.get_mut(content).is_some_and(add);
+        if added { self.save().await } else { Ok(()) }
+    }
+
+    /// The digests under which the runtime caches a content's code.
+    pub(super) fn programs(&self, content: &str) -> BTreeSet<String> {
+        match self.index.lock().contents.get(content) {
+            Some(stored) if is_directory(content) => stored.programs.clone(),
+            _ => [content.to_owned()].into(),
+        }
+    }
+
+    /// Whether the name may point to only a part of its image.
+    pub(super) fn is_legacy(&self, name: &str) -> bool {
+        self.index
+            .lock()
+            .names
+            .get(name)
+            .is_some_and(|named| !named.complete)
+    }
+
+    pub(super) fn mark_suspect(&self, name: &str) {
+        if let Some(named) = self.index.lock().names.get_mut(name) {
+            named.suspect = true;
+        }
+    }
+
+    /// Returns and clears the mark.
+    pub(super) fn take_suspect(&self, name: &str) -> bool {
+        let take = |named: &mut Named| std::mem::take(&mut named.suspect);
+        self.index.lock().names.get_mut(name).is_some_and(take)
     }
 
     /// Points a name to a content.
@@ -270,6 +346,8 @@ impl Store {
                 id,
                 content,
                 access,
+                complete: true,
+                suspect: false,
             };
             index.names.insert(name.to_owned(), named);
         }
@@ -337,7 +415,7 @@ impl Store {
 
     /// Where a content is, if it is here.
     pub(super) fn path(&self, content: &str) -> PathBuf {
-        if content.ends_with(FILES) {
+        if is_directory(content) {
             return self.dir.join(content);
         }
         self.dir.join(format!("{content}.wasm"))

@@ -1,9 +1,10 @@
-//! exec: another instance of the container's image, with the arguments of the client.
+//! exec: a program of the container's image, with the arguments of the client.
 
 use super::live::{Live, STDIN_BYTES_MAX};
 use super::pipe::Pipe;
 use super::show;
 use super::tty::{End, Terminal};
+use crate::images::Programs;
 use euston_sandbox::{Container, Exec, Exit, Input, StartError, StdStream};
 use euston_streams::{CommandSession, Inbox, Outcome};
 use std::sync::Arc;
@@ -27,11 +28,8 @@ pub(super) async fn run(mut session: CommandSession, live: Live, args: Vec<Strin
         input,
         output: Arc::new(pipe.clone()),
     };
-    let outcome = match live.container.exec(exec) {
-        Err(error) => Outcome::Failed(format!(
-            "error executing command in container: {}",
-            explain(&error)
-        )),
+    let outcome = match start(&live.container, live.programs.as_deref(), exec).await {
+        Err(error) => Outcome::Failed(format!("error executing command in container: {error}")),
         Ok(command) => {
             let shown = show(&session, &pipe, tty);
             let typing = async {
@@ -57,6 +55,23 @@ pub(super) async fn run(mut session: CommandSession, live: Live, args: Vec<Strin
         }
     };
     session.finish(&outcome).await;
+}
+
+/// Starts the program that the first argument names, or else the container's own.
+pub(crate) async fn start(
+    container: &Container,
+    programs: Option<&Programs>,
+    exec: Exec,
+) -> Result<Container, String> {
+    let image = match programs.zip(exec.args.first()) {
+        Some((programs, command)) => programs.find(command).await?,
+        None => None,
+    };
+    let started = match image {
+        Some(image) => container.exec_image(image, exec),
+        None => container.exec(exec),
+    };
+    started.map_err(|error| explain(&error))
 }
 
 /// Passes on what is typed at a terminal, until the client or the command takes no more.
@@ -90,7 +105,7 @@ async fn end(command: &Container, container: &Container, gone: &CancellationToke
 }
 
 /// Why a command cannot be run in a container, for whoever asked for it.
-pub(crate) fn explain(error: &StartError) -> String {
+fn explain(error: &StartError) -> String {
     match error {
         StartError::NoSuchEntry { .. } => format!(
             "{error}. exec starts the image once more as a command, with the arguments given; one \

@@ -2,6 +2,7 @@
 
 use super::pipe::Taps;
 use super::tty::Terminal;
+use crate::images::Programs;
 use euston_sandbox::{Container, Input, Mount};
 use std::sync::Arc;
 use tokio::io::{AsyncWriteExt, DuplexStream};
@@ -14,6 +15,8 @@ pub(super) const STDIN_BYTES_MAX: usize = 64 << 10;
 #[derive(Clone)]
 pub(crate) struct Live {
     pub(crate) container: Container,
+    /// The other programs of its image.
+    pub(crate) programs: Option<Arc<Programs>>,
     /// Who sees what it prints.
     pub(crate) taps: Taps,
     /// Its standard input, if its spec says `stdin: true`.

@@ -1,21 +1,20 @@
-//! What a container writes beside its volumes.
+//! A container's root directory: the files of its image, and what it writes outside volumes.
 //!
-//! A Linux container has a root file system of its own, whose changes end with it; libraries count on `/tmp` at the least.
-//! A Wasm image brings no files, so that here it has next to none: a directory in that of the container, beside its logs,
-//! which counts against the pod's limits on `ephemeral-storage`. It is made when a sandbox opens it first, since most servers
-//! never answer a request from files, and there are ten thousand of them.
+//! The root is a directory beside the container's logs and is removed when the container terminates. It is created when a
+//! sandbox first needs it, so that idle servers use no disk.
 
-use super::{Seen, tree};
+use super::Seen;
+use super::image_files::{self, ImageFiles};
 use crate::disk::on_disk;
 use crate::hosts::{self, Hosts};
 use cap_std::ambient_authority;
 use cap_std::fs::Dir;
 use euston_sandbox::{HostDir, Mount};
 use k8s_openapi::api::core::v1::Container;
+use parking_lot::Mutex;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Directories that programs take for granted.
 const USUAL: &[&str] = &["etc", "tmp"];
@@ -24,9 +23,22 @@ fn place(container_dir: &Path, attempt: i32) -> PathBuf {
     container_dir.join(format!("{attempt}.root"))
 }
 
+/// What a root contains apart from volumes.
+#[derive(Default)]
+pub(crate) struct Base {
+    /// The entries of `/etc/hosts`.
+    pub(crate) hosts: Hosts,
+    pub(crate) image: Option<ImageFiles>,
+    /// Created if it is missing, as container runtimes do.
+    pub(crate) work_dir: Option<String>,
+}
+
 /// What a root has from its beginning.
 struct Contents {
-    hosts: Hosts,
+    base: Base,
+    read_only: bool,
+    /// Held while the root is created, so that concurrent requests copy the image once.
+    making: Mutex<()>,
     /// The paths at which volumes are mounted: whoever lists the directories around them finds them there.
     points: Box<[String]>,
     /// Single files of volumes, each with the others of its directory.
@@ -34,96 +46,126 @@ struct Contents {
 }
 
 fn make(layer: &Path, contents: &Contents) -> io::Result<()> {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let _making = contents.making.lock();
     if fs::symlink_metadata(layer).is_ok() {
         return Ok(());
     }
-    // It comes to its place as a whole. So nobody sees half of it, and nothing is written where a guest may have put links.
-    let number = NEXT.fetch_add(1, Ordering::Relaxed);
-    let fresh = layer.with_extension(format!("root~{number}"));
+    // Built under another name, so that guests never see a partial root or add links to it.
+    let fresh = layer.with_extension("root~");
+    super::tree::remove(&fresh)?;
     let made = fill(&fresh, contents).and_then(|()| fs::rename(&fresh, layer));
-    made.or_else(|error| {
-        // What remains of it goes with the pod.
-        let _ = fs::remove_dir_all(&fresh);
-        // Another sandbox may have been quicker.
-        if layer.is_dir() { Ok(()) } else { Err(error) }
-    })
+    // Anything that remains is removed with the pod.
+    made.inspect_err(|_| drop(super::tree::remove(&fresh)))
 }
 
 fn fill(fresh: &Path, contents: &Contents) -> io::Result<()> {
-    for name in USUAL {
-        fs::create_dir_all(fresh.join(name))?;
+    let Base {
+        hosts,
+        image,
+        work_dir,
+    } = &contents.base;
+    fs::create_dir_all(fresh)?;
+    if let Some(image) = image {
+        image.populate(fresh, contents.read_only)?;
     }
     let root = Dir::open_ambient_dir(fresh, ambient_authority())?;
-    for point in &contents.points {
-        // One that leads out of the root is only a name.
-        let _ = root.create_dir_all(point.trim_start_matches('/'));
+    for dir in USUAL
+        .iter()
+        .copied()
+        .chain(contents.points.iter().map(String::as_str))
+    {
+        // The image may have a file of this name. A mount works without its mount point.
+        let _ = root.create_dir_all(dir.trim_start_matches('/'));
+    }
+    if let Some(dir) = work_dir {
+        root.create_dir_all(dir.trim_matches('/'))
+            .map_err(|error| {
+                io::Error::new(
+                    error.kind(),
+                    format!("cannot make the workingDir {dir:?}: {error}"),
+                )
+            })?;
+    }
+    if root.is_dir("etc") {
+        root.write(vacate(&root, Path::new("etc/hosts"))?, hosts::file(hosts))?;
     }
     for files in &contents.files {
-        let inner = files.guest.trim_start_matches('/');
-        if !inner.is_empty() {
-            root.create_dir_all(inner)?;
-        }
-        for file in fs::read_dir(files.host.path())? {
-            let file = file?;
-            let to = fresh.join(inner).join(file.file_name());
-            if files.read_only {
-                fs::copy(file.path(), to)?;
+        let inner = Path::new(files.guest.trim_start_matches('/'));
+        root.create_dir_all(inner)?;
+        let from = Dir::open_ambient_dir(files.host.path(), ambient_authority())?;
+        for file in from.entries()? {
+            let name = file?.file_name();
+            let to = inner.join(&name);
+            if files.read_only && !contents.read_only {
+                from.copy(&name, &root, vacate(&root, &to)?)?;
             } else {
-                fs::hard_link(file.path(), to)?;
+                from.hard_link(&name, &root, vacate(&root, &to)?)?;
             }
         }
     }
-    // Unless the manifest has its own.
-    let names = fresh.join("etc/hosts");
-    if names.exists() {
-        return Ok(());
-    }
-    fs::write(names, hosts::file(&contents.hosts))
+    Ok(())
 }
 
-/// The root of a container's files, for its `attempt`th start; it takes single files of volumes out of what is `seen`, and
-/// `hosts` is what `/etc/hosts` says. None where the manifest wants none that can be written.
+/// Unlinks a file that is about to be replaced. Writing into it could modify the shared image.
+fn vacate<'a>(root: &Dir, path: &'a Path) -> io::Result<&'a Path> {
+    match root.remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(path),
+    }
+}
+
+/// The root for a container's `attempt`th start. Single files of volumes move into it from `seen`. `None` if a volume is
+/// mounted at `/`, or the root would be read-only and empty.
 pub(crate) fn root(
     container_dir: &Path,
     attempt: i32,
     container: &Container,
     seen: &mut Seen,
-    hosts: &Hosts,
+    base: Base,
 ) -> Option<Mount> {
     let security = container.security_context.as_ref();
-    let refused = security.is_some_and(|s| s.read_only_root_filesystem == Some(true));
-    if refused || seen.mounts.iter().any(|mount| mount.guest == "/") {
+    let read_only = security.is_some_and(|s| s.read_only_root_filesystem == Some(true));
+    if base.image.is_some() {
+        // As separate mounts they would hide the image's files in the same directory.
+        let is_live = |mount: &mut Mount| seen.live_files.contains(&mount.guest);
+        seen.files.extend(seen.mounts.extract_if(.., is_live));
+    }
+    if (read_only && base.image.is_none()) || seen.mounts.iter().any(|mount| mount.guest == "/") {
         return None;
     }
-    let points = seen.mounts.iter().map(|mount| mount.guest.clone());
     let contents = Contents {
-        hosts: hosts.clone(),
-        points: points.collect(),
-        files: std::mem::take(&mut seen.files),
+        base,
+        read_only,
+        making: Mutex::default(),
+        points: seen
+            .mounts
+            .iter()
+            .map(|mount| mount.guest.clone())
+            .collect(),
+        files: seen
+            .files
+            .extract_if(.., |files| files.read_only || !read_only)
+            .collect(),
     };
     Some(Mount {
         host: HostDir::made(place(container_dir, attempt), move |layer| {
             make(layer, &contents)
         }),
         guest: "/".to_owned(),
-        read_only: false,
+        read_only,
     })
 }
 
-/// Makes the directory in which a container begins, as container runtimes do. In a volume it has to be there.
+/// Creates the root now, for a container that runs immediately.
 ///
 /// # Errors
-/// A sentence for the pod's status.
-pub(crate) fn make_work_dir(root: &Mount, work_dir: &str) -> Result<(), String> {
-    let made = root.host.ready().and_then(|root| {
-        let root = Dir::open_ambient_dir(root, ambient_authority())?;
-        match work_dir.trim_matches('/') {
-            "" => Ok(()),
-            inner => root.create_dir_all(inner),
-        }
-    });
-    made.map_err(|error| format!("cannot make the workingDir {work_dir:?}: {error}"))
+/// A message for the pod's status.
+pub(crate) async fn make_now(root: &Mount) -> Result<(), String> {
+    let dir = root.host.clone();
+    let made = on_disk(move || dir.ready().map(drop))
+        .await
+        .map_err(|e| e.to_string())?;
+    made.map_err(|error| format!("cannot create the container's root directory: {error}"))
 }
 
 /// Removes what the `attempt`th start of a container has left.
@@ -133,7 +175,7 @@ pub(crate) async fn remove(container_dir: &Path, attempt: i32) {
     if fs::symlink_metadata(&layer).is_err() {
         return;
     }
-    let removal = on_disk(move || (tree::remove(&layer), layer));
+    let removal = on_disk(move || (image_files::remove(&layer), layer));
     if let Ok((Err(error), layer)) = removal.await {
         // It goes with the pod.
         tracing::warn!(dir = %layer.display(), %error, "cannot remove the files of a container that has ended");
@@ -162,9 +204,14 @@ mod tests {
             let container = serde_json::from_value(container).unwrap();
             let mut seen = Seen {
                 mounts: mounts.to_vec(),
-                files: Vec::new(),
+                ..Seen::default()
             };
-            let root = root(dir.path(), 3, &container, &mut seen, &hosts);
+            let base = Base {
+                hosts: hosts.clone(),
+                image: None,
+                work_dir: Some("/srv/app/".into()),
+            };
+            let root = root(dir.path(), 3, &container, &mut seen, base);
             assert_eq!(root.is_some(), expect, "{mounts:?}");
             root
         };
@@ -185,10 +232,19 @@ mod tests {
         root.host.ready().unwrap();
         assert!(!dir.path().join("hosts").exists());
         fs::write(root.host.path().join("tmp/f"), "x").unwrap();
-        make_work_dir(&root, "/srv/app/").unwrap();
         assert!(root.host.path().join("srv/app").is_dir());
-        assert!(make_work_dir(&root, "/").is_ok());
-        let out = make_work_dir(&root, "/../../out").unwrap_err();
+        let base = Base {
+            work_dir: Some("/../../out".into()),
+            ..Base::default()
+        };
+        let outside = super::root(
+            dir.path(),
+            4,
+            &Container::default(),
+            &mut Seen::default(),
+            base,
+        );
+        let out = make_now(&outside.unwrap()).await.unwrap_err();
         assert!(out.contains("\"/../../out\""), "{out}");
         remove(dir.path(), 2).await;
         assert!(root.host.path().exists());
@@ -219,9 +275,10 @@ mod tests {
                 files("/etc", "hosts", true),
                 files("/srv/app", "shared", false),
             ],
+            ..Seen::default()
         };
         let container = serde_json::from_value(json!({"name": "c"})).unwrap();
-        let root = root(dir.path(), 0, &container, &mut seen, &Hosts::default()).unwrap();
+        let root = root(dir.path(), 0, &container, &mut seen, Base::default()).unwrap();
         assert!(seen.files.is_empty() && seen.mounts.len() == 2);
         let root = root.host.ready().unwrap();
         for (path, text) in [("app.conf", "app.conf"), ("etc/hosts", "hosts")] {
@@ -238,5 +295,53 @@ mod tests {
         assert_eq!(shared.unwrap(), "changed");
         assert!(root.join("var/data").is_dir() && root.join("tmp").is_dir());
         assert_eq!(fs::read_dir(root.join("var/data")).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn only_a_read_only_root_shares_files_with_the_image() {
+        use std::os::unix::fs::MetadataExt;
+        let dir = tempfile::tempdir().unwrap();
+        let (image, volume) = (dir.path().join("image"), dir.path().join("volume"));
+        fs::create_dir_all(image.join("etc")).unwrap();
+        for name in ["data", "conf", "etc/hosts"] {
+            fs::write(image.join(name), "image").unwrap();
+        }
+        fs::hard_link(image.join("data"), image.join("same")).unwrap();
+        fs::create_dir(&volume).unwrap();
+        fs::write(volume.join("conf"), "volume").unwrap();
+        let stat = |dir: &Path, name| dir.join(name).metadata().unwrap();
+        let read = |dir: &Path, name| fs::read_to_string(dir.join(name)).unwrap();
+        for read_only in [false, true] {
+            let container =
+                json!({"name": "c", "securityContext": {"readOnlyRootFilesystem": read_only}});
+            let container = serde_json::from_value(container).unwrap();
+            let mut seen = Seen {
+                mounts: vec![Mount {
+                    host: (&volume).into(),
+                    guest: "/".into(),
+                    read_only: true,
+                }],
+                live_files: vec!["/".into()],
+                ..Seen::default()
+            };
+            let base = Base {
+                image: Some(ImageFiles::new(image.clone(), ())),
+                work_dir: Some("/".into()),
+                ..Base::default()
+            };
+            let mount = root(dir.path(), read_only.into(), &container, &mut seen, base).unwrap();
+            assert!(mount.read_only == read_only && !mount.host.path().exists());
+            let root = mount.host.ready().unwrap();
+            let (own, shared) = (stat(root, "data"), stat(&image, "data"));
+            assert_eq!(own.ino() == shared.ino(), read_only);
+            assert_eq!(own.modified().unwrap(), shared.modified().unwrap());
+            assert_eq!(own.ino(), stat(root, "same").ino());
+            assert_eq!(read(root, "conf"), "volume");
+            assert!(read(root, "etc/hosts").contains("localhost"));
+            assert_eq!(
+                [read(&image, "conf"), read(&image, "etc/hosts")],
+                ["image"; 2]
+            );
+        }
     }
 }

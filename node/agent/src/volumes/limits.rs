@@ -2,7 +2,7 @@
 //! write: the pod is evicted when it has passed a limit, as with the kubelet
 //! (<https://kubernetes.io/docs/concepts/storage/ephemeral-storage/>).
 
-use super::{dir, tree};
+use super::{dir, image_files, tree};
 use crate::disk::on_disk;
 use euston_api::quantity::{Format, Quantity};
 use k8s_openapi::api::core::v1::{Container, PodSpec};
@@ -33,6 +33,20 @@ struct Limit {
 }
 
 impl Limit {
+    /// The bytes in its place that are files of images.
+    fn image_bytes(&self, pod_dir: &Path) -> u64 {
+        match &self.part {
+            Part::Volume(_) => 0,
+            Part::Container(name) => image_files::baseline(&pod_dir.join(name)),
+            Part::Pod => {
+                let containers = std::fs::read_dir(pod_dir).into_iter().flatten().flatten();
+                containers
+                    .map(|dir| image_files::baseline(&dir.path()))
+                    .sum()
+            }
+        }
+    }
+
     fn place(&self, pod_dir: &Path) -> PathBuf {
         match &self.part {
             Part::Volume(name) => dir(pod_dir, name),
@@ -149,9 +163,12 @@ impl Limits {
 }
 
 fn over(pod_dir: &Path, limit: &Limit) -> Option<String> {
+    let before = limit.image_bytes(pod_dir);
     match tree::size(&limit.place(pod_dir)) {
         Ok(used) => {
-            let used = i64::try_from(used.bytes).unwrap_or(i64::MAX);
+            // A root may be created or removed during the measurement.
+            let images = before.max(limit.image_bytes(pod_dir));
+            let used = i64::try_from(used.bytes.saturating_sub(images)).unwrap_or(i64::MAX);
             let passed = Quantity::from_value(used, Format::BinarySi) > limit.most;
             passed.then(|| limit.to_string())
         }
@@ -253,6 +270,29 @@ mod tests {
             Limits::of(Some(&spec)).unwrap().passed(root.path()).await,
             "Container a exceeded its local ephemeral storage limit \"64Ki\"."
         );
+    }
+
+    #[test]
+    fn the_files_of_an_image_do_not_count() {
+        let (image, pod) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        std::fs::write(image.path().join("f"), [1; 100_000]).unwrap();
+        let root = pod.path().join("a/0.root");
+        std::fs::create_dir_all(&root).unwrap();
+        image_files::ImageFiles::new(image.path().into(), ())
+            .populate(&root, false)
+            .unwrap();
+        let spec =
+            json!({"containers": [{"name": "a", "resources": {"limits": {STORAGE: "64Ki"}}}]});
+        let limits = limits(&serde_json::from_value(spec).unwrap());
+        let exceeded = || {
+            limits
+                .iter()
+                .filter_map(|limit| over(pod.path(), limit))
+                .count()
+        };
+        assert_eq!(exceeded(), 0);
+        std::fs::copy(root.join("f"), root.join("g")).unwrap();
+        assert_eq!(exceeded(), 2);
     }
 
     #[tokio::test]

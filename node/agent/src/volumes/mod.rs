@@ -8,6 +8,7 @@
 
 pub(crate) mod claims;
 mod files;
+pub(crate) mod image_files;
 pub(crate) mod layer;
 pub(crate) mod limits;
 pub(crate) mod local_path;

@@ -91,6 +91,8 @@ pub(crate) struct Seen {
     /// Directories with nothing but single files, which can as well be in the container's own root: what may not be written is
     /// a copy that nobody else reads.
     pub(crate) files: Vec<Mount>,
+    /// Guest paths of the `mounts` that hold only read-only single files of writable volumes.
+    pub(crate) live_files: Vec<String>,
 }
 
 /// A file to be shown, and where.
@@ -301,6 +303,7 @@ fn add_files(pod_dir: &Path, singles: Vec<Single>, seen: &mut Seen) -> Result<()
         };
         // Somebody else may write into such a file, and it may be large: no copy stands for it.
         if read_only && files.iter().any(|file| !file.is_generated) {
+            seen.live_files.push(mount.guest.clone());
             seen.mounts.push(mount);
         } else {
             seen.files.push(mount);

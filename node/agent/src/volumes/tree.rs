@@ -30,6 +30,7 @@ pub(crate) fn size(dir: &Path) -> io::Result<Size> {
     let top = rustix::fs::open(dir, flags, Mode::empty())?;
     let mut open = vec![Dir::new(top)?];
     let mut size = Size::default();
+    let mut linked = std::collections::HashSet::new();
     while let Some(dir) = open.last_mut() {
         let Some(entry) = dir.read().transpose()? else {
             open.pop();
@@ -45,7 +46,10 @@ pub(crate) fn size(dir: &Path) -> io::Result<Size> {
             continue;
         };
         let bytes = u64::try_from(stat.st_blocks).unwrap_or(0) * 512;
-        size.bytes = size.bytes.saturating_add(bytes);
+        // A file with several hard links counts once.
+        if stat.st_nlink == 1 || linked.insert(stat.st_ino) {
+            size.bytes = size.bytes.saturating_add(bytes);
+        }
         size.files += 1;
         if FileType::from_raw_mode(stat.st_mode) == FileType::Directory {
             let Ok(inner) = rustix::fs::openat(here, name, flags | OFlags::NOFOLLOW, Mode::empty())

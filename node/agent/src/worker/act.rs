@@ -204,6 +204,7 @@ impl Worker {
             return;
         };
         let (node, ip, about) = (self.node.clone(), self.observed.ip, self.about());
+        let programs = running.live.programs.clone();
         let (container, turn) = (running.live.container.clone(), slot.turn);
         if node.touch.holds_still(&self.id.uid) {
             // It cannot answer, and that is not its fault.
@@ -222,6 +223,7 @@ impl Worker {
                 net: &node.net,
                 ip,
                 container: &container,
+                programs: programs.as_deref(),
             };
             let outcome = hooks::check(asked, &probe.check, probe.timeout).await;
             let name = kind.name();
@@ -300,6 +302,7 @@ impl Worker {
                 format!("Stopping container {name}")
             }
         };
+        let programs = running.live.programs.clone();
         let (container, listener) = (running.live.container.clone(), running.listener.clone());
         self.event(EventType::Normal, "Killing", message);
         let hook = desired.handlers.pre_stop.clone();
@@ -316,6 +319,7 @@ impl Worker {
                     net: &node.net,
                     ip,
                     container: &container,
+                    programs: programs.as_deref(),
                 };
                 if let Err(why) = hooks::run(asked, &hook, grace).await {
                     let message = format!("PreStopHook failed: {why}");

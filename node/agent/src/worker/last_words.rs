@@ -89,6 +89,8 @@ fn make_file(
     let absolute = Path::new("/").join(path);
     let volume = mounts
         .iter()
+        // Under a read-only root, the default path gets a writable directory of its own.
+        .filter(|mount| !(mount.guest == "/" && mount.read_only && path == PATH))
         .filter_map(|mount| {
             let rest = absolute.strip_prefix(&mount.guest).ok()?;
             Some((mount.host.clone(), rest.to_owned(), mount.read_only))

@@ -9,6 +9,7 @@ mod act;
 mod end;
 mod last_words;
 mod news;
+mod program;
 mod report;
 mod spec;
 mod start;

@@ -164,6 +164,7 @@ impl Worker {
         let message = format!("Started container {name}");
         self.event(EventType::Normal, "Started", message);
         let container = running.live.container.clone();
+        let programs = running.live.programs.clone();
         let slot = &mut self.slots[index];
         let turn = slot.turn;
         slot.fault = None;
@@ -194,6 +195,7 @@ impl Worker {
                 net: &node.net,
                 ip,
                 container: &container,
+                programs: programs.as_deref(),
             };
             let outcome = hooks::run(asked, &hook, POST_START_MAX).await;
             Done::Hooked {

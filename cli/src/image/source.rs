@@ -1,0 +1,117 @@
+//! A Wasm binary or a built Spin project on this machine, checked and ready to push.
+
+use std::path::Path;
+
+use anyhow::bail;
+use bytes::Bytes;
+use euston_images::{Digest, ImageClient, Package, Pushed};
+use euston_sandbox::ImageInfo;
+use euston_spin::{MANIFEST_FILE, Project};
+
+use super::check::{SpinReport, Verdict};
+use crate::{output, spin_project};
+
+/// The registry's limit for a blob. A larger file is rejected before it is read.
+const FILE_BYTES_MAX: u64 = 512 << 20;
+
+pub(crate) struct Source {
+    /// Set for a Spin project.
+    pub(crate) project: Option<Project>,
+    /// Set for a Wasm binary that can run.
+    pub(crate) info: Option<ImageInfo>,
+    pub(super) package: Package,
+    pub(super) spin: Option<SpinReport>,
+    pub(super) verdict: Verdict,
+}
+
+impl Source {
+    /// Loads a `.wasm` file, a Spin manifest or its directory. Needs no cluster.
+    ///
+    /// # Errors
+    /// When it cannot be read or is malformed. A guest that cannot run has [`Self::problems`].
+    pub(crate) async fn load(path: &Path) -> anyhow::Result<Self> {
+        if is_spin_project(path) {
+            let project = spin_project::load(path).await?;
+            return tokio::task::spawn_blocking(|| Self::of_project(project)).await?;
+        }
+        let wasm = read(path).await?;
+        let name = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
+        tokio::task::spawn_blocking(move || Self::of_wasm(&name, wasm)).await?
+    }
+
+    fn of_wasm(file_name: &str, wasm: Bytes) -> anyhow::Result<Self> {
+        let (verdict, info) = Verdict::of_wasm(&wasm);
+        let package = Package::wasm(file_name, wasm)?;
+        Ok(Self {
+            project: None,
+            info,
+            package,
+            spin: None,
+            verdict,
+        })
+    }
+
+    fn of_project(project: Project) -> anyhow::Result<Self> {
+        let package = Package::spin(&project)?;
+        let spin = SpinReport::new(&project.app, |source| {
+            project
+                .content(source)
+                .ok_or(std::io::ErrorKind::NotFound.into())
+        });
+        let mut verdict = spin.verdict();
+        verdict.warnings.extend_from_slice(&project.warnings);
+        Ok(Self {
+            project: Some(project),
+            info: None,
+            package,
+            spin: Some(spin),
+            verdict,
+        })
+    }
+
+    /// Why it cannot run; empty if it can.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        self.verdict.problems.clone()
+    }
+
+    /// What may fail once it runs.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.verdict.warnings.clone()
+    }
+
+    /// The digest of the image that [`Self::push`] stores. It does not depend on the time.
+    pub(crate) fn digest(&self) -> Digest {
+        self.package.digest()
+    }
+
+    /// Pushes it as `name`.
+    ///
+    /// # Errors
+    /// When the name is invalid, or the registry cannot be reached or refuses.
+    pub(crate) async fn push(&self, images: &ImageClient, name: &str) -> anyhow::Result<Pushed> {
+        Ok(images.push_package(name, &self.package).await?)
+    }
+}
+
+pub(super) fn is_spin_project(path: &Path) -> bool {
+    path.extension().is_some_and(|e| e == "toml") || path.join(MANIFEST_FILE).exists()
+}
+
+pub(super) async fn read(file: &Path) -> anyhow::Result<Bytes> {
+    let metadata = tokio::fs::metadata(file).await?;
+    if !metadata.is_file() {
+        bail!("it is not a file, or a directory with a {MANIFEST_FILE}");
+    }
+    if metadata.len() > FILE_BYTES_MAX {
+        bail!(
+            "it has {} and registries take at most {}",
+            output::size(metadata.len()),
+            output::size(FILE_BYTES_MAX)
+        );
+    }
+    Ok(tokio::fs::read(file).await?.into())
+}

@@ -1,0 +1,172 @@
+//! Downloads an image into the store, unless the store already has what its name points to.
+
+use super::store::{Access, bundle_of};
+use super::{For, LONG_BYTES, Loaded, NoImage, PULL_TIMEOUT, Present, Shared};
+use bytes::Bytes;
+use euston_images::{Credential, Digest, Found, ImageError, Keyring, Reference};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const ACTION: &str = "pull image";
+/// How long a container whose image is stored waits for the registry before it starts without it.
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) fn image_id(reference: &Reference, digest: Digest) -> String {
+    format!("{}@{digest}", reference.repository())
+}
+
+pub(super) async fn download<T>(
+    name: &str,
+    work: impl Future<Output = Result<T, ImageError>>,
+) -> Result<T, NoImage> {
+    tokio::time::timeout(PULL_TIMEOUT, work)
+        .await
+        .map_err(|_| NoImage::pull(name, format_args!("it took longer than {PULL_TIMEOUT:?}")))?
+        .map_err(|e| NoImage::pull(name, e))
+}
+
+impl Shared {
+    pub(super) fn access(&self, credential: Option<&Credential>) -> Access {
+        credential.map_or(Access::Everybody, |key| {
+            Access::keys([self.store.hash(key)])
+        })
+    }
+
+    /// Checks with a HEAD request whether the stored name `key` is still current. If so, returns its
+    /// image ID and content, and records the credential that was accepted.
+    pub(super) async fn recheck(
+        &self,
+        key: &str,
+        reference: &Reference,
+        keyring: &Keyring,
+    ) -> Result<Option<(String, String)>, ImageError> {
+        let Some((id, content)) = self.store.find(key).filter(|_| !self.store.is_legacy(key))
+        else {
+            return Ok(None);
+        };
+        let _turn = self.turns.take(reference.host.as_deref()).await;
+        match self.registries.resolve(ACTION, reference, keyring).await? {
+            Some((digest, credential)) if image_id(reference, digest) == id => {
+                self.note(key, &id, &content, self.access(credential.as_ref()))
+                    .await;
+                Ok(Some((id, content)))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Replaces a legacy entry, which has only the program, with the complete image of the same
+    /// digest. If the registry cannot provide that, the entry stays in use.
+    pub(super) async fn upgrade(self: &Arc<Self>, name: &str, keyring: &Keyring, pod: For<'_>) {
+        let Some(Ok(pinned)) = self.store.find(name).map(|(id, _)| id.parse()) else {
+            return;
+        };
+        let reachable = self.registries.resolve(ACTION, &pinned, keyring);
+        if let Ok(Ok(Some(_))) = tokio::time::timeout(UPGRADE_TIMEOUT, reachable).await
+            && let Err(failed) = self.pull(name, &pinned, keyring, pod).await
+        {
+            tracing::warn!(
+                image = name,
+                error = failed.message,
+                "using the program stored by an older version"
+            );
+        }
+    }
+
+    pub(super) async fn pull(
+        self: &Arc<Self>,
+        name: &str,
+        reference: &Reference,
+        keyring: &Keyring,
+        pod: For<'_>,
+    ) -> Result<Present, NoImage> {
+        let began = Instant::now();
+        let current = self.recheck(name, reference, keyring).await;
+        if let Some((id, content)) = current.map_err(|e| NoImage::pull(name, e))?
+            && let Some(loaded) = self.load(&content).await
+        {
+            return Ok(Present::pulled(id, loaded, began.elapsed()));
+        }
+        let host = reference.host.as_deref();
+        let opened = {
+            let _turn = self.turns.take(host).await;
+            let found = self.registries.find(ACTION, reference, keyring).await;
+            found.map_err(|e| NoImage::pull(name, e))?
+        };
+        let found = &opened.found;
+        let id = image_id(reference, found.digest());
+        let (content, loaded, downloaded) = if found.is_single_file() {
+            self.pull_program(name, &id, found, host, pod).await?
+        } else {
+            let content = bundle_of(found.digest());
+            let loaded = self.pull_bundle(name, &content, found, host).await?;
+            (content, loaded, Instant::now())
+        };
+        self.note(name, &id, &content, self.access(opened.credential.as_ref()))
+            .await;
+        Ok(Present::pulled(id, loaded, downloaded - began))
+    }
+
+    /// Also returns the content, and when the download ended.
+    async fn pull_program(
+        self: &Arc<Self>,
+        name: &str,
+        id: &str,
+        found: &Found,
+        host: Option<&str>,
+        pod: For<'_>,
+    ) -> Result<(String, Loaded, Instant), NoImage> {
+        if let Some(content) = self.store.content_of(id)
+            && let Some(loaded) = self.load(&content).await
+        {
+            return Ok((content, loaded, Instant::now()));
+        }
+        let (file, size) = {
+            let _turn = self.turns.take(host).await;
+            let file = self.store.begin().map_err(|e| NoImage::pull(name, e))?;
+            download(name, found.fetch(file)).await?
+        };
+        let downloaded = Instant::now();
+        if size >= LONG_BYTES {
+            let message = format!("Compiling image {name:?} of {size} bytes for this node, once");
+            pod.tell("Compiling", message);
+        }
+        let _room = self.room.take(size).await;
+        let wasm = tokio::fs::read(file.path()).await;
+        let wasm = wasm.map_err(|e| NoImage::pull(name, e))?;
+        let prepared = self.runtime.prepare(Bytes::from(wasm)).await;
+        let image = prepared.map_err(|error| NoImage::cannot_run(name, error))?;
+        let content = image.digest();
+        if let Err(error) = self.store.keep(file, &content, size) {
+            tracing::warn!(%error, image = name, "cannot keep a pulled image on disk; it is pulled again after a restart");
+        }
+        Ok((content, Loaded::Program(image), downloaded))
+    }
+
+    async fn pull_bundle(
+        self: &Arc<Self>,
+        name: &str,
+        content: &str,
+        found: &Found,
+        host: Option<&str>,
+    ) -> Result<Loaded, NoImage> {
+        // Pulls of the same digest under other names wait here.
+        let _only = self.slot(content).lock_owned().await;
+        if let Some(loaded) = self.load(content).await {
+            return Ok(loaded);
+        }
+        let _turn = self.turns.take(host).await;
+        let dir = self
+            .store
+            .begin_files()
+            .map_err(|e| NoImage::pull(name, e))?;
+        let bundle = download(name, found.unpack(dir.path())).await?;
+        let kept = self
+            .store
+            .keep_directory(dir.path().to_owned(), content, bundle.bytes())
+            .await;
+        kept.map_err(|e| NoImage::pull(name, e))?;
+        let loaded = self.load(content).await;
+        loaded.ok_or_else(|| NoImage::pull(name, "its unpacked files cannot be read"))
+    }
+}

@@ -1,0 +1,58 @@
+//! What a container gets from its image.
+
+use super::{SpinImage, Unpacked};
+use crate::volumes::image_files::ImageFiles;
+use euston_images::SearchPath;
+use euston_sandbox::Image;
+use std::sync::Arc;
+
+/// A program that can be started.
+pub(crate) struct Ready {
+    /// `NAME@sha256:...`, what `imageID` shows.
+    pub(crate) id: String,
+    /// For a Spin application, its first component.
+    pub(crate) image: Arc<Image>,
+    pub(crate) spin: Option<Arc<SpinImage>>,
+    /// `None` for a single-file image.
+    pub(crate) launch: Option<Launch>,
+}
+
+impl Ready {
+    /// The files for the container's root directory.
+    pub(crate) fn files(&self) -> Option<ImageFiles> {
+        let unpacked = &self.launch.as_ref()?.programs.unpacked;
+        Some(ImageFiles::new(unpacked.bundle.root()?, unpacked.clone()))
+    }
+
+    /// Whether a program of the container may open files. With several programs, `exec` may run any.
+    pub(crate) fn opens_files(&self) -> bool {
+        let several = |launch: &Launch| launch.programs.unpacked.bundle.programs().len() > 1;
+        self.spin.is_some()
+            || self.image.info().opens_files()
+            || self.launch.as_ref().is_some_and(several)
+    }
+}
+
+/// How a container starts from an unpacked image.
+pub(crate) struct Launch {
+    /// The command line, from the image and the pod.
+    pub(crate) args: Vec<String>,
+    pub(crate) programs: Arc<Programs>,
+}
+
+/// The programs that `exec` can run in a container.
+pub(crate) struct Programs {
+    pub(crate) unpacked: Arc<Unpacked>,
+    pub(crate) search: SearchPath,
+}
+
+impl Programs {
+    /// The compiled program that `command` names; `None` means the container's own.
+    pub(crate) async fn find(&self, command: &str) -> Result<Option<Arc<Image>>, String> {
+        let file = self.unpacked.bundle.find(command, &self.search);
+        match file.map_err(|error| error.to_string())? {
+            Some(file) => self.unpacked.program(file, None).await.map(Some),
+            None => Ok(None),
+        }
+    }
+}

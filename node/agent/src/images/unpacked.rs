@@ -1,0 +1,171 @@
+//! An image with files, execution parameters or several programs. Each program is compiled when a
+//! container first needs it.
+
+use super::spin::SpinImage;
+use super::{For, LONG_BYTES, Shared};
+use crate::disk::on_disk;
+use bytes::Bytes;
+use euston_images::Bundle;
+use euston_sandbox::Image;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use tokio::sync::OnceCell;
+
+/// Identifies a program within its image.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) enum Program {
+    File(PathBuf),
+    /// An index into the components of the Spin application.
+    Component(usize),
+}
+
+impl Program {
+    /// The programs that a container without a `command` needs. Blocks.
+    pub(super) fn defaults(bundle: &Bundle) -> Vec<Self> {
+        match bundle.spin() {
+            Some(spin) => (0..spin.app().components.len())
+                .map(Self::Component)
+                .collect(),
+            None => Vec::from_iter(bundle.default_program().map(Self::File)),
+        }
+    }
+
+    pub(super) fn bytes(&self, bundle: &Bundle) -> u64 {
+        match self {
+            Self::File(path) => path.metadata().map_or(0, |file| file.len()),
+            Self::Component(index) => bundle
+                .spin()
+                .map_or(0, |spin| spin.wasm_bytes(&spin.app().components[*index])),
+        }
+    }
+
+    /// The binary to compile. Blocks.
+    pub(super) fn read(&self, bundle: &Bundle) -> Result<Bytes, String> {
+        match self {
+            Self::File(path) => std::fs::read(path)
+                .map(Bytes::from)
+                .map_err(|e| e.to_string()),
+            Self::Component(index) => {
+                let spin = bundle.spin().ok_or("it is not a Spin application")?;
+                super::spin::compose_spin_component(&spin.app().components[*index], |source| {
+                    spin.read_wasm(source)
+                })
+            }
+        }
+    }
+}
+
+/// An unpacked image. It is not garbage-collected while a reference exists outside the cache.
+pub(crate) struct Unpacked {
+    pub(crate) bundle: Bundle,
+    /// Its key in the store.
+    content: String,
+    images: Weak<Shared>,
+    programs: Mutex<HashMap<Program, Arc<OnceCell<Arc<Image>>>>>,
+    /// Weak, because the application's directories refer to this image.
+    pub(super) spin: Mutex<Weak<SpinImage>>,
+}
+
+impl Shared {
+    /// Opens a stored bundle; `None` if it is missing or damaged.
+    pub(super) async fn open_bundle(self: &Arc<Self>, content: &str) -> Option<Arc<Unpacked>> {
+        self.store.bytes(content)?;
+        if let Some(open) = self.bundles.lock().get(content) {
+            return Some(open.clone());
+        }
+        let dir = self.store.path(content);
+        let bundle = on_disk(move || Bundle::open(&dir)).await.ok()?;
+        let warn = |error: &_| tracing::warn!(content, %error, "an unpacked image is damaged");
+        let unpacked = Unpacked {
+            bundle: bundle.inspect_err(warn).ok()?,
+            content: content.to_owned(),
+            images: Arc::downgrade(self),
+            programs: Mutex::default(),
+            spin: Mutex::default(),
+        };
+        let mut bundles = self.bundles.lock();
+        if bundles.len() >= super::IDLE_MAX {
+            bundles.retain(|_, open| Arc::strong_count(open) > 1);
+        }
+        Some(
+            bundles
+                .entry(content.to_owned())
+                .or_insert(Arc::new(unpacked))
+                .clone(),
+        )
+    }
+
+    pub(super) fn bundle_in_use(&self, content: &str) -> bool {
+        let bundles = self.bundles.lock();
+        bundles
+            .get(content)
+            .is_some_and(|open| Arc::strong_count(open) > 1)
+    }
+}
+
+impl Unpacked {
+    /// Compiles a file of the bundle, once.
+    pub(crate) async fn program(
+        self: &Arc<Self>,
+        file: PathBuf,
+        pod: Option<For<'_>>,
+    ) -> Result<Arc<Image>, String> {
+        self.prepare(Program::File(file), pod).await
+    }
+
+    pub(super) async fn prepare(
+        self: &Arc<Self>,
+        program: Program,
+        pod: Option<For<'_>>,
+    ) -> Result<Arc<Image>, String> {
+        let cell = self
+            .programs
+            .lock()
+            .entry(program.clone())
+            .or_default()
+            .clone();
+        if let Some(image) = cell.get() {
+            return Ok(image.clone());
+        }
+        let size = program.bytes(&self.bundle);
+        if let Some(pod) = pod.filter(|_| size >= LONG_BYTES) {
+            pod.tell(
+                "Compiling",
+                format!("Compiling a program of {size} bytes for this node, once"),
+            );
+        }
+        // A separate task, so that a deleted pod or an expired probe does not cancel the work.
+        let this = self.clone();
+        let task = async move {
+            cell.get_or_try_init(|| this.compile(program, size))
+                .await
+                .cloned()
+        };
+        tokio::spawn(task).await.map_err(|e| e.to_string())?
+    }
+
+    async fn compile(self: Arc<Self>, program: Program, size: u64) -> Result<Arc<Image>, String> {
+        let images = self.images.upgrade().ok_or("the node is shutting down")?;
+        let _room = images.room.take(size).await;
+        let this = self.clone();
+        let wasm = on_disk(move || program.read(&this.bundle))
+            .await
+            .map_err(|e| e.to_string())??;
+        let image = images
+            .runtime
+            .prepare(wasm)
+            .await
+            .map_err(|e| e.to_string())?;
+        if let Err(error) = images
+            .store
+            .add_program(&self.content, image.digest())
+            .await
+        {
+            tracing::warn!(%error, "cannot write the list of images");
+        }
+        images.changes.send_modify(|count| *count += 1);
+        Ok(image)
+    }
+}
