@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use euston_api::labels::LAST_APPLIED;
@@ -10,6 +11,9 @@ use kube::api::{DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind, TypeMeta};
 use kube::discovery::{Scope, pinned_kind};
 use kube::{Api, Client, ResourceExt};
+
+/// How long a custom kind may take to appear in discovery.
+const DEFINITION_WAIT: Duration = Duration::from_secs(3);
 
 /// An object from a manifest, with its place for error messages.
 #[derive(Clone, Debug)]
@@ -146,7 +150,14 @@ pub(crate) async fn apply(client: &Client, documents: &[Document]) -> anyhow::Re
 async fn find_kind(client: &Client, types: &TypeMeta) -> anyhow::Result<(ApiResource, Scope)> {
     let gvk = GroupVersionKind::try_from(types)
         .map_err(|e| anyhow!("apiVersion {:?} cannot be read: {e}", types.api_version))?;
-    let (resource, capabilities) = pinned_kind(client, &gvk).await.map_err(|e| {
+    // Controllers install the built-in definitions, such as SpinApp, while the cluster starts.
+    let deadline = Instant::now() + DEFINITION_WAIT;
+    let mut found = pinned_kind(client, &gvk).await;
+    while found.is_err() && gvk.group.contains('.') && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        found = pinned_kind(client, &gvk).await;
+    }
+    let (resource, capabilities) = found.map_err(|e| {
         anyhow!(
             "the cluster does not know the kind {} of {}: {e}",
             types.kind,

@@ -6,6 +6,7 @@
 //! repeated at any time, and carries a precondition where acting on stale knowledge could hurt.
 
 mod autoscaler;
+mod builtin;
 mod certificates;
 mod claim;
 mod clock;
@@ -39,6 +40,7 @@ mod servicecidr;
 mod setbacks;
 #[cfg(test)]
 mod sim;
+mod spinapp;
 mod statefulset;
 mod statuses;
 mod tokencleaner;
@@ -108,6 +110,7 @@ pub async fn run(
     controllers.spawn(loadbalancer::run(shared.clone()));
     controllers.spawn(demand::run(shared.clone()));
     controllers.spawn(knative::run(shared.clone()));
+    controllers.spawn(spinapp::run(shared.clone()));
     controllers.spawn(endpoints::run(shared.clone()));
     controllers.spawn(servicecidr::run(shared.clone()));
     controllers.spawn(serviceaccount::run(shared.clone()));

@@ -8,6 +8,10 @@ use super::plugin::{Lookup, Plugin, Request};
 use crate::error::Result;
 use crate::registry::object::AnyObject;
 
+/// The classes that manifests for runwasi and SpinKube refer to. They are not stored objects: `handler` is immutable, so
+/// a stored one would conflict with a user's own class of the same name.
+const IMPLICIT: [&str; 3] = ["wasm", "wasmtime", "wasmtime-spin-v2"];
+
 /// Gives pods the overhead and the nodes of their class.
 pub struct RuntimeClasses {
     /// The classes.
@@ -43,6 +47,7 @@ impl RuntimeClasses {
         let class = self
             .classes
             .get(name)
+            .or_else(|| IMPLICIT.contains(&name).then(Default::default))
             .ok_or_else(|| format!("pod rejected: RuntimeClass {name:?} not found"))?;
         let overhead = class.overhead.as_ref().and_then(|o| o.pod_fixed.clone());
         if spec.overhead.is_some() && spec.overhead != overhead {

@@ -1,28 +1,14 @@
-//! The definitions of the kinds, which every cluster has, and the roles for them.
+//! The definitions of the kinds, which every cluster has.
 //!
 //! They are those of Knative as far as clients see them: names, short names, categories, columns, defaults. Somebody who
 //! applies Knative's own definitions puts them in the place of these.
 
-use euston_api::labels::LAST_APPLIED;
-use k8s_openapi::api::rbac::v1::ClusterRole;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
 use super::domain::{CLAIMS_GROUP, DomainSpec};
 use super::kinds::{AppSpec, ConfigurationSpec, GROUP, RevisionSpec, RouteSpec, Spec};
-
-const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
-
-/// Whether a definition is as this program made it, of whatever version: nobody has applied another over it.
-pub(super) fn is_ours(meta: &ObjectMeta) -> bool {
-    let labels = meta.labels.as_ref();
-    let annotations = meta.annotations.as_ref();
-    let mut writers = meta.managed_fields.iter().flatten();
-    labels.is_some_and(|all| all.get(MANAGED_BY).is_some_and(|by| by == "euston"))
-        && annotations.is_none_or(|all| !all.contains_key(LAST_APPLIED))
-        && writers.all(|writer| writer.operation.as_deref() != Some("Apply"))
-}
+use crate::builtin::MANAGED_BY;
 
 /// The definitions.
 ///
@@ -63,29 +49,6 @@ pub(super) fn all() -> Result<Vec<CustomResourceDefinition>, serde_json::Error> 
         ),
         definition::<DomainSpec>(&["dm"], domain(), vec![url], Vec::new()),
         claims(),
-    ]
-    .into_iter()
-    .map(serde_json::from_value)
-    .collect()
-}
-
-/// Rights over the kinds, which the roles `admin`, `edit` and `view` take up.
-///
-/// # Errors
-/// As [`all`].
-pub(super) fn roles() -> Result<Vec<ClusterRole>, serde_json::Error> {
-    let role = |end: &str, verbs: &[&str]| {
-        let label = format!("rbac.authorization.k8s.io/aggregate-to-{end}");
-        json!({
-            "metadata": {"name": format!("knative-serving-namespaced-{end}"), "labels": {label: "true"}},
-            "rules": [{"apiGroups": [GROUP], "resources": ["*"], "verbs": verbs}],
-        })
-    };
-    let change = ["create", "update", "patch", "delete", "deletecollection"];
-    [
-        role("admin", &["*"]),
-        role("edit", &[&["get", "list", "watch"][..], &change].concat()),
-        role("view", &["get", "list", "watch"]),
     ]
     .into_iter()
     .map(serde_json::from_value)
@@ -284,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn definitions_and_roles_can_be_read() {
+    fn definitions_can_be_read() {
         let names: Vec<_> = all()
             .unwrap()
             .into_iter()
@@ -301,29 +264,5 @@ mod tests {
                 "clusterdomainclaims.networking.internal.knative.dev",
             ]
         );
-        assert_eq!(roles().unwrap().len(), 3);
-    }
-
-    #[test]
-    fn what_somebody_has_applied_is_not_ours() {
-        let made = json!({"labels": {(MANAGED_BY): "euston"}, "managedFields": [{"manager": "euston", "operation": "Update"}]});
-        for (more, expect) in [
-            (json!({}), true),
-            (
-                json!({"labels": {"app.kubernetes.io/name": "knative-serving"}}),
-                false,
-            ),
-            (json!({"annotations": {(LAST_APPLIED): "{}"}}), false),
-            (
-                json!({"managedFields": [{"manager": "kubectl", "operation": "Apply"}]}),
-                false,
-            ),
-        ] {
-            let mut meta = made.clone();
-            let fields = more.as_object().unwrap().clone();
-            meta.as_object_mut().unwrap().extend(fields);
-            let meta = serde_json::from_value(meta).unwrap();
-            assert_eq!(is_ours(&meta), expect, "{more}");
-        }
     }
 }

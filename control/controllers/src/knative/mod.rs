@@ -70,7 +70,7 @@ struct World {
 
 /// Runs the controllers until the others stop too.
 pub(crate) async fn run(shared: Arc<Shared>) {
-    if !write::define(&shared).await {
+    if !crate::builtin::install(&shared, "knative-serving", kinds::GROUP, definitions::all).await {
         return;
     }
     let (client, stop) = (&shared.client, || shared.shutdown.clone());

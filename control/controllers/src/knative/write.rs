@@ -1,31 +1,22 @@
-//! Writes of the controllers: objects that belong to others, and the definitions of the kinds.
+//! Writes of the controllers: objects that belong to others.
 
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::Duration;
 
 use euston_api::owners::is_controlled_by;
 use euston_api::split::SPLIT;
 use euston_client::{ObjectKey, errors};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::Ingress;
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::core::NamespaceResourceScope;
 use kube::{Api, Client, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::sleep;
 
-use super::definitions;
 use super::kinds::{Object, Spec};
-use crate::Shared;
 use crate::error::{Attempt, Error, unless_gone};
-
-/// Between looks at whether a definition is served, and between attempts to make them.
-const SERVED_SOON: Duration = Duration::from_millis(20);
-const AGAIN: Duration = Duration::from_secs(1);
 
 /// An object whose wanted state can be put onto the one that there is.
 pub(super) trait Onto:
@@ -176,83 +167,4 @@ where
     unless_gone(api.delete(&key.name, &params).await)
         .attempting(|| format!("delete {} {key}", K::kind(&())))?;
     Ok(())
-}
-
-/// Sees to it that the kinds are served; `false` if a shutdown came first.
-pub(super) async fn define(shared: &Shared) -> bool {
-    let work = async {
-        while let Err(error) = try_define(&shared.client).await {
-            tracing::warn!(%error, "the kinds of Knative Serving cannot be defined yet; trying again");
-            sleep(AGAIN).await;
-        }
-    };
-    tokio::select! {
-        () = work => true,
-        () = shared.shutdown.cancelled() => false,
-    }
-}
-
-async fn try_define(client: &Client) -> Result<(), Error> {
-    let broken = |error| Error::NotYet(format!("a definition cannot be read: {error}"));
-    let definitions: Api<CustomResourceDefinition> = Api::all(client.clone());
-    let all = definitions::all().map_err(broken)?;
-    for definition in &all {
-        if !create_global(&definitions, definition).await? {
-            renew(&definitions, definition).await?;
-        }
-    }
-    let roles = Api::all(client.clone());
-    for role in definitions::roles().map_err(broken)? {
-        create_global(&roles, &role).await?;
-    }
-    for definition in &all {
-        let name = definition.metadata.name.as_deref().unwrap_or_default();
-        loop {
-            let found = definitions.get_opt(name).await;
-            let found = found.attempting(|| format!("read CustomResourceDefinition {name}"))?;
-            let status = found.and_then(|found| found.status).unwrap_or_default();
-            let mut conditions = status.conditions.iter().flatten();
-            if conditions.any(|one| one.type_ == "Established" && one.status == "True") {
-                break;
-            }
-            sleep(SERVED_SOON).await;
-        }
-    }
-    Ok(())
-}
-
-/// Puts a definition in the place of that which an earlier version made, unless it is somebody else's by now. One that is the same
-/// already is not written again.
-async fn renew(
-    definitions: &Api<CustomResourceDefinition>,
-    definition: &CustomResourceDefinition,
-) -> Result<(), Error> {
-    let name = definition.metadata.name.as_deref().unwrap_or_default();
-    let found = definitions.get_opt(name).await;
-    let found = found.attempting(|| format!("read CustomResourceDefinition {name}"))?;
-    let Some(mut current) = found.filter(|found| definitions::is_ours(&found.metadata)) else {
-        return Ok(());
-    };
-    current.spec = definition.spec.clone();
-    let written = definitions
-        .replace(name, &PostParams::default(), &current)
-        .await;
-    written
-        .map(drop)
-        .attempting(|| format!("update CustomResourceDefinition {name}"))
-}
-
-/// False if it is there already.
-async fn create_global<K>(api: &Api<K>, object: &K) -> Result<bool, Error>
-where
-    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Serialize,
-{
-    match api.create(&PostParams::default(), object).await {
-        Ok(_) => Ok(true),
-        Err(error) if errors::is_already_exists(&error) => Ok(false),
-        Err(error) => Err(error).attempting(|| {
-            let name = object.meta().name.as_deref().unwrap_or_default();
-            format!("create {} {name}", K::kind(&()))
-        }),
-    }
 }
