@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use euston_agent::{EvictionThresholds, HollowNodes};
 
+use crate::deploy::DeployArgs;
 use crate::gateway::GatewayArgs;
 use crate::node_images::NodeImages;
 use crate::scheduling::SchedulingArgs;
@@ -58,6 +59,8 @@ pub(crate) enum Format {
 pub(crate) enum Command {
     /// Run a whole cluster in this process, until Ctrl-C
     Dev(DevArgs),
+    /// Push a .wasm file or a built Spin project, run it and print its URL
+    Deploy(Box<DeployArgs>),
     /// Run a server of a cluster: API, store, controllers, scheduler, and a node
     Server(ServerArgs),
     /// Run a node of a cluster
@@ -95,7 +98,7 @@ pub(crate) struct DevArgs {
     /// available; may be repeated
     #[arg(short, long = "filename", value_name = "FILE")]
     pub(crate) filename: Vec<PathBuf>,
-    /// Push this .wasm file to the cluster's registry first; may be repeated
+    /// Push this .wasm file or Spin project to the cluster's registry first; may be repeated
     #[arg(long, value_name = "NAME:TAG=FILE", value_parser = image_file)]
     pub(crate) image: Vec<ImageFile>,
     /// Number of nodes: node-1 on 127.0.0.1, node-2 on 127.0.0.2, and so on
@@ -381,9 +384,9 @@ fn image_file(text: &str) -> Result<ImageFile, String> {
 
 #[derive(Subcommand, Debug, Clone)]
 pub(crate) enum ImageCommand {
-    /// Push a .wasm file, as in: euston image push app.wasm app:v1
+    /// Push a .wasm file or a built Spin project, as in: euston image push app.wasm app:v1
     Push {
-        /// A WebAssembly module or component
+        /// Wasm binary, spin.toml or its directory
         file: PathBuf,
         /// What manifests will call it
         #[arg(value_name = "NAME:TAG")]
@@ -394,7 +397,7 @@ pub(crate) enum ImageCommand {
     /// Show what an image is and what it can do: its world, imports and exports, sizes and digest
     Inspect {
         /// NAME:TAG or NAME@DIGEST, with a host for an image of another registry (read with what
-        /// `docker login` has stored); or a .wasm file
+        /// `docker login` has stored); or a .wasm file or a Spin project
         #[arg(value_name = "NAME:TAG|FILE")]
         name: String,
     },
@@ -563,6 +566,7 @@ mod tests {
         let help = Cli::command().render_help().to_string();
         for command in [
             "dev",
+            "deploy",
             "server",
             "agent",
             "token",

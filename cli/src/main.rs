@@ -3,6 +3,7 @@
 mod agent;
 mod args;
 mod cluster;
+mod deploy;
 mod dev;
 mod gateway;
 mod hollow;
@@ -22,6 +23,7 @@ mod server;
 mod sessions;
 mod signals;
 mod snapshot;
+mod spin_project;
 mod store;
 mod token;
 mod version;
@@ -80,6 +82,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
             Some(count) => Box::pin(hollow::run(count, options, &global)).await,
             None => Box::pin(agent::run(options, global.output)).await,
         },
+        Command::Deploy(options) => Box::pin(deploy::run(&options, &global)).await,
         Command::Token(command) => token::run(command, &global).await,
         Command::Member(command) => member::run(command, &global).await,
         Command::Snapshot(command) => snapshot::run(command, &global).await,

@@ -1,0 +1,68 @@
+//! `euston deploy`: from a built guest to a URL. See docs/deploy.md.
+
+mod args;
+mod artifact;
+mod changes;
+mod json;
+mod logs;
+mod manifests;
+mod plan;
+mod progress;
+mod rollout;
+mod target;
+mod url;
+mod watch;
+
+use serde_json::{Value, json};
+
+pub(crate) use self::args::DeployArgs;
+use self::artifact::Artifact;
+use self::target::Target;
+use crate::args::{Format, Global};
+use crate::signals::Signals;
+use crate::{cluster, output};
+
+/// Runs the command.
+///
+/// # Errors
+/// If the guest cannot run, the cluster rejects the workload, or its pods do not start.
+pub(crate) async fn run(args: &DeployArgs, global: &Global) -> anyhow::Result<()> {
+    let artifact = Artifact::load(args).await?;
+    if args.dry_run {
+        artifact.print_warnings();
+        return print(
+            &manifests::render(&artifact.plan, args, args.replicas.unwrap_or(1)),
+            global.output,
+        );
+    }
+    let (client, server) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let namespace = args
+        .namespace
+        .as_deref()
+        .unwrap_or(client.default_namespace())
+        .to_owned();
+    let target = Target {
+        client,
+        namespace,
+        server,
+    };
+    if args.watch {
+        let mut signals = Signals::new()?;
+        return tokio::select! {
+            result = Box::pin(watch::run(&target, args, artifact, global.output)) => result,
+            () = signals.next() => Ok(()),
+        };
+    }
+    artifact.print_warnings();
+    rollout::run(&target, args, &artifact.source, &artifact.plan)
+        .await?
+        .print(global.output)
+}
+
+fn print(objects: &[Value], format: Format) -> anyhow::Result<()> {
+    if format == Format::Json {
+        return output::json(&json!({"apiVersion": "v1", "kind": "List", "items": objects}));
+    }
+    let documents: Result<Vec<_>, _> = objects.iter().map(serde_saphyr::to_string).collect();
+    output::text(&documents?.join("---\n"))
+}

@@ -1,0 +1,136 @@
+//! Evaluates a rollout from the objects in the cluster. No I/O.
+
+use serde_json::Value;
+
+use super::json::{condition, items, number, text};
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Progress {
+    Done,
+    /// All pods of a Job have started, and some still run.
+    Running,
+    Pending(String),
+    /// Needs the user's action if it persists.
+    Blocked(String),
+    Failed(String),
+}
+
+fn is_owned_by(object: &Value, owner: &Value) -> bool {
+    let mut owners = items(&object["metadata"]["ownerReferences"]).iter();
+    owners.any(|reference| reference["uid"] == owner["metadata"]["uid"])
+}
+
+/// A Deployment is done when its new pods are ready and are the only ready endpoints. `slices` is `None` without a Service.
+pub(super) fn of_deployment(
+    deployment: &Value,
+    sets: &[Value],
+    pods: &[Value],
+    slices: Option<&[Value]>,
+) -> Progress {
+    if deployment["spec"]["paused"] == true {
+        return Progress::Failed("the Deployment is paused; run `kubectl rollout resume`".into());
+    }
+    let revision = |object: &Value| {
+        object["metadata"]["annotations"]["deployment.kubernetes.io/revision"].clone()
+    };
+    let status = &deployment["status"];
+    let newest = sets
+        .iter()
+        .find(|set| is_owned_by(set, deployment) && revision(set) == revision(deployment));
+    let Some(newest) =
+        newest.filter(|_| status["observedGeneration"] == deployment["metadata"]["generation"])
+    else {
+        return Progress::Pending("waiting for the Deployment controller".into());
+    };
+    let is_active = |pod: &Value| {
+        pod["metadata"]["deletionTimestamp"].is_null() && pod["status"]["phase"] != "Failed"
+    };
+    let pods = pods
+        .iter()
+        .filter(|pod| is_owned_by(pod, newest) && is_active(pod));
+    let (ready, unready): (Vec<_>, Vec<_>) =
+        pods.partition(|pod| condition(pod, "Ready", "True").is_some());
+    let wanted = number(&deployment["spec"]["replicas"]);
+    if (ready.len() as i64) < wanted {
+        let rejected = condition(newest, "ReplicaFailure", "True");
+        return (unready.into_iter().find_map(pod_problem))
+            .or(rejected.map(|failure| Progress::Blocked(text(&failure["message"]).into())))
+            .unwrap_or(Progress::Pending(format!(
+                "{} of {wanted} pods are ready",
+                ready.len()
+            )));
+    }
+    let is_switched = |slices: &[Value]| {
+        let endpoints = slices.iter().flat_map(|slice| items(&slice["endpoints"]));
+        let serving: Vec<_> = endpoints
+            .filter(|endpoint| endpoint["conditions"]["ready"] == true)
+            .collect();
+        let is_new = |endpoint: &&Value| {
+            ready
+                .iter()
+                .any(|pod| pod["metadata"]["name"] == endpoint["targetRef"]["name"])
+        };
+        serving.len() >= ready.len() && serving.iter().all(is_new)
+    };
+    let counts = ["replicas", "updatedReplicas", "availableReplicas"];
+    if counts.iter().all(|count| number(&status[count]) == wanted) && slices.is_none_or(is_switched)
+    {
+        return Progress::Done;
+    }
+    Progress::Pending("waiting for traffic to move to the new pods".into())
+}
+
+pub(super) fn of_job(job: &Value, pods: &[Value]) -> Progress {
+    let pods = || pods.iter().filter(|pod| is_owned_by(pod, job));
+    let count = |phase: &str| pods().filter(|pod| pod["status"]["phase"] == phase).count() as i64;
+    let exited_cleanly =
+        |pod: &Value| pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 0;
+    let left = number(&job["spec"]["completions"]) - count("Succeeded");
+    match pods()
+        .filter(|pod| !exited_cleanly(pod))
+        .find_map(pod_problem)
+    {
+        Some(problem) => problem,
+        None if left <= 0 => Progress::Done,
+        None if count("Running") >= left => Progress::Running,
+        None if pods().count() == 0 => {
+            Progress::Blocked("the Job has no pods; see `kubectl events`".into())
+        }
+        None => Progress::Pending("waiting for the pods to start".into()),
+    }
+}
+
+fn pod_problem(pod: &Value) -> Option<Progress> {
+    let describe = |state: &Value, detail: &str| {
+        let parts = [
+            text(&pod["metadata"]["name"]),
+            text(&state["reason"]),
+            detail,
+            text(&state["message"]).trim_end(),
+        ];
+        let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+        format!("pod {}", parts.join(": "))
+    };
+    for container in items(&pod["status"]["containerStatuses"]) {
+        if let Some(end) = container["state"]
+            .get("terminated")
+            .or(container["lastState"].get("terminated"))
+        {
+            return Some(Progress::Failed(describe(
+                end,
+                &format!("exit code {}", end["exitCode"]),
+            )));
+        }
+        let waiting = &container["state"]["waiting"];
+        if !matches!(
+            text(&waiting["reason"]),
+            "" | "ContainerCreating" | "PodInitializing"
+        ) {
+            return Some(Progress::Blocked(describe(waiting, "")));
+        }
+    }
+    if pod["status"]["phase"] == "Failed" {
+        return Some(Progress::Failed(describe(&pod["status"], "")));
+    }
+    condition(pod, "PodScheduled", "False").map(|state| Progress::Blocked(describe(state, "")))
+}

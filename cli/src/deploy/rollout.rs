@@ -1,0 +1,223 @@
+//! Pushes the image, applies the objects and waits for the result.
+
+use std::mem::discriminant;
+use std::time::{Duration, Instant};
+
+use anyhow::{bail, ensure};
+use euston_api::labels::SERVICE_NAME;
+use euston_api::scaling::REPLICAS_AWAKE;
+use euston_images::ImageClient;
+use indicatif::ProgressBar;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::args::DeployArgs;
+use super::json::{items, number, text};
+use super::manifests::{self, NAME_LABEL};
+use super::plan::{Plan, Workload};
+use super::progress::{self, Progress};
+use super::target::Target;
+use super::url;
+use crate::args::Format;
+use crate::image::Source;
+use crate::output;
+
+/// How long a rollout may be blocked before it fails, and how long a Job is observed for early failure.
+const GRACE: Duration = Duration::from_secs(3);
+const POLL_MIN: Duration = Duration::from_millis(25);
+const POLL_MAX: Duration = Duration::from_millis(500);
+
+/// The result, and the output of `-o json`.
+#[derive(Serialize)]
+pub(super) struct Deployed {
+    kind: &'static str,
+    name: String,
+    namespace: String,
+    image: String,
+    replicas: i32,
+    url: Option<String>,
+    seconds: f64,
+}
+
+impl Deployed {
+    pub(super) fn print(&self, format: Format) -> anyhow::Result<()> {
+        if format == Format::Json {
+            return output::text(&format!("{}\n", serde_json::to_string(self)?));
+        }
+        let Self {
+            name,
+            namespace,
+            seconds,
+            ..
+        } = self;
+        let kind = self.kind.to_lowercase();
+        eprintln!("Deployed {kind}/{name} to namespace {namespace} in {seconds:.2} s");
+        match &self.url {
+            Some(url) => output::text(&format!("{url}\n"))?,
+            None => {
+                eprintln!("It has no URL. Its output: kubectl logs -n {namespace} {kind}/{name}")
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn run(
+    target: &Target,
+    args: &DeployArgs,
+    source: &Source,
+    plan: &Plan,
+) -> anyhow::Result<Deployed> {
+    let started = Instant::now();
+    // Drawn only on a terminal, and not between log lines.
+    let spinner = if args.watch {
+        ProgressBar::hidden()
+    } else {
+        ProgressBar::new_spinner()
+    };
+    let work = async {
+        spinner.set_message(format!("pushing to {}", target.server));
+        let replicas = apply(target, args, source, plan).await?;
+        wait(target, plan, &spinner).await?;
+        Ok(Deployed {
+            kind: kind(plan),
+            name: plan.name.clone(),
+            namespace: target.namespace.clone(),
+            image: plan.image.clone(),
+            replicas,
+            url: url::find(target, plan).await?,
+            seconds: started.elapsed().as_secs_f64(),
+        })
+    };
+    let result = tokio::time::timeout(args.timeout, Box::pin(work)).await;
+    let state = spinner.message();
+    spinner.finish_and_clear();
+    result.unwrap_or_else(|_| bail!("{} timed out after {:?}: {state}", plan.name, args.timeout))
+}
+
+fn kind(plan: &Plan) -> &'static str {
+    if plan.workload == Workload::Job {
+        "Job"
+    } else {
+        "Deployment"
+    }
+}
+
+/// Returns the number of replicas. Nothing is written until the server has validated every object.
+async fn apply(
+    target: &Target,
+    args: &DeployArgs,
+    source: &Source,
+    plan: &Plan,
+) -> anyhow::Result<i32> {
+    let name = &plan.name;
+    let mut replicas = args.replicas;
+    let mut obsolete = Vec::new();
+    for existing_kind in ["Deployment", "Job", "Service"] {
+        let existing = target.get(existing_kind, name).await?;
+        let is_wanted = existing_kind == kind(plan)
+            || (existing_kind == "Service" && plan.workload.port().is_some());
+        if existing["metadata"]["labels"][NAME_LABEL] != *name {
+            ensure!(
+                existing.is_null() || !is_wanted,
+                "{existing_kind} {name} exists and was not created by `euston deploy`; delete it or use --name"
+            );
+        } else if !is_wanted || existing_kind == "Job" {
+            // A Job is immutable, so it is replaced.
+            obsolete.push(existing_kind);
+        } else if existing_kind == "Deployment" {
+            replicas = replicas.or(current_replicas(&existing));
+        }
+    }
+    for (claim, _) in &args.volume {
+        let found = target.get("PersistentVolumeClaim", claim).await?;
+        ensure!(
+            !found.is_null(),
+            "--volume: PersistentVolumeClaim {claim} does not exist"
+        );
+    }
+    let replicas = replicas.unwrap_or(1).max(1);
+    let objects = manifests::render(plan, args, replicas);
+    for mut object in objects.iter().cloned() {
+        if obsolete.contains(&text(&object["kind"])) {
+            object["metadata"]["name"] = format!("{name:.55}-dry-run").into();
+        }
+        target.apply(&object, true).await?;
+    }
+    source
+        .push(
+            &ImageClient::new(target.client.clone()),
+            &format!("{name}:deploy"),
+        )
+        .await?;
+    for kind in obsolete {
+        target.delete(kind, name).await?;
+    }
+    for object in &objects {
+        target.apply(object, false).await?;
+    }
+    Ok(replicas)
+}
+
+fn current_replicas(deployment: &Value) -> Option<i32> {
+    match number(&deployment["spec"]["replicas"]) {
+        0 => text(&deployment["metadata"]["annotations"][REPLICAS_AWAKE])
+            .parse()
+            .ok(),
+        replicas => replicas.try_into().ok(),
+    }
+}
+
+async fn wait(target: &Target, plan: &Plan, spinner: &ProgressBar) -> anyhow::Result<()> {
+    let started = Instant::now();
+    let (mut stage, mut since) = (None, started);
+    loop {
+        tokio::time::sleep((started.elapsed() / 10).clamp(POLL_MIN, POLL_MAX)).await;
+        let progress = observe(target, plan).await?;
+        if stage != Some(discriminant(&progress)) {
+            (stage, since) = (Some(discriminant(&progress)), Instant::now());
+        }
+        match (progress, since.elapsed() >= GRACE) {
+            (Progress::Done, _) | (Progress::Running, true) => return Ok(()),
+            (Progress::Failed(why), _) | (Progress::Blocked(why), true) => {
+                bail!("{} failed: {why}", plan.name)
+            }
+            (Progress::Pending(state) | Progress::Blocked(state), _) => spinner.set_message(state),
+            (Progress::Running, false) => spinner.set_message("running"),
+        }
+    }
+}
+
+async fn observe(target: &Target, plan: &Plan) -> anyhow::Result<Progress> {
+    let (name, selector) = (&plan.name, manifests::selector(&plan.name));
+    let workload = target.get(kind(plan), name).await?;
+    ensure!(!workload.is_null(), "{} {name} was deleted", kind(plan));
+    let containers = &workload["spec"]["template"]["spec"]["containers"];
+    // Admission may have added a registry to the name.
+    let digest = plan.image.trim_start_matches(name.as_str());
+    ensure!(
+        items(containers)
+            .iter()
+            .any(|container| text(&container["image"]).ends_with(digest)),
+        "the image of {name} was changed by another client"
+    );
+    let pods = target.list("Pod", &selector).await?;
+    if plan.workload == Workload::Job {
+        return Ok(progress::of_job(&workload, &pods));
+    }
+    let sets = target.list("ReplicaSet", &selector).await?;
+    let slices = match plan.workload.port() {
+        Some(_) => Some(
+            target
+                .list("EndpointSlice", &format!("{SERVICE_NAME}={name}"))
+                .await?,
+        ),
+        None => None,
+    };
+    Ok(progress::of_deployment(
+        &workload,
+        &sets,
+        &pods,
+        slices.as_deref(),
+    ))
+}
