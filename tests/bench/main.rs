@@ -2,7 +2,7 @@
 //! beside `wasmtime serve`, and memory. Run it with
 //!
 //! ```sh
-//! cargo run -p euston-tests --bin bench
+//! cargo run -p euston-tests --features bench --bin bench
 //! ```
 //!
 //! The load generator runs on one thread of this process, on the same machine as what it measures:

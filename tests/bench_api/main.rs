@@ -4,7 +4,7 @@
 //!
 //! ```sh
 //! euston dev --data-dir /tmp/bench &
-//! cargo run -p euston-tests --bin bench-api -- --kubeconfig /tmp/bench/kubeconfig --pid $!
+//! cargo run -p euston-tests --features bench --bin bench-api -- --kubeconfig /tmp/bench/kubeconfig --pid $!
 //! ```
 //!
 //! With `--crowd` it says instead what others notice while thousands are connected who want much, or nothing.

@@ -1,8 +1,6 @@
 //! Bytes from somebody who means harm: an error each time, never a panic, and bounded memory.
 
-#![allow(clippy::unwrap_used)] // here a failed unwrap is a failed test
-
-mod full;
+use crate::full;
 
 use euston_protobuf::envelope::open;
 use euston_protobuf::{Message, decode, encode, messages};

@@ -1,8 +1,6 @@
 //! JSON to protobuf and back, for every message and every field.
 
-#![allow(clippy::unwrap_used)] // here a failed unwrap is a failed test
-
-mod full;
+use crate::full;
 
 use euston_protobuf::{Message, Shape, decode, encode, messages};
 use serde_json::{Value, json};

@@ -1,8 +1,6 @@
 //! Watches as clients see them: one member in this process, the generated client over a connection to it.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
-
-mod common;
+use crate::common;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,9 +1,6 @@
 //! The API as clients see it: one member in this process, the generated clients over a connection to it.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
-
-mod common;
-#[path = "api/turns.rs"]
+use crate::common;
 mod turns;
 
 use std::net::SocketAddr;

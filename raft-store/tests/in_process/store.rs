@@ -1,8 +1,6 @@
 //! One member through its public surface.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
-
-mod common;
+use crate::common;
 
 use std::time::Duration;
 

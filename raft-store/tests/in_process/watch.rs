@@ -1,8 +1,6 @@
 //! Watches: complete, in order, nothing twice, whatever the watcher's pace.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
-
-mod common;
+use crate::common;
 
 use std::time::Duration;
 

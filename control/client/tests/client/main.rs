@@ -1,0 +1,6 @@
+//! Tests of the public API.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+mod failover;
+mod informer;
