@@ -14,6 +14,12 @@ use serde::Deserialize;
 type Arrow = (&'static str, &'static [&'static str], &'static str);
 
 const ARROWS: &[Arrow] = &[
+    ("test-support", &[], "the tests of every crate may use it"),
+    (
+        "euston-interfaces",
+        &[],
+        "a table that nodes, the registry client and the CLI all read",
+    ),
     (
         "fuzz-support",
         &[],
@@ -44,10 +50,15 @@ const ARROWS: &[Arrow] = &[
         &["euston-api"],
         "who may do what is decided without I/O, by whoever has the facts",
     ),
+    (
+        "euston-spin",
+        &["fuzz-support"],
+        "Spin's formats are shared by nodes, controllers and the CLI",
+    ),
     ("euston-tls", &[], "certificates know neither API nor store"),
     (
         "euston-images",
-        &["fuzz-support"],
+        &["euston-interfaces", "euston-spin", "fuzz-support"],
         "the registry is useful without the API server",
     ),
     (
@@ -121,6 +132,7 @@ const ARROWS: &[Arrow] = &[
             "euston-access",
             "euston-client",
             "euston-heartbeat",
+            "euston-spin",
         ],
         "controllers are ordinary API clients",
     ),
@@ -130,8 +142,13 @@ const ARROWS: &[Arrow] = &[
         "the scheduler is an ordinary API client",
     ),
     (
-        "euston-sandbox",
+        "euston-databases",
         &["fuzz-support"],
+        "database clients get their network and limits through traits",
+    ),
+    (
+        "euston-sandbox",
+        &["euston-databases", "euston-interfaces", "fuzz-support"],
         "the sandbox knows no Kubernetes and no network policy",
     ),
     (
@@ -142,6 +159,7 @@ const ARROWS: &[Arrow] = &[
     (
         "euston-agent",
         &[
+            "euston-interfaces",
             "euston-api",
             "euston-client",
             "euston-heartbeat",
@@ -150,6 +168,7 @@ const ARROWS: &[Arrow] = &[
             "euston-streams",
             "euston-sandbox",
             "euston-network",
+            "euston-spin",
         ],
         "the kubelet is an API client; it knows no store and no server",
     ),
@@ -224,6 +243,11 @@ const NEVER: &[(&str, &[&str], &str)] = &[
             "k8s-openapi",
         ],
         "owning fields is pure, and knows no kind",
+    ),
+    (
+        "euston-spin",
+        &["tokio*", "kube*", "k8s-openapi"],
+        "Spin's formats need no runtime and no Kubernetes type",
     ),
     (
         "euston-sandbox",
@@ -331,7 +355,7 @@ fn broken(from: &str, to: &str, own: bool) -> Vec<String> {
     let mut say = |rule: String, why: &str| {
         broken.push(format!("{from} names {to}, but {rule}: {why}"));
     };
-    if own {
+    if own && to != "test-support" {
         match ARROWS.iter().find(|(name, ..)| *name == from) {
             Some((_, may, why)) if !any(may, to) || to == "euston-tests" => {
                 say(format!("of the workspace it may name only {may:?}"), why);

@@ -1,10 +1,39 @@
 #!/bin/sh
-# Everything that passes before a change lands: adds the wasm targets, builds the guests, builds
-# and tests the workspace. One profile throughout, so that wasmtime is compiled once.
+# Fetches the tools that tests use into target/tools, builds the guests, and tests the workspace.
+#
+#   tests/run.sh [ARGS OF cargo test...]
+#
+# A test whose prerequisite is missing is skipped and listed at the end. With CI=true it fails.
 set -eu
 cd "$(dirname "$0")/.."
 
+EUSTON_SKIP_LOG=$(mktemp)
+export EUSTON_SKIP_LOG
+trap 'rm -f "$EUSTON_SKIP_LOG"' EXIT
+
+prepare() {
+    echo "--- $*"
+    timeout --foreground 900 "$@" && return
+    echo "FAILED $*" | tee -a "$EUSTON_SKIP_LOG" >&2
+    [ "${CI:-}" != true ]
+}
+
+prepare tests/fetch-kubectl.sh
+prepare tests/fetch-etcd.sh
+prepare tests/fetch-databases.sh
+prepare tests/fetch-clients.sh
+prepare tests/fetch-toolchains.sh all
+prepare wasm-examples/languages/build.sh c go assemblyscript javascript python
 wasm-examples/build.sh
-# Builds the binaries that the e2e tests run as well. Always the whole workspace: a part of it alone would have its
-# dependencies built with fewer features, and then built again.
-cargo test --locked --workspace
+
+# Always the whole workspace: a single package would get dependencies with other features, which are then built again.
+status=0
+cargo test --locked --workspace --features euston-tests/bench --no-fail-fast "$@" || status=$?
+
+if [ -s "$EUSTON_SKIP_LOG" ]; then
+    printf '\nMissing prerequisites:\n'
+    sort -u "$EUSTON_SKIP_LOG"
+elif [ "$status" = 0 ]; then
+    printf '\nNo test was skipped.\n'
+fi
+exit "$status"

@@ -1,8 +1,6 @@
 //! Clients that others wrote, against the real binary: Helm 4, Python's `kubernetes`, npm's
-//! `@kubernetes/client-node`. `tests/fetch-kubectl.sh` and `tests/fetch-clients.sh` get them; what
-//! is not here is not run, and that is said.
+//! `@kubernetes/client-node`. `tests/fetch-kubectl.sh` and `tests/fetch-clients.sh` get them.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -12,18 +10,13 @@ fn here(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// A tool that was fetched; says past the test harness, which keeps the output of tests that pass
-/// to itself, that it is not here.
+/// The path of a fetched tool; reports it as missing otherwise.
 fn fetched(path: &str, by: &str) -> Option<PathBuf> {
     let path = here("../target/tools").join(path);
     if path.exists() {
         return Some(path);
     }
-    let line = format!(
-        "NOT RUN, as {} is not here: tests/{by} gets it\n",
-        path.display()
-    );
-    std::io::stderr().write_all(line.as_bytes()).unwrap();
+    test_support::missing(&format!("{}; run tests/{by}", path.display()));
     None
 }
 

@@ -38,7 +38,7 @@ fn server(image: &str) -> Value {
     json!({ "name": "main", "image": image, "ports": [{ "containerPort": 80 }] })
 }
 
-/// Those that have been built, see `wasm-examples/languages`. The others are named.
+/// The guests of `wasm-examples/languages`.
 #[tokio::test]
 async fn guests_of_other_toolchains_run() {
     let cluster = Cluster::start(&[]);
@@ -64,9 +64,9 @@ async fn guests_of_other_toolchains_run() {
             env!("CARGO_MANIFEST_DIR")
         );
         if !std::path::Path::new(&file).exists() {
-            eprintln!(
-                "not tested: {guest} is not built (wasm-examples/languages/build.sh {language})"
-            );
+            test_support::missing(&format!(
+                "{guest}.wasm; run wasm-examples/languages/build.sh {language}"
+            ));
             continue;
         }
         cluster.push_guests(&[&guest]);

@@ -1,11 +1,12 @@
-//! Stock kubectl, the versions that are at hand: 1.32 from the PATH, 1.37 where
-//! `tests/fetch-kubectl.sh` put it. Both run the same table of commands (`steps.rs`).
+//! Stock kubectl 1.32 and 1.37, from `tests/fetch-kubectl.sh`.
+//! Both run the same table of commands (`steps.rs`).
 
 mod access;
 mod apps;
 mod batch;
 mod conformance;
 mod custom;
+mod deploy;
 mod drain;
 mod keyvalue;
 mod knative;
@@ -14,7 +15,9 @@ mod objects;
 mod placing;
 mod seldom;
 mod services;
+mod session;
 mod sockets;
+mod spinkube;
 mod steps;
 mod streams;
 mod top;
@@ -24,7 +27,7 @@ mod workloads;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Once, mpsc};
+use std::sync::mpsc;
 use std::time::Instant;
 
 use euston_tests::wait::PATIENCE;
@@ -56,34 +59,20 @@ struct Kubectl {
     envs: &'static [(&'static str, &'static str)],
 }
 
-/// Those at hand. What is not at hand is said once, past the test harness, which keeps the output of
-/// tests that pass to itself.
+/// The oldest and the newest supported kubectl; reports those that are missing.
 fn at_hand() -> Vec<Kubectl> {
-    let fetched =
-        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../target/tools/kubectl-1.37/kubectl");
-    let (mut found, mut missing) = (Vec::new(), Vec::new());
-    for (what, path) in [
-        ("e2e with the kubectl of the PATH", PathBuf::from("kubectl")),
-        (
-            "e2e with kubectl 1.37 (tests/fetch-kubectl.sh gets it)",
-            fetched,
-        ),
-    ] {
+    let tools = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../target/tools");
+    let mut found = Vec::new();
+    for name in ["kubectl-1.32", "kubectl-1.37"] {
+        let path = tools.join(name).join("kubectl");
         match client_version(&path) {
             Some(version) => found.push(Kubectl {
                 version,
                 path,
                 envs: &[],
             }),
-            None => missing.push(what),
+            None => test_support::missing(&format!("{name}; run tests/fetch-kubectl.sh")),
         }
-    }
-    static SAID: Once = Once::new();
-    if !missing.is_empty() {
-        SAID.call_once(|| {
-            let line = format!("NOT RUN, as it is not here: {}\n", missing.join(" and "));
-            std::io::stderr().write_all(line.as_bytes()).unwrap();
-        });
     }
     found
 }
@@ -354,8 +343,7 @@ fn helm_installs_upgrades_and_removes_a_chart_with_a_kind_of_its_own() {
         );
     }
     if !ran {
-        let line = b"NOT RUN, as helm is not here (tests/fetch-kubectl.sh gets it): a chart with a kind of its own\n";
-        std::io::stderr().write_all(line).unwrap();
+        test_support::missing("Helm; run tests/fetch-kubectl.sh");
     }
 }
 

@@ -9,7 +9,6 @@ mod group;
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::{Child, Command, Stdio};
-use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use group::{Group, Kind, tool};
@@ -18,8 +17,7 @@ use tempfile::TempDir;
 /// Longer than anything here takes; a test that hits it has failed.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Whether etcd and etcdctl are here. If not, that is said once, past the test harness, which keeps the output of tests
-/// that pass to itself.
+/// Whether etcd and etcdctl are installed; reports them as missing otherwise.
 fn at_hand() -> bool {
     let runs = |name: &str| {
         let version = if name == "etcd" {
@@ -31,12 +29,8 @@ fn at_hand() -> bool {
         run.is_ok_and(|out| out.status.success())
     };
     let here = runs("etcd") && runs("etcdctl");
-    static SAID: Once = Once::new();
     if !here {
-        SAID.call_once(|| {
-            let line = b"NOT RUN, as etcd is not here: the tests with etcdctl (tests/fetch-etcd.sh gets it)\n";
-            std::io::stderr().write_all(line).unwrap();
-        });
+        test_support::missing("etcd and etcdctl; run tests/fetch-etcd.sh");
     }
     here
 }

@@ -349,6 +349,15 @@ pub(super) mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    /// RUSTSEC-2024-0437: a protobuf reader that recurses into unknown groups overflows its stack.
+    #[test]
+    fn nested_groups_in_a_raft_message_are_rejected() {
+        let start_of_group_100 = [0xa3, 0x06];
+        let kind = Some(proto::Kind::Raft(start_of_group_100.repeat(1 << 20).into()));
+        let bytes = proto::Frame { kind }.encode_to_vec().into();
+        assert!(Frame::decode(&bytes).is_err_and(|error| error.contains("cannot be read")));
+    }
+
     pub(in crate::node) fn frames() -> Vec<Frame> {
         let id = ProposalId {
             incarnation: u64::MAX,

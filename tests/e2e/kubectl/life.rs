@@ -243,8 +243,7 @@ fn types(kubectl: &Kubectl, cluster: &Cluster) {
         .stdout(Stdio::piped())
         .spawn();
     let Ok(mut child) = child else {
-        let line = b"NOT RUN, as it is not here: `script`, for kubectl at a terminal\n";
-        return std::io::stderr().write_all(line).unwrap();
+        return test_support::missing("`script` from util-linux, to give kubectl a terminal");
     };
     let (tell, lines) = mpsc::channel();
     let mut screen = BufReader::new(child.stdout.take().unwrap());

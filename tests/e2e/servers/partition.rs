@@ -35,7 +35,9 @@ fn what_was_cut_off_is_reached_again_as_if_nothing_had_been() {
         .args(["--net", "ip", "link", "set", "lo", "up"])
         .output();
     if !possible.as_ref().is_ok_and(|out| out.status.success()) {
-        eprintln!("NOT RUN, as there can be no network namespace here: {possible:?}");
+        test_support::missing(&format!(
+            "a network namespace (root, util-linux and iproute2): {possible:?}"
+        ));
         return;
     }
     let status = Command::new("unshare")
@@ -151,9 +153,12 @@ async fn in_namespace() {
     );
 
     let slow = "qdisc add dev lo root netem delay 5ms 2ms loss 0.5%";
-    if let Err(why) = change("tc", slow) {
-        eprintln!("NOT RUN, as this kernel has no slow networks: {why}");
-        return;
+    // Kernels without netem get packet loss from nftables, without the delay.
+    let lossy = "add table inet lossy { chain input { type filter hook input priority 0 ; numgen random mod 200 0 drop ; } ; }";
+    // With loopback's 64 KiB packets, the transfer would hardly lose one.
+    ip("link set lo mtu 1500 gso_max_segs 1");
+    if let Err(why) = change("tc", slow).or_else(|_| change("nft", lossy)) {
+        return test_support::missing(&format!("netem or nftables: {why}"));
     }
     count(&wires, LONG).await.unwrap();
     both().await;

@@ -67,10 +67,7 @@ pub(crate) fn example_bytes(name: &str) -> Option<Bytes> {
         Ok(bytes) => Some(bytes.into()),
         Err(error) if required.is_some() => panic!("{}: {error}", path.display()),
         Err(_) => {
-            eprintln!(
-                "not tested: {} is not built (wasm-examples/build.sh)",
-                path.display()
-            );
+            test_support::missing(&format!("{}; run wasm-examples/build.sh", path.display()));
             None
         }
     }

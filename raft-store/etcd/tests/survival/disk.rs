@@ -16,7 +16,7 @@ const VALUE_BYTES: usize = 8 << 10;
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// `None` where nothing can be mounted, which is said past the test harness.
+    /// `None` where nothing can be mounted.
     fn mount(at: &Path) -> Option<Self> {
         fs::create_dir_all(at).unwrap();
         let mounted = Command::new("mount")
@@ -26,10 +26,7 @@ impl SmallDisk {
         match mounted {
             Ok(out) if out.status.success() => Some(Self(at.to_owned())),
             why => {
-                let line = format!(
-                    "NOT RUN, as nothing can be mounted here (it takes root): the test of a full disk: {why:?}\n"
-                );
-                std::io::stderr().write_all(line.as_bytes()).unwrap();
+                test_support::missing(&format!("root, to mount a tmpfs: {why:?}"));
                 None
             }
         }

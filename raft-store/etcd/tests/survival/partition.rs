@@ -38,11 +38,9 @@ fn members_that_cannot_hear_one_another_lose_nothing_and_answer_as_one_store() {
         .args(["--net", "ip", "link", "set", "lo", "up"])
         .output();
     if !possible.as_ref().is_ok_and(|out| out.status.success()) {
-        let line = format!(
-            "NOT RUN, as there can be no network namespace here (it takes root, util-linux and iproute2): the test of \
-             partitions: {possible:?}\n"
-        );
-        std::io::stderr().write_all(line.as_bytes()).unwrap();
+        test_support::missing(&format!(
+            "a network namespace (root, util-linux and iproute2): {possible:?}"
+        ));
         return;
     }
     let status = Command::new("unshare")
