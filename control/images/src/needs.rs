@@ -4,33 +4,10 @@
 //! (<https://github.com/WebAssembly/WASI/tree/main/proposals>).
 
 use crate::{Contents, Kind};
+use euston_interfaces::capability::{CLOCKS, ENVIRONMENT, FILES, LOG, RANDOM, STDIN, TCP};
 
-/// Interfaces, or functions of WASI 0.1 (which are shorter and have no `:`), by how they begin, and what they are
-/// for. The first that fits is taken; those with no words let a program do nothing by themselves.
-const MEANINGS: &[(&str, &str)] = &[
-    ("wasi:http/outgoing-handler", HTTP),
-    ("wasi:http/client", HTTP),
-    ("wasi:http/handler", HTTP),
-    ("wasi:http/", ""),
-    ("wasi:io/", ""),
-    ("wasi:sockets/ip-name-lookup", "look up host names"),
-    ("wasi:sockets/udp", UDP),
-    ("wasi:sockets/tcp", TCP),
-    ("wasi:sockets/types", TCP),
-    ("wasi:sockets/", ""),
-    ("wasi:filesystem/", FILES),
-    ("wasi:cli/environment", ENVIRONMENT),
-    ("wasi:cli/stdin", STDIN),
-    ("wasi:cli/stdout", LOG),
-    ("wasi:cli/stderr", LOG),
-    ("wasi:cli/", ""),
-    ("wasi:clocks/", CLOCKS),
-    ("wasi:random/", RANDOM),
-    ("wasi:config/", "read its configuration (wasi:config)"),
-    ("wasi:keyvalue/", "keep data in a key-value store"),
-    ("wasi:logging/", "write log lines that have levels"),
-    ("wasi:blobstore/", "keep files in an object store"),
-    ("wasi:messaging/", "send and receive messages"),
+/// Prefixes of the functions of WASI 0.1, and what they allow. The first match counts; an empty text means nothing.
+const P1_CAPABILITIES: &[(&str, &str)] = &[
     ("args_", ENVIRONMENT),
     ("environ_", ENVIRONMENT),
     ("clock_", CLOCKS),
@@ -45,15 +22,6 @@ const MEANINGS: &[(&str, &str)] = &[
     ("proc_", ""),
     ("sched_", ""),
 ];
-const HTTP: &str = "send HTTP requests";
-const TCP: &str = "open TCP connections and listen for them";
-const UDP: &str = "send and receive UDP packets";
-const FILES: &str = "read and write files, in the volumes that are mounted";
-const ENVIRONMENT: &str = "read its arguments and its environment";
-const STDIN: &str = "read what is typed or sent to it (standard input)";
-const LOG: &str = "write to its log";
-const CLOCKS: &str = "read clocks, and wait";
-const RANDOM: &str = "get random numbers";
 
 const WASI_P1: &str = "wasi_snapshot_preview1.";
 
@@ -62,7 +30,7 @@ const WASI_P1: &str = "wasi_snapshot_preview1.";
 pub struct Needs {
     /// Ends of the sentence "it can ...". Many toolchains import more than the program uses.
     pub capabilities: Vec<&'static str>,
-    /// Imports that are not of WASI: it runs only where something provides them.
+    /// Imports that the host has at no version.
     pub others: Vec<String>,
 }
 
@@ -71,22 +39,33 @@ impl Needs {
     pub fn of(contents: &Contents) -> Self {
         let mut needs = Self::default();
         for import in &contents.imports {
-            let name = match contents.kind {
-                Kind::Component => import.as_str(),
-                Kind::Module => import.strip_prefix(WASI_P1).unwrap_or(import),
-            };
-            let is_wasi = (contents.kind == Kind::Component) == name.contains(':');
-            match MEANINGS.iter().find(|(start, _)| name.starts_with(start)) {
-                Some((_, words)) if is_wasi => {
-                    if !words.is_empty() && !needs.capabilities.contains(words) {
+            match capability(import) {
+                Some(words) => {
+                    if !words.is_empty() && !needs.capabilities.contains(&words) {
                         needs.capabilities.push(words);
                     }
                 }
-                _ => needs.others.push(import.clone()),
+                None => needs.others.push(import.clone()),
             }
         }
         needs
     }
+}
+
+/// What an import allows, which may be nothing; `None` if the host does not know it.
+fn capability(import: &str) -> Option<&'static str> {
+    if let Some(function) = import.strip_prefix(WASI_P1) {
+        let mut known = P1_CAPABILITIES.iter();
+        return known
+            .find(|(start, _)| function.starts_with(start))
+            .map(|(_, words)| *words);
+    }
+    if import.starts_with(euston_interfaces::DENIED_PREFIX) {
+        return Some("");
+    }
+    // A module that is turned into a component imports `interface@version.function`.
+    let row = euston_interfaces::any_version(import).next()?;
+    Some(row.capability.unwrap_or_default())
 }
 
 /// The world that a program is made for, as far as its exports show it: what it is run as.
@@ -97,15 +76,15 @@ pub fn world(contents: &Contents) -> Option<String> {
         ("wasi:cli/run", "wasi:cli/command"),
     ];
     let exports = &contents.exports;
-    if contents.kind == Kind::Module {
-        let command = exports.iter().any(|export| export == "_start");
-        return command.then(|| "wasi_snapshot_preview1 command".to_owned());
-    }
-    WORLDS.iter().find_map(|(interface, world)| {
+    let world = WORLDS.iter().find_map(|(interface, world)| {
         let version = exports.iter().find_map(|e| e.strip_prefix(interface))?;
         let version = version.strip_prefix('@')?;
+        // A module exports `interface@version#function`.
+        let version = version.split('#').next()?;
         Some(format!("{world}@{version}"))
-    })
+    });
+    let command = contents.kind == Kind::Module && exports.iter().any(|export| export == "_start");
+    world.or_else(|| command.then(|| "wasi_snapshot_preview1 command".to_owned()))
 }
 
 #[cfg(test)]
@@ -133,7 +112,7 @@ mod tests {
                     "wasi:cli/stderr@0.2.3",
                     "acme:bakery/oven@1.0.0",
                 ][..],
-                &[HTTP, LOG][..],
+                &["send HTTP requests", LOG][..],
                 &["acme:bakery/oven@1.0.0"][..],
             ),
             (

@@ -1,21 +1,23 @@
 //! A running container: its handle, its end, and what its sandboxes share.
 
+use crate::admission::{Admission, Estimate};
 use crate::command;
 use crate::cpu::meter::CpuAccount;
 use crate::error::{HandleError, ResizeError, StartError};
 use crate::exit::{CODE_INTERRUPTED, CODE_KILLED, CODE_TERMINATED, Exit};
 use crate::host::mount::{Files, Mount};
 use crate::host::open_files::FileAccounts;
+use crate::host::services::Extensions;
 use crate::http::body::Body;
+use crate::http::gate::{Gate, Origin};
 use crate::http::reuse::warm::Warm;
 use crate::http::serve;
-use crate::http::serve::Gate;
 use crate::image::{Image, Linked};
-use crate::limits::MemoryAccount;
+use crate::limits::{MemoryAccount, MemoryAccounts};
 use crate::pool::Holder;
 use crate::runtime::Host;
 use crate::spec::{ContainerSpec, Entry, Exec, Output, Reuse, StdStream};
-use crate::state::Template;
+use crate::state::{Accounts, Template};
 use crate::window::{Recent, Window};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -48,7 +50,7 @@ pub struct Usage {
 /// container is killed.
 #[derive(Clone)]
 pub struct Container {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     _owner: Arc<Owner>,
 }
 
@@ -72,6 +74,12 @@ pub(crate) struct Shared {
     pub(crate) memory: Arc<MemoryAccount>,
     pub(crate) cpu: Arc<CpuAccount>,
     pub(crate) gate: Gate,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) estimate: Arc<Estimate>,
+    /// Memory that admission leaves for a call to another component.
+    pub(crate) reserve_bytes: u64,
+    /// The container's other components. They share its accounts, `admission`, `kill` and `guests`.
+    pub(crate) others: Vec<Arc<Shared>>,
     /// What its requests hold of the node's pool.
     pub(crate) holder: Arc<Holder>,
     /// Sandboxes of WASI 0.3 that have room, and how much each may have.
@@ -92,10 +100,78 @@ pub(crate) struct Shared {
     window: Mutex<Window>,
 }
 
-pub(crate) async fn start(
+/// Starts a container of one or more components. Its memory and CPU limits are those of the first.
+pub(crate) fn start(
     host: &Arc<Host>,
-    mut spec: ContainerSpec,
+    components: Vec<(ContainerSpec, Extensions)>,
 ) -> Result<Container, StartError> {
+    let specs = || components.iter().map(|(spec, _)| spec);
+    let several = components.len() > 1;
+    let Some(first) = specs()
+        .next()
+        .filter(|_| !several || specs().all(|spec| spec.entry == Entry::Http))
+    else {
+        return Err(StartError::Invalid {
+            reason: "a container runs one command, or one or more handlers".to_owned(),
+        });
+    };
+    specs().try_for_each(check_spec)?;
+    let permits = match first.entry {
+        Entry::Command => Some(command::permits(host, &first.image)?),
+        Entry::Http => None,
+    };
+    let accounts = Accounts {
+        memory: MemoryAccounts {
+            container: Arc::new(MemoryAccount::new(first.memory_limit_bytes)),
+            node: Arc::clone(&host.node_memory),
+        },
+        cpu: Arc::new(CpuAccount::new(
+            first.cpu_request_millis,
+            first.cpu_limit_millis,
+            host.threads.lanes(),
+            first.permission.clone(),
+        )),
+        files: FileAccounts::new(Arc::clone(&host.node_files)),
+    };
+    let largest = specs().map(|spec| spec.image.initial_bytes).max();
+    let reserve_bytes = largest.filter(|_| several).unwrap_or(0);
+    let (admission, kill, guests) = (Arc::default(), CancellationToken::new(), TaskTracker::new());
+    let mut all = Vec::new();
+    for (mut spec, extensions) in components {
+        all.push(Shared {
+            host: Arc::clone(host),
+            template: Template::new(&mut spec, extensions, accounts.clone())?,
+            estimate: Estimate::new(spec.image.initial_bytes),
+            image: spec.image,
+            entry: spec.entry,
+            output: spec.output,
+            memory: Arc::clone(&accounts.memory.container),
+            cpu: Arc::clone(&accounts.cpu),
+            admission: Arc::clone(&admission),
+            reserve_bytes,
+            others: Vec::new(),
+            gate: Gate::new(spec.max_concurrent_requests, spec.queue),
+            holder: Holder::new(),
+            warm: Warm::default(),
+            reuse: spec.reuse,
+            request_timeout: spec.request_timeout,
+            response_bytes_max: spec.response_bytes_max,
+            requests: AtomicU64::new(0),
+            closing: AtomicBool::new(false),
+            kill: kill.clone(),
+            guests: guests.clone(),
+            verdict: OnceLock::new(),
+            exit: watch::Sender::new(None),
+            window: Mutex::new(Window::new(Instant::now())),
+        });
+    }
+    let mut shared = all.remove(0);
+    // Not collected in place, which would keep the larger allocation for each idle container.
+    shared.others.extend(all.into_iter().map(Arc::new));
+    Ok(shared.begin(permits))
+}
+
+fn check_spec(spec: &ContainerSpec) -> Result<(), StartError> {
     check_entry(&spec.image, spec.entry)?;
     if spec.max_concurrent_requests == 0 {
         return Err(StartError::Invalid {
@@ -109,53 +185,14 @@ pub(crate) async fn start(
     }
     check_strings(&spec.args)?;
     let variables = spec.env.iter();
-    check_strings(variables.flat_map(|(name, value)| [name, value]))?;
-    let permits = match spec.entry {
-        Entry::Command => Some(command::permits(host, &spec.image)?),
-        Entry::Http => None,
-    };
-    let memory = Arc::new(MemoryAccount::new(spec.memory_limit_bytes));
-    let template = Template::new(
-        &mut spec,
-        Arc::clone(&memory),
-        Arc::clone(&host.node_memory),
-        FileAccounts::new(Arc::clone(&host.node_files)),
-    )?;
-    let shared = Shared {
-        host: Arc::clone(host),
-        image: spec.image,
-        entry: spec.entry,
-        template,
-        output: spec.output,
-        memory,
-        cpu: Arc::new(CpuAccount::new(
-            spec.cpu_request_millis,
-            spec.cpu_limit_millis,
-            host.threads.lanes(),
-            spec.permission,
-        )),
-        gate: Gate::new(spec.max_concurrent_requests, spec.queue),
-        holder: Holder::new(),
-        warm: Warm::default(),
-        reuse: spec.reuse,
-        request_timeout: spec.request_timeout,
-        response_bytes_max: spec.response_bytes_max,
-        requests: AtomicU64::new(0),
-        closing: AtomicBool::new(false),
-        kill: CancellationToken::new(),
-        guests: TaskTracker::new(),
-        verdict: OnceLock::new(),
-        exit: watch::Sender::new(None),
-        window: Mutex::new(Window::new(Instant::now())),
-    };
-    Ok(shared.begin(permits))
+    check_strings(variables.flat_map(|(name, value)| [name, value]))
 }
 
 /// Whether the image has this entry.
 fn check_entry(image: &Image, entry: Entry) -> Result<(), StartError> {
     let offered = image.entries();
     let (offers, wanted) = match entry {
-        Entry::Http => (offered.http, "an HTTP server"),
+        Entry::Http => (offered.http || image.handles_messages(), "an HTTP server"),
         Entry::Command => (offered.command, "a command"),
     };
     if offers {
@@ -163,7 +200,10 @@ fn check_entry(image: &Image, entry: Entry) -> Result<(), StartError> {
     }
     Err(StartError::NoSuchEntry {
         wanted,
-        offered: offered.describe(),
+        offered: match image.handles_messages() {
+            true => "a Redis handler, which runs as part of a Spin application",
+            false => offered.describe(),
+        },
     })
 }
 
@@ -207,8 +247,10 @@ impl Container {
                 shared.end(Exit::stopped(CODE_TERMINATED, "stopped on request"));
             }
             Entry::Http => {
-                shared.closing.store(true, Ordering::SeqCst);
-                shared.warm.close();
+                for component in shared.components() {
+                    component.closing.store(true, Ordering::SeqCst);
+                    component.warm.close();
+                }
                 shared.guests.close();
                 let drained = tokio::time::timeout(grace, shared.idle()).await;
                 if drained.is_ok() {
@@ -245,7 +287,7 @@ impl Container {
         &self,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, HandleError> {
-        let answer = serve::handle(&self.shared, request).await;
+        let answer = serve::handle(&self.shared, request, Origin::External).await;
         self.shared.host.tally.request(&answer);
         answer
     }
@@ -257,14 +299,22 @@ impl Container {
     /// # Errors
     /// [`StartError::NoSuchEntry`] for an image that is no command; see there for the others.
     pub fn exec(&self, exec: Exec) -> Result<Container, StartError> {
+        self.exec_image(Arc::clone(&self.shared.image), exec)
+    }
+
+    /// The same with another program.
+    ///
+    /// # Errors
+    /// As [`Container::exec`].
+    pub fn exec_image(&self, image: Arc<Image>, exec: Exec) -> Result<Container, StartError> {
         let parent = &self.shared;
-        check_entry(&parent.image, Entry::Command)?;
+        check_entry(&image, Entry::Command)?;
         check_strings(&exec.args)?;
-        let permits = command::permits(&parent.host, &parent.image)?;
+        let permits = command::permits(&parent.host, &image)?;
         let output = Arc::clone(&exec.output);
         let template = parent.template.exec(exec);
         let shared = parent.beside(Entry::Command, template, output, Gate::new(1, None));
-        Ok(shared.begin(Some(permits)))
+        Ok(Shared { image, ..shared }.begin(Some(permits)))
     }
 
     /// The same HTTP server once more, as it was at its start, with these directories. It has the limits in common
@@ -320,7 +370,10 @@ impl Container {
             memory_bytes: shared.memory.used(),
             memory_peak_bytes: window.peak(high),
             cpu_time,
-            requests: shared.requests.load(Ordering::Relaxed),
+            requests: shared
+                .components()
+                .map(|component| component.requests.load(Ordering::Relaxed))
+                .sum(),
             in_flight: shared.guests.len() as u64,
             age: now.saturating_duration_since(window.began()),
             recent: window.read(now, cpu_time, high),
@@ -332,7 +385,9 @@ impl Container {
     pub fn mark(&self) {
         let shared = &self.shared;
         if shared.guests.is_empty() {
-            shared.template.files.close();
+            shared
+                .components()
+                .for_each(|component| component.template.files.close());
         }
         let (cpu_time, high) = (shared.cpu.used(), shared.memory.mark());
         shared.window.lock().turn(Instant::now(), cpu_time, high);
@@ -340,6 +395,10 @@ impl Container {
 }
 
 impl Shared {
+    fn components(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.others.iter().map(Arc::as_ref))
+    }
+
     /// Another container of the same image, with the limits in common.
     fn beside(
         &self,
@@ -357,6 +416,10 @@ impl Shared {
             memory: Arc::clone(&self.memory),
             cpu: Arc::clone(&self.cpu),
             gate,
+            admission: Arc::clone(&self.admission),
+            estimate: Arc::clone(&self.estimate),
+            reserve_bytes: 0,
+            others: Vec::new(),
             holder: Holder::new(),
             warm: Warm::default(),
             reuse: self.reuse,
@@ -403,6 +466,9 @@ impl Shared {
     async fn idle(&self) {
         self.guests.wait().await;
         self.warm.gone().await;
+        for component in &self.others {
+            component.warm.gone().await;
+        }
     }
 
     /// The last word: the sandboxes are gone. `by_itself` counts unless the end was decided from

@@ -18,6 +18,9 @@ const STACK_BYTES: usize = 2 << 20;
 const TABLES_PER_SLOT: u32 = 2;
 /// Core instances for each slot; only a counter, their memory comes from the heap.
 const CORE_INSTANCES_PER_SLOT: u32 = 16;
+/// wasmtime's metadata of an instance: 32 bytes for each function that a table can hold, and its default of 1 MiB for
+/// the rest. Only a bound; nothing is reserved.
+const INSTANCE_BYTES_MAX: usize = 32 * TABLE_ELEMENTS_MAX + (1 << 20);
 /// Table bytes that are cleared in place, as `PoolPlan::kept_bytes` of memory are: enough for the
 /// functions of most guests.
 const TABLE_KEPT_BYTES: usize = 16 << 10;
@@ -101,6 +104,8 @@ fn pools(plan: &PoolPlan) -> PoolingAllocationConfig {
         .total_gc_heaps(slots)
         .total_tables(slots.saturating_mul(TABLES_PER_SLOT))
         .total_core_instances(slots.saturating_mul(CORE_INSTANCES_PER_SLOT))
+        .max_core_instance_size(INSTANCE_BYTES_MAX)
+        .max_component_instance_size(INSTANCE_BYTES_MAX)
         .table_elements(TABLE_ELEMENTS_MAX)
         .max_memory_size(usize::try_from(plan.max_memory_bytes).unwrap_or(usize::MAX))
         .max_memories_per_module(memories)

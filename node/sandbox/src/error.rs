@@ -48,7 +48,7 @@ pub enum ImageError {
         reason: String,
     },
     /// The guest needs from its host what this node does not have.
-    #[error("{}", unknown_imports(imports))]
+    #[error("{}", crate::advice::missing_imports(imports))]
     UnknownImports {
         /// The imports, in the file's order, never empty: `ns:pkg/interface@version` for a
         /// component, `module.name` for a core module.
@@ -64,6 +64,12 @@ pub enum ImageError {
     #[error("there is nothing to run: {reason}")]
     NothingToRun {
         /// What it exports, and what it would have to.
+        reason: String,
+    },
+    /// A core module cannot be turned into a component, or a component cannot be composed with its dependencies.
+    #[error("{reason}")]
+    Adapt {
+        /// What was attempted and why it failed.
         reason: String,
     },
     /// The compiler gave up.
@@ -84,24 +90,6 @@ pub enum ImageError {
         /// What was attempted and what the system said.
         reason: String,
     },
-}
-
-fn unknown_imports(imports: &[String]) -> String {
-    let Some((first, rest)) = imports.split_first() else {
-        return "the guest imports what this node does not provide".to_owned();
-    };
-    // A component's import names a package (`ns:pkg/iface`); a core module's is `module.name`.
-    let who = if first.contains(':') {
-        "component"
-    } else {
-        "module"
-    };
-    match rest.len() {
-        0 => format!("the {who} imports {first:?}, which this node does not provide"),
-        n => {
-            format!("the {who} imports {first:?} (and {n} more), which this node does not provide")
-        }
-    }
 }
 
 /// A container cannot be started from this spec.
@@ -164,6 +152,12 @@ pub enum HandleError {
         /// When to try again.
         retry_after: Duration,
     },
+    /// Concurrent requests hold the container's memory; respond with 503 and `Retry-After`.
+    #[error("concurrent requests use all of the container's memory limit; try again in {} s", retry_after.as_secs().max(1))]
+    NoMemory {
+        /// When to try again.
+        retry_after: Duration,
+    },
     /// The container is stopping or has ended, or is not an HTTP container.
     #[error("the container is not running")]
     Stopped,
@@ -200,6 +194,9 @@ pub enum OutboundError {
     /// No connection, or no answer, in time.
     #[error("timed out")]
     Timeout,
+    /// The server's certificate was rejected.
+    #[error("{0}")]
+    Certificate(String),
     /// A policy forbids it.
     #[error("denied: {0}")]
     Denied(String),
@@ -219,30 +216,4 @@ pub(crate) fn wasmtime_chain(error: &wasmtime::Error) -> String {
         }
     }
     parts.join(": ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unknown_imports_are_named_in_a_sentence() {
-        for (imports, expect) in [
-            (
-                &["acme:db/query@1.0.0"][..],
-                r#"the component imports "acme:db/query@1.0.0", which this node does not provide"#,
-            ),
-            (
-                &["acme:db/query@1.0.0", "a:b/c", "d:e/f"],
-                r#"the component imports "acme:db/query@1.0.0" (and 2 more), which this node does not provide"#,
-            ),
-            (
-                &["env.printf"],
-                r#"the module imports "env.printf", which this node does not provide"#,
-            ),
-        ] {
-            let imports = imports.iter().map(|s| (*s).to_owned()).collect();
-            assert_eq!(ImageError::UnknownImports { imports }.to_string(), expect);
-        }
-    }
 }

@@ -13,14 +13,17 @@
 //!
 //! What a guest needs from outside comes in through small traits: [`Output`] (stdout, stderr and
 //! what it logs), [`OutboundHttp`] (requests it sends), [`sockets::Sockets`], [`Settings`] (`wasi:config`) and [`KeyValue`]
-//! (`wasi:keyvalue`). Everything
+//! (`wasi:keyvalue`), and through [`Extensions`]. Everything
 //! else it could reach (files, memory, time on a CPU) is granted by the spec and bounded here.
 //!
 //! Guests run on threads of their own ([`cpu::threads`]), so that a guest that spins never takes time from
 //! the tasks that drive the node. Those that want much CPU take turns ([`cpu::scheduler`]), by weight; those that want many
 //! sandboxes leave some to others ([`pool`]).
 
+mod admission;
+mod advice;
 mod command;
+mod component;
 mod container;
 mod cpu;
 mod engine;
@@ -30,6 +33,7 @@ mod host;
 mod http;
 mod image;
 mod limits;
+mod message;
 mod plan;
 mod pool;
 mod runtime;
@@ -40,13 +44,18 @@ mod trap;
 mod window;
 
 pub use self::http::body::{Body, BoxError, empty, full};
+pub use component::Component;
 pub use container::{Container, Usage};
 pub use error::{HandleError, ImageError, OutboundError, ResizeError, SandboxError, StartError};
 pub use exit::{Exit, ExitReason};
+pub use host::blobstore::Blobstore;
 pub use host::keyvalue::{KeyValue, KeyValueError, Swapped, Versioned};
 pub use host::mount::{Filler, HostDir, Mount};
-pub use host::sockets;
+pub use host::services::Extensions;
+pub use host::{databases, sockets};
+pub use image::check::{check, unsupported_imports};
 pub use image::compiler::{Compiler, compile_for_parent};
+pub use image::compose::{Dependency, Inherit, compose};
 pub use image::inspect::{ImageInfo, ImageKind, inspect};
 pub use image::{Entries, Image};
 pub use plan::PoolPlan;

@@ -1,8 +1,10 @@
 //! The memory limit: of one sandbox, of a container, and of the node.
 
+use crate::admission::{Stalled, Ticket};
+use async_trait::async_trait;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use wasmtime::ResourceLimiter;
+use wasmtime::ResourceLimiterAsync;
 
 /// Core instances in one sandbox. A component from Rust has 3, Go's 5, and Python's, which links
 /// its shared libraries at run time, several dozen.
@@ -11,9 +13,8 @@ const INSTANCES_MAX: usize = 256;
 pub(crate) const MEMORIES_MAX: usize = 32;
 /// Tables in one sandbox.
 const TABLES_MAX: usize = 256;
-/// Elements of one table: the largest that real guests were seen with, twice over. More is refused
-/// as WebAssembly has it: `table.grow` returns -1.
-pub(crate) const TABLE_ELEMENTS_MAX: usize = 50_000;
+/// Elements of one table. A Go program has one for each function. Beyond it, `table.grow` returns -1.
+pub(crate) const TABLE_ELEMENTS_MAX: usize = 500_000;
 
 /// Bytes held against a bound, by a container or by the whole node.
 #[derive(Debug)]
@@ -45,7 +46,7 @@ impl MemoryAccount {
         Ok(())
     }
 
-    fn limit(&self) -> u64 {
+    pub(crate) fn limit(&self) -> u64 {
         self.limit.load(Ordering::Relaxed)
     }
 
@@ -96,11 +97,70 @@ impl MemoryAccount {
     }
 }
 
+/// The two accounts that a container's memory is charged to.
+#[derive(Debug, Clone)]
+pub(crate) struct MemoryAccounts {
+    pub(crate) container: Arc<MemoryAccount>,
+    pub(crate) node: Arc<MemoryAccount>,
+}
+
+impl MemoryAccounts {
+    pub(crate) fn reserve(&self, bytes: u64) -> Result<Reservation, OutOfMemory> {
+        self.take(bytes)?;
+        Ok(Reservation {
+            accounts: self.clone(),
+            bytes,
+        })
+    }
+
+    fn give_back(&self, bytes: u64) {
+        self.container.give_back(bytes);
+        self.node.give_back(bytes);
+    }
+
+    fn take(&self, bytes: u64) -> Result<(), OutOfMemory> {
+        if !self.container.take(bytes) {
+            return Err(OutOfMemory(format!(
+                "out of memory: the guest holds {} and asked for {} more, its limit is {}",
+                mib(self.container.used()),
+                mib(bytes),
+                mib(self.container.limit()),
+            )));
+        }
+        if !self.node.take(bytes) {
+            self.container.give_back(bytes);
+            return Err(OutOfMemory(format!(
+                "out of memory: all guests of this node hold {} of {}, and this one asked for {} \
+                 more",
+                mib(self.node.used()),
+                mib(self.node.limit()),
+                mib(bytes),
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Host memory that is charged to a container until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    accounts: MemoryAccounts,
+    bytes: u64,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.accounts.give_back(self.bytes);
+    }
+}
+
 /// The limiter of one sandbox. What it holds goes back when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Limits {
-    container: Arc<MemoryAccount>,
-    node: Arc<MemoryAccount>,
+    accounts: MemoryAccounts,
+    own_limit: u64,
+    ticket: Option<Ticket>,
+    contended: bool,
     held: u64,
     /// A growth was refused by WebAssembly's own rules (its declared maximum, 4 GiB): most guests
     /// abort upon that, and the abort is then an out-of-memory.
@@ -121,8 +181,10 @@ pub(crate) struct OutOfMemory(String);
 impl Limits {
     pub(crate) fn new(container: Arc<MemoryAccount>, node: Arc<MemoryAccount>) -> Self {
         Self {
-            container,
-            node,
+            accounts: MemoryAccounts { container, node },
+            own_limit: u64::MAX,
+            ticket: None,
+            contended: false,
             held: 0,
             refused: false,
             denied: None,
@@ -150,47 +212,74 @@ impl Limits {
         self.ended.as_deref()
     }
 
-    fn take(&mut self, bytes: u64) -> Result<(), OutOfMemory> {
-        let taken = self.try_take(bytes);
-        if let Err(error) = &taken {
-            self.denied = Some(error.clone());
-        }
-        taken
+    /// The same with a limit for this sandbox alone.
+    pub(crate) fn at_most(mut self, bytes: Option<u64>) -> Self {
+        self.own_limit = bytes.unwrap_or(u64::MAX);
+        self
     }
 
-    fn try_take(&mut self, bytes: u64) -> Result<(), OutOfMemory> {
-        if !self.container.take(bytes) {
-            return Err(OutOfMemory(format!(
-                "out of memory: the guest holds {} and asked for {} more, its limit is {}",
-                mib(self.container.used()),
-                mib(bytes),
-                mib(self.container.limit()),
-            )));
+    /// Lets a request's sandbox wait for memory that other requests hold.
+    pub(crate) fn admit(&mut self, ticket: Option<Ticket>) {
+        self.ticket = ticket;
+    }
+
+    /// Whether it ran out of memory only because of concurrent requests.
+    pub(crate) fn contended(&self) -> bool {
+        self.contended
+    }
+
+    pub(crate) fn accounts(&self) -> MemoryAccounts {
+        self.accounts.clone()
+    }
+
+    /// Charges memory that the host holds for the guest.
+    pub(crate) fn reserve(&self, bytes: u64) -> Result<Reservation, OutOfMemory> {
+        self.accounts.reserve(bytes)
+    }
+
+    async fn take(&mut self, bytes: u64) -> Result<(), OutOfMemory> {
+        let total = self.held.saturating_add(bytes);
+        if total > self.own_limit {
+            let message = format!(
+                "out of memory: the instance asked for {} in total, its limit is {}",
+                mib(total),
+                mib(self.own_limit)
+            );
+            return Err(self.denied.insert(OutOfMemory(message)).clone());
         }
-        if !self.node.take(bytes) {
-            self.container.give_back(bytes);
-            return Err(OutOfMemory(format!(
-                "out of memory: all guests of this node hold {} of {}, and this one asked for {} \
-                 more",
-                mib(self.node.used()),
-                mib(self.node.limit()),
-                mib(bytes),
-            )));
+        let mut taken = self.accounts.take(bytes);
+        if taken.is_err()
+            && total <= self.accounts.container.limit()
+            && let Some(ticket) = &self.ticket
+        {
+            match ticket.grow(|| self.accounts.take(bytes).is_ok()).await {
+                Ok(()) => taken = Ok(()),
+                Err(stalled) => self.contended = stalled == Stalled::Contended,
+            }
         }
-        self.held += bytes;
-        Ok(())
+        match &taken {
+            Ok(()) => self.held = total,
+            Err(error) => self.denied = Some(error.clone()),
+        }
+        taken
     }
 }
 
 impl Drop for Limits {
     fn drop(&mut self) {
-        self.container.give_back(self.held);
-        self.node.give_back(self.held);
+        self.accounts.give_back(self.held);
+        // A request that exceeds the limit by itself says nothing about the next one.
+        if let Some(ticket) = self.ticket.take()
+            && (self.denied.is_none() || self.contended)
+        {
+            ticket.finish(self.held);
+        }
     }
 }
 
-impl ResourceLimiter for Limits {
-    fn memory_growing(
+#[async_trait]
+impl ResourceLimiterAsync for Limits {
+    async fn memory_growing(
         &mut self,
         current: usize,
         desired: usize,
@@ -200,7 +289,7 @@ impl ResourceLimiter for Limits {
             self.refused = true;
             return Ok(false);
         }
-        self.take(desired.saturating_sub(current) as u64)?;
+        self.take(desired.saturating_sub(current) as u64).await?;
         Ok(true)
     }
 
@@ -211,7 +300,7 @@ impl ResourceLimiter for Limits {
         Ok(())
     }
 
-    fn table_growing(
+    async fn table_growing(
         &mut self,
         current: usize,
         desired: usize,
@@ -221,7 +310,7 @@ impl ResourceLimiter for Limits {
             return Ok(false);
         }
         let elements = desired.saturating_sub(current) as u64;
-        self.take(elements * size_of::<usize>() as u64)?;
+        self.take(elements * size_of::<usize>() as u64).await?;
         Ok(true)
     }
 
@@ -255,8 +344,8 @@ mod tests {
 
     const PAGE: usize = 65_536;
 
-    #[test]
-    fn growth_stops_at_the_container_then_at_the_node() {
+    #[tokio::test]
+    async fn growth_stops_at_the_container_then_at_the_node() {
         for (name, container, node, pages, fits) in [
             ("no limit", None, None, 100, true),
             ("just fits", Some(10), None, 10, true),
@@ -267,7 +356,7 @@ mod tests {
             let container = Arc::new(MemoryAccount::new(container.map(bytes)));
             let node = Arc::new(MemoryAccount::new(node.map(bytes)));
             let mut limits = Limits::new(Arc::clone(&container), Arc::clone(&node));
-            let grown = limits.memory_growing(0, pages * PAGE, None);
+            let grown = limits.memory_growing(0, pages * PAGE, None).await;
             assert_eq!(grown.is_ok(), fits, "{name}: {grown:?}");
             let held = if fits { bytes(pages as u64) } else { 0 };
             assert_eq!((container.used(), node.used()), (held, held), "{name}");
@@ -277,16 +366,16 @@ mod tests {
         }
     }
 
-    #[test]
-    fn sandboxes_of_a_container_share_its_limit() {
+    #[tokio::test]
+    async fn sandboxes_of_a_container_share_its_limit() {
         let container = Arc::new(MemoryAccount::new(Some(10 * PAGE as u64)));
         let node = Arc::new(MemoryAccount::new(None));
         let mut one = Limits::new(Arc::clone(&container), Arc::clone(&node));
         let mut two = Limits::new(Arc::clone(&container), Arc::clone(&node));
-        assert!(one.memory_growing(0, 6 * PAGE, None).is_ok());
-        assert!(two.memory_growing(0, 5 * PAGE, None).is_err());
+        assert!(one.memory_growing(0, 6 * PAGE, None).await.is_ok());
+        assert!(two.memory_growing(0, 5 * PAGE, None).await.is_err());
         drop(one);
-        assert!(two.memory_growing(0, 5 * PAGE, None).is_ok());
+        assert!(two.memory_growing(0, 5 * PAGE, None).await.is_ok());
     }
 
     #[test]
@@ -301,11 +390,11 @@ mod tests {
         assert!(account.take(1 << 40));
     }
 
-    #[test]
-    fn a_declared_maximum_is_refused_in_the_guest_only() {
+    #[tokio::test]
+    async fn a_declared_maximum_is_refused_in_the_guest_only() {
         let account = || Arc::new(MemoryAccount::new(None));
         let mut limits = Limits::new(account(), account());
-        let grown = limits.memory_growing(PAGE, 3 * PAGE, Some(2 * PAGE));
+        let grown = limits.memory_growing(PAGE, 3 * PAGE, Some(2 * PAGE)).await;
         assert!(matches!(grown, Ok(false)), "{grown:?}");
         assert!(limits.refused());
     }

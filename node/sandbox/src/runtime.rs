@@ -5,15 +5,17 @@ use crate::cpu::threads::Threads;
 use crate::cpu::ticker::{Pulse, Ticker};
 use crate::engine;
 use crate::error::{ImageError, SandboxError, StartError};
+use crate::host::Linkers;
 use crate::host::open_files::NodeFiles;
-use crate::host::{Linkers, check_imports};
+use crate::host::services::Extensions;
 use crate::image::Image;
+use crate::image::check;
 use crate::image::code_cache::{Code, CodeCache};
 use crate::image::compile::{self, Job, Need, Queues};
 use crate::image::compiler::Compiler;
 use crate::image::cost::CompileCost;
 use crate::image::failure_cache::CompileFailureCache;
-use crate::image::inspect::{ImageInfo, ImageKind, inspect};
+use crate::image::inspect::{ImageInfo, ImageKind};
 use crate::limits::MemoryAccount;
 use crate::plan::{Machine, PoolPlan};
 use crate::pool::Pool;
@@ -167,7 +169,7 @@ impl Runtime {
     /// # Errors
     /// See [`ImageError`]; all but `Io` are about the bytes and will not go away.
     pub async fn prepare(&self, wasm: Bytes) -> Result<Arc<Image>, ImageError> {
-        let (digest, info) = self.inner.look_at(wasm.clone()).await?;
+        let (digest, wasm, info) = self.inner.admit(wasm).await?;
         let preparing = self.inner.preparing(digest);
         let mut image = preparing.lock().await;
         if let Some(image) = image.upgrade() {
@@ -202,7 +204,7 @@ impl Runtime {
     /// # Errors
     /// As [`prepare`](Self::prepare).
     pub async fn compile_ahead(&self, wasm: Bytes) -> Result<(), ImageError> {
-        let (digest, info) = self.inner.look_at(wasm.clone()).await?;
+        let (digest, wasm, info) = self.inner.admit(wasm).await?;
         let preparing = self.inner.preparing(digest);
         // Whoever wants it meanwhile waits for it.
         let _image = preparing.lock().await;
@@ -241,7 +243,31 @@ impl Runtime {
     /// # Errors
     /// See [`StartError`].
     pub async fn start(&self, spec: ContainerSpec) -> Result<Container, StartError> {
-        container::start(&self.inner, spec).await
+        self.start_with(spec, Extensions::default()).await
+    }
+
+    /// The same with backends for further host interfaces.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start_with(
+        &self,
+        spec: ContainerSpec,
+        extensions: Extensions,
+    ) -> Result<Container, StartError> {
+        self.start_components(vec![(spec, extensions)]).await
+    }
+
+    /// Starts a container of several handlers, each with its own environment, files and backends. They share the memory and
+    /// CPU limits of the first, and stop together. [`Container::components`] reaches them.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start_components(
+        &self,
+        components: Vec<(ContainerSpec, Extensions)>,
+    ) -> Result<Container, StartError> {
+        container::start(&self.inner, components)
     }
 }
 
@@ -273,15 +299,13 @@ impl Host {
         }
     }
 
-    /// What a binary is, and its digest.
-    async fn look_at(&self, wasm: Bytes) -> Result<(blake3::Hash, ImageInfo), ImageError> {
-        let look = move || {
-            let info = inspect(&wasm)?;
-            Image::check_entries(&info)?;
-            check_imports(&info)?;
-            Ok((blake3::hash(&wasm), info))
+    /// A binary's digest, the form in which it is compiled, and its description.
+    async fn admit(&self, wasm: Bytes) -> Result<(blake3::Hash, Bytes, ImageInfo), ImageError> {
+        let admit = move || {
+            let (adapted, info) = check::admit(wasm.clone())?;
+            Ok((blake3::hash(&wasm), adapted, info))
         };
-        self.blocking(look).await
+        self.blocking(admit).await
     }
 
     /// Compiles a binary when it is its turn.

@@ -10,7 +10,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncRead;
-use wasmtime::component::{ComponentType, Lift, Lower};
 
 /// Which of an image's entries a container runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -179,27 +178,20 @@ pub enum StdStream {
 }
 
 /// How much a logged message matters, in the words of `wasi:logging`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, ComponentType, Lift, Lower)]
-#[component(enum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum LogLevel {
     /// Every step.
-    #[component(name = "trace")]
     Trace,
     /// For who looks for a fault.
-    #[component(name = "debug")]
     Debug,
     /// What happens in the usual course.
-    #[component(name = "info")]
     Info,
     /// Something may go wrong.
-    #[component(name = "warn")]
     Warn,
     /// Something went wrong.
-    #[component(name = "error")]
     Error,
     /// The program cannot go on.
-    #[component(name = "critical")]
     Critical,
 }
 

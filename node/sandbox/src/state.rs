@@ -1,21 +1,23 @@
 //! What a sandbox holds on the host's side: the data of a wasmtime store.
 
+use crate::cpu::meter::CpuAccount;
+use crate::host::environment::{Program, at_terminal};
 use crate::host::mount::Files;
 use crate::host::open_files::{FileAccounts, OpenFiles};
 use crate::host::outbound::Hooks;
-use crate::host::sockets::{GuestSockets, Sockets, SocketsView};
+use crate::host::services::{Extensions, HostServices};
+use crate::host::sockets::{GuestSockets, SocketsView};
 use crate::host::stdio::{Sink, Source};
-use crate::limits::{Limits, MemoryAccount};
-use crate::spec::{Exec, Input, OutboundHttp, Output, Settings, SharedEnv, StdStream};
-use crate::{ContainerSpec, KeyValue, StartError};
+use crate::limits::{Limits, MemoryAccounts};
+use crate::spec::{Exec, Input, Output, StdStream};
+use crate::{ContainerSpec, StartError};
 use std::sync::Arc;
-use wasmtime::component::{HasData, ResourceTable};
+use wasmtime::component::ResourceTable;
 use wasmtime::{Engine, Store, UpdateDeadline};
 use wasmtime_wasi::cli::AsyncStdinStream;
 use wasmtime_wasi::filesystem::WasiFilesystemCtxView;
 use wasmtime_wasi::p1::WasiP1Ctx;
-use wasmtime_wasi::p2::bindings::cli::environment;
-use wasmtime_wasi::{WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView, p3};
+use wasmtime_wasi::{WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
 use wasmtime_wasi_http::p2::body::HostOutgoingBody;
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
@@ -35,86 +37,24 @@ const RANDOM_BYTES_MAX: u64 = 1 << 20;
 /// memory of the guest. The most that anybody needs are some MiB, written to a file at once.
 const CALL_BYTES_MAX: usize = 16 << 20;
 
-/// Arguments and environment; shared by all sandboxes of a container, copied only when a guest
-/// asks for them.
-#[derive(Debug)]
-pub(crate) struct Program {
-    pub(crate) args: Vec<String>,
-    env: Vec<(String, String)>,
-    /// Of other containers as well. Where it names what `env` has, that counts.
-    shared_env: SharedEnv,
-    work_dir: Option<String>,
-}
-
-impl Program {
-    fn env(&self) -> Vec<(String, String)> {
-        let own = |name: &str| self.env.iter().any(|(known, _)| known == name);
-        let shared = self.shared_env.values().flat_map(|group| group.iter());
-        let shared = shared.filter(|(name, _)| !own(name));
-        self.env.iter().chain(shared).cloned().collect()
-    }
-}
-
-/// Programs learn from `TERM` what a terminal can do. Container runtimes say `xterm` where nobody says anything else.
-fn at_terminal(mut env: Vec<(String, String)>, output: &dyn Output) -> Vec<(String, String)> {
-    if output.is_terminal() && !env.iter().any(|(name, _)| name == "TERM") {
-        env.push(("TERM".to_owned(), "xterm".to_owned()));
-    }
-    env
-}
-
-/// A guest's view of it.
-pub(crate) struct ProgramView<'a>(pub(crate) &'a Program);
-
-impl environment::Host for ProgramView<'_> {
-    fn get_environment(&mut self) -> wasmtime::Result<Vec<(String, String)>> {
-        Ok(self.0.env())
-    }
-
-    fn get_arguments(&mut self) -> wasmtime::Result<Vec<String>> {
-        Ok(self.0.args.clone())
-    }
-
-    fn initial_cwd(&mut self) -> wasmtime::Result<Option<String>> {
-        Ok(self.0.work_dir.clone())
-    }
-}
-
-impl p3::bindings::cli::environment::Host for ProgramView<'_> {
-    fn get_environment(&mut self) -> wasmtime::Result<Vec<(String, String)>> {
-        Ok(self.0.env())
-    }
-
-    fn get_arguments(&mut self) -> wasmtime::Result<Vec<String>> {
-        Ok(self.0.args.clone())
-    }
-
-    fn get_initial_cwd(&mut self) -> wasmtime::Result<Option<String>> {
-        Ok(self.0.work_dir.clone())
-    }
-}
-
-/// The environment's place in a [`Guest`], for the linker.
-pub(crate) struct HasProgram;
-
-impl HasData for HasProgram {
-    type Data<'a> = ProgramView<'a>;
+/// What the sandboxes of a container are charged to.
+#[derive(Clone)]
+pub(crate) struct Accounts {
+    pub(crate) memory: MemoryAccounts,
+    pub(crate) cpu: Arc<CpuAccount>,
+    pub(crate) files: FileAccounts,
 }
 
 /// From which the sandboxes of a container are made. Everything is behind an `Arc` or as cheap, as
 /// an HTTP container makes one for every request.
+#[derive(Clone)]
 pub(crate) struct Template {
     program: Arc<Program>,
     pub(crate) files: Files,
     input: Input,
-    output: Arc<dyn Output>,
-    network: Arc<dyn OutboundHttp>,
-    sockets: Arc<dyn Sockets>,
-    settings: Arc<dyn Settings>,
-    key_value: Option<Arc<dyn KeyValue>>,
-    container_memory: Arc<MemoryAccount>,
-    node_memory: Arc<MemoryAccount>,
-    open_files: FileAccounts,
+    services: Arc<HostServices>,
+    accounts: Accounts,
+    instance_memory_bytes: Option<u64>,
 }
 
 impl Template {
@@ -124,9 +64,8 @@ impl Template {
     /// [`StartError::Mount`] for the first that cannot be opened.
     pub(crate) fn new(
         spec: &mut ContainerSpec,
-        container_memory: Arc<MemoryAccount>,
-        node_memory: Arc<MemoryAccount>,
-        open_files: FileAccounts,
+        extensions: Extensions,
+        accounts: Accounts,
     ) -> Result<Self, StartError> {
         Ok(Self {
             program: Arc::new(Program {
@@ -137,14 +76,9 @@ impl Template {
             }),
             files: Files::new(Arc::clone(&spec.mounts))?,
             input: spec.input.clone(),
-            output: Arc::clone(&spec.output),
-            network: Arc::clone(&spec.network),
-            sockets: Arc::clone(&spec.sockets),
-            settings: Arc::clone(&spec.settings),
-            key_value: spec.key_value.clone(),
-            container_memory,
-            node_memory,
-            open_files,
+            instance_memory_bytes: extensions.instance_memory_bytes,
+            services: Arc::new(HostServices::new(spec, extensions)),
+            accounts,
         })
     }
 
@@ -157,33 +91,19 @@ impl Template {
                 shared_env: self.program.shared_env.clone(),
                 work_dir: self.program.work_dir.clone(),
             }),
-            files: self.files.clone(),
             input: exec.input,
-            output: exec.output,
-            network: Arc::clone(&self.network),
-            sockets: Arc::clone(&self.sockets),
-            settings: Arc::clone(&self.settings),
-            key_value: self.key_value.clone(),
-            container_memory: Arc::clone(&self.container_memory),
-            node_memory: Arc::clone(&self.node_memory),
-            open_files: self.open_files.clone(),
+            services: self.services.with_output(exec.output),
+            ..self.clone()
         }
     }
 
     /// The same for a server that goes on after its container, with files of its own.
     pub(crate) fn again(&self, output: Arc<dyn Output>, files: Files) -> Self {
         Self {
-            program: Arc::clone(&self.program),
             files,
             input: Input::default(),
-            output,
-            network: Arc::clone(&self.network),
-            sockets: Arc::clone(&self.sockets),
-            settings: Arc::clone(&self.settings),
-            key_value: self.key_value.clone(),
-            container_memory: Arc::clone(&self.container_memory),
-            node_memory: Arc::clone(&self.node_memory),
-            open_files: self.open_files.clone(),
+            services: self.services.with_output(output),
+            ..self.clone()
         }
     }
 
@@ -194,8 +114,8 @@ impl Template {
         let mut builder = WasiCtx::builder();
         builder
             .max_random_size(RANDOM_BYTES_MAX)
-            .stdout(Sink::new(&self.output, StdStream::Stdout))
-            .stderr(Sink::new(&self.output, StdStream::Stderr));
+            .stdout(Sink::new(&self.services.output, StdStream::Stdout))
+            .stderr(Sink::new(&self.services.output, StdStream::Stderr));
         if let Some(reader) = self.input.take() {
             let reader = AsyncStdinStream::new(reader);
             builder.stdin(Source::new(reader, self.input.is_terminal()));
@@ -207,7 +127,9 @@ impl Template {
     async fn fill_files(&self) {
         for missing in self.files.filled().await {
             let line = format!("{missing}\n");
-            self.output.write(StdStream::Stderr, line.as_bytes());
+            self.services
+                .output
+                .write(StdStream::Stderr, line.as_bytes());
         }
     }
 
@@ -218,10 +140,8 @@ impl Template {
     }
 
     fn limits(&self) -> Limits {
-        Limits::new(
-            Arc::clone(&self.container_memory),
-            Arc::clone(&self.node_memory),
-        )
+        let MemoryAccounts { container, node } = self.accounts.memory.clone();
+        Limits::new(container, node).at_most(self.instance_memory_bytes)
     }
 
     /// A new sandbox for a component.
@@ -241,18 +161,18 @@ impl Template {
             engine,
             Guest {
                 program: Arc::clone(&self.program),
-                output: Arc::clone(&self.output),
-                settings: Arc::clone(&self.settings),
-                key_value: self.key_value.clone(),
+                services: Arc::clone(&self.services),
+                cpu: Arc::clone(&self.accounts.cpu),
+                tls: None,
                 wasi: self.wasi()?,
                 http,
-                hooks: Hooks::new(&self.network),
+                hooks: Hooks::new(&self.services.network),
                 sockets: GuestSockets {
-                    net: Arc::clone(&self.sockets),
+                    net: Arc::clone(&self.services.sockets),
                     open: 0,
                 },
                 table,
-                open_files: OpenFiles::new(self.open_files.clone()),
+                open_files: OpenFiles::new(self.accounts.files.clone()),
                 limits: self.limits(),
             },
         );
@@ -279,7 +199,7 @@ impl Template {
             engine,
             ModuleGuest {
                 wasi,
-                open_files: OpenFiles::new(self.open_files.clone()),
+                open_files: OpenFiles::new(self.accounts.files.clone()),
                 limits: self.limits(),
             },
         ))
@@ -289,7 +209,7 @@ impl Template {
 /// A store whose guest yields at every tick and stays within its limits.
 fn store<T: Limited>(engine: &Engine, data: T) -> Store<T> {
     let mut store = Store::new(engine, data);
-    store.limiter(|guest| guest.limits());
+    store.limiter_async(|guest| guest.limits());
     store.set_hostcall_fuel(CALL_BYTES_MAX);
     store.set_epoch_deadline(1);
     // tokio's own yield: it lets the worker poll timers and I/O before this guest goes on, which
@@ -312,16 +232,17 @@ pub(crate) trait Limited: Send + 'static {
 /// A component's sandbox.
 pub(crate) struct Guest {
     pub(crate) program: Arc<Program>,
-    pub(crate) output: Arc<dyn Output>,
-    pub(crate) settings: Arc<dyn Settings>,
-    pub(crate) key_value: Option<Arc<dyn KeyValue>>,
+    pub(crate) services: Arc<HostServices>,
+    pub(crate) cpu: Arc<CpuAccount>,
+    /// Created by the first use of `wasi:tls`.
+    pub(crate) tls: Option<wasmtime_wasi_tls::WasiTlsCtx>,
     wasi: WasiCtx,
     http: WasiHttpCtx,
     hooks: Hooks,
     sockets: GuestSockets,
-    table: ResourceTable,
+    pub(crate) table: ResourceTable,
     open_files: OpenFiles,
-    limits: Limits,
+    pub(crate) limits: Limits,
 }
 
 impl Limited for Guest {
@@ -405,35 +326,6 @@ impl ModuleGuest {
             wasi: WasiCtx::builder().build_p1(),
             open_files: OpenFiles::new(FileAccounts::default()),
             limits,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    struct Screen(bool);
-
-    impl Output for Screen {
-        fn write(&self, _: StdStream, _: &[u8]) {}
-
-        fn is_terminal(&self) -> bool {
-            self.0
-        }
-    }
-
-    #[test]
-    fn programs_at_a_terminal_know_what_it_can_do() {
-        for (own, is_terminal, expect) in [
-            (None, false, None),
-            (None, true, Some("xterm")),
-            (Some("dumb"), true, Some("dumb")),
-        ] {
-            let env = own.map(|own: &str| ("TERM".to_owned(), own.to_owned()));
-            let env = at_terminal(env.into_iter().collect(), &Screen(is_terminal));
-            let term = env.first().map(|(_, value)| value.as_str());
-            assert_eq!((term, env.len()), (expect, usize::from(expect.is_some())));
         }
     }
 }

@@ -54,7 +54,7 @@ impl Outcome {
     fn of<T>(result: &Result<T, HandleError>) -> Self {
         match result {
             Ok(_) => Self::Answered,
-            Err(HandleError::Busy { .. }) => Self::Busy,
+            Err(HandleError::Busy { .. } | HandleError::NoMemory { .. }) => Self::Busy,
             Err(HandleError::Stopped) => Self::Stopped,
             Err(HandleError::Trap(_)) => Self::Trapped,
             Err(HandleError::Timeout(_)) => Self::TimedOut,

@@ -95,11 +95,16 @@ fn place(error: &wasmtime::Error) -> String {
     };
     // Its text has demangled names: lines of `  0:  0x1234 - module!function`.
     let text = trace.to_string();
-    let names: Vec<&str> = text
+    let names: Vec<String> = text
         .lines()
         .filter_map(|line| line.split_once(" - ").map(|(_, place)| place))
-        .filter_map(|place| place.split_once('!').map(|(_, function)| function.trim()))
+        .filter_map(|place| {
+            place
+                .split_once('!')
+                .map(|(_, function)| without_hashes(function.trim()))
+        })
         .collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let blame: Vec<&str> = names.iter().copied().filter(|n| !is_machinery(n)).collect();
     let shown = if blame.is_empty() { names } else { blame };
     match shown.split_first() {
@@ -112,21 +117,87 @@ fn place(error: &wasmtime::Error) -> String {
     }
 }
 
-/// Functions that carry a panic from where it happened to the trap, and those that call `main`.
+/// A Rust symbol without the hashes of its mangling: `std[1a2b…]::f` in the v0 scheme, `f::h1a2b…` in the legacy one.
+fn without_hashes(function: &str) -> String {
+    let is_hash = |text: &str| {
+        (12..=16).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+    };
+    let function = match function.rsplit_once("::h") {
+        Some((name, hash)) if is_hash(hash) => name,
+        _ => function,
+    };
+    let mut parts = function.split('[');
+    let mut name = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_once(']') {
+            Some((hash, rest)) if is_hash(hash) => name.push_str(rest),
+            _ => name.extend(["[", part]),
+        }
+    }
+    name
+}
+
+/// Functions of a language's runtime that lead from a panic to the trap, and those that call `main`.
 fn is_machinery(function: &str) -> bool {
-    const PREFIXES: [&str; 9] = [
+    const PREFIXES: &[&str] = &[
         "std::",
         "core::",
         "alloc::",
-        "__rust",
-        "rust_",
-        "_start",
-        "__main_void",
-        "abort",
-        "<wasm function",
+        "panic_abort::",
+        "__",
+        "runtime.",
+        "wasm function",
     ];
-    let bare = function.trim_start_matches('<');
-    PREFIXES
-        .iter()
-        .any(|prefix| function.starts_with(prefix) || bare.starts_with(prefix))
+    const NAMES: &[&str] = &[
+        "abort",
+        "abort_message",
+        "rust_panic",
+        "rust_begin_unwind",
+        "rust_oom",
+        "_start",
+        "_start.command_export",
+    ];
+    let path = function.trim_start_matches(['<', '&']);
+    // The implementation of a trait for a primitive type, such as `<usize as core::slice::SliceIndex>`, belongs to the trait.
+    let path = match path.split_once(" as ") {
+        Some((ty, of)) if !ty.contains("::") => of,
+        _ => path,
+    };
+    NAMES.contains(&path) || PREFIXES.iter().any(|prefix| path.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_programs_own_frames_are_named() {
+        for (frame, expect) in [
+            ("std[a543996e6e7dbf1e]::panicking::panic_with_hook", None),
+            ("__rustc[b7974e8690430dd9]::rust_begin_unwind", None),
+            (
+                "<usize as core[c5930c85a12de822]::slice::index::SliceIndex<[T]>>::index",
+                None,
+            ),
+            ("runtime.gopanic", None),
+            ("__assert_fail", None),
+            ("<wasm function 7>", None),
+            (
+                "rust_shop::bake::h0123456789abcdef",
+                Some("rust_shop::bake"),
+            ),
+            ("abort_order", Some("abort_order")),
+            (
+                "shop[123456789abcdef]::sum::<[f32]>",
+                Some("shop::sum::<[f32]>"),
+            ),
+            (
+                "<shop::Oven as core::ops::Drop>::drop",
+                Some("<shop::Oven as core::ops::Drop>::drop"),
+            ),
+        ] {
+            let name = Some(without_hashes(frame)).filter(|name| !is_machinery(name));
+            assert_eq!(name.as_deref(), expect, "{frame}");
+        }
+    }
 }

@@ -90,8 +90,13 @@ impl CpuAccount {
         }
     }
 
+    /// Adds CPU time that a host interface used on another thread.
+    pub(crate) fn charge_host(&self, used: Duration) {
+        self.charge(Instant::now(), used, false);
+    }
+
     /// How long it has to pause, having used up its limit, or not being allowed to run.
-    fn pause(&self, now: Instant) -> Option<Duration> {
+    pub(crate) fn pause(&self, now: Instant) -> Option<Duration> {
         if !self.may_run() {
             return Some(ASK_AGAIN);
         }

@@ -25,7 +25,7 @@ pub(crate) struct Share {
     weight: AtomicU64,
     /// Virtual nanoseconds. Changed under the lock of [`FairScheduler`] alone, as is the next.
     spent: AtomicU64,
-    /// FairScheduler under way.
+    /// Turns in progress.
     running: AtomicU64,
 }
 

@@ -1,90 +1,78 @@
-//! What guests may import: the host functions, linked once per process.
+//! Host interfaces: one module for each [`Provider`] in the table of `euston-interfaces`.
 
+pub(crate) mod blobstore;
+mod config;
+pub mod databases;
+pub(crate) mod environment;
 pub(crate) mod keyvalue;
+mod logging;
 pub(crate) mod mount;
 pub(crate) mod open_files;
 pub(crate) mod outbound;
-pub(crate) mod proposals;
+pub(crate) mod services;
 pub mod sockets;
 pub(crate) mod stdio;
+mod tls;
+mod unavailable;
+mod variables;
+mod wasi;
+pub(crate) mod wasip1;
 
-use crate::error::{ImageError, SandboxError, wasmtime_chain};
-use crate::image::inspect::{ImageInfo, ImageKind};
-use crate::state::{Guest, HasProgram, ModuleGuest, ProgramView};
-use wasmtime::{Engine, Linker, component};
-use wasmtime_wasi::filesystem::WasiFilesystem;
-use wasmtime_wasi::p2::bindings::cli::environment;
-use wasmtime_wasi::p2::bindings::filesystem;
-use wasmtime_wasi::{I32Exit, p3};
+use crate::error::{SandboxError, wasmtime_chain};
+use crate::state::{Guest, ModuleGuest};
+use euston_interfaces::{Provider, TABLE};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use wasmtime::Engine;
+use wasmtime::component::{Component, HasSelf, InstancePre, Linker};
 
-/// Interfaces that components may import, at any 0.2 version. A test holds this list against the
-/// linker.
-const INTERFACES: [&str; 29] = [
-    "wasi:cli/environment",
-    "wasi:cli/exit",
-    "wasi:cli/stderr",
-    "wasi:cli/stdin",
-    "wasi:cli/stdout",
-    "wasi:cli/terminal-input",
-    "wasi:cli/terminal-output",
-    "wasi:cli/terminal-stderr",
-    "wasi:cli/terminal-stdin",
-    "wasi:cli/terminal-stdout",
-    "wasi:clocks/monotonic-clock",
-    "wasi:clocks/wall-clock",
-    "wasi:filesystem/preopens",
-    "wasi:filesystem/types",
-    "wasi:http/outgoing-handler",
-    "wasi:http/types",
-    "wasi:io/error",
-    "wasi:io/poll",
-    "wasi:io/streams",
-    "wasi:random/insecure",
-    "wasi:random/insecure-seed",
-    "wasi:random/random",
-    "wasi:sockets/instance-network",
-    "wasi:sockets/ip-name-lookup",
-    "wasi:sockets/network",
-    "wasi:sockets/tcp",
-    "wasi:sockets/tcp-create-socket",
-    "wasi:sockets/udp",
-    "wasi:sockets/udp-create-socket",
-];
+/// Makes generated bindings call the sandbox's data directly.
+type HasGuest = HasSelf<Guest>;
 
-/// Interfaces that components may import, at any 0.3 version.
-const INTERFACES_P3: [&str; 23] = [
-    "wasi:cli/environment",
-    "wasi:cli/exit",
-    "wasi:cli/stderr",
-    "wasi:cli/stdin",
-    "wasi:cli/stdout",
-    "wasi:cli/terminal-input",
-    "wasi:cli/terminal-output",
-    "wasi:cli/terminal-stderr",
-    "wasi:cli/terminal-stdin",
-    "wasi:cli/terminal-stdout",
-    "wasi:clocks/monotonic-clock",
-    "wasi:clocks/system-clock",
-    "wasi:clocks/types",
-    "wasi:filesystem/preopens",
-    "wasi:filesystem/types",
-    "wasi:http/client",
-    "wasi:http/types",
-    "wasi:random/insecure",
-    "wasi:random/insecure-seed",
-    "wasi:random/random",
-    "wasi:sockets/ip-name-lookup",
-    "wasi:sockets/types",
-    // Nothing but types, which the linker need not know.
-    "wasi:cli/types",
-];
+fn link(provider: Provider, linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    match provider {
+        Provider::Wasi => wasi::link(linker),
+        Provider::Sockets => sockets::add_to_linker(linker),
+        Provider::Tls => tls::link(linker),
+        Provider::Config => config::link(linker),
+        Provider::Variables => variables::link(linker),
+        Provider::Logging => logging::link(linker),
+        Provider::KeyValue => keyvalue::link(linker),
+        Provider::Blobstore => blobstore::link(linker),
+        Provider::Sqlite => databases::sqlite::link(linker),
+        Provider::Postgres => databases::postgres::link(linker),
+        Provider::Mysql => databases::mysql::link(linker),
+        Provider::Redis => databases::redis::link(linker),
+        // Linked for each component, from the types that it imports.
+        Provider::Unsupported => Ok(()),
+    }
+}
 
-/// The module that WASI 0.1 guests import from.
-const WASI_P1: &str = "wasi_snapshot_preview1";
+/// Every name of a provider's rows at every version. A range stands for its first release.
+fn imports_of(provider: Provider) -> Vec<String> {
+    let mut imports = Vec::new();
+    for row in TABLE.iter().filter(|row| row.provider == provider) {
+        for version in row.versions {
+            let version = match version.strip_suffix(".x") {
+                None if version.is_empty() => String::new(),
+                None => format!("@{version}"),
+                Some(minor) if minor.contains('.') => format!("@{minor}.0"),
+                Some(major) => format!("@{major}.0.0"),
+            };
+            imports.extend(row.names.iter().map(|name| format!("{name}{version}")));
+        }
+    }
+    imports
+}
 
+fn providers() -> BTreeSet<Provider> {
+    TABLE.iter().map(|row| row.provider).collect()
+}
+
+/// The host functions, linked once per process.
 pub(crate) struct Linkers {
-    pub(crate) component: component::Linker<Guest>,
-    pub(crate) module: Linker<ModuleGuest>,
+    component: Linker<Guest>,
+    pub(crate) module: wasmtime::Linker<ModuleGuest>,
 }
 
 impl Linkers {
@@ -95,161 +83,34 @@ impl Linkers {
     }
 
     fn build(engine: &Engine) -> wasmtime::Result<Self> {
-        let mut component = component::Linker::new(engine);
-        wasmtime_wasi::p2::add_to_linker_async(&mut component)?;
-        wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut component)?;
-        p3::add_to_linker(&mut component)?;
-        wasmtime_wasi_http::p3::add_to_linker(&mut component)?;
-        proposals::add_to_linker(&mut component)?;
-        sockets::add_to_linker(&mut component)?;
-        // The environment comes from the container's shared copy, not from a copy per sandbox.
-        component.allow_shadowing(true);
-        environment::add_to_linker::<Guest, HasProgram>(&mut component, |guest| {
-            ProgramView(&guest.program)
-        })?;
-        p3::bindings::cli::environment::add_to_linker::<Guest, HasProgram>(
-            &mut component,
-            |guest| ProgramView(&guest.program),
-        )?;
-        // Files are counted as they are opened.
-        let files = Guest::file_view;
-        filesystem::types::add_to_linker::<Guest, WasiFilesystem>(&mut component, files)?;
-        p3::bindings::filesystem::types::add_to_linker::<Guest, WasiFilesystem>(
-            &mut component,
-            files,
-        )?;
-        component.allow_shadowing(false);
-
-        let mut module = Linker::new(engine);
-        wasmtime_wasi::p1::add_to_linker_async(&mut module, ModuleGuest::wasi)?;
-        // wasmtime traps upon codes above 125, which its own command line has no use for. A
-        // container may end with any: 137 and 143 are the most common of all.
-        module.allow_shadowing(true);
-        module.func_wrap(WASI_P1, "proc_exit", |code: i32| -> wasmtime::Result<()> {
-            Err(I32Exit(code).into())
-        })?;
-        module.allow_shadowing(false);
+        let mut component = Linker::new(engine);
+        for provider in providers() {
+            link(provider, &mut component)?;
+        }
+        let mut module = wasmtime::Linker::new(engine);
+        wasip1::link(&mut module)?;
         Ok(Self { component, module })
     }
-}
 
-/// Checks that the node provides whatever the image imports.
-///
-/// # Errors
-/// [`ImageError::UnknownImports`] with all that it does not.
-pub(crate) fn check_imports(info: &ImageInfo) -> Result<(), ImageError> {
-    let unknown: Vec<String> = info
-        .imports
-        .iter()
-        .filter(|import| !provides(info.kind, import))
-        .cloned()
-        .collect();
-    if unknown.is_empty() {
-        Ok(())
-    } else {
-        Err(ImageError::UnknownImports { imports: unknown })
+    /// Resolves a component's imports. The linker is copied only for a component that needs definitions of its own.
+    pub(crate) fn resolve(&self, component: &Component) -> wasmtime::Result<InstancePre<Guest>> {
+        let mut linker = Cow::Borrowed(&self.component);
+        unavailable::link(&mut linker, component)?;
+        keyvalue::link_spin_batch(&mut linker, component)?;
+        linker.instantiate_pre(component)
     }
 }
-
-fn provides(kind: ImageKind, import: &str) -> bool {
-    match kind {
-        ImageKind::Component => match Wasi::of(import) {
-            Some((Wasi::P2, interface)) => INTERFACES.contains(&interface),
-            Some((Wasi::P3, interface)) => INTERFACES_P3.contains(&interface),
-            None => proposals::provides(import),
-        },
-        ImageKind::Module => import
-            .split_once('.')
-            .is_some_and(|(module, name)| module == WASI_P1 && P1_FUNCTIONS.contains(&name)),
-    }
-}
-
-/// A version of WASI that components speak.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wasi {
-    /// 0.2
-    P2,
-    /// 0.3
-    P3,
-}
-
-impl Wasi {
-    /// Reads the name of an interface, if its version is a released one. Later ones of the same
-    /// minor version are compatible: they only add.
-    pub(crate) fn of(name: &str) -> Option<(Self, &str)> {
-        let (interface, version) = name.split_once('@')?;
-        let (wasi, patch) = if let Some(patch) = version.strip_prefix("0.2.") {
-            (Self::P2, patch)
-        } else {
-            (Self::P3, version.strip_prefix("0.3.")?)
-        };
-        patch.parse::<u32>().ok().map(|_| (wasi, interface))
-    }
-}
-
-/// The functions of WASI 0.1.
-const P1_FUNCTIONS: [&str; 46] = [
-    "args_get",
-    "args_sizes_get",
-    "clock_res_get",
-    "clock_time_get",
-    "environ_get",
-    "environ_sizes_get",
-    "fd_advise",
-    "fd_allocate",
-    "fd_close",
-    "fd_datasync",
-    "fd_fdstat_get",
-    "fd_fdstat_set_flags",
-    "fd_fdstat_set_rights",
-    "fd_filestat_get",
-    "fd_filestat_set_size",
-    "fd_filestat_set_times",
-    "fd_pread",
-    "fd_prestat_dir_name",
-    "fd_prestat_get",
-    "fd_pwrite",
-    "fd_read",
-    "fd_readdir",
-    "fd_renumber",
-    "fd_seek",
-    "fd_sync",
-    "fd_tell",
-    "fd_write",
-    "path_create_directory",
-    "path_filestat_get",
-    "path_filestat_set_times",
-    "path_link",
-    "path_open",
-    "path_readlink",
-    "path_remove_directory",
-    "path_rename",
-    "path_symlink",
-    "path_unlink_file",
-    "poll_oneoff",
-    "proc_exit",
-    "proc_raise",
-    "random_get",
-    "sched_yield",
-    "sock_accept",
-    "sock_recv",
-    "sock_send",
-    "sock_shutdown",
-];
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::{Limits, MemoryAccount};
-    use std::collections::BTreeSet;
-    use std::sync::Arc;
-    use wasmtime::component::Component;
 
     /// Whether the linker knows the name: a function is asked for where it has an interface, and
     /// the refusal tells the two apart.
     fn linked(linkers: &Linkers, engine: &Engine, import: &str) -> bool {
         let text = format!("(component (import \"{import}\" (func)))");
         let wasm = wat::parse_str(text).expect("a component");
+        let wasm = crate::image::adapt::release_candidates(wasm.into()).expect("parses");
         let component = Component::new(engine, wasm).expect("compiles");
         let error = match linkers.component.instantiate_pre(&component) {
             Ok(_) => panic!("{import} is a function"),
@@ -266,77 +127,29 @@ mod tests {
     }
 
     #[test]
-    fn the_linker_has_every_interface_of_the_list() {
+    fn the_linker_has_every_interface_of_the_table() {
+        let types_only = [
+            "wasi:cli/types",
+            "fermyon:spin/rdbms-types",
+            "fermyon:spin/redis-types",
+        ];
         let engine = Engine::default();
         let linkers = Linkers::new(&engine).expect("linkers");
-        for interface in INTERFACES {
-            for version in ["0.2.0", "0.2.3", "0.2.12"] {
-                let import = format!("{interface}@{version}");
-                assert!(provides(ImageKind::Component, &import), "{import}");
-                assert!(linked(&linkers, &engine, &import), "{import}");
+        for provider in providers() {
+            for import in imports_of(provider) {
+                if !types_only.contains(&euston_interfaces::split(&import).0) {
+                    let expect = provider != Provider::Unsupported;
+                    assert_eq!(linked(&linkers, &engine, &import), expect, "{import}");
+                }
             }
         }
-        for interface in INTERFACES_P3 {
-            for version in ["0.3.0", "0.3.2"] {
-                let import = format!("{interface}@{version}");
-                assert!(provides(ImageKind::Component, &import), "{import}");
-                let types_only = interface == "wasi:cli/types";
-                assert_eq!(linked(&linkers, &engine, &import), !types_only, "{import}");
-            }
-        }
-        for import in ["acme:db/query@0.2.0", "wasi:cli/environment@0.4.0"] {
-            assert!(!provides(ImageKind::Component, import), "{import}");
-            assert!(!linked(&linkers, &engine, import), "{import}");
-        }
-    }
-
-    #[test]
-    fn the_functions_of_wasi_0_1_are_those_of_the_linker() {
-        let engine = Engine::default();
-        let linkers = Linkers::new(&engine).expect("linkers");
-        let account = || Arc::new(MemoryAccount::new(None));
-        let guest = ModuleGuest::for_tests(Limits::new(account(), account()));
-        let mut store = wasmtime::Store::new(&engine, guest);
-        let linked: BTreeSet<String> = linkers
-            .module
-            .iter(&mut store)
-            .map(|(module, name, _)| {
-                assert_eq!(module, WASI_P1);
-                name.to_owned()
-            })
-            .collect();
-        let listed = P1_FUNCTIONS.iter().map(|name| (*name).to_owned()).collect();
-        assert_eq!(linked, listed);
-    }
-
-    #[test]
-    fn only_released_versions_are_provided() {
         for (import, expect) in [
-            ("wasi:cli/environment@0.2.0", true),
-            ("wasi:cli/environment@0.2.99", true),
-            ("wasi:cli/environment@0.2.0-rc-2023-11-10", false),
-            ("wasi:cli/environment@0.3.0", true),
-            ("wasi:cli/environment@0.3.0-rc-2026-01-06", false),
+            ("wasi:io/poll@0.2.12", true),
             ("wasi:http/client@0.3.2", true),
-            ("wasi:http/client@0.2.0", false),
-            ("wasi:io/poll@0.3.0", false),
-            ("wasi:config/store@0.2.0-rc.1", true),
-            ("wasi:config/store@0.2.0-rc.9", false),
-            ("wasi:logging/logging", true),
-            ("wasi:cli/environment", false),
-            ("wasi:cli/environment@", false),
             ("acme:db/query@0.2.0", false),
-            ("environment@0.2.0", false),
+            ("wasi:cli/environment@0.4.0", false),
         ] {
-            assert_eq!(provides(ImageKind::Component, import), expect, "{import}");
-        }
-        for (import, expect) in [
-            ("wasi_snapshot_preview1.fd_write", true),
-            ("wasi_snapshot_preview1.fd_wrote", false),
-            ("wasi_unstable.fd_write", false),
-            ("env.printf", false),
-        ] {
-            assert_eq!(provides(ImageKind::Module, import), expect, "{import}");
+            assert_eq!(linked(&linkers, &engine, import), expect, "{import}");
         }
     }
 }

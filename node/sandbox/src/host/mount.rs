@@ -185,6 +185,12 @@ impl Files {
                 missing.push(mount.fail(reason));
             }
         }
+        if self.mounts.iter().any(|mount| mount.host.make.is_some()) && self.open.lock().is_none() {
+            // Creating a root may copy an image's files. `get` reports a failure.
+            let mounts = Arc::clone(&self.mounts);
+            let create = move || mounts.iter().for_each(|mount| drop(mount.host.ready()));
+            let _ = tokio::task::spawn_blocking(create).await;
+        }
         missing
     }
 

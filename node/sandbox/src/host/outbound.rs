@@ -144,6 +144,7 @@ fn error_code(error: OutboundError) -> Error {
         },
         OutboundError::ConnectionRefused => Error::ConnectionRefused,
         OutboundError::Timeout => Error::ConnectionTimeout,
+        OutboundError::Certificate(_) => Error::TlsCertificateError,
         OutboundError::Denied(_) => Error::HttpRequestDenied,
         OutboundError::Other(reason) => Error::InternalError(Some(reason)),
     }

@@ -1,17 +1,18 @@
 //! Answering requests: a fresh sandbox for each.
 
+use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::meter::Metered;
 use crate::cpu::threads;
 use crate::error::HandleError;
 use crate::http::body::{Body, BoxError};
+use crate::http::gate::{Origin, Place, RETRY_AFTER};
 use crate::http::gather::Gathered;
 use crate::http::reuse;
 use crate::image::{Http, Linked};
 use crate::limits::Limits;
-use crate::pool::Room;
 use crate::runtime::FOREVER;
-use crate::spec::{Entry, Queue};
+use crate::spec::Entry;
 use crate::state::{Guest, Limited};
 use crate::trap::Failure;
 use bytes::Bytes;
@@ -20,127 +21,29 @@ use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
-use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use wasmtime_wasi_http::WasiHttpView;
 use wasmtime_wasi_http::p2::bindings::ProxyPre;
 use wasmtime_wasi_http::p2::bindings::http::types::{ErrorCode, Scheme};
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 
-/// Requests that may wait, for each that may run: a burst of that size is smoothed, beyond it an
-/// early 503 is worth more to the caller than a late answer.
-const QUEUE_FACTOR: usize = 4;
-/// The longest that a request waits for a sandbox, unless told otherwise.
-const QUEUE_WAIT_MAX: Duration = Duration::from_secs(5);
-/// When a caller that was turned away should come back.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-
 /// The head of the guest's answer.
 type Head = Result<http::Response<HyperOutgoingBody>, ErrorCode>;
-
-/// Lets so many requests in, and so many wait.
-#[derive(Debug)]
-pub(crate) struct Gate {
-    running: Arc<Semaphore>,
-    waiting: AtomicUsize,
-    queue: Queue,
-    concurrent: usize,
-}
-
-impl Gate {
-    pub(crate) fn new(concurrent: usize, queue: Option<Queue>) -> Self {
-        Self {
-            running: Arc::new(Semaphore::new(concurrent.min(Semaphore::MAX_PERMITS))),
-            waiting: AtomicUsize::new(0),
-            queue: queue.unwrap_or(Queue {
-                length: concurrent.saturating_mul(QUEUE_FACTOR),
-                patience: QUEUE_WAIT_MAX,
-            }),
-            concurrent,
-        }
-    }
-
-    /// Another one like it, through which nobody has gone.
-    pub(crate) fn again(&self) -> Self {
-        Self::new(self.concurrent, Some(self.queue))
-    }
-
-    /// Lets a request in, after others if need be.
-    ///
-    /// # Errors
-    /// [`HandleError::Busy`] if too many wait, or it waited too long.
-    pub(crate) async fn enter(
-        &self,
-        deadline: Instant,
-    ) -> Result<OwnedSemaphorePermit, HandleError> {
-        if let Ok(permit) = Arc::clone(&self.running).try_acquire_owned() {
-            return Ok(permit);
-        }
-        let permit = Arc::clone(&self.running).acquire_owned();
-        let permit = async { permit.await.map_err(|_| HandleError::Stopped) };
-        self.wait(deadline, permit).await
-    }
-
-    /// Gives a request that is in room for a sandbox, when the node has some for this container.
-    ///
-    /// # Errors
-    /// [`HandleError::Busy`] as above.
-    pub(crate) async fn room(
-        &self,
-        shared: &Shared,
-        deadline: Instant,
-    ) -> Result<Room, HandleError> {
-        let (host, slots) = (&shared.host, shared.image.slots());
-        if let Some(room) = host.pool.try_take(&shared.holder, slots) {
-            return Ok(room);
-        }
-        host.reclaim.notify_one();
-        let room = async { Ok(host.pool.take(&shared.holder, slots).await) };
-        self.wait(deadline, room).await
-    }
-
-    async fn wait<T>(
-        &self,
-        deadline: Instant,
-        turn: impl Future<Output = Result<T, HandleError>>,
-    ) -> Result<T, HandleError> {
-        const BUSY: HandleError = HandleError::Busy {
-            retry_after: RETRY_AFTER,
-        };
-        let _place = Place::take(&self.waiting, self.queue.length).ok_or(BUSY)?;
-        let until = deadline.min(Instant::now() + self.queue.patience.min(FOREVER));
-        let waited = tokio::time::timeout_at(until, turn).await;
-        waited.unwrap_or(Err(BUSY))
-    }
-}
-
-/// A place among those that a number counts.
-struct Place<'a>(&'a AtomicUsize);
-
-impl<'a> Place<'a> {
-    fn take(count: &'a AtomicUsize, max: usize) -> Option<Self> {
-        let place = Self(count);
-        (count.fetch_add(1, Ordering::Relaxed) < max).then_some(place)
-    }
-}
-
-impl Drop for Place<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
 
 pub(crate) async fn handle(
     shared: &Arc<Shared>,
     request: http::Request<Body>,
+    origin: Origin,
 ) -> Result<http::Response<Body>, HandleError> {
     // First the token, then the look at `closing`: whoever drains either sees us or stops us.
     let token = shared.guests.token();
-    if shared.closing.load(Ordering::SeqCst) || shared.entry != Entry::Http {
+    // A request that is being drained may still call other components.
+    let closed = origin == Origin::External && shared.closing.load(Ordering::SeqCst);
+    if closed || shared.entry != Entry::Http {
         return Err(HandleError::Stopped);
     }
     let pre = match shared.linked() {
@@ -151,20 +54,12 @@ pub(crate) async fn handle(
         Linked::Component {
             http: Some(Http::P3(pre)),
             ..
-        } => return reuse::handle(shared, pre, token, request).await,
+        } => return reuse::handle(shared, pre, token, request, origin).await,
         _ => return Err(HandleError::Stopped),
     };
     let request = with_authority(request)?;
     let deadline = deadline(shared);
-    let gate = &shared.gate;
-    let permits = tokio::select! {
-        biased;
-        () = shared.kill.cancelled() => return Err(HandleError::Stopped),
-        permits = async {
-            let mine = gate.enter(deadline).await?;
-            Ok::<_, HandleError>((mine, gate.room(shared, deadline).await?))
-        } => permits?,
-    };
+    let (permits, ticket) = shared.gate.fresh(shared, origin, deadline).await?;
     shared.requests.fetch_add(1, Ordering::Relaxed);
 
     let (head_sender, head) = oneshot::channel::<Head>();
@@ -181,6 +76,7 @@ pub(crate) async fn handle(
                     Arc::clone(&shared),
                     pre,
                     request,
+                    ticket,
                     head_sender,
                     Arc::clone(&failure),
                 ),
@@ -265,6 +161,7 @@ async fn run(
     shared: Arc<Shared>,
     pre: ProxyPre<Guest>,
     request: http::Request<Body>,
+    ticket: Option<Ticket>,
     head: oneshot::Sender<Head>,
     failure: Arc<OnceLock<HandleError>>,
 ) {
@@ -279,6 +176,7 @@ async fn run(
             );
         }
     };
+    store.data_mut().limits().admit(ticket);
     store.data_mut().hooks().follow(request.headers());
     let (given, answered) = oneshot::channel::<Head>();
     let guest = async {
@@ -357,6 +255,9 @@ pub(crate) fn refused(error: &wasmtime::Error, limits: &Limits) -> HandleError {
         Failure::Exit(code) => HandleError::BadResponse(format!(
             "the guest exited with code {code} while it handled a request"
         )),
+        Failure::OutOfMemory(_) if limits.contended() => HandleError::NoMemory {
+            retry_after: RETRY_AFTER,
+        },
         Failure::OutOfMemory(message) => HandleError::OutOfMemory(message),
         Failure::Trap(what) => HandleError::Trap(what),
         Failure::NoRoom(_) => HandleError::Busy {

@@ -2,7 +2,10 @@
 
 use crate::error::ImageError;
 use std::collections::HashSet;
-use wasmparser::{ComponentExternName, Encoding, Parser, Payload};
+use wasmparser::{
+    BinaryReader, ComponentExternName, ComponentType, ComponentTypeDeclaration, Encoding, Parser,
+    Payload,
+};
 
 /// What kind of Wasm binary a file is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -71,6 +74,13 @@ pub fn inspect(wasm: &[u8]) -> Result<ImageInfo, ImageError> {
                     });
                 }
             }
+            Payload::ComponentTypeSection(section) => {
+                let range = section.range();
+                let mut reader = BinaryReader::new(&wasm[range.clone()], range.start);
+                for _ in 0..reader.read_var_u32().map_err(malformed)? {
+                    skip_type(&mut reader, 0)?;
+                }
+            }
             Payload::End(_) => depth = depth.saturating_sub(1),
             Payload::ImportSection(section) if depth == 0 => {
                 for import in section.into_imports() {
@@ -112,11 +122,43 @@ pub fn inspect(wasm: &[u8]) -> Result<ImageInfo, ImageError> {
     })
 }
 
+/// Reads one component type and bounds its nesting. wasmparser recurses without a bound, so that a few kilobytes could
+/// overflow the stack of any later reader.
+fn skip_type(reader: &mut BinaryReader<'_>, depth: usize) -> Result<(), ImageError> {
+    const COMPONENT: u8 = 0x41;
+    const INSTANCE: u8 = 0x42;
+    const NESTED_TYPE: u8 = 0x01;
+    let next = |reader: &BinaryReader<'_>| reader.clone().read_u8().map_err(malformed);
+    if !matches!(next(reader)?, COMPONENT | INSTANCE) {
+        return reader
+            .read::<ComponentType<'_>>()
+            .map(drop)
+            .map_err(malformed);
+    }
+    if depth == NESTING_MAX {
+        return Err(ImageError::Malformed {
+            reason: format!("types nested more than {NESTING_MAX} deep"),
+        });
+    }
+    reader.read_u8().map_err(malformed)?;
+    for _ in 0..reader.read_var_u32().map_err(malformed)? {
+        if next(reader)? == NESTED_TYPE {
+            reader.read_u8().map_err(malformed)?;
+            skip_type(reader, depth + 1)?;
+        } else {
+            reader
+                .read::<ComponentTypeDeclaration<'_>>()
+                .map_err(malformed)?;
+        }
+    }
+    Ok(())
+}
+
 fn component_name(name: &ComponentExternName<'_>) -> String {
     name.name.to_owned()
 }
 
-fn malformed(error: wasmparser::BinaryReaderError) -> ImageError {
+pub(super) fn malformed(error: wasmparser::BinaryReaderError) -> ImageError {
     ImageError::Malformed {
         reason: format!("{} (at byte {})", error.message(), error.offset()),
     }

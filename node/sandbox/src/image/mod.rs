@@ -1,18 +1,24 @@
 //! An image: code that is compiled, mapped and linked, so that a container can start at once.
 
+pub(crate) mod adapt;
+pub(crate) mod check;
 pub(crate) mod code_cache;
 pub(crate) mod compile;
 pub(crate) mod compiler;
+pub(crate) mod compose;
 pub(crate) mod cost;
 pub(crate) mod failure_cache;
 pub(crate) mod inspect;
+mod redis_handler;
 
 use crate::error::{ImageError, wasmtime_chain};
-use crate::host::{Linkers, Wasi};
+use crate::host::Linkers;
 use crate::image::code_cache::Code;
 use crate::image::inspect::{ImageInfo, ImageKind};
 use crate::limits::MEMORIES_MAX;
 use crate::state::{Guest, ModuleGuest};
+use euston_interfaces::WASI_P3_CANDIDATE;
+use redis_handler::RedisHandler;
 use std::fmt;
 use wasmtime::{InstancePre, component};
 use wasmtime_wasi::{p2, p3};
@@ -26,6 +32,8 @@ const HTTP_P3: &str = "wasi:http/handler";
 const COMMAND: &str = "wasi:cli/run";
 /// The function of core modules that are commands.
 const START: &str = "_start";
+
+const PAGE_BYTES: u64 = 64 << 10;
 
 /// What an image can be run as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -61,10 +69,27 @@ impl Entries {
     }
 }
 
-fn exports(info: &ImageInfo, version: Wasi, interface: &str) -> bool {
-    info.exports
-        .iter()
-        .any(|export| Wasi::of(export) == Some((version, interface)))
+/// A version of WASI for components.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Wasi {
+    P2,
+    P3,
+}
+
+fn exports(info: &ImageInfo, wasi: Wasi, interface: &str) -> bool {
+    info.exports.iter().any(|export| {
+        let (name, version) = euston_interfaces::split(export);
+        let is_patch_of = |minor| {
+            version
+                .strip_prefix(minor)
+                .is_some_and(|patch: &str| patch.parse::<u32>().is_ok())
+        };
+        name == interface
+            && match wasi {
+                Wasi::P2 => is_patch_of("0.2."),
+                Wasi::P3 => is_patch_of("0.3.") || version == WASI_P3_CANDIDATE,
+            }
+    })
 }
 
 /// Code that is ready to run. Made by [`crate::Runtime::prepare`].
@@ -73,6 +98,8 @@ pub struct Image {
     digest: blake3::Hash,
     entries: Entries,
     memories: u32,
+    /// The size of its largest memory when a sandbox starts.
+    pub(crate) initial_bytes: u64,
     pub(crate) code: Linked,
 }
 
@@ -80,6 +107,7 @@ pub(crate) enum Linked {
     Component {
         http: Option<Http>,
         command: Option<Command>,
+        redis: Option<RedisHandler>,
     },
     Module(InstancePre<ModuleGuest>),
 }
@@ -117,10 +145,34 @@ impl Command {
 }
 
 impl Image {
+    /// An image without code, for a container whose responses all come from the host, as Spin's static responses do.
+    pub fn empty() -> Self {
+        Self {
+            info: ImageInfo {
+                kind: ImageKind::Component,
+                imports: Vec::new(),
+                exports: Vec::new(),
+                size_bytes: 0,
+            },
+            digest: blake3::hash(&[]),
+            entries: Entries {
+                http: true,
+                command: false,
+            },
+            memories: 1,
+            initial_bytes: 0,
+            code: Linked::Component {
+                http: None,
+                command: None,
+                redis: None,
+            },
+        }
+    }
+
     /// Checks what can be checked before compiling: that there is something to run.
     pub(crate) fn check_entries(info: &ImageInfo) -> Result<Entries, ImageError> {
         let entries = Entries::of(info);
-        if entries.http || entries.command {
+        if entries.http || entries.command || RedisHandler::is_exported(info) {
             return Ok(entries);
         }
         let exports = match info.exports.as_slice() {
@@ -153,18 +205,17 @@ impl Image {
         let compile = |error: wasmtime::Error| ImageError::Compile {
             reason: wasmtime_chain(&error),
         };
-        let (code, memories) = match code {
+        let (code, required) = match code {
             Code::Component(component) => {
                 component
                     .initialize_copy_on_write_image()
                     .map_err(compile)?;
                 // Unknown only where a component takes modules from outside, which ours cannot.
-                let memories = component
-                    .resources_required()
-                    .map_or(1, |required| required.num_memories);
-                let pre = linkers
-                    .component
-                    .instantiate_pre(&component)
+                let required = component.resources_required();
+                let pre = linkers.resolve(&component).map_err(incompatible)?;
+                let redis = RedisHandler::is_exported(&info)
+                    .then(|| RedisHandler::link(&info, pre.clone()))
+                    .transpose()
                     .map_err(incompatible)?;
                 let http = entries
                     .http
@@ -176,18 +227,28 @@ impl Image {
                     .then(|| Command::link(&info, pre))
                     .transpose()
                     .map_err(incompatible)?;
-                (Linked::Component { http, command }, memories)
+                (
+                    Linked::Component {
+                        http,
+                        command,
+                        redis,
+                    },
+                    required,
+                )
             }
             Code::Module(module) => {
                 module.initialize_copy_on_write_image().map_err(compile)?;
-                let memories = module.resources_required().num_memories;
                 let pre = linkers
                     .module
                     .instantiate_pre(&module)
                     .map_err(incompatible)?;
-                (Linked::Module(pre), memories)
+                (Linked::Module(pre), Some(module.resources_required()))
             }
         };
+        let memories = required
+            .as_ref()
+            .map_or(1, |required| required.num_memories);
+        let pages = required.and_then(|required| required.max_initial_memory_size);
         if memories as usize > MEMORIES_MAX {
             return Err(ImageError::TooLarge {
                 reason: format!("it has {memories} memories, at most {MEMORIES_MAX} are allowed"),
@@ -198,6 +259,7 @@ impl Image {
             digest,
             entries,
             memories: memories.max(1),
+            initial_bytes: pages.unwrap_or(0).min(u32::MAX.into()) * PAGE_BYTES,
             code,
         })
     }
@@ -210,6 +272,11 @@ impl Image {
     /// What it can be run as.
     pub fn entries(&self) -> Entries {
         self.entries
+    }
+
+    /// Whether it exports a handler for Spin's Redis trigger. Its container is started with [`Entry::Http`](crate::Entry::Http).
+    pub fn handles_messages(&self) -> bool {
+        RedisHandler::is_exported(&self.info)
     }
 
     /// The BLAKE3 hash of the binary, in hexadecimal: the name that this node caches it under.

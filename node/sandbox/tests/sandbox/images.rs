@@ -32,7 +32,7 @@ async fn what_cannot_run_is_refused_in_a_sentence() {
                 (import "wasi:cli/environment@0.2.3" (instance))
                 (import "wasi:http/handler@0.3.0" (instance))
                 (instance $i) (export "wasi:cli/run@0.2.0" (instance $i)))"#),
-            r#"the component imports "acme:db/query@1.0.0" (and 2 more), which this node does not provide"#,
+            r#"the component imports "acme:db/query@1.0.0", "acme:db/admin@1.0.0", "wasi:http/handler@0.3.0", which this node does not provide"#,
         ),
         (
             "unknown import of a module",

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// One bucket, `default`, with pages of two keys.
 #[derive(Default)]
-struct Memory {
+pub(crate) struct Memory {
     values: Mutex<BTreeMap<String, Versioned>>,
     /// So many swaps find that somebody else has just added 10.
     rivals: Mutex<u32>,

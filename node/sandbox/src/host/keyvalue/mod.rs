@@ -1,10 +1,23 @@
-//! `wasi:keyvalue`: buckets that outlive a sandbox and that others share. What stands behind them is the trait [`KeyValue`];
-//! [`link`] is the interface as guests see it.
+//! Key-value buckets. [`KeyValue`] is the backend; the other modules adapt one interface each.
 
-pub(crate) mod link;
+mod bucket;
+mod draft;
+mod draft2;
+mod spin;
 
+pub(super) use draft2::link_spin_batch;
+
+use super::HasGuest;
+use crate::state::Guest;
 use async_trait::async_trait;
 use bytes::Bytes;
+use wasmtime::component::Linker;
+
+pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    draft::Imports::add_to_linker::<_, HasGuest>(linker, |guest| guest)?;
+    draft2::Imports::add_to_linker::<_, HasGuest>(linker, |guest| guest)?;
+    spin::Imports::add_to_linker::<_, HasGuest>(linker, |guest| guest)
+}
 
 /// Where a container's buckets are. Each call happens as a whole or not at all, and sees all that were answered before it.
 #[async_trait]

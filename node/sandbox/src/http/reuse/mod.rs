@@ -15,10 +15,12 @@ mod ledger;
 mod sandbox;
 pub(crate) mod warm;
 
+use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::threads;
 use crate::error::HandleError;
 use crate::http::body::Body;
+use crate::http::gate::Origin;
 use crate::http::serve::{deadline, with_url};
 use crate::state::Guest;
 use ledger::InFlightRequest;
@@ -48,6 +50,7 @@ pub(crate) async fn handle(
     pre: &ServicePre<Guest>,
     token: TaskTrackerToken,
     request: http::Request<Body>,
+    origin: Origin,
 ) -> Result<http::Response<Body>, HandleError> {
     let request = with_url(request)?;
     let deadline = deadline(shared);
@@ -61,26 +64,37 @@ pub(crate) async fn handle(
     let (head, mut answer) = oneshot::channel();
     let visit = InFlightRequest::new(head, deadline, (permit, token));
     let mut job = Box::new(Job { request, visit });
-    while let Some(slot) = shared.warm.pop() {
-        job = match slot.fill(job) {
-            Err(job) => job,
-            Ok(()) => {
-                for _ in 0..LOOKS {
-                    match tokio::time::timeout(PICK_UP, &mut answer).await {
-                        Ok(answer) => return answer.unwrap_or(Err(HandleError::Stopped)),
-                        Err(_) if slot.is_busy() => break,
-                        Err(_) => {}
+    let until = deadline.min(Instant::now() + gate.memory_patience);
+    let ticket = loop {
+        if let Some(slot) = shared.warm.pop() {
+            job = match slot.fill(job) {
+                Err(job) => job,
+                Ok(()) => {
+                    for _ in 0..LOOKS {
+                        match tokio::time::timeout(PICK_UP, &mut answer).await {
+                            Ok(answer) => return answer.unwrap_or(Err(HandleError::Stopped)),
+                            Err(_) if slot.is_busy() => break,
+                            Err(_) => {}
+                        }
+                    }
+                    match slot.take_back() {
+                        Some(job) => job,
+                        // It is being worked on.
+                        None => return answer.await.unwrap_or(Err(HandleError::Stopped)),
                     }
                 }
-                match slot.take_back() {
-                    Some(job) => job,
-                    // It is being worked on.
-                    None => return answer.await.unwrap_or(Err(HandleError::Stopped)),
-                }
-            }
-        };
-    }
-    start(shared, pre, job, deadline).await?;
+            };
+            continue;
+        }
+        // While there is no memory for a new sandbox, a running one may get room.
+        tokio::select! {
+            biased;
+            () = shared.kill.cancelled() => return Err(HandleError::Stopped),
+            ticket = gate.memory(shared, origin, until) => break ticket?,
+            () = shared.warm.offered.notified() => {}
+        }
+    };
+    start(shared, pre, job, ticket, deadline).await?;
     answer.await.unwrap_or(Err(HandleError::Stopped))
 }
 
@@ -89,6 +103,7 @@ async fn start(
     shared: &Arc<Shared>,
     pre: &ServicePre<Guest>,
     job: Box<Job>,
+    ticket: Option<Ticket>,
     deadline: Instant,
 ) -> Result<(), HandleError> {
     let room = tokio::select! {
@@ -100,6 +115,7 @@ async fn start(
         Arc::clone(shared),
         pre.clone(),
         job,
+        ticket,
         (room, shared.warm.token()),
     );
     // It ends by itself; whether it panicked is seen by those who wait for its answers.

@@ -4,6 +4,7 @@ use super::Job;
 use super::answer::{Answer, Source};
 use super::ledger::{Ledger, Look};
 use super::warm::{Slot, Warm};
+use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::meter::Metered;
 use crate::error::HandleError;
@@ -102,6 +103,7 @@ pub(super) async fn live(
     shared: Arc<Shared>,
     pre: ServicePre<Guest>,
     first: Box<Job>,
+    ticket: Option<Ticket>,
     // Given back last, when the sandbox is gone.
     _held: (Room, TaskTrackerToken),
 ) {
@@ -113,7 +115,7 @@ pub(super) async fn live(
     let Job { request, visit } = *first;
     let first = (desk.ledger.lock().begin(visit), request);
     let guest = Metered::new(
-        run(&shared, &pre, &desk, first),
+        run(&shared, &pre, &desk, first, ticket),
         Arc::clone(&shared.cpu),
         shared.host.pulse(),
     );
@@ -168,11 +170,13 @@ async fn run(
     pre: &ServicePre<Guest>,
     desk: &Arc<SharedState>,
     first: (u64, http::Request<Body>),
+    ticket: Option<Ticket>,
 ) {
     let mut store = match shared.template.component_store(&shared.host.engine).await {
         Ok(store) => store,
         Err(error) => return desk.fail(shared, HandleError::Unprepared(error.to_string())),
     };
+    store.data_mut().limits().admit(ticket);
     let result = async {
         let service = pre.instantiate_async(&mut store).await?;
         let service = &service;
@@ -290,6 +294,7 @@ async fn bored(shared: &Shared) {
     tokio::select! {
         () = tokio::time::sleep(IDLE) => {}
         () = shared.host.reclaim.notified() => {}
+        () = shared.admission.pressure.notified() => {}
     }
 }
 

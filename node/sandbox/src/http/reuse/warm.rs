@@ -16,6 +16,8 @@ pub(crate) struct Warm {
     state: Mutex<State>,
     /// All sandboxes of the container, with room or without.
     alive: TaskTracker,
+    /// Notified when a sandbox gets room.
+    pub(super) offered: tokio::sync::Notify,
 }
 
 #[derive(Default)]
@@ -37,6 +39,7 @@ impl Warm {
         let mut state = self.state.lock();
         if !state.closed {
             state.slots.push(Arc::clone(slot));
+            self.offered.notify_one();
         }
         !state.closed
     }

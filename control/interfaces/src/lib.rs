@@ -1,0 +1,154 @@
+//! The host interfaces that components can import.
+//!
+//! [`TABLE`] is the only list of them. The sandbox links each row and admits an image by it, `euston image inspect`
+//! describes a guest with it, and the agent decides by it which backends a container gets.
+
+mod table;
+
+pub use table::{TABLE, capability};
+
+/// The release candidate of WASI 0.3 that has the same signatures as the release. Spin 4.0 targets it.
+pub const WASI_P3_CANDIDATE: &str = "0.3.0-rc-2026-03-15";
+
+/// Marks the imports that a component dependency does not inherit from its parent. They link, and deny every call.
+pub const DENIED_PREFIX: &str = "denied-";
+
+/// The sandbox module that implements an interface.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Provider {
+    /// The parts of WASI that wasmtime implements: streams, stdio, clocks, random numbers, files and HTTP.
+    Wasi,
+    /// `wasi:sockets` on the pod network.
+    Sockets,
+    /// TLS clients.
+    Tls,
+    /// `wasi:config`.
+    Config,
+    /// Spin's variables.
+    Variables,
+    /// `wasi:logging`.
+    Logging,
+    /// Key-value buckets.
+    KeyValue,
+    /// Objects on a volume.
+    Blobstore,
+    /// SQLite on a volume.
+    Sqlite,
+    /// Outbound PostgreSQL.
+    Postgres,
+    /// Outbound MySQL.
+    Mysql,
+    /// Outbound Redis.
+    Redis,
+    /// None. Some SDKs import the interface whether or not the program uses it, so it links, and calls fail.
+    Unsupported,
+}
+
+/// What an interface needs from outside the sandbox. It decides whether a guest can go on serving without its pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// Only what the container had when it started.
+    Sandbox,
+    /// The pod's network identity.
+    Network,
+    /// State or credentials that are released with the pod.
+    Pod,
+}
+
+/// A row of [`TABLE`]: interfaces that have their versions and their purpose in common.
+#[derive(Debug)]
+pub struct Interface {
+    /// `namespace:package/interface`.
+    pub names: &'static [&'static str],
+    /// Exact versions, ranges such as `0.2.x`, or the empty string for an import without a version.
+    pub versions: &'static [&'static str],
+    /// Its implementation.
+    pub provider: Provider,
+    /// What it needs.
+    pub scope: Scope,
+    /// Completes the sentence "it can ..."; `None` if the interface allows nothing by itself.
+    pub capability: Option<&'static str>,
+    /// The name under which a Spin component dependency inherits it; `None` if every dependency has it.
+    pub inherited_as: Option<&'static str>,
+}
+
+/// Splits an import into its name and its version, which may be empty.
+pub fn split(import: &str) -> (&str, &str) {
+    import.split_once('@').unwrap_or((import, ""))
+}
+
+/// The row that provides an import at its version.
+pub fn find(import: &str) -> Option<&'static Interface> {
+    let (_, version) = split(import);
+    any_version(import).find(|row| row.versions.iter().any(|range| contains(range, version)))
+}
+
+/// The rows that have an import's name, whatever its version.
+pub fn any_version(import: &str) -> impl Iterator<Item = &'static Interface> {
+    let (name, _) = split(import);
+    TABLE.iter().filter(move |row| row.names.contains(&name))
+}
+
+/// Whether `provider` implements one of the imports.
+pub fn uses(imports: &[String], provider: Provider) -> bool {
+    imports
+        .iter()
+        .filter_map(|import| find(import))
+        .any(|row| row.provider == provider)
+}
+
+fn contains(range: &str, version: &str) -> bool {
+    match range.strip_suffix('x') {
+        Some(start) => version
+            .strip_prefix(start)
+            .is_some_and(|rest| rest.split('.').all(|part| part.parse::<u32>().is_ok())),
+        None => range == version,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_match_by_range_and_drafts_exactly() {
+        for (import, expect) in [
+            ("wasi:cli/environment@0.2.0", true),
+            ("wasi:cli/environment@0.2.99", true),
+            ("wasi:cli/environment@0.2.0-rc-2023-11-10", false),
+            ("wasi:cli/environment@0.3.0", true),
+            ("wasi:cli/environment@0.3.0-rc-2026-03-15", true),
+            ("wasi:cli/environment@0.3.0-rc-2026-01-06", false),
+            ("wasi:http/client@0.3.2", true),
+            ("wasi:http/client@0.2.0", false),
+            ("wasi:io/poll@0.3.0", false),
+            ("wasi:config/store@0.2.0-rc.1", true),
+            ("wasi:config/store@0.2.0-rc.9", false),
+            ("wasi:logging/logging", true),
+            ("spin:postgres/postgres@4.1.0", true),
+            ("spin:postgres/postgres@40.1.0", false),
+            ("fermyon:spin/key-value", false),
+            ("wasi:cli/environment", false),
+            ("wasi:cli/environment@", false),
+            ("acme:db/query@0.2.0", false),
+            ("environment@0.2.0", false),
+        ] {
+            assert_eq!(find(import).is_some(), expect, "{import}");
+        }
+    }
+
+    #[test]
+    fn the_manual_lists_every_package_and_version() {
+        let manual = include_str!("../../../docs/interfaces.md");
+        for row in TABLE {
+            for name in row.names {
+                let (package, _) = name.split_once('/').unwrap();
+                let lists = |line: &str| {
+                    line.contains(package)
+                        && row.versions.iter().all(|version| line.contains(version))
+                };
+                assert!(manual.lines().any(lists), "{name} {:?}", row.versions);
+            }
+        }
+    }
+}

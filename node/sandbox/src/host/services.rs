@@ -1,0 +1,65 @@
+//! The backends behind a container's host interfaces.
+
+use super::blobstore::Blobstore;
+use super::databases::Databases;
+use super::keyvalue::KeyValue;
+use super::sockets::Sockets;
+use crate::spec::{ContainerSpec, OutboundHttp, Output, Settings};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+/// Optional additions to a [`ContainerSpec`]. Fill in the rest with `..Default::default()`: fields are added with new interfaces.
+#[derive(Clone, Default)]
+pub struct Extensions {
+    /// Spin variables.
+    pub variables: BTreeMap<String, String>,
+    /// The storage behind `wasi:blobstore`. Calls fail without it.
+    pub blobstore: Option<Arc<Blobstore>>,
+    /// SQLite and outbound databases. Access is denied without it.
+    pub databases: Option<Arc<Databases>>,
+    /// The client configuration for `wasi:tls`.
+    pub tls: Option<Arc<rustls::ClientConfig>>,
+    /// A memory limit for each sandbox, in addition to the container's.
+    pub instance_memory_bytes: Option<u64>,
+}
+
+/// Shared by all sandboxes of a container.
+#[derive(Clone)]
+pub(crate) struct HostServices {
+    pub(crate) output: Arc<dyn Output>,
+    pub(crate) network: Arc<dyn OutboundHttp>,
+    pub(crate) sockets: Arc<dyn Sockets>,
+    pub(crate) settings: Arc<dyn Settings>,
+    pub(crate) key_value: Option<Arc<dyn KeyValue>>,
+    pub(crate) variables: BTreeMap<String, String>,
+    pub(crate) blobstore: Option<Arc<Blobstore>>,
+    pub(crate) databases: Option<Arc<Databases>>,
+    pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
+    /// Whether the log has reported a call of an unsupported interface.
+    pub(crate) reported_unsupported: Arc<AtomicBool>,
+}
+
+impl HostServices {
+    pub(crate) fn new(spec: &ContainerSpec, extensions: Extensions) -> Self {
+        Self {
+            output: Arc::clone(&spec.output),
+            network: Arc::clone(&spec.network),
+            sockets: Arc::clone(&spec.sockets),
+            settings: Arc::clone(&spec.settings),
+            key_value: spec.key_value.clone(),
+            variables: extensions.variables,
+            blobstore: extensions.blobstore,
+            databases: extensions.databases,
+            tls: extensions.tls,
+            reported_unsupported: Arc::default(),
+        }
+    }
+
+    pub(crate) fn with_output(&self, output: Arc<dyn Output>) -> Arc<Self> {
+        Arc::new(Self {
+            output,
+            ..self.clone()
+        })
+    }
+}

@@ -1,0 +1,185 @@
+//! What a request waits for before it runs: its container's concurrency limit, memory, and a slot of the node's pool.
+
+use crate::admission::{Demand, Memory, Ticket};
+use crate::container::Shared;
+use crate::error::HandleError;
+use crate::pool::Room;
+use crate::runtime::FOREVER;
+use crate::spec::Queue;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+/// Requests that may wait, for each that may run: a burst of that size is smoothed, beyond it an
+/// early 503 is worth more to the caller than a late answer.
+const QUEUE_FACTOR: usize = 4;
+/// The longest that a request waits for a sandbox, unless told otherwise.
+const QUEUE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// When a caller that was turned away should come back.
+pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The longest that a request waits for memory, unless told otherwise. Few sandboxes of an interpreter fit a small limit, so
+/// that a burst takes many rounds.
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(15);
+
+/// Where a request comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    External,
+    /// A component of the same container, which holds its own memory until it has the response.
+    Internal,
+}
+
+/// Lets so many requests in, and so many wait.
+#[derive(Debug)]
+pub(crate) struct Gate {
+    running: Arc<Semaphore>,
+    waiting: AtomicUsize,
+    queue: Queue,
+    pub(super) memory_patience: Duration,
+    concurrent: usize,
+}
+
+impl Gate {
+    pub(crate) fn new(concurrent: usize, queue: Option<Queue>) -> Self {
+        Self {
+            running: Arc::new(Semaphore::new(concurrent.min(Semaphore::MAX_PERMITS))),
+            waiting: AtomicUsize::new(0),
+            queue: queue.unwrap_or(Queue {
+                length: concurrent.saturating_mul(QUEUE_FACTOR),
+                patience: QUEUE_WAIT_MAX,
+            }),
+            memory_patience: queue.map_or(MEMORY_WAIT_MAX, |queue| queue.patience.min(FOREVER)),
+            concurrent,
+        }
+    }
+
+    /// Another one like it, through which nobody has gone.
+    pub(crate) fn again(&self) -> Self {
+        Self {
+            memory_patience: self.memory_patience,
+            ..Self::new(self.concurrent, Some(self.queue))
+        }
+    }
+
+    /// Lets a request in, after others if need be.
+    ///
+    /// # Errors
+    /// [`HandleError::Busy`] if too many wait, or it waited too long.
+    pub(crate) async fn enter(
+        &self,
+        deadline: Instant,
+    ) -> Result<OwnedSemaphorePermit, HandleError> {
+        if let Ok(permit) = Arc::clone(&self.running).try_acquire_owned() {
+            return Ok(permit);
+        }
+        let permit = Arc::clone(&self.running).acquire_owned();
+        let permit = async { permit.await.map_err(|_| HandleError::Stopped) };
+        self.wait(deadline, permit).await
+    }
+
+    /// Waits until one more sandbox fits the container's memory limit, if it has one. Only requests that have entered wait
+    /// here, which bounds the queue.
+    ///
+    /// # Errors
+    /// [`HandleError::NoMemory`] if that takes too long.
+    pub(crate) async fn memory(
+        &self,
+        shared: &Shared,
+        origin: Origin,
+        deadline: Instant,
+    ) -> Result<Option<Ticket>, HandleError> {
+        if shared.memory.limit() == u64::MAX {
+            return Ok(None);
+        }
+        let demand = Demand {
+            estimate: &shared.estimate,
+            reserve_bytes: shared.reserve_bytes,
+            patience: self.memory_patience,
+        };
+        if origin == Origin::Internal {
+            return Ok(Some(shared.admission.bypass(&demand)));
+        }
+        let memory = || Memory {
+            used: shared.memory.used(),
+            limit: shared.memory.limit(),
+        };
+        let until = deadline.min(Instant::now() + self.memory_patience);
+        let admitted =
+            tokio::time::timeout_at(until, shared.admission.admit(&demand, memory)).await;
+        admitted.map(Some).map_err(|_| HandleError::NoMemory {
+            retry_after: RETRY_AFTER,
+        })
+    }
+
+    /// Waits for all that a request needs to run in a sandbox of its own.
+    ///
+    /// # Errors
+    /// As the single steps, and [`HandleError::Stopped`] if the container is killed meanwhile.
+    pub(crate) async fn fresh(
+        &self,
+        shared: &Shared,
+        origin: Origin,
+        deadline: Instant,
+    ) -> Result<((OwnedSemaphorePermit, Room), Option<Ticket>), HandleError> {
+        tokio::select! {
+            biased;
+            () = shared.kill.cancelled() => Err(HandleError::Stopped),
+            permits = async {
+                let entered = self.enter(deadline).await?;
+                let ticket = self.memory(shared, origin, deadline).await?;
+                Ok(((entered, self.room(shared, deadline).await?), ticket))
+            } => permits,
+        }
+    }
+
+    /// Gives a request that is in room for a sandbox, when the node has some for this container.
+    ///
+    /// # Errors
+    /// [`HandleError::Busy`] as above.
+    pub(crate) async fn room(
+        &self,
+        shared: &Shared,
+        deadline: Instant,
+    ) -> Result<Room, HandleError> {
+        let (host, slots) = (&shared.host, shared.image.slots());
+        if let Some(room) = host.pool.try_take(&shared.holder, slots) {
+            return Ok(room);
+        }
+        host.reclaim.notify_one();
+        let room = async { Ok(host.pool.take(&shared.holder, slots).await) };
+        self.wait(deadline, room).await
+    }
+
+    async fn wait<T>(
+        &self,
+        deadline: Instant,
+        turn: impl Future<Output = Result<T, HandleError>>,
+    ) -> Result<T, HandleError> {
+        const BUSY: HandleError = HandleError::Busy {
+            retry_after: RETRY_AFTER,
+        };
+        let _place = Place::take(&self.waiting, self.queue.length).ok_or(BUSY)?;
+        let until = deadline.min(Instant::now() + self.queue.patience.min(FOREVER));
+        let waited = tokio::time::timeout_at(until, turn).await;
+        waited.unwrap_or(Err(BUSY))
+    }
+}
+
+/// A place among those that a number counts.
+pub(super) struct Place<'a>(&'a AtomicUsize);
+
+impl<'a> Place<'a> {
+    pub(super) fn take(count: &'a AtomicUsize, max: usize) -> Option<Self> {
+        let place = Self(count);
+        (count.fetch_add(1, Ordering::Relaxed) < max).then_some(place)
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}

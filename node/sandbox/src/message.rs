@@ -1,0 +1,63 @@
+//! Running the handlers of Spin's Redis trigger.
+
+use crate::admission::Ticket;
+use crate::container::Shared;
+use crate::cpu::meter::Metered;
+use crate::cpu::threads;
+use crate::error::HandleError;
+use crate::http::gate::Origin;
+use crate::http::serve::{deadline, refused};
+use crate::image::Linked;
+use crate::state::Limited;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+pub(crate) async fn handle(shared: &Arc<Shared>, payload: Vec<u8>) -> Result<(), HandleError> {
+    let token = shared.guests.token();
+    if shared.closing.load(Ordering::SeqCst) {
+        return Err(HandleError::Stopped);
+    }
+    let deadline = deadline(shared);
+    let (permits, ticket) = shared
+        .gate
+        .fresh(shared, Origin::External, deadline)
+        .await?;
+    shared.requests.fetch_add(1, Ordering::Relaxed);
+    let (sender, result) = tokio::sync::oneshot::channel();
+    let shared = Arc::clone(shared);
+    drop(threads::spawn(Arc::clone(&shared.cpu), async move {
+        let _held = (permits, token);
+        let guest = Metered::new(
+            run(&shared, ticket, payload),
+            Arc::clone(&shared.cpu),
+            shared.host.pulse(),
+        );
+        let _ = sender.send(tokio::select! {
+            biased;
+            () = shared.kill.cancelled() => Err(HandleError::Stopped),
+            result = guest => result,
+            () = tokio::time::sleep_until(deadline) => Err(HandleError::Timeout(shared.request_timeout)),
+        });
+    }));
+    result.await.unwrap_or(Err(HandleError::Stopped))
+}
+
+async fn run(shared: &Shared, ticket: Option<Ticket>, payload: Vec<u8>) -> Result<(), HandleError> {
+    let Linked::Component {
+        redis: Some(handler),
+        ..
+    } = shared.linked()
+    else {
+        return Err(HandleError::BadRequest(
+            "the component exports no Redis handler".to_owned(),
+        ));
+    };
+    let store = shared.template.component_store(&shared.host.engine).await;
+    let mut store = store.map_err(|error| HandleError::Unprepared(error.to_string()))?;
+    store.data_mut().limits().admit(ticket);
+    match handler.call(&mut store, payload).await {
+        Ok(result) => result
+            .map_err(|error| HandleError::BadResponse(format!("the handler returned {error}"))),
+        Err(error) => Err(refused(&error, store.data_mut().limits())),
+    }
+}

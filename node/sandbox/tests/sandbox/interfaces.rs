@@ -1,0 +1,253 @@
+//! Guests that were built for other hosts: Spin and wasmCloud.
+
+use crate::common::{Recorder, ended, example, get, image, read, run, runtime, spec, wat};
+use crate::keyvalue::Memory;
+use euston_sandbox::{Blobstore, Entry, Extensions, check, unsupported_imports};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+/// A command that has these imports and succeeds.
+fn command(imports: &str) -> String {
+    format!(
+        r#"(component {imports}
+            (core module $code (func (export "ok") (result i32) (i32.const 0)))
+            (core instance $code (instantiate $code))
+            (func $ok (result (result)) (canon lift (core func $code "ok")))
+            (instance $run (export "run" (func $ok)))
+            (export "wasi:cli/run@0.2.0" (instance $run)))"#
+    )
+}
+
+fn imports() -> Vec<String> {
+    let fallible = |name: &str, cases: &str, rest: &str| {
+        format!(
+            r#"(import "{name}" (instance (type $cases (variant {cases})) (export "error" (type $error (eq $cases))) {rest}))"#
+        )
+    };
+    let random = |version: &str| {
+        format!(
+            r#"(import "wasi:random/random@{version}" (instance (export "get-random-u64" (func (result u64)))))"#
+        )
+    };
+    vec![
+        fallible(
+            "wasi:config/store@0.2.0-draft-2024-09-27",
+            r#"(case "upstream" string) (case "io" string)"#,
+            r#"(export "get" (func (param "key" string) (result (result (option string) (error $error)))))"#,
+        ),
+        fallible(
+            "wasi:keyvalue/store@0.2.0-draft",
+            r#"(case "no-such-store") (case "access-denied") (case "other" string)"#,
+            r#"(export "bucket" (type $bucket (sub resource)))
+               (export "open" (func (param "identifier" string) (result (result (own $bucket) (error $error)))))"#,
+        ),
+        fallible(
+            "fermyon:spin/variables@2.0.0",
+            r#"(case "invalid-name" string) (case "undefined" string) (case "provider" string) (case "other" string)"#,
+            r#"(export "get" (func (param "name" string) (result (result string (error $error)))))"#,
+        ),
+        r#"(import "wasi:tls/types@0.2.0-draft" (instance (export "client-handshake" (type (sub resource)))))"#.to_owned(),
+        random("0.3.0-rc-2026-03-15"),
+        random("0.3.0-rc-2026-03-15") + &random("0.3.0"),
+        random("0.2.0") + &fallible("acme:shop/types", r#"(case "only-types")"#, ""),
+    ]
+}
+
+#[tokio::test]
+async fn imports_of_other_hosts_link() {
+    for imports in imports() {
+        let (exit, _) = run(&image(&command(&imports)).await, |_| {}).await;
+        assert_eq!(exit.code, 0, "{imports}: {exit:?}");
+    }
+}
+
+#[tokio::test]
+async fn large_tables_fit() {
+    // Each function that a table refers to takes room in the instance. Imported ones need no compiling.
+    let functions =
+        r#"(import "wasi_snapshot_preview1" "sched_yield" (func (result i32)))"#.repeat(34_000);
+    let indices: Vec<_> = (0..34_000).map(|index: u32| index.to_string()).collect();
+    let filled = format!("{functions} (table funcref (elem {}))", indices.join(" "));
+    for table in ["(table 60000 funcref)", &filled] {
+        let text =
+            format!(r#"(module {table} (memory (export "memory") 1) (func (export "_start")))"#);
+        let (exit, _) = run(&image(&text).await, |_| {}).await;
+        assert_eq!(exit.code, 0, "{exit:?}");
+    }
+}
+
+#[test]
+fn guests_that_cannot_run_are_rejected_with_a_remedy() {
+    // A type section of 300,003 bytes, with one instance type nested 100,000 deep.
+    let nested = [
+        &b"\0asm\x0d\0\x01\0\x07\xe3\xa7\x12\x01"[..],
+        &b"\x42\x01\x01".repeat(100_000),
+        b"\x42\0",
+    ]
+    .concat();
+    for (wasm, expect) in [
+        (
+            wat(r#"(module (func (export "_start")) (func (export "handle-http-request")))"#),
+            "the ABI of Spin 1, which is not supported; rebuild",
+        ),
+        (
+            wat(r#"(component (instance $i) (export "fermyon:spin/inbound-http" (instance $i)))"#),
+            "the ABI of Spin 1: rebuild",
+        ),
+        (
+            wat(r#"(component (import "wasi:http/types@0.2.0-rc-2023-10-18" (instance)))"#),
+            "(provided: 0.2.x, 0.3.x",
+        ),
+        (
+            wat(&command(
+                r#"(import "acme:shop/types" (instance (export "oven" (type (sub resource)))))"#,
+            )),
+            "acme:shop/types",
+        ),
+        (
+            wat(
+                r#"(module (func (export "a:b/c#d")) (@custom "component-type" "\00asm\0d\00\01\00"))"#,
+            ),
+            "cannot turn the module into a component",
+        ),
+        (nested.into(), "types nested more than 100 deep"),
+    ] {
+        let error = check(&wasm).expect_err(expect).to_string();
+        assert!(error.contains(expect), "{error}");
+    }
+}
+
+#[test]
+fn no_binary_makes_the_check_panic() {
+    fn target(bytes: &[u8]) {
+        if let Ok(info) = check(bytes) {
+            assert_eq!(info.size_bytes, bytes.len() as u64);
+        }
+    }
+    let seeds: Vec<_> = imports()
+        .iter()
+        .map(|imports| ("check", wat(&command(imports)).to_vec()))
+        .collect();
+    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/check-corpus");
+    fuzz_support::replay(&corpus, &[("check", target)], &seeds);
+}
+
+#[tokio::test]
+async fn spin_guests_get_variables_stores_and_errors_of_their_own_types() {
+    let common = [
+        ("/variable?flavour", r#"Ok("oat")"#),
+        ("/variable?other", "Undefined("),
+        ("/variable?Not__valid", "InvalidName("),
+        ("/store?default", "Some([7]) false acd"),
+        ("/store?secret", "AccessDenied"),
+        ("/store?absent", "NoSuchStore"),
+        ("/mqtt?mqtt://broker", r#"Other("Euston does not support"#),
+    ];
+    let blocking = [
+        ("/bucket?default", "[true, false] 3 [Some([51]), None]"),
+        (
+            "/llm?hello",
+            r#"RuntimeError("Euston does not support fermyon:spin/llm@2.0.0")"#,
+        ),
+    ];
+    for (name, own) in [
+        ("spin-probe.wasip1", &blocking[..]),
+        ("spin-probe-async", &[]),
+    ] {
+        let Some(image) = example(name).await else {
+            return;
+        };
+        assert!(
+            unsupported_imports(image.info())
+                .iter()
+                .any(|import| import.contains("mqtt"))
+        );
+        let output = Arc::new(Recorder::default());
+        let mut spec = spec(&image, Entry::Http, &output);
+        spec.key_value = Some(Arc::new(Memory::default()));
+        let extensions = Extensions {
+            variables: BTreeMap::from([("flavour".into(), "oat".into())]),
+            ..Extensions::default()
+        };
+        let container = runtime()
+            .start_with(spec, extensions)
+            .await
+            .expect("starts");
+        for (path, expect) in common.iter().chain(own) {
+            let (_, body) = read(container.handle(get(path)).await.expect(path)).await;
+            assert!(body.contains(expect), "{name} {path}: {body}");
+        }
+        assert_eq!(output.stderr().matches("does not support").count(), 1);
+
+        let component = &container.components()[0];
+        component
+            .handle_message(b"crumbs".to_vec())
+            .await
+            .expect("handled");
+        output.printed("handler got crumbs").await;
+        let error = component
+            .handle_message(vec![0xff])
+            .await
+            .expect_err("not UTF-8");
+        assert!(
+            error.to_string().contains("the handler returned"),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_wasmcloud_guest_uses_buckets_blobs_config_and_logging() {
+    let Some(image) = example("wasmcloud-probe").await else {
+        return;
+    };
+    let (dir, output) = (
+        tempfile::tempdir().expect("a folder"),
+        Arc::new(Recorder::default()),
+    );
+    let mut spec = spec(&image, Entry::Command, &output);
+    spec.args.push("default".to_owned());
+    spec.key_value = Some(Arc::new(Memory::default()));
+    spec.settings = Arc::new(BTreeMap::from([("flavour".to_owned(), "oat".to_owned())]));
+    let extensions = Extensions {
+        blobstore: Some(Arc::new(Blobstore::new(dir.path().into(), "blobs", false))),
+        ..Extensions::default()
+    };
+    let exit = ended(
+        &runtime()
+            .start_with(spec, extensions)
+            .await
+            .expect("starts"),
+    )
+    .await;
+    let log = output.stderr();
+    assert_eq!(exit.code, 0, "{log}");
+    let expect = [
+        "counter 2",
+        r#"many [Some(("a", [7])), None]"#,
+        "keys abcdn, fourth d",
+        "container existed false",
+        "visible before finish false",
+        "range 234 of 200000",
+        "intact true",
+        r#"objects (["moved"], true)"#,
+    ];
+    assert_eq!(output.stdout().lines().collect::<Vec<_>>(), expect);
+    assert!(
+        log.contains(r#"flavour is Ok(Some("oat"))"#) && log.contains("dropped without finish"),
+        "{log}"
+    );
+    assert!(dir.path().join("blobs/jar/moved").is_file());
+}
+
+#[tokio::test]
+async fn a_panic_is_attributed_to_the_guests_own_function() {
+    for name in ["crasher", "crasher.wasip1"] {
+        let Some(image) = example(name).await else {
+            return;
+        };
+        let (exit, _) = run(&image, |spec| spec.args.push("panic".to_owned())).await;
+        assert!(exit.message.contains(", in crasher::"), "{exit:?}");
+    }
+}
