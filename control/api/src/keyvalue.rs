@@ -39,10 +39,17 @@ pub const PAGE_KEYS_MAX: usize = 1_000;
 /// The media type of [`Call`] and [`Answer`].
 pub const MEDIA_TYPE: &str = "application/vnd.euston.keyvalue";
 
+/// Another name for [`DEFAULT_BUCKET`], which wasmCloud's samples open.
+pub const DEFAULT_BUCKET_ALIAS: &str = "in_memory";
+
 /// The buckets that a pod declares, by its annotation.
 pub fn declared(annotation: Option<&str>) -> impl Iterator<Item = &str> {
     let names = annotation.unwrap_or(DEFAULT_BUCKET).split(',');
-    names.map(str::trim).filter(|name| !name.is_empty())
+    let names = names.map(str::trim).filter(|name| !name.is_empty());
+    names.map(|name| match name {
+        DEFAULT_BUCKET_ALIAS => DEFAULT_BUCKET,
+        name => name,
+    })
 }
 
 /// The path of what a bucket holds, in the API. The names must be such that need no escaping.

@@ -1,17 +1,14 @@
-//! Where sandbox and network meet: a container as a listener of the pod network, the network as
-//! what carries a guest's requests, and a log as what takes its output.
+//! Where sandbox and network meet: a container as a listener of the pod network,
+//! and a log as what takes its output.
 
 use crate::logs::format::Stream;
 use crate::logs::writer::LogWriter;
 use crate::remote::pipe::Taps;
+use crate::spin::Application;
 use crate::touch::PodPass;
 use async_trait::async_trait;
-use euston_network::{
-    Body, Caller, HttpHandler, PodNet, SendError, SendOptions, Undelivered, plain,
-};
-use euston_sandbox::{
-    Container, HandleError, OutboundError, OutboundHttp, OutboundOptions, Output, StdStream,
-};
+use euston_network::{Body, HttpHandler, SendError, Undelivered, plain};
+use euston_sandbox::{Container, HandleError, Output, StdStream};
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, StreamBody};
 use std::sync::Arc;
@@ -34,6 +31,10 @@ pub(crate) struct Pace {
 /// An HTTP container behind a port.
 pub(crate) struct Listener {
     container: Container,
+    /// Routes requests to the components of a Spin application.
+    application: Option<Box<Application>>,
+    /// Called for each request that is rejected for lack of memory.
+    on_no_memory: Option<Box<dyn Fn() + Send + Sync>>,
     pass: Option<Arc<PodPass>>,
     pace: Pace,
     draining: AtomicBool,
@@ -45,11 +46,27 @@ impl Listener {
     pub(crate) fn new(container: Container, pass: Option<Arc<PodPass>>, pace: Pace) -> Self {
         Self {
             container,
+            application: None,
+            on_no_memory: None,
             pass,
             pace,
             draining: AtomicBool::new(false),
             in_flight: AtomicUsize::new(0),
             idle: Notify::new(),
+        }
+    }
+
+    pub(crate) fn routing(self, application: Option<Application>) -> Self {
+        Self {
+            application: application.map(Box::new),
+            ..self
+        }
+    }
+
+    pub(crate) fn on_no_memory(self, report: impl Fn() + Send + Sync + 'static) -> Self {
+        Self {
+            on_no_memory: Some(Box::new(report)),
+            ..self
         }
     }
 
@@ -59,7 +76,13 @@ impl Listener {
     }
 
     async fn ask(&self, request: Request<Body>) -> Result<Response<Body>, HandleError> {
-        let answering = self.container.handle(request);
+        let answering = async {
+            match &self.application {
+                // Boxed, so that other containers' requests do not carry its state.
+                Some(application) => Box::pin(application.dispatcher.handle(request)).await,
+                None => self.container.handle(request).await,
+            }
+        };
         let answer = match self.pace.start {
             // Who is not waited for any more is told so, and ends.
             Some(after) => tokio::time::timeout(after, answering)
@@ -140,7 +163,12 @@ impl HttpHandler for Listener {
                 to: "the container".into(),
                 why: "it has just ended".into(),
             })),
-            Err(error) => Ok(answer(&error)),
+            Err(error) => {
+                if let (HandleError::NoMemory { .. }, Some(report)) = (&error, &self.on_no_memory) {
+                    report();
+                }
+                Ok(answer(&error))
+            }
         }
     }
 }
@@ -163,14 +191,14 @@ fn steady(body: Body, silence: Duration) -> Body {
 /// What a client sees of a guest that did not answer.
 fn answer(error: &HandleError) -> Response<Body> {
     let status = match error {
-        HandleError::Busy { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        HandleError::Busy { .. } | HandleError::NoMemory { .. } => StatusCode::SERVICE_UNAVAILABLE,
         HandleError::Timeout(_) => StatusCode::GATEWAY_TIMEOUT,
         HandleError::BadResponse(_) => StatusCode::BAD_GATEWAY,
         HandleError::BadRequest(_) => StatusCode::BAD_REQUEST,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
     let mut response = plain(status, &told(error));
-    if let HandleError::Busy { retry_after } = error {
+    if let HandleError::Busy { retry_after } | HandleError::NoMemory { retry_after } = error {
         let seconds = retry_after.as_secs().max(1);
         response
             .headers_mut()
@@ -190,42 +218,6 @@ fn told(error: &HandleError) -> String {
         _ => return error.to_string(),
     };
     format!("the pod could not answer this request: {what}, and its log says how")
-}
-
-/// The network as a guest of one pod sees it.
-pub(crate) struct Outbound {
-    pub(crate) net: Arc<PodNet>,
-    pub(crate) caller: Caller,
-    pub(crate) pass: Option<Arc<PodPass>>,
-}
-
-#[async_trait]
-impl OutboundHttp for Outbound {
-    async fn send(
-        &self,
-        request: Request<Body>,
-        options: OutboundOptions,
-    ) -> Result<Response<Body>, OutboundError> {
-        if let Some(pass) = &self.pass {
-            pass.given().await;
-        }
-        let options = SendOptions {
-            connect_timeout: options.connect_timeout,
-            first_byte_timeout: options.first_byte_timeout,
-        };
-        self.net
-            .send(&self.caller, request, options)
-            .await
-            .map_err(|error| match error {
-                SendError::NoSuchName(name) => OutboundError::Dns(name),
-                SendError::Refused { .. } | SendError::NoEndpoints { .. } => {
-                    OutboundError::ConnectionRefused
-                }
-                SendError::Timeout { .. } => OutboundError::Timeout,
-                SendError::Denied { .. } => OutboundError::Denied(error.to_string()),
-                other => OutboundError::Other(other.to_string()),
-            })
-    }
 }
 
 /// A container's stdout and stderr: to its log, and to the clients that are attached.

@@ -8,8 +8,8 @@ use crate::node::Node;
 use async_trait::async_trait;
 use bytes::Bytes;
 use euston_api::keyvalue::{
-    ANNOTATION, Answer, Call, DEFAULT_BUCKET, Delete, Found, Get, Increment, List, MEDIA_TYPE,
-    Pair, Set, Swap, Verb, declared, path,
+    ANNOTATION, Answer, Call, DEFAULT_BUCKET, DEFAULT_BUCKET_ALIAS, Delete, Found, Get, Increment,
+    List, MEDIA_TYPE, Pair, Set, Swap, Verb, declared, path,
 };
 use euston_api::names;
 use euston_sandbox::{KeyValue, KeyValueError, LogLevel, Output, Swapped, Versioned};
@@ -49,30 +49,33 @@ impl Calls {
     }
 }
 
-/// The buckets of a container with these imports; nothing where it cannot ask for any.
-pub(crate) fn of_container(
-    node: &Node,
-    pod: &Pod,
-    imports: &[String],
-    output: Arc<dyn Output>,
-) -> Option<Arc<dyn KeyValue>> {
-    let asks = imports
-        .iter()
-        .any(|name| name.starts_with("wasi:keyvalue/"));
-    asks.then(|| {
-        let annotations = pod.metadata.annotations.as_ref();
-        let annotation = annotations.and_then(|all| all.get(ANNOTATION));
-        let buckets: Arc<dyn KeyValue> = Arc::new(Buckets {
-            calls: node.key_value.clone(),
-            namespace: pod.metadata.namespace.clone().unwrap_or_default(),
-            declared: declared(annotation.map(String::as_str))
-                .map(str::to_owned)
-                .collect(),
-            output,
-            told: AtomicBool::new(false),
-        });
-        buckets
+/// The buckets that a pod declares.
+pub(crate) fn of_pod(node: &Node, pod: &Pod, output: Arc<dyn Output>) -> Arc<dyn KeyValue> {
+    let annotations = pod.metadata.annotations.as_ref();
+    let annotation = annotations.and_then(|all| all.get(ANNOTATION));
+    Arc::new(Buckets {
+        calls: node.key_value.clone(),
+        namespace: pod.metadata.namespace.clone().unwrap_or_default(),
+        declared: declared(annotation.map(String::as_str))
+            .map(str::to_owned)
+            .collect(),
+        output,
+        told: AtomicBool::new(false),
     })
+}
+
+/// The bucket that a guest means by a name, if any.
+fn bucket_of(name: &str) -> Option<String> {
+    let is_label = name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+    if name.is_empty() || name == DEFAULT_BUCKET_ALIAS {
+        Some(DEFAULT_BUCKET.to_owned())
+    } else if names::dns1123_subdomain(name).is_empty() {
+        Some(name.to_owned())
+    } else {
+        is_label.then(|| euston_spin::bucket_name(name))
+    }
 }
 
 struct Buckets {
@@ -177,15 +180,8 @@ fn versioned(found: Found) -> Option<Versioned> {
 #[async_trait]
 impl KeyValue for Buckets {
     fn open(&self, name: &str) -> Result<String, KeyValueError> {
-        let name = if name.is_empty() {
-            DEFAULT_BUCKET
-        } else {
-            name
-        };
-        if !names::dns1123_subdomain(name).is_empty() {
-            return Err(KeyValueError::NoSuchStore);
-        }
-        if !self.declared.iter().any(|declared| declared == name) {
+        let name = bucket_of(name).ok_or(KeyValueError::NoSuchStore)?;
+        if !self.declared.contains(&name) {
             if !self.told.swap(true, Ordering::Relaxed) {
                 let message = format!(
                     "the pod may not open the bucket {name:?}: it declares {:?}; name it in the annotation {ANNOTATION} of the pod",
@@ -195,7 +191,7 @@ impl KeyValue for Buckets {
             }
             return Err(KeyValueError::AccessDenied);
         }
-        Ok(name.to_owned())
+        Ok(name)
     }
 
     async fn get(

@@ -23,6 +23,7 @@
 //! - [`glue`] joins `euston_sandbox` and `euston_network`, which do not know each other; [`sockets`] does for
 //!   what guests do with sockets.
 
+mod backends;
 mod bound;
 mod config;
 mod configs;
@@ -46,6 +47,7 @@ mod links;
 mod logs;
 mod manager;
 mod node;
+mod outbound;
 mod pod;
 mod pressure;
 mod remote;
@@ -55,11 +57,13 @@ mod settings;
 mod setup;
 mod shutdown;
 mod sockets;
+mod spin;
 mod standin;
 mod status_writer;
 mod tokens;
 mod touch;
 mod transport;
+mod trust;
 mod upkeep;
 mod volumes;
 mod worker;
@@ -67,6 +71,7 @@ mod worker;
 pub use config::{AgentConfig, AgentError, Capacity, Heartbeat};
 pub use euston_network::PortWish;
 pub use hollow::{HollowConfig, HollowNodes, TAINT as HOLLOW_TAINT};
+pub use images::compose_spin_component;
 pub use pressure::threshold::{BadThreshold, EvictionThresholds};
 
 use crate::bound::BoundPod;
@@ -135,6 +140,10 @@ impl Agent {
             Some(runtime) => runtime.clone(),
             None => Runtime::new(RuntimeConfig::new(config.data_dir.join("code")))?,
         };
+        let servers = match &config.heartbeat {
+            Some(heartbeat) => heartbeat.servers.clone(),
+            None => Arc::new(Vec::new),
+        };
         let images = Images::open(
             config.data_dir.join("images"),
             config.data_dir.join("pods"),
@@ -142,7 +151,8 @@ impl Agent {
             Puller::new(
                 Some(config.client.clone()),
                 config.insecure_registries.clone(),
-            ),
+            )
+            .with_cluster_hosts(servers, &config.ca_pem),
         )
         .map_err(data_dir)?;
         let tls =

@@ -89,11 +89,6 @@ impl PodSettings {
 
     /// The data of each, the one that counts most first.
     async fn each(&self) -> Result<Vec<(&Source, Arc<ConfigData>)>, String> {
-        if self.0.is_empty() {
-            return Err(format!(
-                "the pod gives this container no ConfigMap: add an envFrom, or the annotation {ANNOTATION}"
-            ));
-        }
         let mut each = Vec::with_capacity(self.0.len());
         for (source, watched) in self.0.iter().rev() {
             match watched.get().await? {

@@ -11,6 +11,7 @@ use crate::remote::pipe::Taps;
 use ahash::AHashMap;
 use async_trait::async_trait;
 use euston_api::owners;
+use euston_interfaces::Scope;
 use euston_network::{Body, HttpHandler, SetKey, Undelivered};
 use euston_sandbox::{Output, StdStream};
 use http::{Request, Response};
@@ -20,24 +21,6 @@ use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
-/// Interfaces by which a guest reaches nobody and reads nothing that changes. Its files are those that a pod begins with: what
-/// pods write into their own `/` ends with them.
-const OWN: [&str; 7] = [
-    "wasi:cli/",
-    "wasi:clocks/",
-    "wasi:filesystem/",
-    "wasi:http/types@",
-    "wasi:io/",
-    "wasi:logging/",
-    "wasi:random/",
-];
-/// Those by which it reaches others. Whom they may reach is decided by the pod's address, which is kept for it.
-const CALLS: [&str; 4] = [
-    "wasi:http/client@",
-    "wasi:http/handler@",
-    "wasi:http/outgoing-handler@",
-    "wasi:sockets/",
-];
 /// How the volume is called that a pod gets for its token. It is of no use to who cannot call anybody; and who can must not
 /// be left with one that has ended.
 const TOKEN_VOLUME: &str = "kube-api-access-";
@@ -76,16 +59,13 @@ pub(crate) fn needs(spec: &PodSpec, imports: &[String]) -> Needs {
         // Single files of volumes go with the pod.
         && mounts.all(|mount| mount.sub_path.is_none() && mount.sub_path_expr.is_none())
         && volumes().all(|volume| volume.projected.is_some() && volume.name.starts_with(TOKEN_VOLUME));
-    let known = |name: &String, list: &[&str]| list.iter().any(|one| name.starts_with(one));
-    let mut others = imports.iter().filter(|name| !known(name, &OWN)).peekable();
-    if !is_plain {
-        Needs::Pod
-    } else if others.peek().is_none() {
-        Needs::Nothing
-    } else if volumes().next().is_none() && others.all(|name| known(name, &CALLS)) {
-        Needs::Address
-    } else {
-        Needs::Pod
+    let scope =
+        |import: &String| euston_interfaces::find(import).map_or(Scope::Pod, |row| row.scope);
+    match imports.iter().map(scope).max() {
+        _ if !is_plain => Needs::Pod,
+        None | Some(Scope::Sandbox) => Needs::Nothing,
+        Some(Scope::Network) if volumes().next().is_none() => Needs::Address,
+        Some(_) => Needs::Pod,
     }
 }
 

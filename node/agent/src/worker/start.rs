@@ -1,28 +1,31 @@
 //! Starting one container: its image, what it is given, where it listens.
 
 use super::last_words::LastWords;
+use crate::backends::{self, Backends};
 use crate::bound::BoundPod;
 use crate::disk::on_disk;
-use crate::glue::{Listener, Outbound, Pace, ToLog};
+use crate::glue::{Listener, Pace, ToLog};
 use crate::hosts;
-use crate::images::{For, Ready, secrets};
 use crate::keyvalue;
 use crate::logs::{self, writer::LogWriter};
 use crate::node::Node;
+use crate::outbound::Outbound;
 use crate::pod::desire::ContainerDesire;
 use crate::pod::state::HoldReason;
 use crate::remote::live::{Live, Stdin};
 use crate::remote::pipe::Taps;
 use crate::settings::PodSettings;
 use crate::setup;
+use crate::spin;
 use crate::standin::{self, Needs};
 use crate::touch;
+use crate::trust::Trust;
 use crate::upkeep::{Awaited, Part};
 use crate::volumes::layer;
-use euston_client::reference;
+use euston_client::{EventType, reference};
+use euston_interfaces::{Provider, uses};
 use euston_network::Caller;
 use euston_sandbox::{ContainerSpec, Entry, Filler, Input, Permission, Queue};
-use k8s_openapi::api::core::v1::ObjectReference;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
@@ -60,18 +63,20 @@ pub(super) async fn start_container(
     ip: IpAddr,
     attempt: i32,
 ) -> Result<(Running, String), Failed> {
-    let (since, about) = (Instant::now(), reference(&**bound));
+    let since = Instant::now();
     if let Some(why) = &desired.unsupported {
         return Err((
             HoldReason::Config,
             format!("the container {:?} cannot be started: {why}", desired.name),
         ));
     }
-    let ready = image(node, bound, desired, since, &about).await?;
-    let opens_files = ready.image.info().opens_files();
+    let ready = super::program::prepare(node, bound, desired, dir, ip, since).await?;
+    let is_spin = ready.spin.is_some();
+    let opens_files =
+        is_spin || ready.opens_files() || backends::store_files(&ready.image.info().imports);
     let config = |message: String| (HoldReason::Config, message);
     let entries = ready.image.entries();
-    let entry = if entries.http && !(desired.chosen && entries.command) {
+    let entry = if is_spin || (entries.http && !(desired.chosen && entries.command)) {
         Entry::Http
     } else {
         Entry::Command
@@ -97,6 +102,9 @@ pub(super) async fn start_container(
     let pod = &bound.whole();
     let built = setup::container(node, pod, &desired.name, dir, ip, since, opens_files);
     let mut built = Box::pin(built).await.map_err(config)?;
+    if let Some(launch) = &ready.launch {
+        built.apply(launch);
+    }
     if let Some(filler) = &filler {
         setup::fill_later(&mut built.seen.mounts, bound.spec(), dir, filler);
     }
@@ -113,9 +121,14 @@ pub(super) async fn start_container(
     let hosts = hosts::of_pod(pod, ip);
     let mut root = None;
     if opens_files {
-        root = layer::root(&log_dir, attempt, &built.container, &mut built.seen, &hosts);
-        if let (Some(root), Some(dir)) = (&root, &built.work_dir) {
-            layer::make_work_dir(root, dir).map_err(config)?;
+        let base = layer::Base {
+            hosts: hosts.clone(),
+            image: ready.files(),
+            work_dir: built.work_dir.clone(),
+        };
+        root = layer::root(&log_dir, attempt, &built.container, &mut built.seen, base);
+        if let Some(root) = root.as_ref().filter(|_| entry == Entry::Command) {
+            layer::make_now(root).await.map_err(config)?;
         }
     }
     // The root is the first one: programs begin there.
@@ -145,14 +158,14 @@ pub(super) async fn start_container(
         None => Taps::default(),
     };
     let mounts: Arc<[_]> = mounts.into();
-    // Followed only for who reads them.
     let imports = &ready.image.info().imports;
     let needs = pod
         .spec
         .as_ref()
+        .filter(|_| !is_spin)
         .map_or(Needs::Pod, |spec| standin::needs(spec, imports));
-    let configured = imports.iter().any(|name| name.starts_with("wasi:config/"));
-    let sources = if configured {
+    // Watched only for a guest that reads them. A Spin component reads its variables instead.
+    let sources = if !is_spin && uses(imports, Provider::Config) {
         built.settings
     } else {
         Vec::new()
@@ -163,8 +176,10 @@ pub(super) async fn start_container(
         taps: taps.clone(),
         tty: built.tty,
     });
-    let key_value = keyvalue::of_container(node, pod, imports, output.clone());
+    let key_value = (is_spin || uses(imports, Provider::KeyValue))
+        .then(|| keyvalue::of_pod(node, pod, output.clone()));
     let pass = touch::pass(node, pod);
+    let trust = Trust::new(&node.net, mounts.clone(), &built.env.own, output.clone());
     let network = Arc::new(Outbound {
         net: node.net.clone(),
         caller: Caller {
@@ -173,6 +188,7 @@ pub(super) async fn start_container(
             hosts,
         },
         pass: pass.clone(),
+        trust: trust.clone(),
     });
     let limits = built.request_limits;
     let spec = ContainerSpec {
@@ -208,31 +224,52 @@ pub(super) async fn start_container(
         permission: pass.clone().map(|pass| pass as Arc<dyn Permission>),
     };
     let create = |message: String| (HoldReason::Create, message);
-    let container = node
-        .runtime
-        .start(spec)
-        .await
-        .map_err(|error| create(error.to_string()))?;
+    let backends = Backends {
+        pod,
+        mounts: &mounts,
+        trust: &trust,
+    };
+    let (container, application) = match &ready.spin {
+        Some(image) => {
+            let started = Box::pin(spin::start(&node.runtime, image, spec, &backends)).await;
+            let (container, application) = started.map_err(|error| config(error.to_string()))?;
+            (container, Some(application))
+        }
+        None => {
+            let extensions = backends.standalone(&spec).map_err(config)?;
+            let started = Box::pin(node.runtime.start_with(spec, extensions)).await;
+            (started.map_err(|error| create(error.to_string()))?, None)
+        }
+    };
     let mut listener = None;
     if entry == Entry::Http {
         let pace = Pace {
             start: limits.start,
             silence: limits.silence,
         };
-        let door = Arc::new(Listener::new(container.clone(), pass, pace));
-        for (at, port) in desired.ports.iter().enumerate() {
+        let extra = application
+            .as_ref()
+            .and_then(|application| application.port);
+        let extra = extra.filter(|port| !desired.ports.contains(port));
+        let ports: Box<[u16]> = desired.ports.iter().copied().chain(extra).collect();
+        let door = Listener::new(container.clone(), pass, pace)
+            .routing(application)
+            .on_no_memory(no_memory_event(node, bound, &desired.name));
+        let door = Arc::new(door);
+        for (at, port) in ports.iter().enumerate() {
             if let Err(error) = node.net.listen(ip, *port, door.clone()) {
-                let before = desired.ports[..at].iter();
+                let before = ports[..at].iter();
                 before.for_each(|port| node.net.unlisten(ip, *port));
                 container.kill();
                 return Err(create(error.to_string()));
             }
         }
-        listener = Some((desired.ports.clone(), door));
+        listener = Some((ports, door));
     }
     drop(permit);
     let running = Running {
         live: Live {
+            programs: ready.launch.map(|launch| launch.programs),
             container,
             taps,
             stdin,
@@ -248,32 +285,13 @@ pub(super) async fn start_container(
     Ok((running, ready.id))
 }
 
-/// Its image, with the events that tell of it.
-async fn image(
-    node: &Node,
-    pod: &BoundPod,
-    desired: &ContainerDesire,
-    since: Instant,
-    about: &ObjectReference,
-) -> Result<Ready, Failed> {
-    let name = &desired.image;
-    let told = For {
-        events: &node.events,
-        about,
-    };
-    let secrets = secrets::of_pod(node, pod, name, since, about).await;
-    let ready = node
-        .images
-        .ensure(name, desired.pull, since, &secrets, told)
-        .await
-        .map_err(|none| (none.why, none.message))?;
-    let message = match ready.pulled {
-        Some((took, bytes)) => format!(
-            "Successfully pulled image {name:?} in {} ms. Image size: {bytes} bytes.",
-            took.as_millis()
-        ),
-        None => format!("Container image {name:?} already present on machine"),
-    };
-    told.tell("Pulled", message);
-    Ok(ready)
+/// Records that a request was rejected. The recorder folds repeated events into one.
+fn no_memory_event(node: &Node, pod: &BoundPod, container: &str) -> impl Fn() + use<> {
+    let (events, about, container) = (node.events.clone(), reference(pod), container.to_owned());
+    move || {
+        let message = format!(
+            "A request to container {container:?} got 503 because concurrent requests use its whole memory limit. Raise the limit or add replicas."
+        );
+        events.event(&about, EventType::Warning, "InsufficientMemory", message);
+    }
 }

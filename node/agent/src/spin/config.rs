@@ -1,0 +1,211 @@
+//! A Spin application with its pod's settings: the `SPIN_*` environment and the runtime configuration, as in SpinKube.
+
+use super::Result;
+use crate::backends::locate;
+use crate::disk::on_disk;
+use cap_std::fs::Dir;
+use euston_sandbox::{Image, Mount};
+use euston_spin::{
+    App, Component, ENV_COMPONENTS, ENV_INSTANCE_MEMORY, ENV_LISTEN_ADDR, RUNTIME_CONFIG_PATH,
+    RuntimeConfig, Variables,
+};
+use std::io::{self, ErrorKind};
+use std::num::NonZeroU16;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The size limit of a Secret, which normally holds the file.
+const RUNTIME_CONFIG_BYTES_MAX: u64 = 1 << 20;
+/// Where admission mounts credentials that the manifest did not ask for.
+const INJECTED_SECRETS: &str = "/var/run/secrets";
+
+pub(super) struct Config {
+    /// With the retained components only.
+    pub(super) app: App,
+    pub(super) variables: Variables,
+    pub(super) runtime: RuntimeConfig,
+    pub(super) port: Option<u16>,
+    pub(super) instance_memory_bytes: Option<u64>,
+}
+
+pub(super) async fn read_runtime_config(mounts: Arc<[Mount]>) -> Result<Option<String>> {
+    let read = move || {
+        let (mount, path) = locate(&mounts, RUNTIME_CONFIG_PATH).ok_or(ErrorKind::NotFound)?;
+        let dir = Dir::open_ambient_dir(mount.host.ready()?, cap_std::ambient_authority())?;
+        let metadata = dir.metadata(Path::new(".").join(path))?;
+        if !metadata.is_file() || metadata.len() > RUNTIME_CONFIG_BYTES_MAX {
+            return Err(io::Error::other(
+                "it is not a file of at most 1 MiB; mount it with subPath",
+            ));
+        }
+        dir.read_to_string(path)
+    };
+    match on_disk(read).await? {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("cannot read {RUNTIME_CONFIG_PATH}: {error}").into()),
+    }
+}
+
+impl Config {
+    pub(super) fn new(
+        app: &App,
+        env: &[(String, String)],
+        runtime_config: Option<&str>,
+    ) -> Result<Self> {
+        let get = |name: &str| {
+            env.iter()
+                .rfind(|(known, _)| known == name)
+                .map(|(_, value)| value.clone())
+        };
+        let app = app.retain(&get(ENV_COMPONENTS).unwrap_or_default())?;
+        let port = get(ENV_LISTEN_ADDR).map(|address| {
+            let port = address
+                .rsplit_once(':')
+                .and_then(|(_, port)| port.parse().ok());
+            port.map(NonZeroU16::get)
+                .ok_or_else(|| format!("{ENV_LISTEN_ADDR} is {address:?}; expected HOST:PORT"))
+        });
+        let memory = get(ENV_INSTANCE_MEMORY).map(|bytes| {
+            bytes.parse().map_err(|_| {
+                format!("{ENV_INSTANCE_MEMORY} is {bytes:?}; expected a number of bytes")
+            })
+        });
+        Ok(Self {
+            variables: Variables::resolve(&app, get)?,
+            runtime: RuntimeConfig::parse(runtime_config.unwrap_or_default(), &app)?,
+            port: port.transpose()?,
+            instance_memory_bytes: memory.transpose()?,
+            app,
+        })
+    }
+
+    /// Checks that a component has a handler for each of its triggers.
+    pub(super) fn check_exports(&self, component: &Component, image: &Image) -> Result<()> {
+        let id = component.id.as_str();
+        if !image.entries().http
+            && self
+                .app
+                .http
+                .iter()
+                .any(|trigger| trigger.handler.component() == Some(id))
+        {
+            return Err("it has an HTTP trigger but exports no wasi:http handler".into());
+        }
+        if !image.handles_messages() && self.app.redis.iter().any(|trigger| trigger.component == id)
+        {
+            return Err("it has a Redis trigger but exports no inbound-redis handler".into());
+        }
+        Ok(())
+    }
+
+    /// A component's environment, overridden by the container's. The sources of variables are left out: the manifest
+    /// decides which component can read each.
+    pub(super) fn env(
+        &self,
+        component: &Component,
+        container: &[(String, String)],
+    ) -> Vec<(String, String)> {
+        let is_for_host = |name: &str| {
+            name.starts_with("SPIN_") || self.app.variables.contains_key(&name.to_ascii_lowercase())
+        };
+        let mut env = component.env.clone();
+        env.extend(
+            container
+                .iter()
+                .filter(|(name, _)| !is_for_host(name))
+                .cloned(),
+        );
+        env.into_iter().collect()
+    }
+
+    /// The volumes that a component sees. A component with files may serve everything that it can read, so it gets only
+    /// volumes that are mounted over one of its directories. No component gets the files of a SQLite database.
+    pub(super) fn volumes(&self, component: &Component, mounts: &[Mount]) -> Vec<Mount> {
+        let databases: Vec<_> = self
+            .app
+            .databases()
+            .into_iter()
+            .map(|label| self.runtime.database_path(label))
+            .collect();
+        let is_visible = |mount: &&Mount| {
+            let path = Path::new(&mount.guest);
+            let replaces_files = component
+                .files
+                .iter()
+                .any(|file| Path::new("/").join(&file.path).starts_with(path));
+            path != Path::new("/")
+                && !path.starts_with(INJECTED_SECRETS)
+                && !databases
+                    .iter()
+                    .any(|file| Path::new(file).starts_with(path))
+                && (component.files.is_empty() || replaces_files)
+        };
+        mounts.iter().filter(is_visible).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn configure(env: &[(&str, &str)]) -> (Result<Config>, Vec<(String, String)>) {
+        let digest = format!("sha256:{}", "0".repeat(64));
+        let source = json!({ "content_type": "application/wasm", "digest": digest });
+        let trigger = |id: &str| json!({ "id": id, "trigger_type": "http", "trigger_config": { "component": id, "route": format!("/{id}") } });
+        let app = json!({
+            "spin_lock_version": 1,
+            "variables": { "token": {} },
+            "triggers": [trigger("api"), trigger("web")],
+            "components": [
+                { "id": "api", "source": source, "env": { "A": "1", "B": "1" }, "metadata": { "databases": ["default"] } },
+                { "id": "web", "source": source, "files": [{ "path": "assets/a.txt", "digest": digest }] },
+            ],
+        });
+        let app = App::from_json(app.to_string().as_bytes()).unwrap();
+        let env: Vec<_> = env
+            .iter()
+            .map(|&(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
+        (Config::new(&app, &env, None), env)
+    }
+
+    #[test]
+    fn components_see_no_secret_that_the_manifest_withholds() {
+        let (config, env) = configure(&[("SPIN_VARIABLE_TOKEN", "x"), ("TOKEN", "y"), ("B", "2")]);
+        let config = config.unwrap();
+        let component = |id| config.app.component(id).unwrap();
+        assert_eq!(
+            config.env(component("api"), &env),
+            [("A".into(), "1".into()), ("B".into(), "2".into())]
+        );
+
+        let paths = [
+            "/",
+            "/.spin",
+            "/assets",
+            "/data",
+            "/var/run/secrets/kubernetes.io/serviceaccount",
+        ];
+        let mounts = paths.map(|guest| Mount {
+            host: guest.into(),
+            guest: guest.to_owned(),
+            read_only: false,
+        });
+        assert_eq!(config.volumes(component("api"), &mounts), mounts[2..4]);
+        assert_eq!(config.volumes(component("web"), &mounts), mounts[2..3]);
+    }
+
+    #[test]
+    fn an_invalid_setting_is_named() {
+        for (name, value) in [
+            (ENV_LISTEN_ADDR, "0.0.0.0"),
+            (ENV_INSTANCE_MEMORY, "1Gi"),
+            (ENV_COMPONENTS, "other"),
+        ] {
+            let error = configure(&[("TOKEN", "x"), (name, value)]).0.err().unwrap();
+            assert!(error.to_string().contains(value), "{error}");
+        }
+    }
+}
