@@ -1,13 +1,32 @@
 #!/bin/sh
-# Builds every guest into dist/NAME.wasm (components, WASI 0.2 or 0.3); commands also into
-# dist/NAME.wasip1.wasm (core modules, WASI 0.1). Adds the two targets where they are missing.
+# Builds guests into dist/NAME.wasm (components, WASI 0.2 or 0.3) and dist/NAME.wasip1.wasm
+# (core modules, WASI 0.1). Installs the two Rust targets if they are missing.
+#
+#   wasm-examples/build.sh [NAME...]     default: all guests
 set -eu
 cd "$(dirname "$0")"
 
-http="hello frontend backend settings streams tally"
 commands="counter crasher envprint memhog spinner toolbox"
-# Commands with sockets, which WASI 0.1 does not have.
-sockets="capitals pantry wires"
+components="hello fileserver frontend backend settings streams tally capitals pantry wires $commands"
+modules="$commands"
+components="$components spin-shop-api spin-databases-async netcheck spin-probe-async wasmcloud-probe"
+modules="$modules spin-shop-files spin-databases spin-probe"
+
+if [ $# -gt 0 ]; then
+    all_components=" $components " all_modules=" $modules "
+    components="" modules=""
+    for name in "$@"; do
+        case "$all_components$all_modules" in
+            *" $name "*) ;;
+            *)
+                echo "build.sh: unknown guest '$name'; see wasm-examples/README.md" >&2
+                exit 2
+                ;;
+        esac
+        case "$all_components" in *" $name "*) components="$components $name" ;; esac
+        case "$all_modules" in *" $name "*) modules="$modules $name" ;; esac
+    done
+fi
 
 if command -v rustup >/dev/null 2>&1; then
     installed=$(rustup target list --installed)
@@ -19,33 +38,38 @@ if command -v rustup >/dev/null 2>&1; then
     done
 fi
 
-packages() {
-    for name in "$@"; do
-        printf -- '-p %s ' "$name"
-    done
-}
-
 # The guests' own target folder, also where the caller has set another for the node.
 export CARGO_TARGET_DIR="$PWD/target"
 # Flags meant for the node's native code do not fit these targets.
-unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_TARGET RUSTC_WORKSPACE_WRAPPER
-# shellcheck disable=SC2046 # the words are meant to be split
-cargo build --locked --release --target wasm32-wasip2 $(packages $http $commands $sockets)
-# shellcheck disable=SC2046
-cargo build --locked --release --target wasm32-wasip1 $(packages $commands)
+unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_TARGET
 
-# Replaced by renaming, and only where they changed: whoever reads dist/ sees whole files.
-put() {
-    if ! cmp -s "$1" "$2"; then
-        cp "$1" "$2.new"
-        mv "$2.new" "$2"
-    fi
+# build TARGET SUFFIX NAMES
+build() {
+    target=$1 suffix=$2 names=$3
+    [ -n "$names" ] || return 0
+    set --
+    for name in $names; do
+        if [ -f "$name/Cargo.lock" ]; then
+            cargo build --locked --release --target "$target" --manifest-path "$name/Cargo.toml"
+        else
+            set -- "$@" -p "$name"
+        fi
+    done
+    [ $# = 0 ] || cargo build --locked --release --target "$target" "$@"
+    for name in $names; do
+        # Cargo names a library's file with underscores.
+        built="target/$target/release/$(echo "$name" | tr - _).wasm"
+        [ -f "$built" ] || built="target/$target/release/$name.wasm"
+        file="dist/$name$suffix"
+        # Renamed into place, so that a concurrent reader never sees a partial file.
+        if ! cmp -s "$built" "$file"; then
+            cp "$built" "$file.$$"
+            mv "$file.$$" "$file"
+        fi
+        printf '%8d  %s\n' "$(wc -c <"$file")" "$file"
+    done
 }
+
 mkdir -p dist
-for name in $http $commands $sockets; do
-    put "target/wasm32-wasip2/release/$name.wasm" "dist/$name.wasm"
-done
-for name in $commands; do
-    put "target/wasm32-wasip1/release/$name.wasm" "dist/$name.wasip1.wasm"
-done
-ls -l dist/*.wasm | awk '{ printf "%8d  %s\n", $5, $NF }'
+build wasm32-wasip2 .wasm "$components"
+build wasm32-wasip1 .wasip1.wasm "$modules"

@@ -6,7 +6,7 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-wasm-examples/build.sh
+wasm-examples/build.sh backend frontend
 # Built and then run by itself, so that Ctrl-C reaches Euston and not cargo. With a test, however small, dependencies have the
 # features that tests want, and tests/run.sh need not build them once more.
 cargo build --locked --workspace --bin euston --test layering

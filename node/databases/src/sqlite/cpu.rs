@@ -1,0 +1,82 @@
+//! Charges a connection's thread to the caller's CPU limit, and stops work that the caller has abandoned.
+
+use crate::{Charge, Limits};
+use rustix::time::{ClockId, clock_gettime};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
+/// The longest sleep before checking whether the caller still waits.
+const SLEEP_MAX: Duration = Duration::from_millis(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this much CPU time the thread gets the low priority of CPU-bound guests.
+const LOW_PRIORITY_AFTER: Duration = Duration::from_millis(250);
+const NICENESS: i32 = 10;
+
+pub(super) struct Throttle {
+    limits: Arc<dyn Limits>,
+    pub(super) caller: Weak<Charge>,
+    pub(super) lock_timeout: Duration,
+    charged: Duration,
+    checked: Instant,
+    blocked_since: Instant,
+}
+
+impl Throttle {
+    pub(super) fn new(limits: Arc<dyn Limits>) -> Self {
+        let now = Instant::now();
+        Self {
+            limits,
+            caller: Weak::new(),
+            lock_timeout: LOCK_TIMEOUT,
+            charged: Duration::ZERO,
+            checked: now,
+            blocked_since: now,
+        }
+    }
+
+    /// Charges the CPU time of the calling thread since the last charge.
+    pub(super) fn charge(&mut self) {
+        let total =
+            Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or(self.charged);
+        self.limits.charge_cpu(total.saturating_sub(self.charged));
+        if (self.charged..total).contains(&LOW_PRIORITY_AFTER) {
+            // Per thread on Linux. The CPU limit applies even if this fails.
+            let _ = rustix::process::setpriority_process(None, NICENESS);
+        }
+        self.charged = total;
+    }
+
+    /// Waits while the caller is over its CPU limit. `false` if it no longer waits for the result.
+    pub(super) fn proceed(&mut self) -> bool {
+        self.charge();
+        while self.caller.strong_count() > 0 {
+            let Some(pause) = self.limits.pause() else {
+                self.checked = Instant::now();
+                return true;
+            };
+            std::thread::sleep(pause.min(SLEEP_MAX));
+        }
+        false
+    }
+
+    pub(super) fn proceed_periodically(&mut self) -> bool {
+        self.checked.elapsed() < CHECK_INTERVAL || self.proceed()
+    }
+
+    /// Backs off from a locked database. `false` gives up.
+    pub(super) fn wait_for_lock(&mut self, attempt: i32) -> bool {
+        if attempt == 0 {
+            self.blocked_since = Instant::now();
+        }
+        std::thread::sleep((CHECK_INTERVAL * (attempt.unsigned_abs() + 1)).min(SLEEP_MAX));
+        self.blocked_since.elapsed() < self.lock_timeout && self.proceed()
+    }
+}
+
+impl Drop for Throttle {
+    /// Closing may have rolled back a transaction or run a checkpoint.
+    fn drop(&mut self) {
+        self.charge();
+    }
+}

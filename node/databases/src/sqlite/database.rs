@@ -1,0 +1,189 @@
+//! An open database, on the thread of its connection.
+
+use super::cpu::Throttle;
+use super::{Counters, Location, Rows, Value, memory, policy, vfs};
+use crate::{Charge, Error, Limits};
+use cap_std::fs::Dir;
+use parking_lot::Mutex;
+use rusqlite::fallible_iterator::FallibleIterator;
+use rusqlite::hooks::AuthContext;
+use rusqlite::types::ValueRef;
+use rusqlite::{Batch, Connection, ErrorCode, MAIN_DB, OpenFlags, Statement, params_from_iter};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock, Weak};
+
+/// Virtual machine instructions between two checks of the CPU limit.
+const PROGRESS_INSTRUCTIONS: i32 = 200;
+
+/// The allocator comes first: registering a VFS initializes SQLite.
+static CONFIGURED: LazyLock<bool> = LazyLock::new(|| memory::install() && vfs::register());
+
+pub(super) struct Database {
+    connection: Connection,
+    throttle: Arc<Mutex<Throttle>>,
+    limits: Arc<dyn Limits>,
+    /// The connection's path refers to this descriptor, so it is dropped after the connection.
+    _parent: Dir,
+}
+
+impl Database {
+    pub(super) fn open(location: &Location, limits: Arc<dyn Limits>) -> Result<Self, Error> {
+        let failed = |cause: &str| {
+            Error::Connection(format!(
+                "cannot open the database {:?}: {cause}",
+                location.path
+            ))
+        };
+        if !*CONFIGURED {
+            return Err(failed("SQLite could not be configured"));
+        }
+        let (parent, path) = resolve(location).map_err(|error| failed(&error.to_string()))?;
+        memory::charge_thread_to(&limits);
+        vfs::confine_thread_to(&path);
+        let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
+            | OpenFlags::SQLITE_OPEN_CREATE
+            | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let mut connection =
+            Connection::open_with_flags_and_vfs(&path, flags, vfs::NAME).map_err(|error| {
+                match error.sqlite_error_code() {
+                    Some(ErrorCode::CannotOpen) => {
+                        failed("it must be a writable regular file, not a link")
+                    }
+                    _ => error.into(),
+                }
+            })?;
+        // SQLite would map the WAL index of a read-only file; see `vfs`.
+        if connection.is_readonly(MAIN_DB)? {
+            return Err(failed("the file is read-only"));
+        }
+        policy::configure(&connection)?;
+        let throttle = Arc::new(Mutex::new(Throttle::new(limits.clone())));
+        let [progress, busy, pragmas] = [(); 3].map(|()| throttle.clone());
+        connection.progress_handler(
+            PROGRESS_INSTRUCTIONS,
+            Some(move || !progress.lock().proceed_periodically()),
+        )?;
+        connection.busy_handler(Some(move |attempt| busy.lock().wait_for_lock(attempt)))?;
+        connection.authorizer(Some(move |context: AuthContext<'_>| {
+            policy::authorize(context.action, &mut pragmas.lock().lock_timeout)
+        }))?;
+        Ok(Self {
+            connection,
+            throttle,
+            limits,
+            _parent: parent,
+        })
+    }
+
+    pub(super) fn counters(&self) -> Counters {
+        Counters {
+            last_insert_rowid: self.connection.last_insert_rowid(),
+            changes: self.connection.changes(),
+        }
+    }
+
+    pub(super) fn execute(
+        &mut self,
+        sql: &str,
+        parameters: Vec<Value>,
+        caller: Weak<Charge>,
+    ) -> Result<Rows, Error> {
+        // SQLite would ignore the rest.
+        if sql.contains('\0') {
+            return Err(Error::Query(
+                "the statement contains a NUL character".into(),
+            ));
+        }
+        self.throttle.lock().caller = caller;
+        let result = self.run_all(sql, parameters);
+        self.throttle.lock().charge();
+        result
+    }
+
+    fn run_all(&self, sql: &str, parameters: Vec<Value>) -> Result<Rows, Error> {
+        let mut batch = Batch::new(&self.connection, sql);
+        if !parameters.is_empty() {
+            return match (batch.next()?, batch.next()) {
+                (Some(statement), Ok(None)) => self.run(statement, parameters),
+                _ => Err(Error::Query(
+                    "a call with parameters must have exactly one statement".into(),
+                )),
+            };
+        }
+        let mut result = Rows::new(Charge::for_result(&self.limits));
+        while let Some(statement) = batch.next()? {
+            result = self.run(statement, Vec::new())?;
+        }
+        Ok(result)
+    }
+
+    fn run(&self, mut statement: Statement<'_>, parameters: Vec<Value>) -> Result<Rows, Error> {
+        Error::check_parameter_count(statement.parameter_count(), parameters.len())?;
+        if !self.throttle.lock().proceed() {
+            return Err(Error::Query("interrupted".into()));
+        }
+        let mut result = Rows::new(Charge::for_result(&self.limits));
+        let mut rows = statement.query(params_from_iter(parameters))?;
+        while let Some(row) = rows.next()? {
+            result.charge.grow(size_of::<Vec<Value>>())?;
+            let count = row.as_ref().column_count();
+            let mut values = Vec::with_capacity(count);
+            for at in 0..count {
+                let value = memory::without_failures(|| row.get_ref(at))??;
+                result.charge.grow(size(value))?;
+                values.push(Value::try_from(value).map_err(|error| {
+                    Error::Conversion(format!("cannot convert column {at}: {error}"))
+                })?);
+            }
+            result.rows.push(values);
+        }
+        drop(rows);
+        // Read last: the first step prepares the statement again if the schema has changed.
+        for at in 0..statement.column_count() {
+            let name = statement.column_name(at)?;
+            result.charge.grow(size_of::<String>() + name.len())?;
+            result.columns.push(name.to_owned());
+        }
+        Ok(result)
+    }
+}
+
+/// Opens the file's directory and returns a path through that descriptor, which renames and links
+/// cannot redirect.
+fn resolve(location: &Location) -> io::Result<(Dir, PathBuf)> {
+    let name = location
+        .path
+        .file_name()
+        .ok_or(io::ErrorKind::InvalidFilename)?;
+    let mut directory =
+        Dir::open_ambient_dir((location.directory)()?, cap_std::ambient_authority())?;
+    if let Some(parent) = location
+        .path
+        .parent()
+        .filter(|parent| *parent != Path::new(""))
+    {
+        directory.create_dir_all(parent)?;
+        directory = directory.open_dir(parent)?;
+    }
+    let path = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name);
+    Ok((directory, path))
+}
+
+/// Approximate host memory of a value in bytes.
+pub(super) fn size(value: ValueRef<'_>) -> usize {
+    size_of::<Value>() + value.as_bytes().map_or(0, <[u8]>::len)
+}
+
+impl From<rusqlite::Error> for Error {
+    fn from(error: rusqlite::Error) -> Self {
+        match error.sqlite_error_code() {
+            Some(ErrorCode::DiskFull) => Self::Full,
+            Some(ErrorCode::OutOfMemory) => {
+                memory::take_refusal().unwrap_or_else(|| Self::Memory(error.to_string()))
+            }
+            _ => Self::Query(error.to_string()),
+        }
+    }
+}

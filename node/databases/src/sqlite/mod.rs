@@ -1,0 +1,134 @@
+//! SQLite, through `rusqlite`.
+//!
+//! Each connection has its own thread, so that a throttled or blocked statement delays no other pod, and
+//! so that SQLite's process-wide hooks can tell connections apart: `memory` charges its allocations and
+//! `vfs` confines its file access. `policy` rejects SQL that affects the process.
+
+mod cpu;
+mod database;
+mod memory;
+mod policy;
+mod vfs;
+
+pub use rusqlite::types::Value;
+
+use crate::pool::{CALL_TIMEOUT, CONNECT_TIMEOUT, bounded};
+use crate::{Charge, Error, Limits};
+use database::Database;
+use parking_lot::Mutex;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+
+/// The typical resident stack of a connection's thread.
+const THREAD_BYTES: usize = 64 << 10;
+
+/// A result, with the names of its columns.
+pub type Rows = crate::Rows<String, Value>;
+
+/// Where a database is stored.
+pub struct Location {
+    /// Returns a trusted path to a directory, whose contents may be untrusted. May block. Kept until the
+    /// connection is closed.
+    pub directory: Box<dyn Fn() -> io::Result<PathBuf> + Send>,
+    /// The file, relative to the directory. It cannot resolve to a place outside.
+    pub path: PathBuf,
+}
+
+/// The effects of a connection's latest statements.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// The row ID of the latest insert.
+    pub last_insert_rowid: i64,
+    /// The rows that the latest insert, update or delete changed.
+    pub changes: u64,
+}
+
+/// A connection. Dropping it rolls back an open transaction.
+pub struct Connection {
+    jobs: mpsc::Sender<Job>,
+    limits: Arc<dyn Limits>,
+    counters: Arc<Mutex<Counters>>,
+}
+
+struct Job {
+    sql: String,
+    parameters: Vec<Value>,
+    /// Alive while the caller waits.
+    caller: Weak<Charge>,
+    reply: oneshot::Sender<Result<Rows, Error>>,
+}
+
+impl Connection {
+    pub(crate) async fn open(
+        location: Location,
+        limits: Arc<dyn Limits>,
+        slot: OwnedSemaphorePermit,
+    ) -> Result<Self, Error> {
+        let stack = Charge::of(&limits, THREAD_BYTES)?;
+        let (jobs, mut queue) = mpsc::channel::<Job>(1);
+        let (report, opened) = oneshot::channel();
+        let connection = Self {
+            jobs,
+            limits: limits.clone(),
+            counters: Arc::default(),
+        };
+        let counters = connection.counters.clone();
+        let thread = std::thread::Builder::new()
+            .name("sqlite".into())
+            .stack_size(memory::STACK_BYTES);
+        // Sending fails only if the caller has stopped waiting.
+        thread.spawn(move || {
+            let _held = (slot, stack);
+            let database = Database::open(&location, limits);
+            let _ = report.send(database.as_ref().map(drop).map_err(Error::clone));
+            let Ok(mut database) = database else { return };
+            while let Some(job) = queue.blocking_recv() {
+                let result = database.execute(&job.sql, job.parameters, job.caller);
+                *counters.lock() = database.counters();
+                let _ = job.reply.send(result);
+            }
+        })?;
+        bounded(
+            CONNECT_TIMEOUT,
+            Box::pin(async { opened.await.map_err(closed)? }),
+        )
+        .await?;
+        Ok(connection)
+    }
+
+    /// Runs a statement. Without parameters, `sql` may hold several; the result is that of the last.
+    /// Dropping the future interrupts it.
+    ///
+    /// # Errors
+    /// [`Error::Query`], [`Error::Memory`], [`Error::Full`] or [`Error::Conversion`].
+    pub async fn execute(&self, sql: String, parameters: Vec<Value>) -> Result<Rows, Error> {
+        let bytes: usize = parameters
+            .iter()
+            .map(|value| database::size(value.into()))
+            .sum();
+        let request = Arc::new(Charge::of(&self.limits, sql.len() + bytes)?);
+        let (reply, result) = oneshot::channel();
+        let job = Job {
+            sql,
+            parameters,
+            caller: Arc::downgrade(&request),
+            reply,
+        };
+        let call = async {
+            self.jobs.send(job).await.map_err(closed)?;
+            result.await.map_err(closed)?
+        };
+        bounded(CALL_TIMEOUT, Box::pin(call)).await
+    }
+
+    /// The counters after the last finished call.
+    pub fn counters(&self) -> Counters {
+        *self.counters.lock()
+    }
+}
+
+fn closed<E>(_: E) -> Error {
+    Error::Connection("the SQLite connection is closed".into())
+}

@@ -1,0 +1,10 @@
+//! The database clients against real servers and files.
+
+#![allow(clippy::unwrap_used)] // here a failed unwrap is a failed test
+
+mod addresses;
+mod common;
+mod mysql;
+mod postgres;
+mod redis;
+mod sqlite;

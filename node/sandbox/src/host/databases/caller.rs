@@ -1,0 +1,91 @@
+//! A sandbox as the caller of the database clients: its permissions, limits and handles.
+
+use super::bindings::Outcome;
+use super::config::Databases;
+use crate::cpu::meter::CpuAccount;
+use crate::host::HasGuest;
+use crate::host::services::HostServices;
+use crate::limits::MemoryAccounts;
+use crate::state::Guest;
+use euston_databases::{Error, Limits, Reservation};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use wasmtime::component::{Accessor, Resource};
+
+/// What opening a connection needs, without a borrow of the store.
+pub(super) struct Caller {
+    pub(super) services: Arc<HostServices>,
+    pub(super) limits: Arc<dyn Limits>,
+}
+
+impl Caller {
+    pub(super) fn of(guest: &mut Guest) -> Self {
+        let limits = ContainerLimits {
+            memory: guest.limits.accounts(),
+            cpu: guest.cpu.clone(),
+        };
+        Self {
+            services: guest.services.clone(),
+            limits: Arc::new(limits),
+        }
+    }
+
+    pub(super) fn databases(&self) -> Result<&Databases, Error> {
+        let databases = self.services.databases.as_deref();
+        databases
+            .ok_or_else(|| Error::Connection("this container has no access to databases".into()))
+    }
+}
+
+struct ContainerLimits {
+    memory: MemoryAccounts,
+    cpu: Arc<CpuAccount>,
+}
+
+impl Limits for ContainerLimits {
+    fn reserve(&self, bytes: u64) -> Result<Reservation, String> {
+        Ok(Box::new(
+            self.memory
+                .reserve(bytes)
+                .map_err(|error| error.to_string())?,
+        ))
+    }
+
+    fn charge_cpu(&self, used: Duration) {
+        self.cpu.charge_host(used);
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        self.cpu.pause(Instant::now())
+    }
+}
+
+pub(super) fn with_guest<T, R>(
+    store: &Accessor<T, HasGuest>,
+    action: impl FnOnce(&mut Guest) -> R,
+) -> R {
+    store.with(|mut store| action(store.get()))
+}
+
+/// Makes a handle for a connection that was opened.
+pub(super) fn insert<C: Send + Sync + 'static, E>(
+    guest: &mut Guest,
+    opened: Result<C, impl Into<E>>,
+) -> Outcome<Resource<Arc<C>>, E> {
+    Ok(match opened {
+        Ok(connection) => Ok(guest.table.push(Arc::new(connection))?),
+        Err(error) => Err(error.into()),
+    })
+}
+
+pub(super) fn get<T, C: Clone + 'static>(
+    store: &Accessor<T, HasGuest>,
+    handle: &Resource<C>,
+) -> wasmtime::Result<C> {
+    with_guest(store, |guest| Ok(guest.table.get(handle)?.clone()))
+}
+
+pub(super) fn remove<C: 'static>(guest: &mut Guest, handle: Resource<C>) -> wasmtime::Result<()> {
+    guest.table.delete(handle)?;
+    Ok(())
+}

@@ -1,0 +1,16 @@
+//! Spin's database interfaces: thin adapters over `euston-databases`, one module per database.
+
+mod bindings;
+mod caller;
+mod config;
+pub(crate) mod mysql;
+mod network;
+pub(crate) mod postgres;
+mod postgres_types;
+pub mod redis;
+mod row_stream;
+mod sql_types;
+pub(crate) mod sqlite;
+
+pub use config::{DatabasePools, Databases, SqliteFile};
+pub use euston_databases::Error;

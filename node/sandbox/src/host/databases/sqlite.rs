@@ -1,0 +1,142 @@
+//! `fermyon:spin/sqlite` 2 and `spin:sqlite` 3.
+
+use super::bindings::fermyon::spin::sqlite as v2;
+use super::bindings::spin::sqlite::sqlite as v3;
+use super::bindings::{Outcome, Sqlite, convert_all, convert_enum, outcome};
+use super::caller::{Caller, get, insert, remove, with_guest};
+use super::config::SqliteFile;
+use super::row_stream::{Streamed, stream};
+use crate::LogLevel;
+use crate::host::HasGuest;
+use crate::state::Guest;
+use euston_databases::Error;
+use euston_databases::sqlite::{Connection, Location, Rows, Value};
+use wasmtime::component::{Accessor, Linker, Resource};
+
+type Handle = Resource<Sqlite>;
+
+pub(crate) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    v2::add_to_linker::<_, HasGuest>(linker, |guest| guest)?;
+    v3::add_to_linker::<_, HasGuest>(linker, |guest| guest)
+}
+
+async fn open(caller: Caller, label: &str) -> Result<Connection, v3::Error> {
+    let databases = caller.databases().map_err(|_| v3::Error::AccessDenied)?;
+    let Some(file) = databases.sqlite.get(label) else {
+        let label = &label[..label.floor_char_boundary(100)];
+        let message =
+            format!("SQLite database {label:?} is not permitted: add it to sqlite_databases");
+        caller
+            .services
+            .output
+            .log(LogLevel::Warn, "database", &message);
+        return Err(v3::Error::AccessDenied);
+    };
+    let SqliteFile { dir, path } = file.clone().ok_or(v3::Error::NoSuchDatabase)?;
+    let location = Location {
+        directory: Box::new(move || Ok(dir.ready()?.to_owned())),
+        path,
+    };
+    Ok(databases
+        .pools
+        .0
+        .sqlite(location, caller.limits.clone())
+        .await?)
+}
+
+convert_enum!(v3::Error => v2::Error,
+    units [NoSuchDatabase AccessDenied InvalidConnection DatabaseFull]
+    Source::Io(message) => Self::Io(message),
+);
+
+/// The types and blocking methods that both versions have, and the `$extra` methods of one.
+macro_rules! version {
+    ($wit:ident, $($extra:tt)*) => {
+        convert_enum!($wit::Value => Value, values [Integer Real Text Blob] Source::Null => Self::Null);
+        convert_enum!(Value => $wit::Value, values [Integer Real Text Blob] Source::Null => Self::Null);
+        convert_enum!(Error => $wit::Error, units []
+            Source::Full => Self::DatabaseFull,
+            other => Self::Io(other.to_string()),
+        );
+
+        impl From<Vec<Value>> for $wit::RowResult {
+            fn from(row: Vec<Value>) -> Self {
+                Self { values: convert_all(row) }
+            }
+        }
+
+        impl From<Rows> for $wit::QueryResult {
+            fn from(result: Rows) -> Self {
+                Self { columns: result.columns, rows: convert_all(result.rows) }
+            }
+        }
+
+        impl $wit::Host for Guest {}
+
+        impl $wit::HostConnection for Guest {
+            async fn open(&mut self, label: String) -> Outcome<Handle, $wit::Error> {
+                let opened = open(Caller::of(self), &label).await;
+                insert(self, opened)
+            }
+
+            async fn execute(
+                &mut self,
+                handle: Handle,
+                sql: String,
+                parameters: Vec<$wit::Value>,
+            ) -> Outcome<$wit::QueryResult, $wit::Error> {
+                let connection = self.table.get(&handle)?;
+                outcome(connection.execute(sql, convert_all(parameters)).await)
+            }
+
+            async fn drop(&mut self, handle: Handle) -> wasmtime::Result<()> {
+                remove(self, handle)
+            }
+
+            $($extra)*
+        }
+    };
+}
+
+version!(v2,);
+version! { v3,
+    async fn last_insert_rowid(&mut self, handle: Handle) -> wasmtime::Result<i64> {
+        Ok(self.table.get(&handle)?.counters().last_insert_rowid)
+    }
+
+    async fn changes(&mut self, handle: Handle) -> wasmtime::Result<u64> {
+        Ok(self.table.get(&handle)?.counters().changes)
+    }
+}
+
+impl<T> v3::HostConnectionWithStore<T> for HasGuest {
+    async fn open_async(store: &Accessor<T, Self>, label: String) -> Outcome<Handle, v3::Error> {
+        let opened = open(with_guest(store, Caller::of), &label).await;
+        with_guest(store, |guest| insert(guest, opened))
+    }
+
+    async fn execute_async(
+        store: &Accessor<T, Self>,
+        handle: Handle,
+        sql: String,
+        parameters: Vec<v3::Value>,
+    ) -> Outcome<Streamed<String, v3::RowResult, v3::Error>, v3::Error> {
+        let connection = get(store, &handle)?;
+        stream(
+            store,
+            connection.execute(sql, convert_all(parameters)).await,
+            Into::into,
+        )
+    }
+
+    async fn last_insert_rowid_async(
+        store: &Accessor<T, Self>,
+        handle: Handle,
+    ) -> wasmtime::Result<i64> {
+        Ok(get(store, &handle)?.counters().last_insert_rowid)
+    }
+
+    async fn changes_async(store: &Accessor<T, Self>, handle: Handle) -> wasmtime::Result<u64> {
+        Ok(get(store, &handle)?.counters().changes)
+    }
+}
