@@ -1,6 +1,6 @@
 //! Where the sockets of guests meet the pod network: what one asks for, the other has.
 
-use crate::glue::Outbound;
+use crate::outbound::Outbound;
 use bytes::Bytes;
 use euston_network::sockets::{LookupError, Stream, TcpPort, UdpPort};
 use euston_sandbox::sockets::{self as guest, NameError, Place};
@@ -137,5 +137,13 @@ impl guest::Datagrams for Datagrams {
 
     fn send(&self, to: SocketAddr, bytes: Bytes) -> io::Result<()> {
         self.0.send(to, bytes)
+    }
+
+    fn connect(&self, peer: Option<SocketAddr>) {
+        self.0.connect(peer);
+    }
+
+    fn take_error(&self) -> Option<io::Error> {
+        self.0.take_error()
     }
 }

@@ -26,6 +26,11 @@ pub fn sent_by(request: &mut Request<Body>, from: Peer) {
     request.extensions_mut().insert(Sender(from));
 }
 
+/// The address of a request's client, if it is known.
+pub fn source_address(request: &Request<Body>) -> Option<IpAddr> {
+    request.extensions().get::<Sender>()?.0.ip()
+}
+
 fn sender(request: &Request<Body>) -> Peer {
     // Somebody who is nobody: only rules that allow everybody allow it.
     let nobody = || Peer::Address(IpAddr::V4(Ipv4Addr::UNSPECIFIED));

@@ -48,6 +48,14 @@ pub enum SendError {
         /// Which rule, and what would be allowed.
         why: String,
     },
+    /// The server's certificate was rejected.
+    #[error("TLS handshake with {to} failed: invalid peer certificate: {why}")]
+    Certificate {
+        /// Address or name.
+        to: String,
+        /// The failed check.
+        why: String,
+    },
     /// The connection broke, or the other side broke the protocol.
     #[error("the exchange with {to} failed: {why}")]
     Failed {

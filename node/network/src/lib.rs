@@ -51,7 +51,7 @@ pub use activator::{Demand, Load};
 pub use body::{Body, BoxError, empty, full, plain};
 pub use cidr::{Cidr, CidrError};
 pub use dns::Dns;
-pub use doors::sent_by;
+pub use doors::{sent_by, source_address};
 pub use error::SendError;
 pub use gateway::{
     Backend as IngressBackend, BadCertificate, Certificates, FORCE_TLS, Gateway, GatewayConfig,
@@ -60,7 +60,7 @@ pub use gateway::{
 pub use handler::{HttpHandler, RemoteTransport, Undelivered};
 pub use ipam::{IpPool, PoolExhausted};
 pub use nodeport::{NodePortEvent, NodePorts, NodePortsConfig};
-pub use outside::{OutsideClient, OutsideConfig, TlsSetupError};
+pub use outside::{OutsideClient, OutsideConfig, PodRoots, PodTls, TlsSetupError};
 pub use podnet::{PodNet, PodNetConfig, PortInUse};
 pub use route::{Caller, SendOptions};
 pub use standin::{SetKey, StandIn, StandIns};

@@ -1,22 +1,27 @@
 //! Requests that leave the cluster: a pooled HTTP client on the host's own network.
 
+mod endpoints;
 mod pinned;
+mod trust;
+
+pub use trust::{PodRoots, TlsSetupError};
 
 use crate::error::chain;
 use crate::policy::Gates;
 use crate::{Body, SendError, policy};
 use bytes::Bytes;
+use endpoints::EndpointClients;
 use futures::future::BoxFuture;
 use http::uri::{Authority, Parts, PathAndQuery, Scheme};
 use http::{HeaderValue, Request, Response, Uri, Version, header};
 use http_body_util::BodyExt;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::Connect;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::{GaiResolver, Name};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
+use rustls::ClientConfig;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,6 +30,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
 use tower::Service;
+use trust::NodeRoots;
 
 /// Idle connections kept per destination, and for how long: enough that a busy guest does not
 /// reconnect, few enough that thousands of destinations do not exhaust file descriptors.
@@ -39,33 +45,51 @@ pub struct OutsideConfig {
     pub extra_roots_pem: String,
 }
 
-/// The certificates for TLS cannot be used.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("cannot set up TLS for requests that leave the cluster: {0}")]
-pub struct TlsSetupError(String);
+/// A TLS configuration and its connection pools. As an extension of a request it replaces the node's, so
+/// that a connection verified by one pod's CA is never reused by another pod.
+#[derive(Clone)]
+pub struct PodTls {
+    config: Arc<ClientConfig>,
+    /// Made on first use.
+    clients: Arc<OnceCell<Arc<Clients>>>,
+}
+
+impl PodTls {
+    fn new(node: &Arc<NodeRoots>, pod: Option<PodRoots>) -> Self {
+        Self {
+            config: Arc::new(trust::client_config(node.clone(), pod)),
+            clients: Arc::default(),
+        }
+    }
+
+    /// The configuration, for protocols other than HTTP.
+    pub fn config(&self) -> Arc<ClientConfig> {
+        self.config.clone()
+    }
+}
 
 /// HTTP to places that are not pods. Two pools, so that a connection opened for a Service's
 /// endpoint can never be reused by a guest that asked for the address itself.
 pub struct OutsideClient {
-    config: OutsideConfig,
-    /// Made on first use: most clusters never need it, and reading the host's certificates takes
-    /// longer than everything else that a node does to start.
-    clients: OnceCell<Clients>,
+    roots: Arc<NodeRoots>,
+    /// For pods without CAs of their own.
+    shared: PodTls,
     gates: Gates,
 }
 
 struct Clients {
     policed: Client<HttpsConnector<Policed>, Body>,
-    trusted: Client<HttpsConnector<HttpConnector>, Body>,
+    trusted: EndpointClients,
     pinned: Client<HttpsConnector<pinned::Pinned>, Body>,
 }
 
 impl OutsideClient {
     /// A client; nothing is opened or read yet.
     pub fn new(config: OutsideConfig) -> Self {
+        let roots = Arc::new(NodeRoots::new(config.extra_roots_pem));
         Self {
-            config,
-            clients: OnceCell::new(),
+            shared: PodTls::new(&roots, None),
+            roots,
             gates: Gates::default(),
         }
     }
@@ -75,16 +99,23 @@ impl OutsideClient {
         &self.gates
     }
 
-    async fn clients(&self) -> Result<&Clients, SendError> {
-        self.clients
+    pub(crate) fn pod_tls(&self, roots: PodRoots) -> PodTls {
+        PodTls::new(&self.roots, Some(roots))
+    }
+
+    async fn clients(&self, request: &mut Request<Body>) -> Result<Arc<Clients>, SendError> {
+        let own = request.extensions_mut().remove::<PodTls>();
+        let tls = own.as_ref().unwrap_or(&self.shared);
+        tls.clients
             .get_or_try_init(|| async {
-                let pem = self.config.extra_roots_pem.clone();
-                let tls = tokio::task::spawn_blocking(move || tls_config(&pem))
+                let roots = self.roots.clone();
+                tokio::task::spawn_blocking(move || roots.load().map(drop))
                     .await
                     .map_err(|error| TlsSetupError(error.to_string()))??;
-                Ok::<_, TlsSetupError>(Clients::new(tls, &self.gates))
+                Ok::<_, TlsSetupError>(Arc::new(Clients::new(&tls.config, &self.gates)))
             })
             .await
+            .cloned()
             .map_err(|error| SendError::Failed {
                 to: "the outside".into(),
                 why: error.to_string(),
@@ -94,7 +125,7 @@ impl OutsideClient {
     /// Sends a request where its URI says, if [`policy::outside`] allows it.
     pub(crate) async fn send(
         &self,
-        request: Request<Body>,
+        mut request: Request<Body>,
         limits: Limits,
     ) -> Result<Response<Body>, SendError> {
         let to = display_host(request.uri());
@@ -111,7 +142,7 @@ impl OutsideClient {
                 why: why.into(),
             });
         }
-        let clients = self.clients().await?;
+        let clients = self.clients(&mut request).await?;
         exchange(clients.policed.request(plain_version(request)), to, limits).await
     }
 
@@ -119,13 +150,13 @@ impl OutsideClient {
     pub(crate) async fn send_trusted(
         &self,
         addr: SocketAddr,
-        request: Request<Body>,
+        mut request: Request<Body>,
         limits: Limits,
     ) -> Result<Response<Body>, SendError> {
         let to = addr.to_string();
+        let client = self.clients(&mut request).await?.trusted.get(request.uri());
         let request = redirect(request, &to)?;
-        let clients = self.clients().await?;
-        exchange(clients.trusted.request(plain_version(request)), to, limits).await
+        exchange(client.request(plain_version(request)), to, limits).await
     }
 }
 
@@ -153,6 +184,12 @@ async fn exchange(
 }
 
 fn classify(error: &hyper_util::client::legacy::Error, to: String) -> SendError {
+    if let Some(reason) = trust::rejection(error) {
+        return SendError::Certificate {
+            to,
+            why: reason.to_string(),
+        };
+    }
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(current) = cause {
         if let Some(denied) = current.downcast_ref::<Forbidden>() {
@@ -223,57 +260,31 @@ pub(crate) fn redirect(
     Ok(request)
 }
 
-fn tls_config(extra_roots_pem: &str) -> Result<rustls::ClientConfig, TlsSetupError> {
-    let mut roots = rustls::RootCertStore::empty();
-    // A host without certificates can still reach plain HTTP and the cluster's own endpoints;
-    // everything else then fails with "unknown issuer", which says what is missing.
-    let found = rustls_native_certs::load_native_certs();
-    roots.add_parsable_certificates(found.certs);
-    for certificate in CertificateDer::pem_slice_iter(extra_roots_pem.as_bytes()) {
-        let certificate = certificate.map_err(|error| TlsSetupError(error.to_string()))?;
-        roots
-            .add(certificate)
-            .map_err(|error| TlsSetupError(error.to_string()))?;
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    Ok(rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| TlsSetupError(error.to_string()))?
-        .with_root_certificates(roots)
-        .with_no_client_auth())
+fn pooled<C: Connect + Clone>(connector: C) -> Client<C, Body> {
+    Client::builder(TokioExecutor::new())
+        .pool_idle_timeout(IDLE_TIMEOUT)
+        .pool_max_idle_per_host(IDLE_PER_HOST_MAX)
+        .pool_timer(TokioTimer::new())
+        .timer(TokioTimer::new())
+        .build(connector)
 }
 
 impl Clients {
-    fn new(tls: rustls::ClientConfig, gates: &Gates) -> Self {
-        fn client<C>(tls: &rustls::ClientConfig, connector: C) -> Client<HttpsConnector<C>, Body>
-        where
-            HttpsConnector<C>: hyper_util::client::legacy::connect::Connect + Clone,
-        {
-            let connector = hyper_rustls::HttpsConnectorBuilder::new()
-                .with_tls_config(tls.clone())
-                .https_or_http()
-                .enable_http1()
-                .enable_http2()
-                .wrap_connector(connector);
-            Client::builder(TokioExecutor::new())
-                .pool_idle_timeout(IDLE_TIMEOUT)
-                .pool_max_idle_per_host(IDLE_PER_HOST_MAX)
-                .pool_timer(TokioTimer::new())
-                .timer(TokioTimer::new())
-                .build(connector)
-        }
-        let mut http = HttpConnector::new();
-        http.enforce_http(false);
-        http.set_nodelay(true);
-        http.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    fn new(tls: &ClientConfig, gates: &Gates) -> Self {
         let mut policed = HttpConnector::new_with_resolver(PolicedResolver(GaiResolver::new()));
         policed.enforce_http(false);
         policed.set_nodelay(true);
         policed.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let policed = hyper_rustls::HttpsConnectorBuilder::new()
+            .with_tls_config(tls.clone())
+            .https_or_http()
+            .enable_http1()
+            .enable_http2()
+            .wrap_connector(Policed(policed, gates.clone()));
         Self {
-            trusted: client(&tls, http),
-            policed: client(&tls, Policed(policed, gates.clone())),
-            pinned: pinned::client(&tls, gates),
+            trusted: EndpointClients::new(tls.clone()),
+            policed: pooled(policed),
+            pinned: pinned::client(tls, gates),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::gateway::PortRef;
 use crate::handler::{HttpHandler, RemoteTransport, Undelivered};
 use crate::names::{self, Resolved};
 use crate::netpolicy::{NetPolicies, Peer};
-use crate::outside::{Limits, OutsideClient, redirect};
+use crate::outside::{Limits, OutsideClient, PodRoots, PodTls, redirect};
 use crate::route::{Caller, SendOptions};
 use crate::sockets::{Behind, Sockets, Wire};
 use crate::table::{Endpoint, InFlight, Place, Scope, Service, ServiceTable, Tried, Use};
@@ -106,6 +106,11 @@ impl PodNet {
 
     pub(crate) fn outside(&self) -> &OutsideClient {
         &self.outside
+    }
+
+    /// TLS that trusts `roots` in addition to the node's CAs. Does no I/O.
+    pub fn pod_tls(&self, roots: PodRoots) -> PodTls {
+        self.outside.pod_tls(roots)
     }
 
     /// The Services that it routes to.

@@ -453,14 +453,14 @@ async fn names_have_the_addresses_that_they_have_in_kubernetes() {
         ("web", Ok(FAR)),
         ("web-0.web.shop.svc.cluster.local", Ok(FAR)),
         ("10-128-0-2.shop.pod.cluster.local", Ok(NEAR)),
-        ("localhost", Ok("127.0.0.1")),
+        ("localhost", Ok("127.0.0.1 ::1")),
         ("oven", Ok("10.1.2.3")),
         ("nobody", unknown("nobody")),
         ("web-7.web.shop.svc", unknown("web-7.web.shop.svc")),
         ("", Err(LookupError::Invalid)),
     ] {
         let found = cluster.one.lookup(&caller("10.128.0.9"), name).await;
-        let expect = expect.map(|ip| vec![ip.parse::<IpAddr>().unwrap()]);
+        let expect = expect.map(|ips| ips.split(' ').map(|ip| ip.parse().unwrap()).collect());
         assert_eq!(found, expect, "{name}");
     }
 }

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use http::{Request, Response, Uri};
 use hyper_rustls::{HttpsConnector, ResolveServerName};
 use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use rustls_pki_types::ServerName;
 use std::net::{IpAddr, SocketAddr};
 use std::task::{Context, Poll};
@@ -51,8 +51,8 @@ impl OutsideClient {
         let host = request.uri().host().unwrap_or_default();
         let to = format!("{host} ({address})");
         let authority = pin(host, address);
-        let request = redirect(request, &authority)?;
-        let clients = self.clients().await?;
+        let mut request = redirect(request, &authority)?;
+        let clients = self.clients(&mut request).await?;
         exchange(clients.pinned.request(plain_version(request)), to, limits).await
     }
 }
@@ -109,12 +109,7 @@ pub(super) fn client(
         .with_server_name_resolver(ByHost)
         .enable_http1()
         .wrap_connector(Pinned(gates.clone()));
-    Client::builder(TokioExecutor::new())
-        .pool_idle_timeout(super::IDLE_TIMEOUT)
-        .pool_max_idle_per_host(super::IDLE_PER_HOST_MAX)
-        .pool_timer(TokioTimer::new())
-        .timer(TokioTimer::new())
-        .build(connector)
+    super::pooled(connector)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Where a connection goes, and how it gets there.
 
+use super::bindings::source;
 use super::ports::{Door, Kind, refused};
 use super::{Place, PodPorts, Stream, TcpPort, carry};
 use crate::activator::Stay;
@@ -7,7 +8,7 @@ use crate::netpolicy::Peer;
 use crate::table::{Endpoint, InFlight, Place as Whereabouts, Scope, Service, Tried, Use};
 use crate::{Caller, PodNet, SendError, policy};
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -133,17 +134,13 @@ impl PodNet {
     ) -> io::Result<Stream> {
         let ports = self.sockets.enter(caller.ip);
         let port = from.map_or_else(|| ports.any_port(), |from| from.port());
-        let client = |ip| Client {
-            from: SocketAddr::new(ip, port),
+        let ip = to.ip().to_canonical();
+        let client = Client {
+            from: SocketAddr::new(source(caller.ip, from.map(|from| from.ip()), ip), port),
             who: self.policies().peer(caller.ip),
             pod: Some(&ports),
         };
-        let ip = to.ip().to_canonical();
-        if ip.is_loopback() {
-            return self.to_own(&ports, &client(ip), to).await;
-        }
-        let client = client(caller.ip);
-        if ip == caller.ip {
+        if ip.is_loopback() || ip == caller.ip {
             return self.to_own(&ports, &client, to).await;
         }
         if let Some(service) = self.table().by_cluster_ip(ip) {
@@ -180,12 +177,11 @@ impl PodNet {
         client: &Client<'_>,
         to: SocketAddr,
     ) -> io::Result<Stream> {
-        let loopback = to.ip().is_loopback();
-        if let Some(door) = ports.door(to.port(), loopback) {
+        if let Some(door) = ports.door(to) {
             return client.enter(&door, to, ports).await;
         }
         let at = SocketAddr::new(ports.pod, to.port());
-        self.to_handler(client, at)
+        self.to_handler(client, at, to)
     }
 
     /// Connects to a port of a pod of this node, whoever is behind it. For the node itself (probes,
@@ -199,7 +195,7 @@ impl PodNet {
     ) -> io::Result<Stream> {
         match self.door(to, loopback) {
             Some((door, ports)) => client.enter(&door, to, &ports).await,
-            None => self.to_handler(client, to),
+            None => self.to_handler(client, to, to),
         }
     }
 
@@ -210,17 +206,30 @@ impl PodNet {
         loopback: bool,
     ) -> Option<(Arc<Door>, Arc<PodPorts>)> {
         let ports = self.sockets.find(at.ip())?;
-        let door = ports.door(at.port(), false);
-        let door = door.or_else(|| ports.door(at.port(), true).filter(|_| loopback))?;
+        let addresses = [
+            at.ip(),
+            Ipv4Addr::LOCALHOST.into(),
+            Ipv6Addr::LOCALHOST.into(),
+        ];
+        let mut addresses = addresses
+            .into_iter()
+            .filter(|ip| loopback || *ip == at.ip());
+        let door = addresses.find_map(|ip| ports.door(SocketAddr::new(ip, at.port())))?;
         Some((door, ports))
     }
 
     /// A connection to an HTTP component: somebody has to speak HTTP in front of it.
-    fn to_handler(self: &Arc<Self>, client: &Client<'_>, to: SocketAddr) -> io::Result<Stream> {
+    /// The client sees `dialed` as its peer.
+    fn to_handler(
+        self: &Arc<Self>,
+        client: &Client<'_>,
+        to: SocketAddr,
+        dialed: SocketAddr,
+    ) -> io::Result<Stream> {
         if self.handler(to).is_none() {
             return Err(refused(to));
         }
-        let (near, far) = client.pair(to);
+        let (near, far) = client.pair(dialed);
         self.sockets.spawn(self.clone().serve_handler(to, far));
         Ok(near)
     }

@@ -1,6 +1,7 @@
 //! UDP of pods: datagrams that arrive or do not, as everywhere.
 
-use super::ports::{Kind, Where};
+use super::bindings::source;
+use super::ports::Kind;
 use super::{Budget, Place, PodPorts};
 use crate::netpolicy::Peer;
 use crate::table::{Scope, Service, Tried, Use};
@@ -38,6 +39,10 @@ struct Letters {
     queue: VecDeque<(SocketAddr, Bytes)>,
     bytes: usize,
     reader: Option<Waker>,
+    /// The peer of a connected socket.
+    peer: Option<SocketAddr>,
+    /// A datagram to the peer found its port closed.
+    refused: bool,
 }
 
 impl Mailbox {
@@ -46,6 +51,17 @@ impl Mailbox {
             letters: Mutex::default(),
             budget,
         })
+    }
+
+    /// Like an ICMP "port unreachable", this affects only a connected socket.
+    fn refuse(&self) {
+        let mut letters = self.letters.lock();
+        letters.refused = letters.peer.is_some();
+        let reader = letters.reader.take();
+        drop(letters);
+        if let Some(reader) = reader {
+            reader.wake();
+        }
     }
 
     fn put(&self, from: SocketAddr, bytes: Bytes) {
@@ -78,7 +94,6 @@ pub struct UdpPort {
     net: Arc<PodNet>,
     caller: Caller,
     ports: Arc<PodPorts>,
-    place: Where,
     local: SocketAddr,
     mailbox: Arc<Mailbox>,
     /// Service and endpoint, what was used last at the end.
@@ -104,13 +119,12 @@ impl PodNet {
     pub fn bind_udp(self: &Arc<Self>, caller: &Caller, at: SocketAddr) -> io::Result<UdpPort> {
         let ports = self.sockets.enter(caller.ip);
         let mailbox = Mailbox::new(ports.budget.clone());
-        let (place, port) = ports.bind_udp(at, mailbox.clone())?;
+        let local = ports.bind_udp(at, mailbox.clone())?;
         Ok(UdpPort {
             net: self.clone(),
             caller: caller.clone(),
             ports,
-            place,
-            local: SocketAddr::new(at.ip(), port),
+            local,
             mailbox,
             talks: Mutex::default(),
             leaving: OnceLock::new(),
@@ -123,7 +137,7 @@ impl PodNet {
             return;
         }
         if let Some(ports) = self.sockets.find(to.ip())
-            && let Some(mailbox) = ports.mailbox(to.port(), false)
+            && let Some(mailbox) = ports.mailbox(to)
         {
             mailbox.put(from, bytes);
         }
@@ -132,14 +146,32 @@ impl PodNet {
 
 impl UdpPort {
     /// Its address, with the port that it got.
+    /// A connected wildcard socket has the source address that its peer sees.
     pub fn local(&self) -> SocketAddr {
-        self.local
+        match self.mailbox.letters.lock().peer {
+            Some(peer) if self.local.ip().is_unspecified() => {
+                SocketAddr::new(source(self.caller.ip, None, peer.ip()), self.local.port())
+            }
+            _ => self.local,
+        }
     }
 
-    /// Ready when a datagram waits.
+    /// Sets or clears the peer, for [`UdpPort::local`] and [`UdpPort::take_error`].
+    pub fn connect(&self, peer: Option<SocketAddr>) {
+        let mut letters = self.mailbox.letters.lock();
+        (letters.peer, letters.refused) = (peer, false);
+    }
+
+    /// `ConnectionRefused`, once, after a connected socket has sent to a closed port of its own pod.
+    pub fn take_error(&self) -> Option<io::Error> {
+        std::mem::take(&mut self.mailbox.letters.lock().refused)
+            .then(|| ErrorKind::ConnectionRefused.into())
+    }
+
+    /// Ready when a datagram or an error waits.
     pub fn poll_receivable(&self, cx: &Context<'_>) -> Poll<()> {
         let mut letters = self.mailbox.letters.lock();
-        if !letters.queue.is_empty() {
+        if !letters.queue.is_empty() || letters.refused {
             return Poll::Ready(());
         }
         letters.reader = Some(cx.waker().clone());
@@ -176,8 +208,10 @@ impl UdpPort {
             return Ok(());
         }
         if ip.is_loopback() || ip == self.caller.ip {
-            if let Some(mailbox) = self.ports.mailbox(to.port(), ip.is_loopback()) {
-                mailbox.put(own(ip), bytes);
+            let from = own(source(self.caller.ip, Some(self.local.ip()), ip));
+            match self.ports.mailbox(SocketAddr::new(ip, to.port())) {
+                Some(mailbox) => mailbox.put(from, bytes),
+                None => self.mailbox.refuse(),
             }
             return Ok(());
         }
@@ -266,7 +300,7 @@ impl UdpPort {
 
 impl Drop for UdpPort {
     fn drop(&mut self) {
-        self.ports.unbind_udp(self.place, self.local.port());
+        self.ports.unbind_udp(self.local);
     }
 }
 

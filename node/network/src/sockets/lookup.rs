@@ -4,7 +4,7 @@ use super::ports::Kind;
 use crate::names::{self, Resolved};
 use crate::{Caller, PodNet, policy};
 use rand::seq::SliceRandom;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -56,11 +56,10 @@ impl PodNet {
             let mut found = target.addresses();
             match target {
                 Resolved::Outside => return self.lookup_outside(caller, name).await,
-                Resolved::Loopback => {
-                    if let Ok(written) = name.parse() {
-                        found = vec![written];
-                    }
-                }
+                Resolved::Loopback => match name.parse() {
+                    Ok(written) => found = vec![written],
+                    Err(_) => found.push(Ipv6Addr::LOCALHOST.into()),
+                },
                 Resolved::Service(service) => {
                     if let Some(alias) = &service.def.external_name {
                         name = alias.trim_end_matches('.').to_owned();

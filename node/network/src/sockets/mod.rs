@@ -16,6 +16,7 @@
 //! with the last.
 
 mod allowed;
+mod bindings;
 mod bridge;
 mod connect;
 mod datagrams;

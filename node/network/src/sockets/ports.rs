@@ -1,10 +1,10 @@
 //! The ports of one pod.
 
+use super::bindings::Bindings;
 use super::datagrams::Mailbox;
 use super::stream::Stream;
 use super::{Budget, Pods};
 use crate::{Body, BoxError};
-use ahash::AHashMap;
 use bytes::Bytes;
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt;
@@ -37,53 +37,9 @@ const BACKLOG_WAIT: Duration = Duration::from_secs(10);
 /// Ports that are given to who asks for any: as on Linux.
 const EPHEMERAL: std::ops::Range<u16> = 32_768..61_000;
 
-/// Which addresses of its pod a socket is bound to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Where {
-    Everywhere,
-    Loopback,
-    Own,
-}
-
-impl Where {
-    /// `None` for an address that is not the pod's.
-    pub(super) fn of(pod: IpAddr, ip: IpAddr) -> Option<Self> {
-        match ip {
-            ip if ip.is_unspecified() => Some(Self::Everywhere),
-            ip if ip.is_loopback() => Some(Self::Loopback),
-            ip if ip == pod => Some(Self::Own),
-            _ => None,
-        }
-    }
-}
-
-/// What listens on which port, of one protocol.
-struct Bound<T>(AHashMap<(u16, Where), Arc<T>>);
-
-impl<T> Bound<T> {
-    fn is_free(&self, port: u16, at: Where) -> bool {
-        let taken = |at| self.0.contains_key(&(port, at));
-        match at {
-            Where::Everywhere => !(taken(at) || taken(Where::Loopback) || taken(Where::Own)),
-            _ => !(taken(at) || taken(Where::Everywhere)),
-        }
-    }
-
-    fn find(&self, port: u16, loopback: bool) -> Option<Arc<T>> {
-        let exact = match loopback {
-            true => Where::Loopback,
-            false => Where::Own,
-        };
-        self.0
-            .get(&(port, exact))
-            .or_else(|| self.0.get(&(port, Where::Everywhere)))
-            .cloned()
-    }
-}
-
 struct Space {
-    tcp: Bound<Door>,
-    udp: Bound<Mailbox>,
+    tcp: Bindings<Door>,
+    udp: Bindings<Mailbox>,
     next: u16,
 }
 
@@ -176,8 +132,8 @@ impl http_body::Body for Coming {
 impl PodPorts {
     pub(super) fn new(pod: IpAddr, pods: Arc<Pods>) -> Self {
         let space = Space {
-            tcp: Bound(AHashMap::new()),
-            udp: Bound(AHashMap::new()),
+            tcp: Bindings::new(),
+            udp: Bindings::new(),
             next: EPHEMERAL.start,
         };
         Self {
@@ -215,7 +171,7 @@ impl PodPorts {
     pub(super) fn is_connected(&self) -> bool {
         let space = self.space.lock();
         let sockets = self.counts[Kind::Sockets as usize].load(Ordering::Relaxed);
-        sockets > space.tcp.0.len() + space.udp.0.len()
+        sockets > space.tcp.len() + space.udp.len()
     }
 
     /// A port for a connection that begins here. Nothing is kept for it.
@@ -231,46 +187,39 @@ impl PodPorts {
     ) -> io::Result<TcpPort> {
         let door = Arc::new(Door::default());
         let mut space = self.space.lock();
-        let (place, port) = space.choose(self.pod, at, |space, port, place| {
-            space.tcp.is_free(port, place) && !taken(port)
+        let local = space.choose(self.pod, at, |space, at| {
+            space.tcp.is_free(at) && !taken(at.port())
         })?;
-        space.tcp.0.insert((port, place), door.clone());
+        space.tcp.insert(local, door.clone());
         drop(space);
         Ok(TcpPort {
             ports: self.clone(),
-            place,
-            local: SocketAddr::new(at.ip(), port),
+            local,
             door,
         })
     }
 
     /// Gives a mailbox its port and keeps it there until [`PodPorts::unbind_udp`].
-    pub(super) fn bind_udp(
-        &self,
-        at: SocketAddr,
-        mailbox: Arc<Mailbox>,
-    ) -> io::Result<(Where, u16)> {
+    pub(super) fn bind_udp(&self, at: SocketAddr, mailbox: Arc<Mailbox>) -> io::Result<SocketAddr> {
         let mut space = self.space.lock();
-        let (place, port) = space.choose(self.pod, at, |space, port, place| {
-            space.udp.is_free(port, place)
-        })?;
-        space.udp.0.insert((port, place), mailbox);
-        Ok((place, port))
+        let local = space.choose(self.pod, at, |space, at| space.udp.is_free(at))?;
+        space.udp.insert(local, mailbox);
+        Ok(local)
     }
 
-    pub(super) fn unbind_udp(&self, place: Where, port: u16) {
-        self.space.lock().udp.0.remove(&(port, place));
+    pub(super) fn unbind_udp(&self, at: SocketAddr) {
+        self.space.lock().udp.remove(at);
     }
 
     /// Who listens for connections to this port.
-    pub(super) fn door(&self, port: u16, loopback: bool) -> Option<Arc<Door>> {
-        let door = self.space.lock().tcp.find(port, loopback)?;
+    pub(super) fn door(&self, to: SocketAddr) -> Option<Arc<Door>> {
+        let door = self.space.lock().tcp.find(to)?;
         door.is_open().then_some(door)
     }
 
     /// Whose port this is for datagrams.
-    pub(super) fn mailbox(&self, port: u16, loopback: bool) -> Option<Arc<Mailbox>> {
-        self.space.lock().udp.find(port, loopback)
+    pub(super) fn mailbox(&self, to: SocketAddr) -> Option<Arc<Mailbox>> {
+        self.space.lock().udp.find(to)
     }
 }
 
@@ -289,17 +238,17 @@ impl Space {
         &mut self,
         pod: IpAddr,
         at: SocketAddr,
-        free: impl Fn(&Self, u16, Where) -> bool,
-    ) -> io::Result<(Where, u16)> {
-        let Some(place) = Where::of(pod, at.ip()) else {
+        free: impl Fn(&Self, SocketAddr) -> bool,
+    ) -> io::Result<SocketAddr> {
+        if !(at.ip().is_unspecified() || at.ip().is_loopback() || at.ip() == pod) {
             return Err(io::Error::new(
                 ErrorKind::AddrNotAvailable,
                 format!("{} is not an address of the pod", at.ip()),
             ));
-        };
+        }
         if at.port() != 0 {
-            return match free(self, at.port(), place) {
-                true => Ok((place, at.port())),
+            return match free(self, at) {
+                true => Ok(at),
                 false => Err(io::Error::new(
                     ErrorKind::AddrInUse,
                     format!("port {} of the pod is in use", at.port()),
@@ -307,9 +256,9 @@ impl Space {
             };
         }
         for _ in EPHEMERAL {
-            let port = self.step();
-            if free(self, port, place) {
-                return Ok((place, port));
+            let at = SocketAddr::new(at.ip(), self.step());
+            if free(self, at) {
+                return Ok(at);
             }
         }
         Err(io::Error::new(
@@ -383,7 +332,6 @@ pub(super) fn refused(to: SocketAddr) -> io::Error {
 /// to be accepted are broken off, those that were accepted go on.
 pub struct TcpPort {
     ports: Arc<PodPorts>,
-    place: Where,
     local: SocketAddr,
     door: Arc<Door>,
 }
@@ -419,8 +367,7 @@ impl TcpPort {
 
 impl Drop for TcpPort {
     fn drop(&mut self) {
-        let key = (self.local.port(), self.place);
-        self.ports.space.lock().tcp.0.remove(&key);
+        self.ports.space.lock().tcp.remove(self.local);
         if let Some(room) = self.door.room.get() {
             room.close();
         }
@@ -450,7 +397,7 @@ mod tests {
             ("0.0.0.0:80", "127.0.0.1:80", false),
             ("127.0.0.1:80", "0.0.0.0:80", false),
             ("127.0.0.1:80", "10.128.0.2:80", true),
-            ("127.0.0.1:80", "127.0.0.2:80", false),
+            ("127.0.0.1:80", "127.0.0.2:80", true),
             ("10.128.0.2:80", "10.128.0.3:81", false),
             ("10.128.0.2:80", "0.0.0.0:8080", false),
         ] {
@@ -515,9 +462,12 @@ mod tests {
         let port = ports
             .bind_tcp("0.0.0.0:80".parse().unwrap(), |_| false)
             .unwrap();
-        assert!(ports.door(80, false).is_none(), "bound is not listening");
+        assert!(
+            ports.door(SocketAddr::new(ports.pod, 80)).is_none(),
+            "bound is not listening"
+        );
         port.listen(1);
-        let door = ports.door(80, false).unwrap();
+        let door = ports.door(SocketAddr::new(ports.pod, 80)).unwrap();
         let budget = Arc::default();
         let client = ("10.128.0.3:40000".parse().unwrap(), &budget);
         let server = ("10.128.0.2:80".parse().unwrap(), &budget);

@@ -9,6 +9,7 @@
 //!
 //! Core modules (WASI 0.1) have no call that opens a socket, so they have none.
 
+mod names;
 mod net;
 mod options;
 mod p2;
@@ -18,12 +19,13 @@ mod streams;
 mod tcp;
 mod udp;
 
+pub(crate) use names::normalize_name;
 pub use net::{Datagrams, NameError, NoSockets, Place, Port, Sockets, Stream};
 
 use crate::state::Guest;
 use rustix::io::Errno;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use wasmtime::component::{HasData, Linker, Resource, ResourceTable};
 use wasmtime_wasi::{p2 as wasi_p2, p3 as wasi_p3};
@@ -31,6 +33,9 @@ use wasmtime_wasi::{p2 as wasi_p2, p3 as wasi_p3};
 /// Handles that a guest has for one connection: the socket, its two streams, and what it waits for each of them
 /// with. For each of its sockets it may hold so many more than others.
 const HANDLES_PER_SOCKET: usize = 6;
+
+/// Reaches the guest as `invalid-state`.
+const INVALID_STATE: Errno = Errno::ISCONN;
 
 /// What a sandbox has for its sockets.
 pub(crate) struct GuestSockets {
@@ -161,13 +166,17 @@ fn shown(ipv6: bool, address: SocketAddr) -> SocketAddr {
     }
 }
 
-/// Checks the address of somebody to talk to.
+/// Checks the address of a peer.
 fn check_remote(ipv6: bool, to: SocketAddr) -> Result<(), Errno> {
-    let group = match to.ip() {
-        IpAddr::V4(ip) => ip.is_multicast() || ip.is_broadcast(),
-        IpAddr::V6(ip) => ip.is_multicast(),
-    };
-    match !fits(ipv6, to.ip()) || group || to.ip().is_unspecified() || to.port() == 0 {
+    match !fits(ipv6, to.ip()) || to.ip().is_unspecified() || to.port() == 0 {
+        true => Err(Errno::INVAL),
+        false => Ok(()),
+    }
+}
+
+/// Both addresses of a TCP connection must be unicast.
+fn check_unicast(address: SocketAddr) -> Result<(), Errno> {
+    match address.ip().is_multicast() || address.ip() == Ipv4Addr::BROADCAST {
         true => Err(Errno::INVAL),
         false => Ok(()),
     }
@@ -204,7 +213,11 @@ mod tests {
             (true, "10.128.0.2:80", false),
         ] {
             let to = to.parse().expect("an address");
-            assert_eq!(check_remote(ipv6, to).is_ok(), expect, "{to}, IPv6: {ipv6}");
+            assert_eq!(
+                check_remote(ipv6, to).and(check_unicast(to)).is_ok(),
+                expect,
+                "{to}, IPv6: {ipv6}"
+            );
         }
     }
 }

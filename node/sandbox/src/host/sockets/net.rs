@@ -114,6 +114,13 @@ pub trait Datagrams: Send + Sync {
     /// # Errors
     /// Where it may not go, or is too large.
     fn send(&self, to: SocketAddr, bytes: Bytes) -> io::Result<()>;
+    /// Sets or clears the peer. With a peer, [`Datagrams::local`] returns the source address that it sees.
+    fn connect(&self, _peer: Option<SocketAddr>) {}
+    /// Takes the pending error of a connected socket: `ConnectionRefused` after sending to a closed port.
+    /// [`Datagrams::poll_receivable`] is ready while there is one.
+    fn take_error(&self) -> Option<io::Error> {
+        None
+    }
 }
 
 /// No network: everything is denied.

@@ -5,7 +5,7 @@
 use super::net::NameError;
 use super::streams::{Incoming, Outgoing};
 use super::tcp::{Listener, Step, TcpSocket};
-use super::{SocketsView, options};
+use super::{SocketsView, normalize_name, options};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::future::poll_fn;
@@ -358,6 +358,7 @@ impl ip_name_lookup::Host for SocketsView<'_> {
         name: String,
     ) -> SocketResult<Resource<ResolveAddressStream>> {
         self.table.get(&network)?;
+        let name = normalize_name(&name).map_err(name_error)?;
         let lookup = Lookup::Asking(self.sockets.net.lookup(name));
         let kept = self.table.push(lookup)?;
         Ok(Resource::new_own(kept.rep()))

@@ -167,6 +167,9 @@ impl udp::HostIncomingDatagramStream for SocketsView<'_> {
     ) -> SocketResult<Vec<udp::IncomingDatagram>> {
         let incoming: &mut Incoming = self.get(&stream).map_err(trap)?;
         let most = usize::try_from(most).unwrap_or(usize::MAX).min(AT_ONCE);
+        if most > 0 {
+            incoming.0.check_error()?;
+        }
         let mut datagrams = Vec::new();
         let mut bytes = 0;
         while datagrams.len() < most

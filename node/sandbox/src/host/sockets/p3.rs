@@ -3,7 +3,7 @@
 use super::net::{NameError, Place, Stream};
 use super::tcp::{Listener, TcpSocket};
 use super::udp::UdpSocket;
-use super::{HasSockets, SocketsView, errno, options};
+use super::{HasSockets, SocketsView, errno, normalize_name, options};
 use bytes::Bytes;
 use rustix::io::Errno;
 use std::future::poll_fn;
@@ -31,8 +31,16 @@ fn trap(error: wasmtime::Error) -> SocketError {
     SocketError::trap(error)
 }
 
+fn error_code(errno: Errno) -> types::ErrorCode {
+    match errno {
+        // wasmtime's conversion lacks this one.
+        Errno::PIPE => types::ErrorCode::ConnectionBroken,
+        other => other.into(),
+    }
+}
+
 fn code(errno: Errno) -> SocketError {
-    types::ErrorCode::from(errno).into()
+    error_code(errno).into()
 }
 
 fn family(ipv6: bool) -> types::IpAddressFamily {
@@ -122,7 +130,7 @@ impl Half {
     fn end(&mut self, result: Result<(), Errno>) -> Poll<wasmtime::Result<StreamResult>> {
         if let Some(ended) = self.ended.take() {
             // Most guests do not ask.
-            let _ = ended.send(result.map_err(types::ErrorCode::from));
+            let _ = ended.send(result.map_err(error_code));
         }
         Poll::Ready(Ok(StreamResult::Dropped))
     }
@@ -438,6 +446,7 @@ impl<T> types::HostUdpSocketWithStore<T> for HasSockets {
             view.udp3(&socket)?.talk().map_err(code)
         })?;
         loop {
+            talk.check_error().map_err(code)?;
             if let Some((from, bytes)) = talk.receive() {
                 return Ok((bytes.into(), from.into()));
             }
@@ -521,6 +530,9 @@ impl<T> ip_name_lookup::HostWithStore<T> for HasSockets {
         store: &Accessor<T, Self>,
         name: String,
     ) -> wasmtime::Result<Result<Vec<types::IpAddress>, ip_name_lookup::ErrorCode>> {
+        let Ok(name) = normalize_name(&name) else {
+            return Ok(Err(ip_name_lookup::ErrorCode::InvalidArgument));
+        };
         let lookup = store.with(|mut store| store.get().sockets.net.lookup(name));
         Ok(match lookup.await {
             Ok(found) => Ok(found.into_iter().map(types::IpAddress::from).collect()),

@@ -2,14 +2,14 @@
 
 use super::net::{Place, Port, Sockets, Stream};
 use super::options::Options;
-use super::{check_remote, errno, fits, shown};
+use super::{INVALID_STATE, check_remote, check_unicast, errno, fits, shown};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use rustix::io::Errno;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 /// Connections that wait to be accepted where the guest does not say how many: what Rust's own library asks
 /// for.
@@ -64,7 +64,11 @@ impl TcpSocket {
     }
 
     pub(super) fn bind(&mut self, net: &dyn Sockets, at: SocketAddr) -> Result<(), Errno> {
-        if !matches!(self.state, State::New) || !fits(self.ipv6, at.ip()) {
+        if self.is_bound() {
+            return Err(INVALID_STATE);
+        }
+        check_unicast(at)?;
+        if !fits(self.ipv6, at.ip()) {
             return Err(Errno::INVAL);
         }
         let port = net.bind(at).map_err(|error| errno(&error))?;
@@ -80,11 +84,14 @@ impl TcpSocket {
         let port = match &self.state {
             State::New => None,
             State::Bound(port) => Some(port.clone()),
-            _ => return Err(Errno::ISCONN),
+            _ => return Err(INVALID_STATE),
         };
         check_remote(self.ipv6, to)?;
+        check_unicast(to)?;
         let connecting = net.connect(port.as_ref().map(|port| port.local()), to);
         self.state = State::Connecting(connecting, port);
+        // Starts the attempt without waiting for the guest to poll. The state keeps the result.
+        let _ = self.poll_connected(&mut Context::from_waker(Waker::noop()));
         Ok(())
     }
 
@@ -116,7 +123,7 @@ impl TcpSocket {
             self.bind(net, SocketAddr::new(any, 0))?;
         }
         let State::Bound(port) = &self.state else {
-            return Err(Errno::ISCONN);
+            return Err(INVALID_STATE);
         };
         let port = port.clone();
         port.listen(self.backlog);
@@ -129,7 +136,7 @@ impl TcpSocket {
     }
 
     pub(super) fn listener(&self) -> Option<Listener> {
-        let State::Listening(port) = &self.state else {
+        let (State::Listening(port), None) = (&self.state, self.step) else {
             return None;
         };
         Some(Listener {
@@ -146,8 +153,7 @@ impl TcpSocket {
                 *reads = true;
                 Ok(stream.clone())
             }
-            State::Failed(why) => Err(*why),
-            _ => Err(Errno::NOTCONN),
+            _ => Err(INVALID_STATE),
         }
     }
 
@@ -158,16 +164,14 @@ impl TcpSocket {
                 *writes = true;
                 Ok(stream.clone())
             }
-            State::Failed(why) => Err(*why),
-            _ => Err(Errno::NOTCONN),
+            _ => Err(INVALID_STATE),
         }
     }
 
     pub(super) fn stream(&self) -> Result<&Arc<dyn Stream>, Errno> {
         match &self.state {
-            State::Connected { stream, .. } => Ok(stream),
-            State::Failed(why) => Err(*why),
-            _ => Err(Errno::NOTCONN),
+            State::Connected { stream, .. } if self.step.is_none() => Ok(stream),
+            _ => Err(INVALID_STATE),
         }
     }
 
@@ -177,10 +181,12 @@ impl TcpSocket {
 
     pub(super) fn local(&self) -> Result<SocketAddr, Errno> {
         match &self.state {
-            State::Bound(port) | State::Listening(port) => Ok(port.local()),
+            _ if self.step == Some(Step::Bind) => Err(INVALID_STATE),
+            State::Bound(port) | State::Listening(port) | State::Connecting(_, Some(port)) => {
+                Ok(port.local())
+            }
             State::Connected { stream, .. } => Ok(shown(self.ipv6, stream.local())),
-            State::Failed(why) => Err(*why),
-            State::New | State::Connecting(..) => Err(Errno::NOTCONN),
+            State::New | State::Connecting(..) | State::Failed(_) => Err(INVALID_STATE),
         }
     }
 
@@ -195,7 +201,7 @@ impl TcpSocket {
             }
             // It has been said.
             State::Listening(_) => Err(Errno::OPNOTSUPP),
-            _ => Err(Errno::ISCONN),
+            _ => Err(INVALID_STATE),
         }
     }
 }

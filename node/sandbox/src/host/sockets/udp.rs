@@ -2,7 +2,7 @@
 
 use super::net::{Datagrams, Place, Sockets};
 use super::options::Options;
-use super::{check_remote, errno, fits, shown};
+use super::{INVALID_STATE, check_remote, errno, fits, shown};
 use bytes::Bytes;
 use rustix::io::Errno;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -33,7 +33,10 @@ impl UdpSocket {
     }
 
     pub(super) fn bind(&mut self, net: &dyn Sockets, at: SocketAddr) -> Result<(), Errno> {
-        if self.port.is_some() || !fits(self.ipv6, at.ip()) {
+        if self.port.is_some() {
+            return Err(INVALID_STATE);
+        }
+        if !fits(self.ipv6, at.ip()) {
             return Err(Errno::INVAL);
         }
         let port = net.bind_datagrams(at).map_err(|error| errno(&error))?;
@@ -58,6 +61,7 @@ impl UdpSocket {
         if let Some(peer) = peer {
             check_remote(self.ipv6, peer)?;
         }
+        self.port.as_ref().ok_or(INVALID_STATE)?.connect(peer);
         self.peer = peer;
         Ok(())
     }
@@ -69,7 +73,8 @@ impl UdpSocket {
     pub(super) fn local(&self) -> Result<SocketAddr, Errno> {
         self.port
             .as_ref()
-            .map(|port| port.local())
+            .filter(|_| !self.binding)
+            .map(|port| shown(self.ipv6, port.local()))
             .ok_or(Errno::NOTCONN)
     }
 
@@ -106,7 +111,15 @@ impl Talk {
         // An answer to a client that was shown in IPv6's clothes.
         let to = SocketAddr::new(to.ip().to_canonical(), to.port());
         check_remote(to.is_ipv6(), to)?;
+        self.check_error()?;
         self.port.send(to, bytes).map_err(|error| errno(&error))
+    }
+
+    /// Reports a pending error once.
+    pub(super) fn check_error(&self) -> Result<(), Errno> {
+        self.port
+            .take_error()
+            .map_or(Ok(()), |error| Err(errno(&error)))
     }
 
     pub(super) fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
