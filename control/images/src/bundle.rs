@@ -249,7 +249,13 @@ impl Bundle {
                 _ => {}
             }
         }
-        match &summary.programs[..] {
+        // Object files and shared libraries are Wasm too, so names with the suffix come first.
+        let has_suffix = |path: &&PathBuf| path.extension().is_some_and(|e| e == "wasm");
+        let mut programs: Vec<_> = summary.programs.iter().filter(has_suffix).collect();
+        if programs.is_empty() || summary.programs.len() == LISTED_MAX {
+            programs = summary.programs.iter().collect();
+        }
+        match programs[..] {
             [] => Err(LayoutError::NoFile.into()),
             [only] => runnable(self.dir.join(ROOT).join(only), &only.to_string_lossy()),
             _ => Err(LayoutError::SeveralFiles.into()),
@@ -362,7 +368,8 @@ mod tests {
             (many, &cmd, "", "", "a.wasm: a.wasm x"),
             (many, &cmd, "", "/bin/b y", "b: /bin/b y"),
             (many, &cmd, "", "/n.txt", "a.wasm: app:v1 /n.txt"),
-            (many, &none, "", "", "names none of them"),
+            (many, &none, "", "", "a.wasm: app:v1"),
+            ("a.wasm b.wasm", &none, "", "", "names none of them"),
             ("b", &none, "", "y", "b: app:v1 y"),
             ("b", &none, "/any", "", "b: /any"),
             ("b", &entry, "", "", r#"programs are ["/b"]"#),

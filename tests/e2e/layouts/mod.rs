@@ -178,6 +178,7 @@ async fn pods_of_one_image_do_not_share_writes() {
         ("server", &wasm("fileserver")),
         ("bin/toolbox", &wasm("toolbox")),
         ("note", b"crumbs"),
+        ("app/menu", b"oat"),
     ]);
     h.image("site", json!({"Entrypoint": ["/server"]}), &[layer])
         .await;
@@ -201,6 +202,9 @@ async fn pods_of_one_image_do_not_share_writes() {
     assert_eq!(h.get(&writer, "/note").await, "200 changed");
     assert_eq!(h.get(&idle, "/note").await, "200 crumbs");
     assert_eq!(roots(), 2);
+
+    let relative = json!({"command": ["toolbox", "cat", "menu"], "workingDir": "/app"});
+    h.prints("site", relative, &["oat"]).await;
 
     let read_only =
         |command| json!({"command": command, "securityContext": {"readOnlyRootFilesystem": true}});

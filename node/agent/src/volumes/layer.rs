@@ -103,6 +103,24 @@ fn fill(fresh: &Path, contents: &Contents) -> io::Result<()> {
             }
         }
     }
+    match work_dir {
+        Some(dir) if image.is_some() => link_work_dir(&root, dir, &contents.points),
+        _ => Ok(()),
+    }
+}
+
+/// Links the working directory's entries into `/`, where their names are free. Guests built on wasi-libc resolve
+/// relative paths from `/`, and the host cannot tell those from absolute ones.
+fn link_work_dir(root: &Dir, work_dir: &str, mount_points: &[String]) -> io::Result<()> {
+    let dir = Path::new(".").join(work_dir.trim_matches('/'));
+    for entry in root.read_dir(&dir)? {
+        let name = entry?.file_name();
+        let path = Path::new("/").join(work_dir).join(&name);
+        let is_hidden = mount_points.iter().any(|point| path.starts_with(point));
+        if !is_hidden && root.symlink_metadata(&name).is_err() {
+            root.symlink(dir.join(&name), &name)?;
+        }
+    }
     Ok(())
 }
 
