@@ -17,6 +17,7 @@ const HEADER_BYTES: usize = 8;
 const CUSTOM_SECTION: u8 = 0;
 pub(super) const IMPORT_SECTION: u8 = 10;
 pub(super) const EXPORT_SECTION: u8 = 11;
+const OLD_BINDINGS_FORMAT: u8 = 3;
 
 /// The exports of a module for Spin 1. TinyGo's also have a `_start` that does nothing.
 const SPIN_1_HANDLERS: [&str; 2] = ["handle-http-request", "handle-redis-message"];
@@ -67,6 +68,11 @@ pub(super) fn componentize(wasm: Bytes) -> Result<(Bytes, ImageInfo), ImageError
     let mut bindings = Vec::new();
     each_section(&wasm, |id, mut section| {
         if id == CUSTOM_SECTION && section.read_string()?.starts_with("component-type") {
+            // Older toolchains, as of spin-sdk 3, put a format version, a string encoding and the world's name first.
+            if section.clone().read_u8()? == OLD_BINDINGS_FORMAT {
+                section.read_bytes(2)?;
+                section.read_string()?;
+            }
             bindings.push(section.read_bytes(section.bytes_remaining())?);
         }
         Ok(())

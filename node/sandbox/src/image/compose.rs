@@ -79,19 +79,25 @@ fn plug(
         dependency.wasm.clone(),
         &dependency.inherit,
     )?;
-    for import in imports {
+    let mut missing = Vec::new();
+    for &import in &imports {
         let wanted = dependency.export.as_ref().unwrap_or(import);
         let compatible = offered
             .exports
             .iter()
             .filter(|name| are_semver_compatible(name, wanted));
-        let name = compatible
-            .max_by_key(|name| *name == wanted)
-            .ok_or_else(|| format!("it does not export {wanted:?}"))?;
+        let Some(name) = compatible.max_by_key(|name| *name == wanted) else {
+            missing.push(wanted);
+            continue;
+        };
         let export = graph.alias_instance_export(instance, name).map_err(chain)?;
         graph
             .set_instantiation_argument(main, import, export)
             .map_err(chain)?;
+    }
+    // A package often has an interface of types that nothing exports. Admission reports any other import that is left.
+    if missing.len() == imports.len() {
+        return Err(format!("it does not export {:?}", missing[0]));
     }
     Ok(())
 }

@@ -111,3 +111,25 @@ fn a_dependency_that_does_not_fit_is_named() {
         );
     }
 }
+
+#[test]
+fn a_package_need_not_export_its_interface_of_types() {
+    let Some(dependency) = dependency("envprint", Inherit::All) else {
+        return;
+    };
+    let types = r#"(component (import "wasi:cli/kinds" (instance (type $kind (enum "oat")) (export "kind" (type (eq $kind)))))"#;
+    let main = MAIN
+        .replace("acme:shop/job@1.0.0", "wasi:cli/run@0.2.0")
+        .replace("(component", types);
+    let package = Dependency {
+        name: "wasi:cli".to_owned(),
+        export: None,
+        ..dependency
+    };
+    let composed = compose(&wat(&main), &[package]).expect("composes");
+    let imports = euston_sandbox::check(&composed).expect("can run").imports;
+    assert!(
+        !imports.iter().any(|name| name.starts_with("wasi:cli/run")),
+        "{imports:?}"
+    );
+}

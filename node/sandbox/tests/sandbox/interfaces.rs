@@ -62,6 +62,22 @@ async fn imports_of_other_hosts_link() {
     }
 }
 
+/// spin-sdk 3 describes its world this way.
+#[tokio::test]
+async fn a_module_with_bindings_of_the_older_format_runs() {
+    let package = wat(
+        r#"(component (type (export "app") (component (export "acme:shop/app" (component
+        (export "wasi:cli/run@0.2.0" (instance (export "run" (func (result (result)))))))))))"#,
+    );
+    let package: String = package.iter().map(|byte| format!("\\{byte:02x}")).collect();
+    let module = format!(
+        r#"(module (func (export "wasi:cli/run@0.2.0#run") (result i32) (i32.const 0))
+            (@custom "component-type:app" "\03\00\03app{package}"))"#
+    );
+    let (exit, _) = run(&image(&module).await, |_| {}).await;
+    assert_eq!(exit.code, 0, "{exit:?}");
+}
+
 #[tokio::test]
 async fn large_tables_fit() {
     // Each function that a table refers to takes room in the instance. Imported ones need no compiling.
