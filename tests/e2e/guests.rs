@@ -72,10 +72,17 @@ async fn guests_of_other_toolchains_run() {
         cluster.push_guests(&[&guest]);
         let mut main = server(&format!("{guest}:v1"));
         if language == "javascript" {
+            main["resources"] = json!({ "limits": { "memory": "128Mi" } });
             create(&pods, &guest, json!({}), json!({ "containers": [main] })).await;
             web::node_port(&client, &guest, 31_121).await;
             let greeting = format!("Hello, Kate! This is {says}");
             answers("http://127.0.0.1:31121/?name=Kate", &greeting).await;
+            // Fewer than half of these interpreters fit the limit together.
+            let burst = (0..32).map(|_| web::get_once("http://127.0.0.1:31121/?name=Kate&ms=500"));
+            assert_eq!(
+                futures::future::join_all(burst).await,
+                vec![Ok(greeting); 32]
+            );
             continue;
         }
         main["args"] = json!(args);

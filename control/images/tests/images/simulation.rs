@@ -4,10 +4,7 @@
 //! A seed decides what is done and what fails, not how tasks interleave; a failure prints it.
 //! `EUSTON_IMAGES_SEEDS=10..500` runs others.
 
-// clippy.toml exempts test functions; these are their helpers.
-#![allow(clippy::unwrap_used)]
-
-mod support;
+use crate::support;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

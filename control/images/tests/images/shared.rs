@@ -1,9 +1,6 @@
 //! A registry of several servers, some of which fail.
 
-// clippy.toml exempts test functions; these are their helpers.
-#![allow(clippy::unwrap_used)]
-
-mod support;
+use crate::support;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

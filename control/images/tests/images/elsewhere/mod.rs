@@ -1,9 +1,6 @@
 //! Pulling from registries of others: real connections to a registry on this machine that asks who is there, is
 //! slow, lies, or vanishes.
 
-// clippy.toml exempts test functions; these are their helpers.
-#![allow(clippy::unwrap_used)]
-
 mod protocol;
 mod spin;
 

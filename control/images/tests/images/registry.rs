@@ -1,9 +1,6 @@
 //! The registry through its router, as clients on the wire see it, and through [`ImageClient`].
 
-// clippy.toml exempts test functions; these are their helpers.
-#![allow(clippy::unwrap_used)]
-
-mod support;
+use crate::support;
 
 use std::any::Any;
 use std::path::PathBuf;

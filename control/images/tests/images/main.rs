@@ -1,0 +1,9 @@
+//! Tests of the public API.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+mod elsewhere;
+mod registry;
+mod shared;
+mod simulation;
+mod support;
