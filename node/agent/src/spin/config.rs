@@ -119,30 +119,53 @@ impl Config {
         env.into_iter().collect()
     }
 
-    /// The volumes that a component sees. A component with files may serve everything that it can read, so it gets only
-    /// volumes that are mounted over one of its directories. No component gets the files of a SQLite database.
+    /// The volumes that a component sees.
     pub(super) fn volumes(&self, component: &Component, mounts: &[Mount]) -> Vec<Mount> {
-        let databases: Vec<_> = self
-            .app
-            .databases()
-            .into_iter()
-            .map(|label| self.runtime.database_path(label))
-            .collect();
-        let is_visible = |mount: &&Mount| {
-            let path = Path::new(&mount.guest);
-            let replaces_files = component
-                .files
-                .iter()
-                .any(|file| Path::new("/").join(&file.path).starts_with(path));
-            path != Path::new("/")
-                && !path.starts_with(INJECTED_SECRETS)
-                && !databases
-                    .iter()
-                    .any(|file| Path::new(file).starts_with(path))
-                && (component.files.is_empty() || replaces_files)
-        };
-        mounts.iter().filter(is_visible).cloned().collect()
+        let visible = |mount: &&Mount| self.is_for_guests(mount) && sees(component, mount);
+        mounts.iter().filter(visible).cloned().collect()
     }
+
+    /// The settings that have no effect on the components.
+    pub(super) fn warnings(&self, mounts: &[Mount]) -> Vec<String> {
+        let hidden = |mount: &&Mount| {
+            self.is_for_guests(mount)
+                && !self
+                    .app
+                    .components
+                    .iter()
+                    .any(|component| sees(component, mount))
+        };
+        let volumes = mounts.iter().filter(hidden).map(|mount| {
+            format!(
+                "no component can read the volume at {}: none has that directory in its files",
+                mount.guest
+            )
+        });
+        self.runtime
+            .warnings
+            .iter()
+            .cloned()
+            .chain(volumes)
+            .collect()
+    }
+
+    /// The root holds the runtime configuration, and databases are opened by label only.
+    fn is_for_guests(&self, mount: &Mount) -> bool {
+        let path = Path::new(&mount.guest);
+        let is_here = |label| Path::new(&self.runtime.database_path(label)).starts_with(path);
+        path != Path::new("/")
+            && !path.starts_with(INJECTED_SECRETS)
+            && !self.app.databases().into_iter().any(is_here)
+    }
+}
+
+/// A component with files may serve everything that it can read, so it gets only volumes that replace one of its directories.
+fn sees(component: &Component, mount: &Mount) -> bool {
+    let mut paths = component
+        .files
+        .iter()
+        .map(|file| Path::new("/").join(&file.path));
+    component.files.is_empty() || paths.any(|path| path.starts_with(&mount.guest))
 }
 
 #[cfg(test)]
@@ -195,6 +218,16 @@ mod tests {
         });
         assert_eq!(config.volumes(component("api"), &mounts), mounts[2..4]);
         assert_eq!(config.volumes(component("web"), &mounts), mounts[2..3]);
+
+        assert!(config.warnings(&mounts).is_empty());
+        let only_web = configure(&[("TOKEN", "x"), (ENV_COMPONENTS, "web")])
+            .0
+            .unwrap();
+        let warnings = only_web.warnings(&mounts[2..]);
+        assert!(
+            matches!(&warnings[..], [one] if one.contains("at /data:")),
+            "{warnings:?}"
+        );
     }
 
     #[test]

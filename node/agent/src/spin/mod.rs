@@ -48,7 +48,7 @@ pub(crate) async fn start(
 ) -> Result<(Container, Application)> {
     let runtime_config = config::read_runtime_config(backends.mounts.clone()).await?;
     let config = Config::new(&image.app, &base.env, runtime_config.as_deref())?;
-    for warning in &config.runtime.warnings {
+    for warning in &config.warnings(backends.mounts) {
         base.output.log(LogLevel::Warn, LOG_CONTEXT, warning);
     }
     let subscriptions = redis_trigger::plan(&config)?;
