@@ -12,6 +12,7 @@ set -u
 zig=0.17.0
 go=1.27.3
 componentize_py=0.25.1
+spin_sdk=5.0.0
 assemblyscript=0.28.20
 wasi_shim=0.1.0
 componentize_js=0.23.0
@@ -53,6 +54,7 @@ npm_package assemblyscript "$assemblyscript"
 npm_package @assemblyscript/wasi-shim "$wasi_shim"
 if [ "${1:-}" = all ]; then
     pypi componentize-py "$componentize_py"
+    pypi spin-sdk "$spin_sdk"
     npm_package @bytecodealliance/componentize-js "$componentize_js"
 fi
 exit $missing

@@ -23,7 +23,7 @@ prepare tests/fetch-etcd.sh
 prepare tests/fetch-databases.sh
 prepare tests/fetch-clients.sh
 prepare tests/fetch-toolchains.sh all
-prepare wasm-examples/languages/build.sh c go assemblyscript javascript python
+prepare wasm-examples/languages/build.sh c go assemblyscript javascript python spin_python
 wasm-examples/build.sh
 
 # Always the whole workspace: a single package would get dependencies with other features, which are then built again.

@@ -43,6 +43,10 @@ build_python() {
     "$python/componentize-py" -q -d python -w command componentize -p python -o "$1" greet
 }
 
+build_spin_python() {
+    VIRTUAL_ENV=$tools/python "$python/componentize-py" -q -w spin:up/http-trigger@4.1.0 componentize -p spin_python -o "$1" greet
+}
+
 mkdir -p "$dist"
 for language in "${@:-c go assemblyscript}"; do
     for language in $language; do
@@ -51,7 +55,7 @@ for language in "${@:-c go assemblyscript}"; do
             go) tool=$python/go ;;
             assemblyscript) tool=$modules/@assemblyscript/wasi-shim ;;
             javascript) tool=$modules/@bytecodealliance/componentize-js ;;
-            python) tool=$python/componentize-py ;;
+            python | spin_python) tool=$python/componentize-py ;;
             *) echo "languages/build.sh: no guest in $language" >&2; exit 2 ;;
         esac
         if [ ! -e "$tool" ]; then

@@ -9,5 +9,8 @@ async function answer(request) {
   if (pathname !== '/') {
     return new Response(`no such path: ${pathname}\n`, { status: 404 });
   }
+  if (searchParams.has('ms')) {
+    await new Promise((resolve) => setTimeout(resolve, Number(searchParams.get('ms'))));
+  }
   return new Response(`Hello, ${searchParams.get('name') ?? 'world'}! This is JavaScript.\n`);
 }
