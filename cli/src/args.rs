@@ -5,12 +5,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use euston_agent::{EvictionThresholds, HollowNodes};
+use euston_agent::HollowNodes;
 
+use crate::config_file::ConfigFile;
 use crate::deploy::DeployArgs;
 use crate::gateway::GatewayArgs;
+use crate::member::MemberCommand;
 use crate::node_images::NodeImages;
+use crate::node_options::PodArgs;
 use crate::scheduling::SchedulingArgs;
+use crate::server::{LivenessOptions, OperationsOptions, StoreOptions};
+use crate::snapshot::SnapshotCommand;
 use crate::store::StoreArgs;
 
 /// Nodes of a `dev` cluster, at most: one address of 127.0.0.0/24 each, and room for the rest of a
@@ -58,13 +63,13 @@ pub(crate) enum Format {
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
     /// Run a whole cluster in this process, until Ctrl-C
-    Dev(DevArgs),
+    Dev(Box<DevArgs>),
     /// Push a .wasm file or a built Spin project, run it and print its URL
     Deploy(Box<DeployArgs>),
     /// Run a server of a cluster: API, store, controllers, scheduler, and a node
-    Server(ServerArgs),
+    Server(Box<ServerArgs>),
     /// Run a node of a cluster
-    Agent(AgentArgs),
+    Agent(Box<AgentArgs>),
     /// Make, list and delete the tokens that servers and agents join with
     #[command(subcommand)]
     Token(TokenCommand),
@@ -94,6 +99,8 @@ pub(crate) enum Command {
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct DevArgs {
+    #[command(flatten)]
+    pub(crate) config: ConfigFile,
     /// Apply this manifest, or every manifest in this folder, and wait until its Deployments are
     /// available; may be repeated
     #[arg(short, long = "filename", value_name = "FILE")]
@@ -124,39 +131,6 @@ pub(crate) struct DevArgs {
     pub(crate) scheduling: SchedulingArgs,
 }
 
-/// What a node lets its pods do, and how it treats them when it runs short of something, or ends.
-#[derive(Args, Debug, Clone)]
-pub(crate) struct PodArgs {
-    /// Let pods mount files and directories of this machine (hostPath, and local PersistentVolumes). Whoever may
-    /// create pods can then read and change whatever this process can
-    #[arg(long)]
-    pub(crate) allow_host_path: bool,
-    /// The least that a node must have left; below it pods are evicted. Written as for the kubelet:
-    /// memory.available<100Mi,nodefs.available<10%. Empty: never
-    #[arg(long, value_name = "SIGNAL<AMOUNT,...")]
-    pub(crate) eviction_hard: Option<EvictionThresholds>,
-    /// When this command is stopped, end the node's pods for good and give them this long, as for a
-    /// machine that is switched off. Otherwise they run again when it is started again
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    pub(crate) shutdown_grace_period: Option<Duration>,
-    /// The part of that time that is kept for critical pods, which end last
-    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "shutdown_grace_period")]
-    pub(crate) shutdown_grace_period_critical_pods: Option<Duration>,
-}
-
-impl PodArgs {
-    /// Puts into a node's configuration what was given.
-    pub(crate) fn settle(&self, config: &mut euston_agent::AgentConfig) {
-        config.allow_host_path = self.allow_host_path;
-        if let Some(thresholds) = &self.eviction_hard {
-            config.eviction = thresholds.clone();
-        }
-        config.shutdown_grace = self.shutdown_grace_period.unwrap_or_default();
-        config.shutdown_grace_critical =
-            self.shutdown_grace_period_critical_pods.unwrap_or_default();
-    }
-}
-
 impl DevArgs {
     /// The address of node 1, 2, ...
     pub(crate) fn node_address(number: u8) -> Ipv4Addr {
@@ -173,6 +147,8 @@ Examples:
     euston server --name s2 --data-dir /var/lib/euston --join https://10.0.0.1:6443 --token TOKEN
     euston server --name s3 --data-dir /var/lib/euston --join https://10.0.0.1:6443 --token TOKEN")]
 pub(crate) struct ServerArgs {
+    #[command(flatten)]
+    pub(crate) config: ConfigFile,
     /// This server's name, and its node's; otherwise the machine's host name
     #[arg(long)]
     pub(crate) name: Option<String>,
@@ -210,6 +186,12 @@ pub(crate) struct ServerArgs {
     #[arg(long)]
     pub(crate) no_agent: bool,
     #[command(flatten)]
+    pub(crate) store: StoreOptions,
+    #[command(flatten)]
+    pub(crate) liveness: LivenessOptions,
+    #[command(flatten)]
+    pub(crate) operations: OperationsOptions,
+    #[command(flatten)]
     pub(crate) images: NodeImages,
     #[command(flatten)]
     pub(crate) pods: PodArgs,
@@ -227,6 +209,8 @@ Examples:
   A thousand nodes that run nothing, as the administrator whom KUBECONFIG names:
     euston agent --hollow 1000")]
 pub(crate) struct AgentArgs {
+    #[command(flatten)]
+    pub(crate) config: ConfigFile,
     /// The node's name; otherwise the machine's host name
     #[arg(long)]
     pub(crate) name: Option<String>,
@@ -296,60 +280,8 @@ pub(crate) enum TokenCommand {
     },
 }
 
-#[derive(Subcommand, Debug, Clone)]
-pub(crate) enum MemberCommand {
-    /// List the servers
-    List,
-    /// Give a server its vote at once; otherwise it gets it by itself when it has caught up
-    Promote {
-        /// Name or id
-        member: String,
-    },
-    /// Remove a server for good, for example one whose machine is lost
-    Remove {
-        /// Name or id
-        member: String,
-    },
-    /// Make a server the leader
-    Lead {
-        /// Name or id
-        member: String,
-    },
-}
-
-#[derive(Subcommand, Debug, Clone)]
-pub(crate) enum SnapshotCommand {
-    /// Save everything that the cluster's store holds into a file
-    Save {
-        /// The new file
-        file: PathBuf,
-    },
-    /// Check a file and say what is in it
-    Status {
-        /// A file from `euston snapshot save`
-        file: PathBuf,
-    },
-    /// Begin a new cluster of one server from a file, in an empty data directory
-    Restore {
-        /// A file from `euston snapshot save`
-        file: PathBuf,
-        /// The new server's name
-        #[arg(long)]
-        name: String,
-        /// The new server's data directory; its `pki` may be there already, nothing else
-        #[arg(long, value_name = "DIR")]
-        data_dir: PathBuf,
-    },
-    /// Make the one server that is left of a cluster a new cluster, with all it has; it must not run
-    ForceNew {
-        /// The server's data directory
-        #[arg(long, value_name = "DIR")]
-        data_dir: PathBuf,
-    },
-}
-
 /// `90s`, `15m`, `1h`, `7d`
-fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is no duration: write a number and s, m, h or d, as in 1h");
     let (number, seconds) = [("s", 1), ("m", 60), ("h", 3600), ("d", 86_400)]
         .into_iter()

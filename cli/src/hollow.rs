@@ -46,6 +46,7 @@ pub(crate) async fn run(count: u32, args: AgentArgs, global: &Global) -> anyhow:
         () = signals.next() => false,
     };
     if registered {
+        crate::systemd::ready();
         let seconds = begun.elapsed().as_secs_f64();
         match global.output {
             Format::Json => {

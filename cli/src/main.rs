@@ -3,6 +3,7 @@
 mod agent;
 mod args;
 mod cluster;
+mod config_file;
 mod deploy;
 mod dev;
 mod gateway;
@@ -15,9 +16,11 @@ mod machine;
 mod member;
 mod node;
 mod node_images;
+mod node_options;
 mod output;
 mod place;
 mod plane;
+mod registration;
 mod scheduling;
 mod server;
 mod sessions;
@@ -25,6 +28,7 @@ mod signals;
 mod snapshot;
 mod spin_project;
 mod store;
+mod systemd;
 mod token;
 mod version;
 
@@ -49,7 +53,13 @@ fn main() -> ExitCode {
     // The allocator asks for huge pages, of which an idle cluster uses little: they cost it 30 MiB. Where the
     // kernel refuses, that is all that is lost.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    let cli = Cli::parse();
+    let cli = match config_file::expand(&Cli::command(), std::env::args_os().collect()) {
+        Ok(arguments) => Cli::parse_from(arguments),
+        Err(e) => {
+            eprintln!("error: {}", output::sentence(&e));
+            return ExitCode::from(2);
+        }
+    };
     logging::start(cli.global.verbose);
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -75,12 +85,13 @@ fn main() -> ExitCode {
 
 async fn run(cli: Cli) -> anyhow::Result<()> {
     let global = cli.global;
+    systemd::keep_alive();
     match cli.command {
-        Command::Dev(options) => Box::pin(dev::run(options, global.output)).await,
-        Command::Server(options) => Box::pin(server::run(options, global.output)).await,
+        Command::Dev(options) => Box::pin(dev::run(*options, global.output)).await,
+        Command::Server(options) => Box::pin(server::run(*options, global.output)).await,
         Command::Agent(options) => match options.hollow {
-            Some(count) => Box::pin(hollow::run(count, options, &global)).await,
-            None => Box::pin(agent::run(options, global.output)).await,
+            Some(count) => Box::pin(hollow::run(count, *options, &global)).await,
+            None => Box::pin(agent::run(*options, global.output)).await,
         },
         Command::Deploy(options) => Box::pin(deploy::run(&options, &global)).await,
         Command::Token(command) => token::run(command, &global).await,

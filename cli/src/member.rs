@@ -1,10 +1,32 @@
 //! `euston member`
 
+use clap::Subcommand;
 use euston_join::MemberList;
 use euston_join::client::{list_members, move_leader, promote_member, remove_member};
 
-use crate::args::{Format, Global, MemberCommand};
+use crate::args::{Format, Global};
 use crate::{cluster, output};
+
+#[derive(Subcommand, Debug, Clone)]
+pub(crate) enum MemberCommand {
+    /// List the servers
+    List,
+    /// Give a server its vote at once; otherwise it gets it by itself when it has caught up
+    Promote {
+        /// Name or id
+        member: String,
+    },
+    /// Remove a server for good, for example one whose machine is lost
+    Remove {
+        /// Name or id
+        member: String,
+    },
+    /// Make a server the leader
+    Lead {
+        /// Name or id
+        member: String,
+    },
+}
 
 /// Runs a member command against the cluster that is found, and prints the members as they are then.
 ///

@@ -3,7 +3,7 @@
 use clap::Args;
 use euston_agent::AgentConfig;
 use euston_api::quantity::Quantity;
-use euston_images::Reference;
+use euston_images::{Mirror, Reference, RegistryCa, RegistrySettings};
 
 /// Room for some small images; with less, every pull would push out the last one.
 const DISK_MIN: i64 = 64 << 20;
@@ -17,6 +17,13 @@ pub(crate) struct NodeImages {
     /// Pull from this registry without TLS, as from those on this machine; may be repeated
     #[arg(long, value_name = "HOST[:PORT]", value_parser = registry)]
     pub(crate) insecure_registry: Vec<String>,
+    /// Try this mirror before the registry, as in docker.io=https://mirror.example.com; `*` is every registry; may
+    /// be repeated
+    #[arg(long, value_name = "REGISTRY=URL")]
+    pub(crate) registry_mirror: Vec<Mirror>,
+    /// PEM file of certificate authorities to trust for registries, in addition to the system's; may be repeated
+    #[arg(long, value_name = "FILE", value_parser = authority)]
+    pub(crate) registry_ca: Vec<RegistryCa>,
 }
 
 impl NodeImages {
@@ -25,7 +32,15 @@ impl NodeImages {
         config
             .insecure_registries
             .clone_from(&self.insecure_registry);
+        config.registries = RegistrySettings {
+            mirrors: self.registry_mirror.clone(),
+            authorities: self.registry_ca.clone(),
+        };
     }
+}
+
+fn authority(path: &str) -> Result<RegistryCa, String> {
+    RegistryCa::from_pem(&std::fs::read(path).map_err(|e| e.to_string())?)
 }
 
 fn disk(text: &str) -> Result<u64, String> {

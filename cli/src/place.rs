@@ -1,18 +1,26 @@
 //! The folder that a cluster, or one machine of it, keeps its data in.
 
-use std::fs;
+use std::fs::{self, TryLockError};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 use crate::kubeconfig;
+
+/// A process that was killed holds its lock until the kernel has freed its memory.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+const LOCK_RETRY: Duration = Duration::from_millis(50);
 
 /// A data directory: the user's, which stays, or a temporary one, which goes when this is dropped.
 pub(crate) struct Place {
     path: PathBuf,
     temporary: Option<TempDir>,
+    /// The open directory, while this process has locked it.
+    locked: Option<fs::File>,
 }
 
 impl Place {
@@ -30,6 +38,7 @@ impl Place {
             return Ok(Self {
                 path: temporary.path().to_path_buf(),
                 temporary: Some(temporary),
+                locked: None,
             });
         };
         let context = || format!("cannot use the data directory {}", path.display());
@@ -43,7 +52,33 @@ impl Place {
         Ok(Self {
             path,
             temporary: None,
+            locked: None,
         })
+    }
+
+    /// Takes the directory for this process until the value is dropped. The kernel releases the lock of a process
+    /// that was killed.
+    ///
+    /// # Errors
+    /// When another process holds it for longer than [`LOCK_TIMEOUT`].
+    pub(crate) async fn lock(mut self) -> anyhow::Result<Self> {
+        let context = || format!("cannot lock the data directory {}", self.path.display());
+        let directory = fs::File::open(&self.path).with_context(context)?;
+        let deadline = Instant::now() + LOCK_TIMEOUT;
+        loop {
+            match directory.try_lock() {
+                Ok(()) => break,
+                Err(TryLockError::Error(e)) => return Err(e).with_context(context),
+                Err(TryLockError::WouldBlock) if Instant::now() >= deadline => bail!(
+                    "the data directory {} is in use by another Euston process; stop that process, or choose \
+                     another directory with --data-dir",
+                    self.path.display()
+                ),
+                Err(TryLockError::WouldBlock) => tokio::time::sleep(LOCK_RETRY).await,
+            }
+        }
+        self.locked = Some(directory);
+        Ok(self)
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -28,5 +28,6 @@ impl Signals {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
         }
+        crate::systemd::stopping();
     }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use clap::Subcommand;
 use http::Request;
 use http_body_util::BodyExt;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -12,10 +13,41 @@ use raft_store::{NewGroup, SKIPPED_REVISIONS, SnapshotFormat, SnapshotStatus};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use crate::args::{Format, Global, SnapshotCommand};
+use crate::args::{Format, Global};
 use crate::place::Place;
 use crate::server::backup;
 use crate::{cluster, machine, output};
+
+#[derive(Subcommand, Debug, Clone)]
+pub(crate) enum SnapshotCommand {
+    /// Save everything that the cluster's store holds into a file
+    Save {
+        /// The new file
+        file: PathBuf,
+    },
+    /// Check a file and say what is in it
+    Status {
+        /// A file from `euston snapshot save`
+        file: PathBuf,
+    },
+    /// Begin a new cluster of one server from a file, in an empty data directory
+    Restore {
+        /// A file from `euston snapshot save`
+        file: PathBuf,
+        /// The new server's name
+        #[arg(long)]
+        name: String,
+        /// The new server's data directory; its `pki` may be there already, nothing else
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+    },
+    /// Make the one server that is left of a cluster a new cluster, with all it has; it must not run
+    ForceNew {
+        /// The server's data directory
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+    },
+}
 
 /// For the next piece to come from the server.
 const STALLED: Duration = Duration::from_secs(30);

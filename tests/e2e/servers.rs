@@ -1,8 +1,12 @@
 //! Clusters of several servers, each a process with an address of its own: joining, the loss of the leader, the loss
 //! of a machine, what is saved and brought back.
 
+mod backup;
+mod certificates;
 mod comeback;
 mod failure;
+mod members;
+mod outage;
 mod partition;
 mod traffic;
 

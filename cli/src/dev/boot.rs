@@ -37,6 +37,7 @@ pub(crate) struct Cluster {
 /// When a part cannot start; what was started by then ends with the process.
 pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
     let place = Place::open(args.data_dir.as_deref(), "euston-dev-")?;
+    let place = place.lock().await?;
     // The port first: the most likely thing to be in the way, and the cheapest to find out.
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.api_port));
     let of_agents = (1..=args.nodes)
@@ -66,7 +67,7 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
         terms: Terms::one_process(),
     };
     let plane = Box::pin(Plane::start(config, &mut parts, |_| Router::new())).await?;
-    let agents = nodes::start(args, &place, &url, &pki.authority, &runtime).await?;
+    let agents = nodes::start(args, &place, &url, &pki, &runtime).await?;
     let cluster = Cluster {
         admin: plane.admin(),
         url,

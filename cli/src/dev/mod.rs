@@ -69,6 +69,7 @@ async fn serve(
         })??;
     let ready = started.elapsed();
     let _recorded = record(cluster);
+    crate::systemd::ready();
     let mut summary = Summary::new(cluster, args, ready);
     if !quiet {
         output::text(&summary.cluster_text())?;

@@ -7,13 +7,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use euston_agent::{Agent, AgentConfig, Heartbeat};
 use euston_sandbox::Runtime;
-use euston_tls::{Authority, Identity};
+use euston_tls::Identity;
 use kube::Client;
 use kube::config::{AuthInfo, Config};
 
 use crate::args::DevArgs;
 use crate::node;
 use crate::place::Place;
+use crate::plane::Pki;
 
 /// When nodes evict pods, unless told otherwise.
 const DEV_EVICTION: &str = "memory.available<100Mi,nodefs.available<100Mi";
@@ -31,12 +32,12 @@ pub(crate) async fn start(
     args: &DevArgs,
     place: &Place,
     url: &str,
-    authority: &Authority,
+    pki: &Pki,
     runtime: &Runtime,
 ) -> anyhow::Result<Vec<Agent>> {
     let starts = (1..=args.nodes).map(|number| async move {
         let name = name(number);
-        let mut config = config(number, place, url, authority, runtime)
+        let mut config = config(number, place, url, pki, runtime)
             .with_context(|| format!("cannot prepare the node {name}"))?;
         config.port = args.agent_port;
         args.images.apply(&mut config);
@@ -59,18 +60,13 @@ fn config(
     number: u8,
     place: &Place,
     url: &str,
-    authority: &Authority,
+    pki: &Pki,
     runtime: &Runtime,
 ) -> anyhow::Result<AgentConfig> {
     let name = name(number);
     let address = IpAddr::V4(DevArgs::node_address(number));
-    let identity = authority.ensure_server(
-        &place.pki(),
-        &name,
-        &format!("system:node:{name}"),
-        &["system:nodes"],
-        &[address.to_string(), name.clone()],
-    )?;
+    let identity = pki.node(&place.pki(), &name, &name, address)?;
+    let authority = &pki.authority;
     let client = client(url, authority.ca_pem(), &identity)?;
     let data_dir = place.node(&name);
     let heartbeat = Heartbeat::to(url.to_owned(), &identity);
@@ -119,7 +115,7 @@ mod tests {
     #[test]
     fn a_client_is_made_from_certificates() {
         let dir = tempfile::tempdir().unwrap();
-        let authority = Authority::load_or_create(dir.path()).unwrap();
+        let authority = euston_tls::Authority::load_or_create(dir.path()).unwrap();
         let identity = authority
             .issue_client("system:node:n", &["system:nodes"])
             .unwrap();

@@ -3,6 +3,7 @@
 mod hearing;
 mod leading;
 mod parts;
+mod pki;
 mod signer;
 
 use std::io::ErrorKind;
@@ -17,13 +18,14 @@ use euston_apiserver::{ApiServer, FrontProxy, ImageCatalog, MASTERS};
 use euston_heartbeat::{Desk, Terms};
 use euston_images::{Registry, Siblings};
 use euston_sandbox::{Compiler, Runtime, RuntimeConfig};
-use euston_tls::{Authority, ClientAuth, HttpsClient, Identity, ServeLimits};
+use euston_tls::{ClientAuth, HttpsClient, ServeLimits};
 use raft_store::Store;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use parts::Parts;
+pub(crate) use pki::{Pki, SERVERS};
 
 /// Requests in flight at the end; watches end at once, for the API server is told first.
 const DRAIN: Duration = Duration::from_secs(2);
@@ -32,45 +34,6 @@ const PORTS_PATIENCE: Duration = Duration::from_secs(5);
 const PORTS_AGAIN: Duration = Duration::from_millis(50);
 /// For each part to end.
 const PART_STOP: Duration = Duration::from_secs(5);
-
-/// Who a control plane is.
-pub(crate) struct Pki {
-    /// Signs everything.
-    pub(crate) authority: Arc<Authority>,
-    /// What the API server shows.
-    pub(crate) server: Identity,
-    /// For the kubeconfig.
-    pub(crate) admin: Identity,
-    /// What this server shows to nodes, and to other servers.
-    pub(crate) node_client: Identity,
-    /// What it shows to API servers of others.
-    pub(crate) front_proxy: Identity,
-}
-
-impl Pki {
-    /// Loads what is in `dir`, and makes what is missing. The server is reached under `sans`.
-    ///
-    /// # Errors
-    /// When files cannot be read or written.
-    pub(crate) fn open(dir: &Path, sans: &[String]) -> anyhow::Result<Self> {
-        let make = || {
-            let authority = Authority::load_or_create(dir)?;
-            Ok::<_, euston_tls::TlsError>(Self {
-                server: authority.ensure_server(dir, "apiserver", "kube-apiserver", &[], sans)?,
-                admin: authority.ensure_client(dir, "admin", "kubernetes-admin", &[MASTERS])?,
-                node_client: authority.ensure_client(
-                    dir,
-                    "apiserver-node-client",
-                    "system:kube-apiserver",
-                    &[MASTERS],
-                )?,
-                front_proxy: authority.ensure_client(dir, "front-proxy", FrontProxy::NAME, &[])?,
-                authority: Arc::new(authority),
-            })
-        };
-        make().context("cannot prepare the cluster's certificates")
-    }
-}
 
 /// What a control plane is made of.
 pub(crate) struct Config<'a> {
@@ -308,20 +271,5 @@ mod tests {
         // The second begins when the first has found the port taken.
         tokio::join!(until_free(&ports), async move { drop(taken) });
         listen(ports[0]).await.unwrap();
-    }
-
-    #[test]
-    fn certificates_are_kept_over_a_restart() {
-        let dir = tempfile::tempdir().unwrap();
-        let sans = euston_tls::loopback_sans(3);
-        let first = Pki::open(dir.path(), &sans).unwrap();
-        let second = Pki::open(dir.path(), &sans).unwrap();
-        assert_eq!(first.admin.cert_pem, second.admin.cert_pem);
-        assert_eq!(first.server.cert_pem, second.server.cert_pem);
-        let admin = first.admin.subject().unwrap();
-        assert_eq!(
-            (admin.common_name.as_str(), admin.organizations),
-            ("kubernetes-admin", vec![MASTERS.to_owned()])
-        );
     }
 }

@@ -4,30 +4,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
-use euston_agent::{Agent, AgentConfig, Heartbeat};
-use euston_apiserver::{ApiServer, MASTERS};
-use euston_heartbeat::Terms;
+use euston_agent::Agent;
 use euston_images::{HttpSiblings, Siblings};
-use euston_join::JoinService;
 use euston_join::client::{JOIN_PATIENCE, ServerJoin, join_server};
-use euston_sandbox::Runtime;
 use euston_tls::HttpsClient;
 use kube::Client;
 use raft_store::{Start, Store};
 
-use super::group::StoreGroup;
 use super::member::{self, Member};
-use super::{STILL_WAITING, backup, may_everything};
+use super::node;
+use super::operations::{self, Operations};
 use crate::args::ServerArgs;
+use crate::machine;
 use crate::place::Place;
 use crate::plane::{self, Parts, Pki, Plane};
-use crate::{kubeconfig, machine};
 
 /// For all pods of the node to end.
 const AGENT_STOP: Duration = Duration::from_secs(20);
-/// The `kubernetes` Service's address, under which pods reach the API.
-const SERVICE_IP: &str = "10.96.0.1";
 
 /// Where a server's data come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,17 +60,17 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         SocketAddr::new(address, args.api_port),
         SocketAddr::new(address, args.peer_port),
     );
-    let place = Place::open(Some(&args.data_dir), "")?;
+    let place = Place::open(Some(&args.data_dir), "")?.lock().await?;
     let of_agent = (!args.no_agent).then(|| SocketAddr::new(address, args.agent_port));
     let ports: Vec<_> = [api, peer].into_iter().chain(of_agent).collect();
     plane::until_free(&ports).await;
     // The port first: the most likely thing to be in the way, and the cheapest to find out.
     let listener = plane::listen(api).await?;
     let (origin, start) = begin(args, &name, &place, peer).await?;
-    let pki = Pki::open(&place.pki(), &sans(args, &name, api))?;
+    let pki = operations::open_pki(args, &name, api, &place)?;
     let code = place.code_cache();
     let (member, runtime) = tokio::try_join!(
-        Member::open(&name, &place, &pki.authority, peer, start),
+        Member::open(&args.store, &name, &place, &pki, peer, start),
         async {
             if args.no_agent {
                 return Ok(None);
@@ -87,11 +80,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     )?;
     let url = format!("https://{api}");
     let ca_pem = pki.authority.ca_pem().to_owned();
-    kubeconfig::write(
-        &place.kubeconfig(),
-        &kubeconfig::render(&url, &ca_pem, &pki.admin),
-    )?;
-    has_leader(&member.store).await?;
+    member.has_leader().await?;
     let others = siblings(&member.store, &pki)?;
     let images = plane::open_registry(&place.images(), &member.store, others).await?;
 
@@ -103,18 +92,20 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         listener,
         advertise: (address, args.api_port),
         profiles: args.scheduling.profiles()?,
-        terms: Terms::default(),
+        terms: args.liveness.terms(),
     };
-    let (store, authority) = (member.store.clone(), pki.authority.clone());
-    let plane = Box::pin(Plane::start(config, &mut parts, move |api: &ApiServer| {
-        let client = api.client("system:euston:join", &[MASTERS]);
-        let group = Arc::new(StoreGroup(store.clone()));
-        JoinService::new(authority, client, group)
-            .router()
-            .merge(backup::router(store))
-            .merge(images.sibling_router(may_everything))
+    let operations = Operations {
+        options: &args.operations,
+        place: &place,
+        pki: &pki,
+        member: &member,
+        images: &images,
+    };
+    let plane = Box::pin(Plane::start(config, &mut parts, |api| {
+        operations.routes(api)
     }))
     .await?;
+    operations.start(&plane, &mut parts)?;
     let (store, ending) = (member.store.clone(), plane.ending());
     let (peer_url, client_url) = (format!("https://{peer}"), url);
     parts.spawn("membership", async move {
@@ -126,7 +117,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         Ok(())
     });
     let agent = match runtime {
-        Some(runtime) => Some(node(args, &name, api, &place, &pki, runtime).await?),
+        Some(runtime) => Some(node::start(args, &name, api, &place, &pki, runtime).await?),
         None => None,
     };
     let server = Server {
@@ -215,74 +206,4 @@ fn siblings(store: &Store, pki: &Pki) -> anyhow::Result<Arc<dyn Siblings>> {
         async move { client.send(request).await }
     };
     Ok(Arc::new(HttpSiblings::new(list, send)))
-}
-
-/// What the API server's certificate is good for.
-fn sans(args: &ServerArgs, name: &str, api: SocketAddr) -> Vec<String> {
-    let mut sans = euston_tls::loopback_sans(1);
-    sans.extend([api.ip().to_string(), name.to_owned(), SERVICE_IP.to_owned()]);
-    sans.extend(args.tls_san.iter().cloned());
-    sans.sort();
-    sans.dedup();
-    sans
-}
-
-/// Waits until the group has a leader, and says what it waits for.
-async fn has_leader(store: &Store) -> anyhow::Result<()> {
-    let mut leadership = store.leadership();
-    loop {
-        let there_is = leadership.wait_for(|now| now.leader.is_some());
-        tokio::select! {
-            there_is = tokio::time::timeout(STILL_WAITING, there_is) => {
-                if there_is.is_ok() {
-                    return Ok(());
-                }
-            }
-            cause = store.stopped() => return Err(cause).context("the store has stopped"),
-        }
-        let others: Vec<String> = store
-            .members()
-            .iter()
-            .filter(|member| member.id != store.status().member_id)
-            .map(|member| format!("{} ({})", member.name, member.peer_urls.join(", ")))
-            .collect();
-        tracing::warn!(
-            "waiting for a majority of servers to be up; the others are {}",
-            others.join(", ")
-        );
-    }
-}
-
-/// Starts the node of this server.
-async fn node(
-    args: &ServerArgs,
-    name: &str,
-    api: SocketAddr,
-    place: &Place,
-    pki: &Pki,
-    runtime: Runtime,
-) -> anyhow::Result<Agent> {
-    let address = api.ip();
-    let identity = pki.authority.ensure_server(
-        &place.pki(),
-        "node",
-        &format!("system:node:{name}"),
-        &["system:nodes"],
-        &[address.to_string(), name.to_owned()],
-    )?;
-    let ca_pem = pki.authority.ca_pem();
-    // Its own server is the one that is up whenever it is.
-    let (client, _) = euston_client::connect(vec![api.into()], ca_pem, Some(&identity))?;
-    let data_dir = place.node(name);
-    let heartbeat = Heartbeat::to(format!("https://{api}"), &identity);
-    let mut config = AgentConfig::new(name, address, data_dir, client, ca_pem, identity);
-    config.heartbeat = Some(heartbeat);
-    config.port = args.agent_port;
-    args.images.apply(&mut config);
-    args.pods.settle(&mut config);
-    args.gateway.settle(&mut config);
-    config.runtime = Some(runtime);
-    Box::pin(Agent::start(config))
-        .await
-        .with_context(|| format!("cannot start the node {name}"))
 }

@@ -5,18 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use euston_tls::{Authority, ClientAuth, PeerIdentity};
+use clap::Args;
+use euston_tls::{ClientAuth, PeerIdentity};
 use raft_store::{Error, Start, Store};
 use raft_store_peer::{Caller, PeerConfig, PeerNetwork, PeerTls};
 
 use crate::place::Place;
+use crate::plane::{Pki, SERVERS};
 
-/// The organization in the certificates of servers: what may speak as a member of the store.
-const SERVERS: &str = "euston:servers";
+/// The interval between log messages while there is no quorum.
+const STILL_WAITING: Duration = Duration::from_secs(10);
 /// Between attempts of what needs the group, while it has no leader or a learner has not caught up.
 const AGAIN: Duration = Duration::from_millis(200);
 /// How long a member that leads may take to hand over before it stops.
 const HAND_OVER: Duration = Duration::from_secs(2);
+
+/// Flags for the replicated store.
+#[derive(Args, Debug, Clone)]
+pub(crate) struct StoreOptions {}
 
 /// A running member.
 pub(crate) struct Member {
@@ -30,20 +36,15 @@ impl Member {
     /// # Errors
     /// When the port is taken, or the store is damaged.
     pub(crate) async fn open(
+        _options: &StoreOptions,
         name: &str,
         place: &Place,
-        authority: &Authority,
+        pki: &Pki,
         listen: SocketAddr,
         start: Start,
     ) -> anyhow::Result<Self> {
-        let identity = authority.ensure_server(
-            &place.pki(),
-            "peer",
-            &format!("euston:server:{name}"),
-            &[SERVERS],
-            &[listen.ip().to_string()],
-        )?;
-        let ca_pem = authority.ca_pem();
+        let identity = pki.peer(&place.pki(), name, listen.ip())?;
+        let ca_pem = pki.authority.ca_pem();
         let config = PeerConfig {
             tls: Some(PeerTls {
                 server: euston_tls::server_config(ca_pem, &identity, ClientAuth::Required)?,
@@ -65,6 +66,33 @@ impl Member {
             .with_context(|| format!("cannot open the store in {}", dir.display()))?;
         network.serve(store.inbox())?;
         Ok(Self { store, network })
+    }
+
+    /// Waits until the group has a leader, and says what it waits for.
+    pub(crate) async fn has_leader(&self) -> anyhow::Result<()> {
+        let store = &self.store;
+        let mut leadership = store.leadership();
+        loop {
+            let there_is = leadership.wait_for(|now| now.leader.is_some());
+            tokio::select! {
+                there_is = tokio::time::timeout(STILL_WAITING, there_is) => {
+                    if there_is.is_ok() {
+                        return Ok(());
+                    }
+                }
+                cause = store.stopped() => return Err(cause).context("the store has stopped"),
+            }
+            let others: Vec<String> = store
+                .members()
+                .iter()
+                .filter(|member| member.id != store.status().member_id)
+                .map(|member| format!("{} ({})", member.name, member.peer_urls.join(", ")))
+                .collect();
+            tracing::warn!(
+                "waiting for a majority of servers to be up; the others are {}",
+                others.join(", ")
+            );
+        }
     }
 
     /// Hands leadership to another member, if this one has it: faster than the others would find out.

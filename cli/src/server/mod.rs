@@ -4,9 +4,11 @@ pub(crate) mod backup;
 mod boot;
 mod group;
 mod member;
+mod node;
+mod operations;
 mod summary;
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::bail;
 use euston_apiserver::MASTERS;
@@ -16,8 +18,9 @@ use crate::args::{Format, ServerArgs};
 use crate::signals::Signals;
 use crate::{output, plane};
 
-/// Without a majority of servers nothing can be done but wait; how often that is said.
-const STILL_WAITING: Duration = Duration::from_secs(10);
+pub(crate) use member::StoreOptions;
+pub(crate) use node::LivenessOptions;
+pub(crate) use operations::OperationsOptions;
 
 /// Runs the server until a signal, or until a part of it fails.
 ///

@@ -46,6 +46,7 @@ pub(super) async fn show(server: &Server, started: Instant, format: Format) -> a
     if server.agent.is_some() {
         node::ready_soon(&server.admin, &server.name).await?;
     }
+    crate::systemd::ready();
     let ready = started.elapsed();
     let status = server.plane.store.status();
     let token = |role| Some(token_file(server, role)).filter(|file| file.is_file());

@@ -7,6 +7,8 @@ use clap::{Args, ValueEnum};
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct StoreArgs {
+    #[command(flatten)]
+    pub(crate) config: crate::config_file::ConfigFile,
     /// This member's name, as --initial-cluster has it
     #[arg(long, value_name = "NAME")]
     pub(crate) name: String,

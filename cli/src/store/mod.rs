@@ -34,6 +34,7 @@ pub(crate) async fn run(args: StoreArgs, format: Format) -> anyhow::Result<()> {
         () = signals.next() => return Ok(()),
     };
     say(&member, format)?;
+    crate::systemd::ready();
     Box::pin(member.run(signals.next())).await?;
     Ok(())
 }

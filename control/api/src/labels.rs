@@ -82,3 +82,63 @@ pub const NAMESPACE_NODE_LEASE: &str = "kube-node-lease";
 pub const SCHEDULER_DEFAULT: &str = "default-scheduler";
 /// The ServiceAccount of pods that name none.
 pub const SERVICE_ACCOUNT_DEFAULT: &str = "default";
+
+/// Labels of Kubernetes' own domains that an agent may set on its node.
+const OWN_LABELS: &[&str] = &[
+    "kubernetes.io/hostname",
+    "kubernetes.io/arch",
+    "kubernetes.io/os",
+    "beta.kubernetes.io/arch",
+    "beta.kubernetes.io/os",
+    "beta.kubernetes.io/instance-type",
+    "failure-domain.beta.kubernetes.io/region",
+    "failure-domain.beta.kubernetes.io/zone",
+    "topology.kubernetes.io/region",
+    "topology.kubernetes.io/zone",
+];
+/// And those below these.
+const OWN_PREFIXES: &[&str] = &["kubelet.kubernetes.io/", "node.kubernetes.io/"];
+
+/// Whether a node may set this label on itself. Only labels in Kubernetes' domains are restricted.
+pub fn node_may_set(key: &str) -> bool {
+    let Some((domain, _)) = key.split_once('/') else {
+        return true;
+    };
+    let within = |of: &str| {
+        domain
+            .strip_suffix(of)
+            .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
+    if !within("kubernetes.io") && !within("k8s.io") {
+        return true;
+    }
+    !within("node-restriction.kubernetes.io")
+        && (OWN_LABELS.contains(&key)
+            || OWN_PREFIXES
+                .iter()
+                .any(|p| key.starts_with(p) || key.contains(&format!(".{p}"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_that_draw_pods_are_not_an_agents_to_set() {
+        let check = |key: &str, own: bool| assert_eq!(node_may_set(key), own, "{key}");
+        for key in OWN_LABELS {
+            check(key, true);
+        }
+        check("zone", true);
+        check("example.com/x", true);
+        check("mykubernetes.io/x", true);
+        check("node.kubernetes.io/x", true);
+        check("a.kubelet.kubernetes.io/x", true);
+        check("node-role.kubernetes.io/control-plane", false);
+        check("node-restriction.kubernetes.io/x", false);
+        check("a.node-restriction.kubernetes.io/x", false);
+        check("kubernetes.io/role", false);
+        check("k8s.io/x", false);
+        check("a.k8s.io/x", false);
+    }
+}

@@ -18,7 +18,7 @@ use crate::admission::{
 };
 use crate::aggregate::{self, Aggregated, FrontProxy};
 use crate::bootstrap::Basics;
-use crate::endpoints::Api;
+use crate::endpoints::{Api, MetricSources};
 use crate::error::{ApiError, Result};
 use crate::reach::callee::Caller;
 use crate::registry::Registry;
@@ -47,6 +47,7 @@ pub struct Config {
 #[derive(Clone)]
 pub struct ApiServer {
     router: Router,
+    metric_sources: MetricSources,
 }
 
 impl ApiServer {
@@ -174,8 +175,14 @@ impl ApiServer {
             config.shutdown,
         ));
         Ok(ApiServer {
+            metric_sources: api.metric_sources.clone(),
             router: api.router(config.images.router()),
         })
+    }
+
+    /// Appends the metric families that `source` renders, in the Prometheus text format, to every `/metrics` response.
+    pub fn add_metrics(&self, source: impl Fn() -> String + Send + 'static) {
+        self.metric_sources.lock().push(Box::new(source));
     }
 
     /// The whole API. Identities are read from `euston_tls::PeerIdentity` in the

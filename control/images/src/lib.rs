@@ -29,8 +29,8 @@ mod spin;
 
 pub use bundle::{Bundle, ProgramError};
 pub use client::{
-    Found, FoundFiles, ImageClient, ImageError, Inspected, Listed, Opened, Pulled, Puller, Pushed,
-    names_server,
+    Found, FoundFiles, ImageClient, ImageError, Inspected, Listed, Mirror, Opened, Pulled, Puller,
+    Pushed, RegistryCa, RegistrySettings, names_server,
 };
 pub use config::{RunConfig, SearchPath};
 pub use contents::{Contents, Kind, NotWasm};

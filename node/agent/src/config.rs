@@ -2,6 +2,8 @@
 
 use crate::pressure::threshold::EvictionThresholds;
 use euston_network::PortWish;
+use euston_sandbox::resources;
+use k8s_openapi::api::core::v1::Taint;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -55,12 +57,16 @@ pub struct AgentConfig {
     pub allow_host_path: bool,
     /// Labels of the node besides the well-known ones.
     pub labels: BTreeMap<String, String>,
+    /// Taints that the node has when it first registers.
+    pub taints: Vec<Taint>,
     /// What the node offers to pods; all of the machine if `None`.
     pub capacity: Option<Capacity>,
     /// Bytes of disk for images and their compiled code; a tenth of the disk if `None`.
     pub image_disk_bytes: Option<u64>,
     /// `HOST[:PORT]` of image registries that are spoken to without TLS, besides those on this machine.
     pub insecure_registries: Vec<String>,
+    /// Mirrors and certificate authorities of image registries.
+    pub registries: euston_images::RegistrySettings,
     /// The least that the node must have left; below that it evicts pods.
     pub eviction: EvictionThresholds,
     /// How long pods may take to end when the agent shuts down. They end for good then, as with a
@@ -107,9 +113,11 @@ impl AgentConfig {
             ingress_https: PortWish::Auto,
             dns_port: None,
             labels: BTreeMap::new(),
+            taints: Vec::new(),
             capacity: None,
             image_disk_bytes: None,
             insecure_registries: Vec::new(),
+            registries: euston_images::RegistrySettings::default(),
             eviction: EvictionThresholds::default(),
             shutdown_grace: Duration::ZERO,
             shutdown_grace_critical: Duration::ZERO,
@@ -147,29 +155,18 @@ pub struct Capacity {
 pub(crate) const PODS_MAX: i64 = 10_000;
 
 impl Capacity {
-    /// What this machine has.
+    /// What this machine has, within the limits of the process's cgroup.
     pub fn of_machine(data_dir: &std::path::Path) -> Self {
-        let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let storage = rustix::fs::statvfs(data_dir)
             .map(|fs| fs.f_blocks.saturating_mul(fs.f_frsize))
             .unwrap_or(0);
         Self {
-            cpu_millis: i64::try_from(cpus).unwrap_or(1) * 1000,
-            memory_bytes: meminfo("MemTotal:")
-                .and_then(|bytes| i64::try_from(bytes).ok())
-                .unwrap_or(1 << 30),
+            cpu_millis: i64::try_from(resources::cpu_millis()).unwrap_or(i64::MAX),
+            memory_bytes: i64::try_from(resources::Memory::read().capacity).unwrap_or(i64::MAX),
             storage_bytes: i64::try_from(storage).unwrap_or(i64::MAX),
             pods: PODS_MAX,
         }
     }
-}
-
-/// A line of /proc/meminfo, such as `MemTotal:`, in bytes.
-pub(crate) fn meminfo(name: &str) -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text.lines().find(|line| line.starts_with(name))?;
-    let kib: u64 = line.split_whitespace().nth(1)?.parse().ok()?;
-    kib.checked_mul(1024)
 }
 
 /// The agent could not start.

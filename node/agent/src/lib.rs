@@ -106,8 +106,7 @@ use tokio::task::JoinSet;
 use tokio_util::context::TokioContext;
 use tokio_util::sync::CancellationToken;
 
-/// Connections to node ports at one time, of all ports together: half of the descriptors that
-/// processes commonly may open are left for everything else.
+/// Concurrent connections to all node ports together. A low limit on open files allows fewer.
 const NODE_PORT_CONNECTIONS_MAX: usize = 16_384;
 /// News of listeners that wait to be logged; more are dropped.
 const LISTENER_NEWS_MAX: usize = 64;
@@ -152,6 +151,7 @@ impl Agent {
                 Some(config.client.clone()),
                 config.insecure_registries.clone(),
             )
+            .with_registries(config.registries.clone())
             .with_cluster_hosts(servers, &config.ca_pem),
         )
         .map_err(data_dir)?;

@@ -241,7 +241,7 @@ async fn register(
     .collect();
     let object: ApiNode = serde_json::from_value(json!({
         "metadata": {"name": name, "labels": labels, "annotations": known},
-        "spec": {},
+        "spec": {"taints": node.config.taints},
         "status": status(node, Health::default(), &mut Times::default()),
     }))
     .map_err(kube::Error::SerdeError)?;

@@ -36,6 +36,7 @@ mod limits;
 mod message;
 mod plan;
 mod pool;
+pub mod resources;
 mod runtime;
 mod spec;
 mod state;

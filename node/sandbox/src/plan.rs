@@ -155,31 +155,14 @@ impl Machine {
     /// Looks at the machine this process runs on.
     pub(crate) fn detect() -> Self {
         let read = |path: &str| std::fs::read_to_string(path).ok();
-        let total = read("/proc/meminfo").and_then(|text| meminfo_total(&text));
-        let cgroup = read("/sys/fs/cgroup/memory.max").and_then(|text| text.trim().parse().ok());
-        let memory_bytes = match (total, cgroup) {
-            (Some(total), Some(limit)) => u64::min(total, limit),
-            (Some(bytes), None) | (None, Some(bytes)) => bytes,
-            // Not Linux, or /proc is hidden: a size every machine of today has.
-            (None, None) => 2 * GIB,
-        };
         Self {
-            memory_bytes,
+            memory_bytes: crate::resources::Memory::read().capacity,
             max_maps: read("/proc/sys/vm/max_map_count")
                 .and_then(|text| text.trim().parse().ok())
                 .unwrap_or(65_530),
             cpus: std::thread::available_parallelism().map_or(1, usize::from),
         }
     }
-}
-
-/// The machine's memory in bytes, from the text of `/proc/meminfo`.
-fn meminfo_total(text: &str) -> Option<u64> {
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    kib.checked_mul(1024)
 }
 
 #[cfg(test)]
@@ -259,17 +242,5 @@ mod tests {
         }
         assert_eq!(steps, 6, "4096 to 64");
         assert!(u64::from(plan.slots) >= SLOTS_MIN);
-    }
-
-    #[test]
-    fn meminfo_is_read() {
-        for (text, expect) in [
-            ("MemTotal:       24576 kB\nMemFree: 1 kB\n", Some(24 * MIB)),
-            ("MemFree: 1 kB\n", None),
-            ("MemTotal: x kB\n", None),
-            ("", None),
-        ] {
-            assert_eq!(meminfo_total(text), expect, "{text:?}");
-        }
     }
 }

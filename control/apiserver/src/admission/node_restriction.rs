@@ -13,22 +13,6 @@ use crate::error::Result;
 use crate::registry::object::AnyObject;
 use crate::registry::{Part, Resource};
 
-/// Labels of Kubernetes' own domains that an agent may set on its node.
-const OWN_LABELS: &[&str] = &[
-    "kubernetes.io/hostname",
-    "kubernetes.io/arch",
-    "kubernetes.io/os",
-    "beta.kubernetes.io/arch",
-    "beta.kubernetes.io/os",
-    "beta.kubernetes.io/instance-type",
-    "failure-domain.beta.kubernetes.io/region",
-    "failure-domain.beta.kubernetes.io/zone",
-    "topology.kubernetes.io/region",
-    "topology.kubernetes.io/zone",
-];
-/// And those below these.
-const OWN_PREFIXES: &[&str] = &["kubelet.kubernetes.io/", "node.kubernetes.io/"];
-
 /// Refuses agents what is not their own affair.
 pub struct NodeRestriction;
 
@@ -159,55 +143,16 @@ fn foreign_labels(new: &BTreeMap<String, String>, old: &BTreeMap<String, String>
         .keys()
         .chain(old.keys())
         .filter(|key| new.get(*key) != old.get(*key))
-        .filter(|key| !is_own_label(key))
+        .filter(|key| !euston_api::labels::node_may_set(key))
         .collect();
     changed.sort_unstable();
     changed.dedup();
     changed.into_iter().cloned().collect()
 }
 
-/// Labels outside of Kubernetes' domains are free.
-fn is_own_label(key: &str) -> bool {
-    let Some((domain, _)) = key.split_once('/') else {
-        return true;
-    };
-    let within = |of: &str| {
-        domain
-            .strip_suffix(of)
-            .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
-    };
-    if !within("kubernetes.io") && !within("k8s.io") {
-        return true;
-    }
-    !within("node-restriction.kubernetes.io")
-        && (OWN_LABELS.contains(&key)
-            || OWN_PREFIXES
-                .iter()
-                .any(|p| key.starts_with(p) || key.contains(&format!(".{p}"))))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn labels_that_draw_pods_are_not_an_agents_to_set() {
-        let check = |key: &str, own: bool| assert_eq!(is_own_label(key), own, "{key}");
-        for key in OWN_LABELS {
-            check(key, true);
-        }
-        check("zone", true);
-        check("example.com/x", true);
-        check("mykubernetes.io/x", true);
-        check("node.kubernetes.io/x", true);
-        check("a.kubelet.kubernetes.io/x", true);
-        check("node-role.kubernetes.io/control-plane", false);
-        check("node-restriction.kubernetes.io/x", false);
-        check("a.node-restriction.kubernetes.io/x", false);
-        check("kubernetes.io/role", false);
-        check("k8s.io/x", false);
-        check("a.k8s.io/x", false);
-    }
 
     #[test]
     fn a_node_lets_go_of_its_own_volumes_and_does_nothing_else_to_them() {

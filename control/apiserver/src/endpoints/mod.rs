@@ -64,6 +64,9 @@ use usage::NodeFigures;
 pub use discovery::GIT_VERSION;
 pub use published::Published;
 
+/// Metric families from outside the API server, in the Prometheus text format.
+pub(crate) type MetricSources = Arc<parking_lot::Mutex<Vec<Box<dyn Fn() -> String + Send>>>>;
+
 /// Everything that answers requests.
 pub struct Api {
     registry: Arc<Registry>,
@@ -79,6 +82,7 @@ pub struct Api {
     bucket_calls: keyvalue::Calls,
     shutdown: CancellationToken,
     started: SystemTime,
+    pub(crate) metric_sources: MetricSources,
 }
 
 impl Api {
@@ -104,6 +108,7 @@ impl Api {
             bucket_calls: keyvalue::Calls::default(),
             shutdown,
             started: SystemTime::now(),
+            metric_sources: MetricSources::default(),
         })
     }
 

@@ -27,6 +27,7 @@ use tokio::sync::OnceCell;
 use super::ImageError;
 use super::error::{About, chain};
 use super::read::{ANSWER_TIMEOUT, ReplyBody};
+use super::settings::RegistrySettings;
 use super::throttle::{Account, Throttle};
 use crate::Reference;
 use crate::credentials::Credential;
@@ -48,6 +49,7 @@ pub(super) struct Elsewhere {
     http: Arc<OnceCell<reqwest::Client>>,
     /// `HOST[:PORT]` of registries that are spoken to without TLS.
     plain: Arc<[String]>,
+    pub(super) settings: Arc<RegistrySettings>,
     throttle: Arc<Throttle>,
 }
 
@@ -56,22 +58,37 @@ impl Elsewhere {
         Self {
             http: Arc::default(),
             plain: plain.into(),
+            settings: Arc::default(),
             throttle: Arc::default(),
         }
+    }
+
+    pub(super) fn with_settings(self, settings: RegistrySettings) -> Self {
+        Self {
+            http: Arc::default(),
+            settings: Arc::new(settings),
+            ..self
+        }
+    }
+
+    /// Whether a registry is reached without TLS.
+    pub(super) fn is_plain(&self, host: &str) -> bool {
+        is_loopback(host) || self.plain.iter().any(|p| p == host)
     }
 
     /// A visit to one repository, as one caller.
     pub(super) async fn session(
         &self,
         host: &str,
+        plain: bool,
         name: &str,
         credential: Option<Credential>,
     ) -> Result<Session, String> {
         let http = self.http.get_or_try_init(|| async {
-            let made = tokio::task::spawn_blocking(client).await;
+            let settings = self.settings.clone();
+            let made = tokio::task::spawn_blocking(move || client(&settings)).await;
             made.map_err(|e| e.to_string())?
         });
-        let plain = is_loopback(host) || self.plain.iter().any(|p| p == host);
         let scheme = if plain { "http" } else { "https" };
         Ok(Session {
             http: http.await?.clone(),
@@ -116,9 +133,10 @@ pub(super) fn is_loopback(host: &str) -> bool {
     name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-fn client() -> Result<reqwest::Client, String> {
+fn client(settings: &RegistrySettings) -> Result<reqwest::Client, String> {
     // Without system certificates, plain HTTP registries still work.
-    let roots = rustls_native_certs::load_native_certs().certs;
+    let mut roots = rustls_native_certs::load_native_certs().certs;
+    roots.extend(settings.authorities.iter().flat_map(|ca| ca.0.clone()));
     client_builder(roots)?.build().map_err(|e| chain(&e))
 }
 

@@ -13,6 +13,7 @@ mod found;
 mod puller;
 mod push;
 mod read;
+mod settings;
 mod throttle;
 
 use bytes::Bytes;
@@ -30,6 +31,7 @@ pub use error::ImageError;
 pub use found::{Found, FoundFiles};
 pub use puller::{Opened, Puller};
 use read::{Reader, Via};
+pub use settings::{Mirror, RegistryCa, RegistrySettings};
 
 /// A pushed image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -8,7 +8,7 @@ use super::cluster_hosts::ClusterHosts;
 use super::elsewhere::{Elsewhere, repository};
 use super::error::About;
 use super::read::{Reader, Via};
-use super::{Found, FoundFiles, ImageError};
+use super::{Found, FoundFiles, ImageError, RegistrySettings};
 use crate::credentials::{Credential, Keyring};
 use crate::layout::Manifest;
 use crate::{Digest, Reference};
@@ -65,6 +65,15 @@ impl Puller {
         });
         Self {
             cluster_hosts,
+            ..self
+        }
+    }
+
+    /// Uses these mirrors and certificate authorities for external registries.
+    #[must_use]
+    pub fn with_registries(self, settings: RegistrySettings) -> Self {
+        Self {
+            elsewhere: self.elsewhere.with_settings(settings),
             ..self
         }
     }
@@ -156,8 +165,30 @@ impl Puller {
         if let Some(host) = &reference.host
             && !hosts.is_some_and(|hosts| hosts.is_known(host))
         {
+            let mut mirror_error = None;
+            for mirror in &self.elsewhere.settings.mirrors {
+                // Credentials are found by this name, so a mirror never receives those of the origin.
+                let Some(copy) = mirror.rewrite(reference) else {
+                    continue;
+                };
+                let about = About {
+                    host: copy.host.clone(),
+                    ..about.clone()
+                };
+                match self
+                    .request_external(&about, mirror.plain_http, &copy, keyring, &send)
+                    .await
+                {
+                    Ok(response) => return Ok(response),
+                    Err(error) => {
+                        tracing::info!(%error, "a registry mirror did not serve the image");
+                        mirror_error = Some(error);
+                    }
+                }
+            }
+            let plain = self.elsewhere.is_plain(host);
             let result = self
-                .request_external(&about, host, reference, keyring, &send)
+                .request_external(&about, plain, reference, keyring, &send)
                 .await;
             // Treated as an external registry, an API server fails at the TLS level.
             let unreachable = matches!(
@@ -170,7 +201,11 @@ impl Puller {
             );
             match hosts {
                 Some(hosts) if unreachable && hosts.has_cluster_certificate(host).await => {}
-                _ => return result,
+                // Without a route to the origin, the mirror's response is the one that explains the failure.
+                _ => {
+                    return result
+                        .map_err(|error| mirror_error.filter(|_| unreachable).unwrap_or(error));
+                }
             }
         }
         let Some(cluster) = &self.cluster else {
@@ -192,11 +227,12 @@ impl Puller {
     async fn request_external<T, F: Future<Output = Result<T, ImageError>>>(
         &self,
         about: &About,
-        host: &str,
+        plain: bool,
         reference: &Reference,
         keyring: &Keyring,
         send: &impl Fn(Reader) -> F,
     ) -> Result<(Reader, T, Option<Credential>), ImageError> {
+        let host = reference.host.as_deref().unwrap_or_default();
         let name = repository(reference);
         let mut tries: Vec<_> = keyring.find(reference).into_iter().map(Some).collect();
         if tries.is_empty() {
@@ -206,7 +242,9 @@ impl Puller {
         let mut tries = tries.into_iter().peekable();
         loop {
             let credential = tries.next().flatten();
-            let session = self.elsewhere.session(host, &name, credential.clone());
+            let session = self
+                .elsewhere
+                .session(host, plain, &name, credential.clone());
             let reader = Reader {
                 via: Via::Other(Arc::new(session.await.map_err(|e| about.damaged(e))?)),
                 about: About {

@@ -1,6 +1,6 @@
 //! What the system counts for the machine and for this process. Agents that share a machine show the same.
 
-use crate::config::meminfo;
+use euston_sandbox::resources::Memory;
 use euston_sandbox::{Recent, Window};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
@@ -44,14 +44,16 @@ impl Machine {
     pub(crate) fn read(&self) -> MachineFigures {
         let cpu_time = cpu_time();
         let used = cpu_time.saturating_sub(self.before);
-        let bytes = |name| meminfo(name).unwrap_or(0);
-        let (total, available) = (bytes("MemTotal:"), bytes("MemAvailable:"));
+        let Memory {
+            capacity,
+            available,
+        } = Memory::read();
         let (window, now) = (self.window.lock(), Instant::now());
         MachineFigures {
             cpu_time,
             recent: window.read(now, used, 0),
             age: now.saturating_duration_since(window.began()),
-            memory_bytes: total.saturating_sub(available),
+            memory_bytes: capacity.saturating_sub(available),
             available_bytes: available,
         }
     }

@@ -166,10 +166,10 @@ fn read(node: &Node) -> Readings {
         available: u64::MAX,
         capacity: u64::MAX,
     };
-    let machine = crate::config::meminfo("MemAvailable:");
+    let machine = euston_sandbox::resources::Memory::read().available;
     let budget = node.runtime.memory_available();
     let memory = Reading {
-        available: machine.unwrap_or(u64::MAX).min(budget),
+        available: machine.min(budget),
         capacity: u64::try_from(node.capacity.memory_bytes).unwrap_or(0),
     };
     let Ok(fs) = rustix::fs::statvfs(&node.config.data_dir) else {

@@ -1,14 +1,13 @@
 //! `euston agent`: a node of a cluster.
 
+mod identity;
+
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use euston_agent::{Agent, AgentConfig, Heartbeat};
-use euston_join::client::{AgentJoin, JOIN_PATIENCE, Renewal, join_agent, keep_current};
+use euston_agent::Agent;
 use serde::Serialize;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::args::{AgentArgs, Format};
@@ -66,45 +65,19 @@ struct Node {
     agent: Agent,
     /// Ends the renewal of certificates.
     staying: CancellationToken,
+    /// Holds the lock on the data directory.
+    _place: Place,
 }
 
 impl Node {
     async fn start(args: &AgentArgs) -> anyhow::Result<Self> {
         let name = machine::name(args.name.as_deref())?;
         let address = machine::address(args.address)?;
-        let place = Place::open(Some(&args.data_dir), "")?;
+        let place = Place::open(Some(&args.data_dir), "")?.lock().await?;
         plane::until_free(&[SocketAddr::new(address, args.agent_port)]).await;
-        let join = AgentJoin {
-            servers: machine::servers(&args.server)?,
-            token: machine::token(args.token.as_deref())?,
-            name: name.clone(),
-            addresses: vec![address],
-            dir: place.pki(),
-            patience: JOIN_PATIENCE,
-        };
-        let joined = join_agent(&join).await?;
-        let (client, servers) = euston_client::connect(
-            joined.servers.clone(),
-            &joined.ca_pem,
-            Some(&joined.identity),
-        )?;
-        let mut config = AgentConfig::new(
-            name.clone(),
-            address,
-            place.node(&name),
-            client.clone(),
-            joined.ca_pem,
-            joined.identity.clone(),
-        );
-        let identity = watch::Sender::new(joined.identity);
-        let known = servers.clone();
-        config.heartbeat = Some(Heartbeat {
-            servers: Arc::new(move || {
-                let servers = known.list().into_iter();
-                servers.map(|server| format!("https://{server}")).collect()
-            }),
-            identity: identity.subscribe(),
-        });
+        let staying = CancellationToken::new();
+        let (mut config, servers) = identity::join(args, &name, address, &place, &staying).await?;
+        let client = config.client.clone();
         config.port = args.agent_port;
         args.images.apply(&mut config);
         args.pods.settle(&mut config);
@@ -113,23 +86,14 @@ impl Node {
         let agent = Box::pin(Agent::start(config))
             .await
             .with_context(|| format!("cannot start the node {name}"))?;
-        let staying = CancellationToken::new();
-        let renewal = Renewal {
-            client: client.clone(),
-            servers,
-            dir: join.dir,
-            // A new certificate is shown to servers at once, and to other nodes from the next start on: it is
-            // renewed months before the old one ends.
-            identity,
-        };
-        tokio::spawn(keep_current(renewal, staying.clone()));
         Ok(Self {
             name,
             address,
-            servers: joined.servers.iter().map(ToString::to_string).collect(),
+            servers,
             client,
             agent,
             staying,
+            _place: place,
         })
     }
 
@@ -140,6 +104,7 @@ impl Node {
             tracing::warn!("still trying: {}", output::sentence(&e));
             tokio::time::sleep(AGAIN).await;
         }
+        crate::systemd::ready();
         let ready = begun.elapsed().as_secs_f64();
         let servers = self.servers.join(", ");
         match format {

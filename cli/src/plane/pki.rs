@@ -1,0 +1,95 @@
+//! The certificates of a control plane.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Context;
+use euston_apiserver::{FrontProxy, MASTERS};
+use euston_tls::{Authority, Identity};
+
+/// The organization of the certificates that may act as a Raft member.
+pub(crate) const SERVERS: &str = "euston:servers";
+
+/// Who a control plane is.
+pub(crate) struct Pki {
+    /// Signs everything.
+    pub(crate) authority: Arc<Authority>,
+    /// What the API server shows.
+    pub(crate) server: Identity,
+    /// For the kubeconfig.
+    pub(crate) admin: Identity,
+    /// What this server shows to nodes, and to other servers.
+    pub(crate) node_client: Identity,
+    /// What it shows to API servers of others.
+    pub(crate) front_proxy: Identity,
+}
+
+impl Pki {
+    /// Loads what is in `dir`, and makes what is missing. The server is reached under `sans`.
+    ///
+    /// # Errors
+    /// When files cannot be read or written.
+    pub(crate) fn open(dir: &Path, sans: &[String]) -> anyhow::Result<Self> {
+        let make = || {
+            let authority = Authority::load_or_create(dir)?;
+            Ok::<_, euston_tls::TlsError>(Self {
+                server: authority.ensure_server(dir, "apiserver", "kube-apiserver", &[], sans)?,
+                admin: authority.ensure_client(dir, "admin", "kubernetes-admin", &[MASTERS])?,
+                node_client: authority.ensure_client(
+                    dir,
+                    "apiserver-node-client",
+                    "system:kube-apiserver",
+                    &[MASTERS],
+                )?,
+                front_proxy: authority.ensure_client(dir, "front-proxy", FrontProxy::NAME, &[])?,
+                authority: Arc::new(authority),
+            })
+        };
+        make().context("cannot prepare the cluster's certificates")
+    }
+
+    /// The identity of a server's Raft member.
+    pub(crate) fn peer(&self, dir: &Path, name: &str, address: IpAddr) -> anyhow::Result<Identity> {
+        let subject = format!("euston:server:{name}");
+        let sans = [address.to_string()];
+        Ok(self
+            .authority
+            .ensure_server(dir, "peer", &subject, &[SERVERS], &sans)?)
+    }
+
+    /// The identity of a node in this process, stored under the name `file`.
+    pub(crate) fn node(
+        &self,
+        dir: &Path,
+        file: &str,
+        name: &str,
+        address: IpAddr,
+    ) -> anyhow::Result<Identity> {
+        let subject = format!("system:node:{name}");
+        let sans = [address.to_string(), name.to_owned()];
+        Ok(self
+            .authority
+            .ensure_server(dir, file, &subject, &["system:nodes"], &sans)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificates_are_kept_over_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let sans = euston_tls::loopback_sans(3);
+        let first = Pki::open(dir.path(), &sans).unwrap();
+        let second = Pki::open(dir.path(), &sans).unwrap();
+        assert_eq!(first.admin.cert_pem, second.admin.cert_pem);
+        assert_eq!(first.server.cert_pem, second.server.cert_pem);
+        let admin = first.admin.subject().unwrap();
+        assert_eq!(
+            (admin.common_name.as_str(), admin.organizations),
+            ("kubernetes-admin", vec![MASTERS.to_owned()])
+        );
+    }
+}

@@ -1,0 +1,1 @@
+//! Operating the members of the store.

@@ -1,0 +1,1 @@
+//! Restarts, and applications without a control plane.
