@@ -55,7 +55,16 @@ const ARROWS: &[Arrow] = &[
         &["fuzz-support"],
         "Spin's formats are shared by nodes, controllers and the CLI",
     ),
-    ("euston-tls", &[], "certificates know neither API nor store"),
+    (
+        "euston-platform",
+        &[],
+        "operating system limits are below everything",
+    ),
+    (
+        "euston-tls",
+        &["euston-platform"],
+        "certificates know neither API nor store",
+    ),
     (
         "euston-images",
         &["euston-interfaces", "euston-spin", "fuzz-support"],
@@ -148,12 +157,17 @@ const ARROWS: &[Arrow] = &[
     ),
     (
         "euston-sandbox",
-        &["euston-databases", "euston-interfaces", "fuzz-support"],
+        &[
+            "euston-databases",
+            "euston-interfaces",
+            "euston-platform",
+            "fuzz-support",
+        ],
         "the sandbox knows no Kubernetes and no network policy",
     ),
     (
         "euston-network",
-        &["euston-api", "euston-tls"],
+        &["euston-api", "euston-platform", "euston-tls"],
         "the pod network knows no sandbox; the agent joins the two",
     ),
     (
@@ -168,6 +182,7 @@ const ARROWS: &[Arrow] = &[
             "euston-streams",
             "euston-sandbox",
             "euston-network",
+            "euston-platform",
             "euston-spin",
         ],
         "the kubelet is an API client; it knows no store and no server",

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::extract::ConnectInfo;
 use axum::{Router, body::Body};
+use euston_platform::descriptors::{self, Class};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -58,8 +59,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy, Debug)]
 pub struct ServeLimits {
     /// Connections at one time; when full, accepting pauses, and new ones wait in the kernel's
-    /// backlog. Default 4096: a busy cluster's agents and clients, well under usual limits on
-    /// file descriptors.
+    /// backlog. Default 4096, or a quarter of the limit on open files if that is less.
     pub max_connections: usize,
     /// Of those, how many one address may hold; more are closed at once, so that no single
     /// machine can shut the others out. Default half of them.
@@ -81,9 +81,10 @@ pub struct ServeLimits {
 
 impl Default for ServeLimits {
     fn default() -> Self {
+        let max_connections = (descriptors::limit() / 4).min(4096);
         Self {
-            max_connections: 4096,
-            max_connections_per_peer: 2048,
+            max_connections,
+            max_connections_per_peer: max_connections / 2,
             handshake_timeout: Duration::from_secs(10),
             first_request_timeout: Duration::from_secs(30),
             header_read_timeout: Duration::from_secs(120),
@@ -131,6 +132,10 @@ pub async fn serve(
             () = shutdown.cancelled() => break Ok(()),
             accepted = listener.accept() => accepted,
         };
+        let accepted = accepted.and_then(|(stream, peer)| {
+            descriptors::admit(&stream, Class::Api)?;
+            Ok((stream, peer))
+        });
         match accepted {
             Ok((stream, peer)) => {
                 let Some(place) = peers.enter(peer.ip()) else {

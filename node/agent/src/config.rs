@@ -2,7 +2,7 @@
 
 use crate::pressure::threshold::EvictionThresholds;
 use euston_network::PortWish;
-use euston_sandbox::resources;
+use euston_platform::resources;
 use k8s_openapi::api::core::v1::Taint;
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -22,6 +22,7 @@
 //! Nothing here names wasmtime, TLS certificates of the cluster, or the API client: the agent
 //! glues those to the small traits of this crate.
 
+mod accept;
 mod activator;
 mod body;
 mod cidr;

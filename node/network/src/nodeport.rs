@@ -4,12 +4,14 @@
 //! is balanced by itself, so endpoints that leave lose no connection and no request. Guests that listen on
 //! sockets get the connection itself.
 
+use crate::accept::ConnectionLimit;
 use crate::gateway::{Calm, arriving, closing};
 use crate::sockets::carry;
 use crate::table::{Service, Use};
 use crate::tunnel::strip_hop_by_hop;
 use crate::{Body, PodNet, SendError, plain, wire};
 use ahash::{AHashMap, AHashSet};
+use euston_platform::descriptors::{self, Class};
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -19,7 +21,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -28,8 +30,6 @@ use tokio_util::task::TaskTracker;
 const REOPEN_AFTER: Duration = Duration::from_secs(5);
 /// How long the connections of a port that closes may go on with what they are doing.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
-/// How long `accept` rests after an error such as "too many open files", instead of spinning.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Where and how much the node ports serve.
 #[derive(Debug, Clone)]
@@ -77,7 +77,7 @@ impl NodePorts {
         net.outside().gates().open(&config.not);
         let shutdown = CancellationToken::new();
         let supervisor = Supervisor {
-            permits: Arc::new(Semaphore::new(config.connections_max)),
+            limit: ConnectionLimit::new(config.connections_max),
             config,
             net,
             events,
@@ -103,7 +103,7 @@ struct Supervisor {
     config: NodePortsConfig,
     net: Arc<PodNet>,
     events: mpsc::Sender<NodePortEvent>,
-    permits: Arc<Semaphore>,
+    limit: ConnectionLimit,
     open: AHashMap<Port, CancellationToken>,
     connections: TaskTracker,
 }
@@ -184,7 +184,9 @@ impl Supervisor {
     async fn listen(&self, (at, purpose): Port, close: CancellationToken) -> io::Result<()> {
         let net = self.net.clone();
         if purpose == Use::Datagrams {
-            let serving = net.serve_datagrams(UdpSocket::bind(at).await?, at);
+            let socket = UdpSocket::bind(at).await?;
+            descriptors::admit(&socket, Class::Application)?;
+            let serving = net.serve_datagrams(socket, at);
             self.connections.spawn(async move {
                 tokio::select! {
                     () = serving => {}
@@ -194,10 +196,12 @@ impl Supervisor {
             return Ok(());
         }
         let port = ListeningPort { net, at, purpose };
+        let listener = TcpListener::bind(at).await?;
+        descriptors::admit(&listener, Class::Application)?;
         self.connections.spawn(accept_loop(
-            TcpListener::bind(at).await?,
+            listener,
             port,
-            self.permits.clone(),
+            self.limit.clone(),
             close,
             self.connections.clone(),
         ));
@@ -216,26 +220,21 @@ struct ListeningPort {
 async fn accept_loop(
     listener: TcpListener,
     port: ListeningPort,
-    permits: Arc<Semaphore>,
+    limit: ConnectionLimit,
     close: CancellationToken,
     connections: TaskTracker,
 ) {
     let accept = async {
-        // The semaphore is never closed, so this ends only by cancellation.
-        while let Ok(permit) = permits.clone().acquire_owned().await {
-            match listener.accept().await {
-                Ok((stream, peer)) => {
-                    let (port, close) = (port.clone(), close.clone());
-                    connections.spawn(async move {
-                        match port.purpose {
-                            Use::Health => serve_health(stream, port.at, port.net, close).await,
-                            _ => serve(stream, peer, port.at, port.net, close).await,
-                        }
-                        drop(permit);
-                    });
+        loop {
+            let (stream, peer, permit) = limit.accept(&listener).await;
+            let (port, close) = (port.clone(), close.clone());
+            connections.spawn(async move {
+                match port.purpose {
+                    Use::Health => serve_health(stream, port.at, port.net, close).await,
+                    _ => serve(stream, peer, port.at, port.net, close).await,
                 }
-                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
-            }
+                drop(permit);
+            });
         }
     };
     tokio::select! {

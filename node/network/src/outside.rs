@@ -1,7 +1,9 @@
 //! Requests that leave the cluster: a pooled HTTP client on the host's own network.
 
+mod connector;
 mod endpoints;
 mod pinned;
+mod proxy;
 mod trust;
 
 pub use trust::{PodRoots, TlsSetupError};
@@ -11,6 +13,7 @@ use crate::policy::Gates;
 use crate::{Body, SendError, policy};
 use bytes::Bytes;
 use endpoints::EndpointClients;
+use euston_platform::descriptors::{self, Class};
 use futures::future::BoxFuture;
 use http::uri::{Authority, Parts, PathAndQuery, Scheme};
 use http::{HeaderValue, Request, Response, Uri, Version, header};
@@ -20,7 +23,9 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::Connect;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::{GaiResolver, Name};
+use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use proxy::Proxies;
 use rustls::ClientConfig;
 use std::fmt;
 use std::net::SocketAddr;
@@ -75,22 +80,26 @@ pub struct OutsideClient {
     /// For pods without CAs of their own.
     shared: PodTls,
     gates: Gates,
+    proxies: Proxies,
 }
 
 struct Clients {
     policed: Client<HttpsConnector<Policed>, Body>,
+    proxied: Client<HttpsConnector<Proxies>, Body>,
     trusted: EndpointClients,
     pinned: Client<HttpsConnector<pinned::Pinned>, Body>,
 }
 
 impl OutsideClient {
-    /// A client; nothing is opened or read yet.
+    /// A client that uses the proxies of the environment (`HTTPS_PROXY`, `HTTP_PROXY`, `NO_PROXY`), except for the
+    /// endpoints of Services. Nothing is opened or read yet.
     pub fn new(config: OutsideConfig) -> Self {
         let roots = Arc::new(NodeRoots::new(config.extra_roots_pem));
         Self {
             shared: PodTls::new(&roots, None),
             roots,
             gates: Gates::default(),
+            proxies: Proxies(Arc::new(Matcher::from_env())),
         }
     }
 
@@ -112,7 +121,11 @@ impl OutsideClient {
                 tokio::task::spawn_blocking(move || roots.load().map(drop))
                     .await
                     .map_err(|error| TlsSetupError(error.to_string()))??;
-                Ok::<_, TlsSetupError>(Arc::new(Clients::new(&tls.config, &self.gates)))
+                Ok::<_, TlsSetupError>(Arc::new(Clients::new(
+                    &tls.config,
+                    &self.gates,
+                    &self.proxies,
+                )))
             })
             .await
             .cloned()
@@ -143,7 +156,11 @@ impl OutsideClient {
             });
         }
         let clients = self.clients(&mut request).await?;
-        exchange(clients.policed.request(plain_version(request)), to, limits).await
+        let response = match self.proxies.prepare(&mut request) {
+            true => clients.proxied.request(plain_version(request)),
+            false => clients.policed.request(plain_version(request)),
+        };
+        exchange(response, to, limits).await
     }
 
     /// Sends a request to the endpoint of a Service, wherever that is.
@@ -270,21 +287,23 @@ fn pooled<C: Connect + Clone>(connector: C) -> Client<C, Body> {
 }
 
 impl Clients {
-    fn new(tls: &ClientConfig, gates: &Gates) -> Self {
+    fn new(tls: &ClientConfig, gates: &Gates, proxies: &Proxies) -> Self {
         let mut policed = HttpConnector::new_with_resolver(PolicedResolver(GaiResolver::new()));
         policed.enforce_http(false);
         policed.set_nodelay(true);
         policed.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let policed = hyper_rustls::HttpsConnectorBuilder::new()
-            .with_tls_config(tls.clone())
-            .https_or_http()
-            .enable_http1()
-            .enable_http2()
-            .wrap_connector(Policed(policed, gates.clone()));
+        let https = || {
+            hyper_rustls::HttpsConnectorBuilder::new()
+                .with_tls_config(tls.clone())
+                .https_or_http()
+                .enable_http1()
+                .enable_http2()
+        };
         Self {
             trusted: EndpointClients::new(tls.clone()),
-            policed: pooled(policed),
-            pinned: pinned::client(tls, gates),
+            policed: pooled(https().wrap_connector(Policed(policed, gates.clone()))),
+            proxied: pooled(https().wrap_connector(proxies.clone())),
+            pinned: pinned::client(tls, gates, proxies),
         }
     }
 }
@@ -349,6 +368,7 @@ impl Service<Uri> for Policed {
         let gates = self.1.clone();
         Box::pin(async move {
             let stream = connecting.await?;
+            descriptors::admit(stream.inner(), Class::Application)?;
             if !gates.allow(stream.inner())? {
                 return Err(Forbidden(policy::OWN_ADDRESS).into());
             }

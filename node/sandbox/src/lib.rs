@@ -36,7 +36,6 @@ mod limits;
 mod message;
 mod plan;
 mod pool;
-pub mod resources;
 mod runtime;
 mod spec;
 mod state;

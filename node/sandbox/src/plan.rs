@@ -156,7 +156,7 @@ impl Machine {
     pub(crate) fn detect() -> Self {
         let read = |path: &str| std::fs::read_to_string(path).ok();
         Self {
-            memory_bytes: crate::resources::Memory::read().capacity,
+            memory_bytes: euston_platform::resources::Memory::read().capacity,
             max_maps: read("/proc/sys/vm/max_map_count")
                 .and_then(|text| text.trim().parse().ok())
                 .unwrap_or(65_530),

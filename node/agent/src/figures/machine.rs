@@ -1,6 +1,6 @@
 //! What the system counts for the machine and for this process. Agents that share a machine show the same.
 
-use euston_sandbox::resources::Memory;
+use euston_platform::resources::Memory;
 use euston_sandbox::{Recent, Window};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};

@@ -166,7 +166,7 @@ fn read(node: &Node) -> Readings {
         available: u64::MAX,
         capacity: u64::MAX,
     };
-    let machine = euston_sandbox::resources::Memory::read().available;
+    let machine = euston_platform::resources::Memory::read().available;
     let budget = node.runtime.memory_available();
     let memory = Reading {
         available: machine.min(budget),

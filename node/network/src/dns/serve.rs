@@ -3,6 +3,7 @@
 use super::message::{self, Answer, Message, Question};
 use super::zone::{self, Found, Says};
 use crate::PodNet;
+use crate::accept::ConnectionLimit;
 use rand::seq::SliceRandom;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -121,22 +122,17 @@ async fn datagrams(socket: Arc<UdpSocket>, names: Arc<Names>) {
 }
 
 async fn connections(listener: TcpListener, names: Arc<Names>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let limit = ConnectionLimit::new(CONNECTIONS_MAX);
     let mut clients = JoinSet::new();
-    // The semaphore is never closed.
-    while let Ok(place) = places.clone().acquire_owned().await {
+    loop {
+        let (stream, _, permit) = limit.accept(&listener).await;
         while clients.try_join_next().is_some() {}
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                let names = names.clone();
-                clients.spawn(async move {
-                    // Whoever breaks off has what it wanted.
-                    let _ = names.converse(stream).await;
-                    drop(place);
-                });
-            }
-            Err(_) => tokio::time::sleep(PAUSE).await,
-        }
+        let names = names.clone();
+        clients.spawn(async move {
+            // An error means that the client has disconnected.
+            let _ = names.converse(stream).await;
+            drop(permit);
+        });
     }
 }
 

@@ -5,6 +5,7 @@ use super::certs::Certificates;
 use super::forward::{Client, Connection};
 use super::routes::Routes;
 use crate::PodNet;
+use crate::accept::ConnectionLimit;
 use ahash::AHashMap;
 use euston_tls::Outward;
 use http::Request;
@@ -20,7 +21,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -39,8 +39,6 @@ const STREAMS_MAX: u32 = 250;
 const RESETS_MAX: usize = 64;
 /// How long connections may go on with what they are doing when the gateway closes.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
-/// How long `accept` rests after an error such as "too many open files", instead of spinning.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Ports that are tried behind the first, for several clusters on one machine.
 const NEXT_PORTS: u16 = 100;
 
@@ -118,7 +116,7 @@ struct Shared {
     routes: Arc<Routes>,
     tls: TlsAcceptor,
     tls_port: Option<u16>,
-    permits: Arc<Semaphore>,
+    limit: ConnectionLimit,
     crowd: Arc<Crowd>,
     stop: CancellationToken,
     tasks: TaskTracker,
@@ -154,15 +152,16 @@ impl Gateway {
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
         };
+        let limit = ConnectionLimit::new(config.connections_max);
         let shared = Arc::new(Shared {
             net,
             routes,
             tls: TlsAcceptor::from(Arc::new(tls)),
             tls_port: gateway.https,
-            permits: Arc::new(Semaphore::new(config.connections_max)),
+            limit: limit.clone(),
             crowd: Arc::new(Crowd {
                 // So that no single client can shut the others out.
-                each_max: config.connections_max.div_ceil(2),
+                each_max: limit.max().div_ceil(2),
                 counts: Mutex::default(),
             }),
             stop: gateway.stop.clone(),
@@ -198,15 +197,9 @@ impl Gateway {
 impl Shared {
     async fn accept(self: Arc<Self>, listener: TcpListener, tls: bool) {
         let accepting = async {
-            // The semaphore is never closed, so this ends only by cancellation.
-            while let Ok(permit) = self.permits.clone().acquire_owned().await {
-                let (stream, client) = match listener.accept().await {
-                    Ok((stream, peer)) => (stream, peer.ip().to_canonical()),
-                    Err(_) => {
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
-                        continue;
-                    }
-                };
+            loop {
+                let (stream, peer, permit) = self.limit.accept(&listener).await;
+                let client = peer.ip().to_canonical();
                 if let Some(place) = self.crowd.clone().enter(client) {
                     let connection = self
                         .clone()

@@ -1,8 +1,9 @@
 //! Clients for the endpoints of Services that are outside the cluster. Requests are addressed to the
 //! endpoint's IP address; its certificate may be for the requested host name or for that address.
 
+use super::connector::Tcp;
+use super::pooled;
 use super::trust::rejection;
-use super::{CONNECT_TIMEOUT, pooled};
 use crate::{Body, BoxError};
 use ahash::AHashMap;
 use futures::future::BoxFuture;
@@ -10,7 +11,6 @@ use http::Uri;
 use http::uri::Scheme;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
@@ -51,29 +51,28 @@ impl EndpointClients {
         client.clone()
     }
 
-    fn connector(&self, name: Option<ServerName<'static>>) -> HttpsConnector<HttpConnector> {
-        let mut http = HttpConnector::new();
-        http.enforce_http(false);
-        http.set_nodelay(true);
-        http.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    fn connector(&self, name: Option<ServerName<'static>>) -> HttpsConnector<Tcp> {
         let mut builder = HttpsConnectorBuilder::new()
             .with_tls_config(self.tls.clone())
             .https_or_http();
         if let Some(name) = name {
             builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name));
         }
-        builder.enable_http1().enable_http2().wrap_connector(http)
+        builder
+            .enable_http1()
+            .enable_http2()
+            .wrap_connector(Tcp::new())
     }
 }
 
 #[derive(Clone)]
 pub(super) struct Connector {
-    by_name: HttpsConnector<HttpConnector>,
-    by_address: HttpsConnector<HttpConnector>,
+    by_name: HttpsConnector<Tcp>,
+    by_address: HttpsConnector<Tcp>,
 }
 
 impl Service<Uri> for Connector {
-    type Response = <HttpsConnector<HttpConnector> as Service<Uri>>::Response;
+    type Response = <HttpsConnector<Tcp> as Service<Uri>>::Response;
     type Error = BoxError;
     type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
 

@@ -3,9 +3,11 @@
 //! A pool keeps connections by the authority of their URI. Here that carries the address too, so that no request
 //! travels on a connection to another address than the one that was allowed for it.
 
+use super::proxy::{self, Proxies};
 use super::{CONNECT_TIMEOUT, Forbidden, Limits, OutsideClient, exchange, plain_version, redirect};
 use crate::policy::Gates;
 use crate::{Body, SendError, policy};
+use euston_platform::descriptors::{self, Class};
 use futures::future::BoxFuture;
 use http::{Request, Response, Uri};
 use hyper_rustls::{HttpsConnector, ResolveServerName};
@@ -59,7 +61,7 @@ impl OutsideClient {
 
 /// Connects to the address that the authority carries.
 #[derive(Clone)]
-pub(super) struct Pinned(Gates);
+pub(super) struct Pinned(Gates, Proxies);
 
 impl Service<Uri> for Pinned {
     type Response = TokioIo<TcpStream>;
@@ -71,13 +73,19 @@ impl Service<Uri> for Pinned {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let gates = self.0.clone();
+        let Self(gates, proxies) = self.clone();
         Box::pin(async move {
-            let (_, ip) = uri.host().and_then(unpin).ok_or("no address is pinned")?;
+            let (host, ip) = uri.host().and_then(unpin).ok_or("no address is pinned")?;
             policy::outside(ip).map_err(Forbidden)?;
             let address = SocketAddr::new(ip, uri.port_u16().unwrap_or(80));
+            let scheme = uri.scheme_str().unwrap_or("http");
+            if let Some(proxy) = proxies.0.intercept(&format!("{scheme}://{host}").parse()?) {
+                // Also for plain HTTP: in absolute form, the proxy would choose the address.
+                return proxy::tunnel(&proxy, format!("{scheme}://{address}").parse()?).await;
+            }
             let stream =
                 tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+            descriptors::admit(&stream, Class::Application)?;
             if !gates.allow(&stream)? {
                 return Err(Forbidden(policy::OWN_ADDRESS).into());
             }
@@ -102,13 +110,14 @@ impl ResolveServerName for ByHost {
 pub(super) fn client(
     tls: &rustls::ClientConfig,
     gates: &Gates,
+    proxies: &Proxies,
 ) -> Client<HttpsConnector<Pinned>, Body> {
     let connector = hyper_rustls::HttpsConnectorBuilder::new()
         .with_tls_config(tls.clone())
         .https_or_http()
         .with_server_name_resolver(ByHost)
         .enable_http1()
-        .wrap_connector(Pinned(gates.clone()));
+        .wrap_connector(Pinned(gates.clone(), proxies.clone()));
     super::pooled(connector)
 }
 

@@ -7,6 +7,7 @@ use crate::activator::Stay;
 use crate::netpolicy::Peer;
 use crate::table::{Endpoint, InFlight, Place as Whereabouts, Scope, Service, Tried, Use};
 use crate::{Caller, PodNet, SendError, policy};
+use euston_platform::descriptors::{self, Class};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -414,6 +415,7 @@ impl PodNet {
                 return Err(io::Error::new(ErrorKind::TimedOut, why));
             }
         };
+        descriptors::admit(&socket, Class::Application)?;
         if !trusted && !self.outside().gates().allow(&socket)? {
             return Err(denied(policy::OWN_ADDRESS));
         }

@@ -7,6 +7,7 @@ use crate::netpolicy::Peer;
 use crate::table::{Scope, Service, Tried, Use};
 use crate::{Caller, PodNet, policy};
 use bytes::Bytes;
+use euston_platform::descriptors::{self, Class};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -364,12 +365,15 @@ async fn receive(socket: Option<&UdpSocket>, buffer: &mut [u8]) -> io::Result<(u
     }
 }
 
-async fn open(to: IpAddr) -> io::Result<UdpSocket> {
+/// A socket of the host for datagrams to `to`.
+pub(super) async fn open(to: IpAddr) -> io::Result<UdpSocket> {
     let any = match to {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
     };
-    UdpSocket::bind((any, 0)).await
+    let socket = UdpSocket::bind((any, 0)).await?;
+    descriptors::admit(&socket, Class::Application)?;
+    Ok(socket)
 }
 
 /// Whether an address is this host's own: a socket that is connected to one has it on both ends.

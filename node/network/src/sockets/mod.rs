@@ -46,7 +46,6 @@ use allowed::OpenFlows;
 use link::Links;
 use parking_lot::RwLock;
 use returns::Returns;
-use rustix::process::{Resource, getrlimit};
 use std::future::Future;
 use std::io;
 use std::net::IpAddr;
@@ -109,15 +108,11 @@ pub(crate) struct Pods {
 
 impl Default for Pods {
     fn default() -> Self {
-        let files = getrlimit(Resource::Nofile).current;
-        let files = files.map_or(usize::MAX, |files| {
-            usize::try_from(files).unwrap_or(usize::MAX)
-        });
         Self {
             ports: RwLock::default(),
             outside: AtomicUsize::new(0),
             // The others are for the node itself, and for the files of guests.
-            outside_max: files / 4,
+            outside_max: euston_platform::descriptors::limit() / 4,
         }
     }
 }

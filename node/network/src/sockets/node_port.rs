@@ -9,7 +9,7 @@ use crate::table::{Endpoint, Scope, Service, Tried, Use};
 use ahash::AHashMap;
 use bytes::Bytes;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::net::UdpSocket;
@@ -169,11 +169,7 @@ impl Port {
         if open.count() >= PROGRAMS_MAX {
             return Err(full());
         }
-        let any: IpAddr = match to {
-            SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-            SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-        };
-        let socket = UdpSocket::bind((any, 0)).await?;
+        let socket = super::datagrams::open(to.ip()).await?;
         socket.connect(to).await?;
         let socket = Arc::new(socket);
         if let Some(client) = self.clients.get_mut(&from) {

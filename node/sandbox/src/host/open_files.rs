@@ -4,7 +4,8 @@
 //! a connection nor write a log. wasmtime opens them, and bounds only what one sandbox has. So they are counted at calls
 //! to the file system: for the container, and for all of the node together.
 
-use rustix::process::{Resource, getrlimit};
+use euston_platform::descriptors::{self, Class};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use wasmtime::component::ResourceTable;
@@ -32,9 +33,7 @@ impl NodeFiles {
 
     /// With half of what this process may open.
     pub(crate) fn detect() -> Self {
-        let all = getrlimit(Resource::Nofile).current;
-        let all = all.map_or(usize::MAX, |all| usize::try_from(all).unwrap_or(usize::MAX));
-        Self::new(all / 2)
+        Self::new(descriptors::limit() / 2)
     }
 }
 
@@ -79,10 +78,21 @@ impl OpenFiles {
             self.calls_left -= 1;
             return None;
         }
-        let open = table.iter_mut().filter(|entry| entry.is::<Descriptor>());
-        let open = open.count();
+        let files = table
+            .iter_mut()
+            .filter_map(|entry| entry.downcast_ref::<Descriptor>());
+        let (open, highest) = files.fold((0, 0), |(open, highest), descriptor| {
+            let number = match descriptor {
+                Descriptor::File(file) => file.file.as_raw_fd(),
+                Descriptor::Dir(dir) => dir.dir.as_raw_fd(),
+            };
+            (open + 1, number.max(highest))
+        });
         self.calls_left = open / PART;
-        let why = self.count(open)?;
+        let why = self.count(open).or_else(|| {
+            let reserved = descriptors::admit(&highest, Class::Application).err()?;
+            Some(reserved.to_string())
+        })?;
         *table = ResourceTable::new();
         self.count(0);
         Some(why)

@@ -1,0 +1,4 @@
+//! The limits that the operating system sets for this process.
+
+pub mod descriptors;
+pub mod resources;
