@@ -68,6 +68,63 @@ async fn door(down: bool, request: Request, next: Next) -> Response {
 }
 
 #[tokio::test]
+async fn images_are_pulled_from_a_mirror_with_a_private_ca() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = Registry::open(dir.path()).unwrap();
+    let images = ImageClient::new(kube::Client::new(registry.router(), "default"));
+    let wasm = std::fs::read(guest("counter.wasm")).unwrap();
+    images
+        .push("cache/team/counter:v1", wasm.into())
+        .await
+        .unwrap();
+    let identity = test_support::Identity::new(&["127.0.0.1"]);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mirror = format!(
+        "127.0.0.1:1=https://{}/cache",
+        listener.local_addr().unwrap()
+    );
+    let tls = Arc::new(crate::outbound::server_config(&identity));
+    let serving = euston_tls::serve(
+        listener,
+        tls,
+        registry.router(),
+        Default::default(),
+        Default::default(),
+    );
+    let _serving = AbortOnDropHandle::new(tokio::spawn(serving));
+    let ca = dir.path().join("ca.pem");
+    std::fs::write(&ca, &identity.ca).unwrap();
+
+    let mirrors = [
+        "--registry-mirror",
+        "*=http://127.0.0.1:1",
+        "--registry-mirror",
+        &mirror,
+    ];
+    for (more, expect) in [
+        (&["--registry-ca", ca.to_str().unwrap()][..], "Succeeded"),
+        (&[], "UnknownIssuer"),
+    ] {
+        let cluster = Cluster::start(&[&mirrors, more].concat());
+        let pods: Api<Pod> = Api::default_namespaced(cluster.client().await);
+        let container =
+            json!({"name": "main", "image": "127.0.0.1:1/team/counter:v1", "args": ["1"]});
+        let pod = json!({"metadata": {"name": "a"}, "spec": {"restartPolicy": "Never", "containers": [container]}});
+        pods.create(
+            &PostParams::default(),
+            &serde_json::from_value(pod).unwrap(),
+        )
+        .await
+        .unwrap();
+        until(expect, async || {
+            let state = state(&pods.get("a").await.unwrap());
+            state.contains(expect).then_some(()).ok_or(state)
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn private_images_run_for_pods_that_have_the_secret() {
     let cluster = Cluster::start(&[]);
     let client = cluster.client().await;

@@ -45,17 +45,17 @@ async fn run(client: &kube::Client, name: &str, mut container: Value) -> String 
     .await
 }
 
+pub fn server_config(identity: &Identity) -> ServerConfig {
+    let chain = vec![PemObject::from_pem_slice(identity.certificate.as_bytes()).unwrap()];
+    let key = PemObject::from_pem_slice(identity.key.as_bytes()).unwrap();
+    let config = ServerConfig::builder().with_no_client_auth();
+    config.with_single_cert(chain, key).unwrap()
+}
+
 /// Starts an HTTPS server with a certificate for `subject` behind the Service `name`, and returns its CA.
 async fn serve(client: &kube::Client, name: &str, subject: &str) -> String {
     let identity = Identity::new(&[subject]);
-    let chain = vec![PemObject::from_pem_slice(identity.certificate.as_bytes()).unwrap()];
-    let key = PemObject::from_pem_slice(identity.key.as_bytes()).unwrap();
-    let acceptor = TlsAcceptor::from(Arc::new(
-        ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(chain, key)
-            .unwrap(),
-    ));
+    let acceptor = TlsAcceptor::from(Arc::new(server_config(&identity)));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {

@@ -4,10 +4,14 @@
 mod backup;
 mod certificates;
 mod comeback;
+mod compat;
 mod failure;
+mod limits;
 mod members;
 mod outage;
 mod partition;
+mod proxy;
+mod settings;
 mod traffic;
 
 use std::io::{BufRead, BufReader};
@@ -36,8 +40,12 @@ struct Machine {
 
 impl Machine {
     fn start(args: &[&str]) -> Self {
-        let mut child = Command::new(binary())
-            .args(args)
+        Self::spawn(Command::new(binary()).args(args))
+    }
+
+    /// Starts `command`, which runs a server or an agent in its own process.
+    fn spawn(command: &mut Command) -> Self {
+        let mut child = command
             .args(["--eviction-hard", EVICTION, "-o", "json"])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -58,7 +66,7 @@ impl Machine {
             },
             Err(error) => {
                 let _ = child.kill();
-                panic!("euston {args:?} is not up: {error}");
+                panic!("{command:?} is not up: {error}");
             }
         }
     }
@@ -144,6 +152,29 @@ impl Site {
         }
         args.extend(more);
         Machine::start(&args)
+    }
+
+    /// The command for `euston ROLE` with the name, address and data directory of machine `number`.
+    fn command(&self, role: &str, name: &str, number: u8) -> Command {
+        let mut command = Command::new(binary());
+        command.args([role, "--name", name, "--address", &self.address(number)]);
+        command.arg("--data-dir").arg(self.data(name));
+        command
+    }
+
+    /// Pushes a guest as `hello:v1`, and returns its URL on the first server once it responds.
+    async fn serve_guest(&self, client: &kube::Client, file: &str) -> String {
+        self.ask("s1", &["image", "push", &guest(file), "hello:v1"]);
+        let deployments = Api::default_namespaced(client.clone());
+        deployments
+            .create(&PostParams::default(), &deployment("hello", 1))
+            .await
+            .unwrap();
+        crate::web::node_port(client, "hello", 30_080).await;
+        let url = format!("http://{}:30080/", self.address(1));
+        let probe = format!("{url}?header=host");
+        until("the guest responds", || crate::web::get_once(&probe)).await;
+        url
     }
 
     /// The agent `wN`, which knows the server 1.

@@ -233,6 +233,34 @@ fn keyring(entries: &[(&str, &str)]) -> Keyring {
 }
 
 #[tokio::test]
+async fn a_mirror_has_its_own_credentials_and_the_origin_is_the_fallback() {
+    let (origin, mirror) = (site(Manner::Basic).await, site(Manner::Basic).await);
+    let mirrors = vec![
+        format!("{}=http://{}", origin.address, mirror.address)
+            .parse()
+            .unwrap(),
+    ];
+    let settings = euston_images::RegistrySettings {
+        mirrors,
+        ..Default::default()
+    };
+    let puller = Puller::new(None, Vec::new()).with_registries(settings);
+    let image = format!("{}/team/app:v1", origin.address).parse().unwrap();
+    let pulls_with_login_of = async |site: &Site| {
+        let keyring = keyring(&[(&site.address.to_string(), "user:secret")]);
+        puller.find("pull image", &image, &keyring).await.is_ok()
+    };
+    mirror.plain_image().await;
+    assert!(pulls_with_login_of(&mirror).await);
+    assert!(
+        !pulls_with_login_of(&origin).await,
+        "the mirror got the origin's password"
+    );
+    origin.plain_image().await;
+    assert!(pulls_with_login_of(&origin).await);
+}
+
+#[tokio::test]
 async fn registries_learn_who_asks_in_the_way_they_want() {
     let nobody = keyring(&[]);
     for (manner, needs_password) in [

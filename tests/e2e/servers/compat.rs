@@ -1,0 +1,80 @@
+//! Data that released versions stored. `tests/compat/make-fixture.sh` writes the fixtures; format 1 is that of commit
+//! 2145b01f.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use euston_tests::wait::until;
+use http_body_util::{BodyExt, Empty};
+use serde_json::Value;
+
+use super::{Machine, Site};
+use crate::web;
+
+fn unpack(site: &Site) {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/format-1.tar.gz");
+    let archive = flate2::read::GzDecoder::new(File::open(archive).unwrap());
+    tar::Archive::new(archive).unpack(site.dir.path()).unwrap();
+}
+
+async fn serves_everything(site: &Site) -> Machine {
+    let server = site.server(1, None, &["--ingress-http", "8080"]);
+    let (client, address) = (server.client().await, site.address(1));
+    let oven = http::Request::get("/apis/example.com/v1/namespaces/default/ovens/big");
+    let oven: Value = client
+        .request(oven.body(Vec::new()).unwrap())
+        .await
+        .unwrap();
+    assert_eq!(oven["spec"]["degrees"], 180);
+    let mut kv = std::process::Command::new(crate::cluster::binary());
+    kv.args(["kv", "get", "cookies", "--kubeconfig"])
+        .arg(site.kubeconfig("s1"));
+    assert_eq!(kv.output().unwrap().stdout, b"41");
+
+    let url = format!("http://{address}:30080/");
+    let greeting = until("the Deployment responds", || web::get_once(&url)).await;
+    assert!(greeting.contains("cardamom"), "{greeting}");
+    until("the Knative Service responds", async || {
+        let request = http::Request::get(format!("http://{address}:8080/"))
+            .header("host", "hello.default.localhost");
+        let response = web::client()
+            .request(request.body(Empty::new()).unwrap())
+            .await;
+        let body = response.map_err(|e| e.to_string())?.collect().await;
+        let text = format!("{:?}", body.map_err(|e| e.to_string())?.to_bytes());
+        text.contains("knative").then_some(()).ok_or(text)
+    })
+    .await;
+    server
+}
+
+#[tokio::test]
+async fn a_data_directory_of_format_1_opens_whole() {
+    let site = Site::new(74);
+    unpack(&site);
+    fs::rename(site.data("data"), site.data("s1")).unwrap();
+    let _server = serves_everything(&site).await;
+    let url = format!("http://{}:30081/file?path=/data/note", site.address(1));
+    assert_eq!(
+        until("the volume is read", || web::get_once(&url)).await,
+        "kept"
+    );
+}
+
+#[tokio::test]
+async fn a_snapshot_of_format_1_restores_whole() {
+    let site = Site::new(75);
+    unpack(&site);
+    let mut restore = std::process::Command::new(crate::cluster::binary());
+    restore
+        .args(["snapshot", "restore", "--name", "s1"])
+        .arg(site.data("snapshot.db"));
+    let restored = restore
+        .arg("--data-dir")
+        .arg(site.data("s1"))
+        .output()
+        .unwrap();
+    assert!(restored.status.success(), "{restored:?}");
+    fs::rename(site.data("data/images"), site.data("s1/images")).unwrap();
+    serves_everything(&site).await;
+}
