@@ -1,0 +1,218 @@
+"""Three servers and two agents, each on a host of its own, with the workloads that a run observes."""
+
+import base64
+import http.client
+import json
+import os
+import re
+import ssl
+import subprocess
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from network import Network, address, run
+
+HERE = Path(__file__).resolve().parent
+GUESTS = HERE.parent.parent / "wasm-examples" / "dist"
+NODE_PORT = 30080
+REPLICAS = 5
+FENCED_REPLICAS = 3
+CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
+PODS = "/api/v1/namespaces/default/pods"
+REQUEST_ERRORS = (OSError, http.client.HTTPException)
+
+
+class Failure(Exception):
+    """The cluster broke a guarantee, or did not recover."""
+
+
+@dataclass(eq=False)
+class Machine:
+    name: str
+    host: int
+    directory: Path
+    process: subprocess.Popen[bytes] | None = None
+    # A load balancer's health checks would route clients away from it.
+    down: bool = False
+
+    @property
+    def is_server(self) -> bool:
+        return self.name.startswith("s")
+
+    def signal(self, number: int) -> None:
+        assert self.process is not None
+        self.process.send_signal(number)
+
+    def stop(self, number: int) -> None:
+        assert self.process is not None
+        self.process.send_signal(number)
+        self.process.wait(120)
+        self.process = None
+
+    def slow_fsync(self, seconds: float) -> None:
+        self.directory.with_suffix(".fsync").write_text(str(round(seconds * 1000)))
+
+
+def wait_for(what: str, problem: Callable[[], str | None], timeout: float = 180) -> None:
+    deadline = time.monotonic() + timeout
+    while True:
+        try:
+            state = problem()
+        except REQUEST_ERRORS as error:
+            state = repr(error)
+        if state is None:
+            return
+        if time.monotonic() > deadline:
+            raise Failure(f"no {what} after {timeout:.0f} s: {state}")
+        time.sleep(0.5)
+
+
+def is_ready(item: Any) -> bool:
+    conditions = item.get("status", {}).get("conditions", [])
+    ready = any(c["type"] == "Ready" and c["status"] == "True" for c in conditions)
+    return ready and "deletionTimestamp" not in item["metadata"]
+
+
+class Cluster:
+    def __init__(self, binary: Path, directory: Path) -> None:
+        self.directory = directory
+        names = ["s1", "s2", "s3", "w1", "w2"]
+        self.machines = [Machine(name, host, directory / name) for host, name in enumerate(names, 2)]
+        self.servers = self.machines[:3]
+        self.network = Network(machine.host for machine in self.machines)
+        run("cc", "-shared", "-fPIC", "-Wall", "-Werror", "-o", f"{directory}/slow_fsync.so", f"{HERE}/slow_fsync.c")
+        self.start(self.servers[0], binary)
+        token = directory / "s1" / "tokens" / "agent"
+        wait_for("first server", lambda: None if token.exists() else "no token")
+        self._tls = self._admin_tls()
+        for count, machine in enumerate(self.machines[1:], 2):
+            self.start(machine, binary)
+            wait_for(f"node {machine.name}", lambda: self._unready("/api/v1/nodes", count))
+        for guest in ["hello", "counter"]:
+            run(str(binary), "image", "push", f"{GUESTS}/{guest}.wasm", f"{guest}:v1", *self.kubeconfig())
+        for path, manifest in workloads():
+            status, body = self.request(self.servers[0], "POST", path, manifest)
+            if status != 201:
+                raise Failure(f"POST {path}: {status} {body}")
+        self.converge()
+
+    def kubeconfig(self) -> list[str]:
+        return ["--kubeconfig", f"{self.directory}/s1/kubeconfig"]
+
+    def start(self, machine: Machine, binary: Path) -> None:
+        role = "server" if machine.is_server else "agent"
+        command = [str(binary), role, "-v", "--name", machine.name, "--address", address(machine.host)]
+        command += ["--data-dir", str(machine.directory), "--eviction-hard", ""]
+        if machine.name != "s1":
+            command += ["--join" if machine.is_server else "--server", f"https://{address(self.servers[0].host)}:6443"]
+            command += ["--token", f"{self.directory}/s1/tokens/{role}"]
+        environment = {
+            **os.environ,
+            "LD_PRELOAD": f"{self.directory}/slow_fsync.so",
+            "FSYNC_DELAY_FILE": str(machine.directory.with_suffix(".fsync")),
+        }
+        with machine.directory.with_suffix(".log").open("ab") as log:
+            command = [*self.network.enter(machine.host), *command]
+            machine.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+
+    def request(self, server: Machine, method: str, path: str, body: object = None) -> tuple[int, Any]:
+        connection = http.client.HTTPSConnection(address(server.host), 6443, timeout=20, context=self._tls)
+        try:
+            kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+            connection.request(method, path, None if body is None else json.dumps(body), {"content-type": kind})
+            response = connection.getresponse()
+            text = response.read()
+            return response.status, json.loads(text) if text.startswith(b"{") else text
+        finally:
+            connection.close()
+
+    def items(self, path: str, server: Machine | None = None) -> list[Any]:
+        status, body = self.request(server or self.servers[0], "GET", path)
+        if status != 200:
+            raise http.client.HTTPException(f"GET {path}: {status} {body}")
+        return list(body["items"])
+
+    def converge(self) -> None:
+        """Waits until every server serves reads, every node and pod is Ready, and every node port responds."""
+
+        def problem() -> str | None:
+            for machine in self.machines:
+                if machine.process is not None and machine.process.poll() is not None:
+                    raise Failure(f"{machine.name} exited with {machine.process.returncode}")
+            for server in self.servers:
+                self.items("/api/v1/namespaces", server)
+            pods = {pod["metadata"]["name"] for pod in self.items(PODS)}
+            if lost := {f"bare-{machine.name}" for machine in self.machines} - pods:
+                raise Failure(f"bare pods were destroyed: {lost}")
+            failed = [machine.name for machine in self.machines if get_application(machine) != 200]
+            return (
+                self._unready("/api/v1/nodes", len(self.machines))
+                or self._unready(PODS, REPLICAS + FENCED_REPLICAS + len(self.machines))
+                or (f"the node port fails on {failed}" if failed else None)
+            )
+
+        wait_for("recovery", problem)
+        for machine in self.machines:
+            machine.down = False
+
+    def pods(self) -> dict[str, tuple[str, str]]:
+        """Each pod's name and node, by UID."""
+        found: dict[str, tuple[str, str]] = {}
+
+        def read() -> None:
+            for pod in self.items(PODS):
+                found[pod["metadata"]["uid"]] = (pod["metadata"]["name"], pod["spec"].get("nodeName", ""))
+
+        wait_for("list of pods", read)
+        return found
+
+    def _unready(self, path: str, count: int) -> str | None:
+        items = self.items(path)
+        names = [item["metadata"]["name"] for item in items if not is_ready(item)]
+        return f"{path} has {len(items)} of {count} items; not Ready: {names}" if names or len(items) != count else None
+
+    def _admin_tls(self) -> ssl.SSLContext:
+        kubeconfig = (self.directory / "s1" / "kubeconfig").read_text()
+        fields = re.findall(r"([a-z-]+)-data\W+([\w+/=]+)", kubeconfig)
+        pem = {name: base64.b64decode(value).decode() for name, value in fields}
+        identity = self.directory / "admin.pem"
+        identity.write_text(pem["client-certificate"] + pem["client-key"])
+        tls = ssl.create_default_context(cadata=pem["certificate-authority"])
+        tls.load_cert_chain(identity)
+        return tls
+
+
+def get_application(machine: Machine) -> int:
+    connection = http.client.HTTPConnection(address(machine.host), NODE_PORT, timeout=10)
+    try:
+        connection.request("GET", "/")
+        response = connection.getresponse()
+        response.read()
+        return response.status
+    finally:
+        connection.close()
+
+
+def workloads() -> list[tuple[str, object]]:
+    """A Deployment behind a node port, a StatefulSet whose pods log every 20 ms, and a bare pod on each node."""
+    hello = {"name": "main", "image": "hello:v1", "ports": [{"containerPort": 80}]}
+    counter = {"name": "main", "image": "counter:v1", "args": ["100000000", "20"]}
+
+    def replicated(name: str, replicas: int, container: object) -> object:
+        template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}}
+        spec = {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template}
+        return {"metadata": {"name": name}, "spec": spec}
+
+    service = {"type": "NodePort", "selector": {"app": "web"}, "ports": [{"port": 80, "nodePort": NODE_PORT}]}
+    return [
+        ("/apis/apps/v1/namespaces/default/deployments", replicated("web", REPLICAS, hello)),
+        ("/apis/apps/v1/namespaces/default/statefulsets", replicated("fenced", FENCED_REPLICAS, counter)),
+        ("/api/v1/namespaces/default/services", {"metadata": {"name": "web"}, "spec": service}),
+        *(
+            (PODS, {"metadata": {"name": f"bare-{node}"}, "spec": {"nodeName": node, "containers": [hello]}})
+            for node in ["s1", "s2", "s3", "w1", "w2"]
+        ),
+    ]
