@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use rustls::client::{WantsClientCert, WebPkiServerVerifier};
+use rustls::client::{Resumption, WantsClientCert, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
 
 use crate::identity::certificates;
+use crate::resolvers::{ClientVerifier, CurrentKey, ServerVerifier};
 use crate::trust::Anybody;
-use crate::{Identity, TlsError};
+use crate::{Identity, Renewable, TlsError, Trust};
 
 /// Whether a server insists on a client certificate. A certificate that is shown and does not
 /// verify ends the handshake in both cases.
@@ -55,7 +56,14 @@ pub(crate) fn server_verifier(ca_pem: &str) -> Result<Arc<WebPkiServerVerifier>,
         .map_err(|e| TlsError::unusable("the CA certificate", e))
 }
 
-/// The server's side: clients are checked against `ca_pem`; ALPN offers h2, then http/1.1.
+/// The replaceable bundle that `ca_pem` is a version of, if `identity` is renewable and has one.
+fn replaceable(ca_pem: &str, identity: Option<&Identity>) -> Option<Trust> {
+    let trust = Renewable::find(identity?)?.trust().clone();
+    trust.was(ca_pem).then_some(trust)
+}
+
+/// The server's side: clients are checked against `ca_pem`; ALPN offers h2, then http/1.1. With a [`Renewable`]
+/// identity, each handshake uses the present certificate and bundle.
 ///
 /// # Errors
 /// When a PEM text is not usable, or key and certificate do not belong together.
@@ -64,24 +72,37 @@ pub fn server_config(
     identity: &Identity,
     auth: ClientAuth,
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let failed = |source| TlsError::Config {
+        what: "the server",
+        source,
+    };
+    let verifier = match replaceable(ca_pem, Some(identity)) {
+        Some(trust) => Arc::new(ClientVerifier(trust, auth)),
+        None => client_verifier(ca_pem, auth)?,
+    };
+    let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(|source| TlsError::Config {
-            what: "the server",
-            source,
-        })?
-        .with_client_cert_verifier(client_verifier(ca_pem, auth)?)
-        .with_single_cert(identity.chain()?, identity.key()?)
-        .map_err(|source| TlsError::Config {
-            what: "the server",
-            source,
-        })?;
+        .map_err(failed)?
+        .with_client_cert_verifier(verifier);
+    let mut config = match Renewable::find(identity) {
+        Some(renewable) => {
+            let mut config = builder.with_cert_resolver(Arc::new(CurrentKey(renewable)));
+            // A resumed session skips verification, and would outlive its certificate and its CA.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+            config
+        }
+        None => builder
+            .with_single_cert(identity.chain()?, identity.key()?)
+            .map_err(failed)?,
+    };
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }
 
 /// The client's side: the server must chain to `ca_pem`; `identity` is shown where it asks.
-/// ALPN is left empty, for the connector on top sets it.
+/// ALPN is left empty, for the connector on top sets it. With a [`Renewable`] identity, each handshake uses the
+/// present certificate and bundle.
 ///
 /// # Errors
 /// When a PEM text is not usable, or key and certificate do not belong together.
@@ -91,8 +112,13 @@ pub fn client_config(ca_pem: &str, identity: Option<&Identity>) -> Result<Client
         .map_err(|source| TlsError::Config {
             what: "the client",
             source,
-        })?
-        .with_root_certificates(roots(ca_pem)?);
+        })?;
+    let builder = match replaceable(ca_pem, identity) {
+        Some(trust) => builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(ServerVerifier(trust))),
+        None => builder.with_root_certificates(roots(ca_pem)?),
+    };
     shown(builder, identity)
 }
 
@@ -113,6 +139,12 @@ fn shown(
     builder: ConfigBuilder<ClientConfig, WantsClientCert>,
     identity: Option<&Identity>,
 ) -> Result<ClientConfig, TlsError> {
+    if let Some(renewable) = identity.and_then(Renewable::find) {
+        let mut config = builder.with_client_cert_resolver(Arc::new(CurrentKey(renewable)));
+        // A resumed session would keep the previous certificate.
+        config.resumption = Resumption::disabled();
+        return Ok(config);
+    }
     match identity {
         Some(id) => builder
             .with_client_auth_cert(id.chain()?, id.key()?)

@@ -72,6 +72,16 @@ pub fn write(path: &Path, text: &str, access: Access) -> Result<(), TlsError> {
         .map_err(io("sync", dir))
 }
 
+/// Removes a file durably, if it exists.
+pub(crate) fn remove(path: &Path) -> Result<(), TlsError> {
+    match fs::remove_file(path) {
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed
+            .and_then(|()| File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all())
+            .map_err(io("remove", path)),
+    }
+}
+
 /// Creates the folder that keys live in, readable by its owner alone.
 pub(crate) fn create_dir(dir: &Path) -> Result<(), TlsError> {
     if dir.as_os_str().is_empty() || dir.is_dir() {

@@ -22,12 +22,16 @@ impl Fingerprint {
     pub fn of_ca(ca_pem: &str) -> Result<Self, TlsError> {
         let what = "the CA certificate";
         match certificates(ca_pem, what)?.as_slice() {
-            [certificate] => Ok(Self(Sha256::digest(certificate).into())),
+            [certificate] => Ok(Self::of_der(certificate)),
             several => Err(TlsError::unusable(
                 what,
                 format!("there are {} certificates where one belongs", several.len()),
             )),
         }
+    }
+
+    pub(crate) fn of_der(der: &[u8]) -> Self {
+        Self(Sha256::digest(der).into())
     }
 }
 

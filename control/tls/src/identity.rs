@@ -3,13 +3,16 @@
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::TlsError;
 use crate::files::{self, Access};
+use crate::{Certificate, TlsError};
+
+/// Between certificate and key in `NAME.next`.
+const SEPARATOR: &str = "# key\n";
 
 /// A certificate chain with its private key, both in PEM.
 #[derive(Clone)]
@@ -34,6 +37,15 @@ impl Identity {
     /// # Errors
     /// When a file exists and cannot be read.
     pub fn load(dir: &Path, name: &str) -> Result<Option<Self>, TlsError> {
+        // Left by a crash between the replacement of the key and that of the certificate.
+        if let Some(both) = files::read(&dir.join(format!("{name}.next")))?
+            && let Some((cert_pem, key_pem)) = both.split_once(SEPARATOR)
+        {
+            return Ok(Some(Self {
+                cert_pem: cert_pem.to_owned(),
+                key_pem: key_pem.to_owned(),
+            }));
+        }
         let cert = files::read(&dir.join(format!("{name}.crt")))?;
         let key = files::read(&dir.join(format!("{name}.key")))?;
         Ok(cert
@@ -41,21 +53,20 @@ impl Identity {
             .map(|(cert_pem, key_pem)| Self { cert_pem, key_pem }))
     }
 
-    /// Writes `NAME.crt` and `NAME.key` (mode 0600) into `dir`, each atomically.
+    /// Writes `NAME.crt` and `NAME.key` (mode 0600) into `dir`. After a crash, [`load`](Self::load) returns either
+    /// the old pair or the new one.
     ///
     /// # Errors
     /// When the folder or a file cannot be written.
     pub fn save(&self, dir: &Path, name: &str) -> Result<(), TlsError> {
-        files::write(
-            &dir.join(format!("{name}.key")),
-            &self.key_pem,
-            Access::Owner,
-        )?;
-        files::write(
-            &dir.join(format!("{name}.crt")),
-            &self.cert_pem,
-            Access::Everyone,
-        )
+        let path = |extension: &str| dir.join(format!("{name}.{extension}"));
+        if path("crt").exists() {
+            let both = format!("{}{SEPARATOR}{}", self.cert_pem, self.key_pem);
+            files::write(&path("next"), &both, Access::Owner)?;
+        }
+        files::write(&path("key"), &self.key_pem, Access::Owner)?;
+        files::write(&path("crt"), &self.cert_pem, Access::Everyone)?;
+        files::remove(&path("next"))
     }
 
     /// From when to when the certificate is valid.
@@ -63,15 +74,8 @@ impl Identity {
     /// # Errors
     /// When the PEM holds no readable certificate.
     pub fn validity(&self) -> Result<(SystemTime, SystemTime), TlsError> {
-        let chain = self.chain()?;
-        let (_, certificate) = x509_parser::parse_x509_certificate(&chain[0])
-            .map_err(|e| TlsError::unusable("the certificate", e))?;
-        let validity = certificate.validity();
-        let time = |at: x509_parser::time::ASN1Time| {
-            let seconds = u64::try_from(at.timestamp()).unwrap_or_default();
-            SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)
-        };
-        Ok((time(validity.not_before), time(validity.not_after)))
+        let certificate = Certificate::parse(&self.cert_pem)?;
+        Ok((certificate.not_before, certificate.not_after))
     }
 
     /// The names and addresses that the certificate is good for as a server.
@@ -121,7 +125,7 @@ pub(crate) fn certificates(
 
 /// The subject alternative names of a certificate. Only DNS names and IP addresses are known, as only
 /// those are ever issued.
-fn alternative_names(der: &[u8]) -> Result<Vec<String>, TlsError> {
+pub(crate) fn alternative_names(der: &[u8]) -> Result<Vec<String>, TlsError> {
     use x509_parser::extensions::GeneralName;
     let unusable = |why: String| TlsError::unusable("the certificate", why);
     let (_, certificate) =
@@ -156,6 +160,14 @@ pub struct PeerCertificate(Arc<[u8]>);
 impl PeerCertificate {
     pub(crate) fn new(der: &[u8]) -> Self {
         Self(der.into())
+    }
+
+    /// The parsed certificate.
+    ///
+    /// # Errors
+    /// When it is malformed.
+    pub fn parse(&self) -> Result<Certificate, TlsError> {
+        Certificate::from_der(self.0.to_vec().into())
     }
 
     /// The names and addresses that the certificate is good for as a server.

@@ -4,9 +4,11 @@
 //! certificate says: the subject's common name is the user, its organizations are the groups, as
 //! in <https://kubernetes.io/docs/reference/access-authn-authz/authentication/#x509-client-certificates>.
 //! [`serve`] puts that into every request as a [`PeerIdentity`]; [`HttpsClient`] is the other end.
+//! Both ends follow the replacement of a [`Renewable`] identity and of its [`Trust`] bundle.
 
 mod activity;
 mod authority;
+mod certificate;
 mod client;
 mod config;
 mod csr;
@@ -14,23 +16,29 @@ mod error;
 pub mod files;
 mod fingerprint;
 mod identity;
+mod metrics;
 mod outward;
 mod peers;
+mod renewable;
 mod request;
+mod resolvers;
 mod rest;
 mod serve;
 mod throwaway;
 mod trust;
 
-pub use authority::{Authority, loopback_sans};
+pub use authority::{Authority, Phase, Rotation, loopback_sans};
+pub use certificate::Certificate;
 pub use client::{ClientBody, H2_CONNECTION_WINDOW, H2_STREAM_WINDOW, HttpsClient, SendError};
 pub use config::{ClientAuth, client_config, server_config};
 pub use csr::SigningRequest;
 pub use error::{TlsError, chain};
 pub use fingerprint::Fingerprint;
 pub use identity::{Identity, PeerCertificate, PeerIdentity};
+pub use metrics::expiry_metrics;
 pub use outward::Outward;
+pub use renewable::{Renewable, Trust};
 pub use request::{RequestedSubject, read_bundle, read_request};
 pub use serve::{ServeLimits, serve};
 pub use throwaway::throwaway;
-pub use trust::{FetchCaError, fetch_ca};
+pub use trust::{FetchCaError, fetch_ca, fetch_successor_ca};

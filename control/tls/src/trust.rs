@@ -14,9 +14,9 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::Fingerprint;
 use crate::config::provider;
 use crate::error::chain;
+use crate::{Certificate, Fingerprint};
 
 /// For the whole exchange: one small answer from a machine that is near.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,6 +81,28 @@ pub async fn fetch_ca(
         });
     }
     Ok(pem)
+}
+
+/// Asks `server` for its CA certificate at `ca_path`, and returns its PEM if the history at `history_path` proves
+/// that it [succeeds](Certificate::succeeds) the CA with the fingerprint `former`. The connections are not verified,
+/// as in [`fetch_ca`].
+pub async fn fetch_successor_ca(
+    server: &str,
+    (ca_path, history_path): (&str, &str),
+    former: Fingerprint,
+) -> Option<String> {
+    let get = async |path: &str| {
+        let fetched = tokio::time::timeout(FETCH_TIMEOUT, fetch(server, path)).await;
+        fetched.ok()?.ok()
+    };
+    // In this order: a history is never older than the CA that was read before it.
+    let pem = get(ca_path).await?;
+    let history = Certificate::parse_all(&get(history_path).await?).ok()?;
+    let former = history.iter().find(|ca| ca.fingerprint() == former)?;
+    match &Certificate::parse_all(&pem).ok()?[..] {
+        [ca] if ca.succeeds(former, &history) => Some(pem),
+        _ => None,
+    }
 }
 
 async fn fetch(

@@ -3,6 +3,9 @@
 // clippy.toml exempts test functions; these are their helpers.
 #![allow(clippy::unwrap_used)]
 
+#[path = "mtls/renewal.rs"]
+mod renewal;
+
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
