@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use euston_agent::{AgentConfig, Heartbeat};
 use euston_join::client::{AgentJoin, JOIN_PATIENCE, Renewal, join_agent, keep_current};
+use euston_tls::{Renewable, Trust};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +31,8 @@ pub(super) async fn join(
         patience: JOIN_PATIENCE,
     };
     let joined = join_agent(&join).await?;
+    // Before any TLS configuration is built from it. The configurations keep it alive.
+    let _renewable = Renewable::new(&joined.identity, Trust::new(&joined.ca_pem)?)?;
     let (client, servers) = euston_client::connect(
         joined.servers.clone(),
         &joined.ca_pem,

@@ -3,13 +3,9 @@
 use std::net::IpAddr;
 
 use anyhow::Context;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use euston_agent::{Agent, AgentConfig, Heartbeat};
 use euston_sandbox::Runtime;
-use euston_tls::Identity;
 use kube::Client;
-use kube::config::{AuthInfo, Config};
 
 use crate::args::DevArgs;
 use crate::node;
@@ -67,7 +63,8 @@ fn config(
     let address = IpAddr::V4(DevArgs::node_address(number));
     let identity = pki.node(&place.pki(), &name, &name, address)?;
     let authority = &pki.authority;
-    let client = client(url, authority.ca_pem(), &identity)?;
+    let (client, _) =
+        euston_client::connect(vec![url.parse()?], authority.ca_pem(), Some(&identity))?;
     let data_dir = place.node(&name);
     let heartbeat = Heartbeat::to(url.to_owned(), &identity);
     let mut config = AgentConfig::new(
@@ -83,22 +80,6 @@ fn config(
     Ok(config)
 }
 
-/// A client of the API server at `url` that shows `identity`.
-fn client(url: &str, ca_pem: &str, identity: &Identity) -> anyhow::Result<Client> {
-    let mut config = Config::new(url.parse()?);
-    let ca = ca_pem
-        .lines()
-        .filter(|l| !l.starts_with("-----"))
-        .collect::<String>();
-    config.root_cert = Some(vec![STANDARD.decode(ca)?]);
-    config.auth_info = AuthInfo {
-        client_certificate_data: Some(STANDARD.encode(&identity.cert_pem)),
-        client_key_data: Some(STANDARD.encode(&identity.key_pem).into()),
-        ..AuthInfo::default()
-    };
-    Ok(Client::try_from(config)?)
-}
-
 /// Waits until each node is registered and Ready.
 ///
 /// # Errors
@@ -106,25 +87,4 @@ fn client(url: &str, ca_pem: &str, identity: &Identity) -> anyhow::Result<Client
 pub(crate) async fn all_ready(client: &Client, nodes: u8) -> anyhow::Result<()> {
     let waits = (1..=nodes).map(|number| async move { node::ready(client, &name(number)).await });
     futures::future::try_join_all(waits).await.map(|_| ())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_client_is_made_from_certificates() {
-        let dir = tempfile::tempdir().unwrap();
-        let authority = euston_tls::Authority::load_or_create(dir.path()).unwrap();
-        let identity = authority
-            .issue_client("system:node:n", &["system:nodes"])
-            .unwrap();
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap();
-        runtime.block_on(async {
-            client("https://127.0.0.1:6443", authority.ca_pem(), &identity).unwrap();
-        });
-    }
 }

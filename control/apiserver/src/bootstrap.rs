@@ -67,6 +67,7 @@ async fn for_others(registry: &Registry, needed: &Basics) -> Result<()> {
     let Some(ca_pem) = &needed.front_proxy else {
         return Ok(());
     };
+    let ca_pem = euston_tls::Trust::latest(ca_pem);
     let list = |text: &str| json!([text]).to_string();
     let mut data = BTreeMap::from([
         ("client-ca-file".to_owned(), ca_pem.clone()),

@@ -10,7 +10,7 @@
 //! - a server with the CA's key, and a place in the group of servers (a [`Group`]).
 //!
 //! What is decided about either is in `plan.rs`, without I/O. Once in, a machine needs no token again:
-//! it goes on with what it has stored, and renews its certificate before that ends.
+//! it goes on with what it has stored, and renews its certificate before that ends, or afterwards with its node's secret.
 
 mod claim;
 pub mod client;

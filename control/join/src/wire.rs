@@ -8,6 +8,12 @@ use crate::group::{GroupId, Member};
 
 /// The CA certificate, PEM; for anybody.
 pub const CA_PATH: &str = "/euston/v1/ca";
+/// Former CA certificates and their endorsements, PEM; public.
+pub(crate) const CA_HISTORY_PATH: &str = "/euston/v1/ca/history";
+/// [`TrustResponse`]; public.
+pub(crate) const TRUST_PATH: &str = "/euston/v1/trust";
+/// [`RecoverRequest`] to [`RenewResponse`].
+pub(crate) const RECOVER_PATH: &str = "/euston/v1/recover";
 /// [`AgentRequest`] to [`AgentResponse`].
 pub(crate) const JOIN_AGENT_PATH: &str = "/euston/v1/join/agent";
 /// [`ServerRequest`] to [`ServerResponse`].
@@ -60,6 +66,8 @@ pub(crate) struct ServerRequest {
 pub(crate) struct ServerResponse {
     pub(crate) ca: String,
     pub(crate) ca_key: String,
+    #[serde(default)]
+    pub(crate) ca_history: String,
     pub(crate) cluster_id: GroupId,
     pub(crate) member_id: GroupId,
     pub(crate) members: Vec<Member>,
@@ -71,6 +79,26 @@ pub(crate) struct ServerResponse {
 pub(crate) struct RenewRequest {
     pub(crate) node_secret: String,
     pub(crate) csr: String,
+}
+
+/// A renewal for a node whose certificate is no longer accepted in a handshake.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct RecoverRequest {
+    /// Its last certificate, which supplies the node's name and addresses.
+    pub(crate) certificate: String,
+    pub(crate) node_secret: String,
+    pub(crate) csr: String,
+}
+
+/// The CAs of the cluster, in PEM.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct TrustResponse {
+    /// The CAs to trust.
+    pub(crate) bundle: String,
+    /// A node certificate that none of these issued is to be renewed.
+    pub(crate) issuers: String,
 }
 
 /// Its new one.

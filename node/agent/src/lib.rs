@@ -152,7 +152,10 @@ impl Agent {
                 config.insecure_registries.clone(),
             )
             .with_registries(config.registries.clone())
-            .with_cluster_hosts(servers, &config.ca_pem),
+            .with_changing_cluster_hosts(servers, {
+                let ca_pem = config.ca_pem.clone();
+                Arc::new(move || euston_tls::Trust::latest(&ca_pem))
+            }),
         )
         .map_err(data_dir)?;
         let tls =

@@ -1,6 +1,8 @@
 //! The node's own API: container logs and streams for the API server, requests from pods of other
 //! nodes.
 
+pub(crate) mod certificates;
+
 use crate::demand;
 use crate::figures;
 use crate::logs::format::Stream;
@@ -48,6 +50,7 @@ pub(crate) fn router(node: Arc<Node>, manager: Manager) -> Router {
         .merge(remote::routes())
         .merge(figures::routes())
         .merge(demand::routes())
+        .merge(certificates::routes())
         .with_state(Api {
             node,
             manager,

@@ -28,7 +28,7 @@ pub fn names_server(host: &str, server_url: &str) -> bool {
 #[derive(Clone)]
 pub(super) struct ClusterHosts {
     pub(super) server_urls: Arc<dyn Fn() -> Vec<String> + Send + Sync>,
-    pub(super) ca_pem: Arc<str>,
+    pub(super) ca_pem: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
 impl ClusterHosts {
@@ -41,7 +41,8 @@ impl ClusterHosts {
     /// Whether `host` has a certificate from the cluster's CA, as other servers and load balancer
     /// names do. The request carries no credentials.
     pub(super) async fn has_cluster_certificate(&self, host: &str) -> bool {
-        let roots = CertificateDer::pem_slice_iter(self.ca_pem.as_bytes()).flatten();
+        let ca_pem = (self.ca_pem)();
+        let roots = CertificateDer::pem_slice_iter(ca_pem.as_bytes()).flatten();
         let Ok(builder) = client_builder(roots.collect()) else {
             return false;
         };

@@ -59,9 +59,20 @@ impl Puller {
         server_urls: Arc<dyn Fn() -> Vec<String> + Send + Sync>,
         ca_pem: &str,
     ) -> Self {
+        let ca_pem = ca_pem.to_owned();
+        self.with_changing_cluster_hosts(server_urls, Arc::new(move || ca_pem.clone()))
+    }
+
+    /// As [`with_cluster_hosts`](Self::with_cluster_hosts), for a CA that may be rotated.
+    #[must_use]
+    pub fn with_changing_cluster_hosts(
+        self,
+        server_urls: Arc<dyn Fn() -> Vec<String> + Send + Sync>,
+        ca_pem: Arc<dyn Fn() -> String + Send + Sync>,
+    ) -> Self {
         let cluster_hosts = Some(ClusterHosts {
             server_urls,
-            ca_pem: ca_pem.into(),
+            ca_pem,
         });
         Self {
             cluster_hosts,

@@ -5,13 +5,17 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use euston_client::{ServerAddress, connect};
-use euston_tls::{Identity, SigningRequest};
+use euston_tls::{Fingerprint, Identity, SigningRequest};
+use tokio::time::timeout;
 
 use super::JoinError;
 use super::contact::{ask, learn_ca};
 use super::stored::{IDENTITY, Stored, same_cluster, union};
 use crate::token::{JoinToken, Role};
 use crate::wire::{AgentRequest, AgentResponse, JOIN_AGENT_PATH};
+
+/// How long a node that has joined before waits for a server at start.
+const QUICK_ATTEMPT: Duration = Duration::from_secs(3);
 
 /// A worker that wants to be part of a cluster.
 #[derive(Clone, Debug)]
@@ -42,8 +46,8 @@ pub struct JoinedAgent {
     pub servers: Vec<ServerAddress>,
 }
 
-/// Starts as the node that is stored in `join.dir`; joins with the token where nothing is stored, or what is
-/// stored is over, or not for these addresses.
+/// Starts as the node that is stored in `join.dir`, which needs no server; [`keep_current`](super::keep_current)
+/// replaces an expired certificate. Joins with the token where nothing is stored for these addresses.
 ///
 /// # Errors
 /// See [`JoinError`].
@@ -51,14 +55,27 @@ pub async fn join_agent(join: &AgentJoin) -> Result<JoinedAgent, JoinError> {
     let stored = Stored(&join.dir);
     let known_ca = stored.ca()?;
     if let Some(ca_pem) = &known_ca {
-        same_cluster(&join.name, &join.dir, ca_pem, join.token.as_ref())?;
+        let known = stored.known_cas()?;
+        let same = same_cluster(&join.name, &join.dir, ca_pem, join.token.as_ref(), |ca| {
+            known.contains(&ca)
+        });
+        if same.is_err() && !is_for_successor(join, &known).await? {
+            same?;
+        }
     }
-    let needs_token = match (&known_ca, stored.identity()?) {
+    let needs_token = match (known_ca, stored.identity()?) {
         (Some(ca_pem), Some(identity)) => match usable(join, &identity)? {
             Ok(()) => {
+                // Servers of the first release replace an expired certificate only for a token.
+                if let Some(token) = &join.token
+                    && identity.validity()?.1 <= SystemTime::now()
+                    && let Ok(Ok(joined)) = timeout(QUICK_ATTEMPT, enroll(join, token)).await
+                {
+                    return Ok(joined);
+                }
                 return Ok(JoinedAgent {
                     identity,
-                    ca_pem: ca_pem.clone(),
+                    ca_pem,
                     servers: union(&join.servers, &stored.servers()?),
                 });
             }
@@ -74,6 +91,31 @@ pub async fn join_agent(join: &AgentJoin) -> Result<JoinedAgent, JoinError> {
         });
     };
     tracing::info!(node = %join.name, why = %needs_token, "joining the cluster");
+    enroll(join, token).await
+}
+
+/// Whether the token names a CA of this cluster that the node has not seen, as after a rotation that it missed.
+async fn is_for_successor(join: &AgentJoin, known: &[Fingerprint]) -> Result<bool, JoinError> {
+    let stored = Stored(&join.dir);
+    let (Some(token), Some(&own)) = (&join.token, known.first()) else {
+        return Ok(false);
+    };
+    let servers = union(&join.servers, &stored.servers()?);
+    let same_ca = async {
+        let of_token = learn_ca(&servers, token.ca, Duration::ZERO).await.ok()?;
+        let of_node = learn_ca(&servers, own, Duration::ZERO).await.ok()?;
+        (of_token == of_node).then_some(())
+    };
+    let is_same = matches!(timeout(QUICK_ATTEMPT, same_ca).await, Ok(Some(())));
+    if is_same {
+        stored.remember_cas(Some(token.ca))?;
+    }
+    Ok(is_same)
+}
+
+/// Gets a certificate with the token, and stores it.
+async fn enroll(join: &AgentJoin, token: &JoinToken) -> Result<JoinedAgent, JoinError> {
+    let stored = Stored(&join.dir);
     let servers = union(&join.servers, &stored.servers()?);
     let ca_pem = learn_ca(&servers, token.ca, join.patience).await?;
     let (client, _) = connect(servers.clone(), &ca_pem, None)?;
@@ -95,6 +137,9 @@ pub async fn join_agent(join: &AgentJoin) -> Result<JoinedAgent, JoinError> {
         .map(|url| url.parse())
         .collect::<Result<Vec<ServerAddress>, _>>()?;
     stored.save_servers(&learnt)?;
+    if Fingerprint::of_ca(&ca_pem)? != token.ca {
+        stored.remember_cas(Some(token.ca))?;
+    }
     stored.save_ca(&ca_pem)?;
     identity.save(&join.dir, IDENTITY)?;
     Ok(JoinedAgent {
@@ -104,7 +149,7 @@ pub async fn join_agent(join: &AgentJoin) -> Result<JoinedAgent, JoinError> {
     })
 }
 
-/// Whether a stored identity is this node's and still good; else why not. Another node's is an error, since
+/// Whether a stored identity is this node's and for its addresses; else why not. Another node's is an error, since
 /// joining anew in its folder would take over its secret too.
 fn usable(join: &AgentJoin, identity: &Identity) -> Result<Result<(), String>, JoinError> {
     let subject = identity.subject()?.common_name;
@@ -114,10 +159,6 @@ fn usable(join: &AgentJoin, identity: &Identity) -> Result<Result<(), String>, J
             dir: join.dir.display().to_string(),
             why: format!("belongs to {subject:?}"),
         });
-    }
-    let (_, end) = identity.validity()?;
-    if end <= SystemTime::now() {
-        return Ok(Err("its certificate has ended".to_owned()));
     }
     let names = identity.names()?;
     let missing = join.addresses.iter().map(IpAddr::to_string);

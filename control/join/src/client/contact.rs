@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use euston_client::{Backoff, ServerAddress, errors};
-use euston_tls::{FetchCaError, Fingerprint, fetch_ca};
+use euston_tls::{FetchCaError, Fingerprint, fetch_ca, fetch_successor_ca};
 use http::{Method, Request, header};
 use kube::Client;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::JoinError;
-use crate::wire::CA_PATH;
+use crate::wire::{CA_HISTORY_PATH, CA_PATH};
 
 /// How long a machine may try to get in: servers that start together are there in seconds, and a supervisor
 /// can try again after that.
@@ -20,7 +20,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// For one attempt; the service's own limit is 30 s.
 const ATTEMPT: Duration = Duration::from_secs(35);
 
-/// The certificate of the CA that has the fingerprint, from the first server that shows it.
+/// The certificate of the CA that has the fingerprint or succeeds it, from the first server that shows it.
 pub(super) async fn learn_ca(
     servers: &[ServerAddress],
     ca: Fingerprint,
@@ -37,7 +37,14 @@ pub(super) async fn learn_ca(
         for server in servers {
             match fetch_ca(&server.to_string(), CA_PATH, ca).await {
                 Ok(pem) => return Ok(pem),
-                Err(e) => failures.push(e),
+                Err(e) => {
+                    if matches!(e, FetchCaError::WrongCa { .. })
+                        && let Some(pem) = successor_ca(server, ca).await
+                    {
+                        return Ok(pem);
+                    }
+                    failures.push(e);
+                }
             }
         }
         let wrong_everywhere = failures
@@ -49,6 +56,11 @@ pub(super) async fn learn_ca(
         }
         tokio::time::sleep(pause.next_delay()).await;
     }
+}
+
+/// The CA of `server`, if rotations lead to it from the CA with the fingerprint `former`.
+pub(super) async fn successor_ca(server: &ServerAddress, former: Fingerprint) -> Option<String> {
+    fetch_successor_ca(&server.to_string(), (CA_PATH, CA_HISTORY_PATH), former).await
 }
 
 /// Sends a request until some server takes it. A refusal is final, anything else is tried again: all of

@@ -4,24 +4,29 @@
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use euston_client::{Backoff, ServerAddress, Servers};
-use euston_tls::{Identity, SigningRequest};
+use euston_client::{Backoff, ServerAddress, Servers, connect};
+use euston_tls::{Certificate, Identity, Renewable, SigningRequest, Trust};
 use http::Method;
 use kube::Client;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::JoinError;
-use super::contact::{Failure, once};
+use super::contact::{Failure, once, successor_ca};
 use super::stored::{IDENTITY, Stored};
-use crate::wire::{Addresses, RENEW_PATH, RenewRequest, RenewResponse, SERVERS_PATH};
+use crate::wire::{
+    Addresses, RECOVER_PATH, RENEW_PATH, RecoverRequest, RenewRequest, RenewResponse, SERVERS_PATH,
+    TRUST_PATH, TrustResponse,
+};
 
-/// How often the servers are asked for. New servers join while the others still serve, so that a minute is
-/// early enough.
+/// How often the servers and the CAs are fetched. New servers join while the others still serve, and a CA rotation
+/// wakes the node, so that a minute is early enough.
 const REFRESH: Duration = Duration::from_secs(60);
-/// Between attempts to renew. There are months for it: nobody needs to hurry.
-const FIRST_PAUSE: Duration = Duration::from_secs(10);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60 * 60);
+/// How often the certificate is compared with the wall clock. Timers do not notice a suspend or a clock that was set.
+const CLOCK_CHECK: Duration = Duration::from_secs(5);
+/// After the first failure; the pause grows to [`REFRESH`].
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
 /// What an agent needs to stay in the cluster.
 pub struct Renewal {
@@ -44,63 +49,148 @@ impl std::fmt::Debug for Renewal {
     }
 }
 
-/// Renews the node's certificate when a third of its life is left, and follows which servers there are, until
-/// `shutdown`. Failures are logged and tried again.
+/// Renews the node's certificate when a third of its life is left or its CA is replaced, and follows the cluster's
+/// servers and CAs, until `shutdown`. If the identity is [`Renewable`], every connection of the process uses the
+/// results. Failures are logged and tried again.
 pub async fn keep_current(renewal: Renewal, shutdown: CancellationToken) {
-    shutdown.run_until_cancelled(run(renewal)).await;
+    match renewable(&renewal) {
+        Ok(own) => drop(shutdown.run_until_cancelled(run(renewal, own)).await),
+        Err(why) => tracing::error!(%why, "the node's certificate will not be renewed"),
+    }
 }
 
-async fn run(renewal: Renewal) {
-    let mut pause = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
-    let mut refresh = tokio::time::interval(REFRESH);
-    refresh.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut retry_at = tokio::time::Instant::now();
+fn renewable(renewal: &Renewal) -> Result<Renewable, JoinError> {
+    if let Some(found) = Renewable::find(&renewal.identity.borrow()) {
+        return Ok(found);
+    }
+    let stored = Stored(&renewal.dir);
+    let (ca_pem, identity) = stored.ca()?.zip(stored.identity()?).ok_or_else(|| {
+        JoinError::Answer(format!("{} holds no certificate", renewal.dir.display()))
+    })?;
+    Ok(Renewable::new(&identity, Trust::new(&ca_pem)?)?)
+}
+
+async fn run(renewal: Renewal, own: Renewable) {
+    let mut pause = Backoff::new(FIRST_PAUSE, REFRESH);
+    let (mut next, mut forced, mut was_due) = (Instant::now(), false, false);
     loop {
-        refresh.tick().await;
-        if let Err(why) = follow_servers(&renewal).await {
-            tracing::debug!(%why, "cannot ask for the servers");
+        let due = is_due(&renewal.identity.borrow(), None);
+        if Instant::now() >= next || (due && !was_due) {
+            next = match refresh(&renewal, &own, &mut forced).await {
+                true => {
+                    pause.reset();
+                    Instant::now() + REFRESH
+                }
+                false => Instant::now() + pause.next_delay(),
+            };
         }
-        if tokio::time::Instant::now() < retry_at || !is_due(&renewal.identity.borrow()) {
-            continue;
-        }
-        match renew(&renewal).await {
-            Ok(()) => pause.reset(),
-            Err(why) => {
-                tracing::warn!(%why, "the node's certificate was not renewed; trying again");
-                retry_at = tokio::time::Instant::now() + pause.next_delay();
+        was_due = due;
+        tokio::select! {
+            () = tokio::time::sleep_until(next.min(Instant::now() + CLOCK_CHECK)) => {}
+            force = own.check_requested() => {
+                forced |= force;
+                next = Instant::now();
             }
         }
     }
 }
 
-/// Whether a third or less is left. One that cannot be read is no good either.
-fn is_due(identity: &Identity) -> bool {
-    match identity.validity() {
-        Ok((from, to)) => third_is_left(from, to, SystemTime::now()),
-        Err(_) => true,
+/// Returns whether everything is up to date. Clears `forced` once the certificate is renewed.
+async fn refresh(renewal: &Renewal, own: &Renewable, forced: &mut bool) -> bool {
+    let followed = follow_trust(renewal, own.trust()).await;
+    if let Err(why) = &followed {
+        tracing::debug!(%why, "cannot fetch the cluster's CAs");
     }
+    let issuers = followed.as_ref().ok().and_then(Option::as_deref);
+    let due = || is_due(&renewal.identity.borrow(), issuers);
+    if *forced || due() {
+        match renew(renewal, own).await {
+            Ok(()) => *forced = false,
+            Err(why) => {
+                tracing::warn!(%why, "the node's certificate was not renewed; trying again")
+            }
+        }
+    }
+    if let Err(why) = follow_servers(renewal).await {
+        tracing::debug!(%why, "cannot ask for the servers");
+    }
+    followed.is_ok() && !*forced && !due()
 }
 
-fn third_is_left(from: SystemTime, to: SystemTime, now: SystemTime) -> bool {
-    let life = to.duration_since(from).unwrap_or_default();
-    let left = to.duration_since(now).unwrap_or_default();
-    left <= life / 3
+/// Whether the certificate is old, unreadable, or issued by none of `issuers`.
+fn is_due(identity: &Identity, issuers: Option<&[Certificate]>) -> bool {
+    let Ok(own) = Certificate::parse(&identity.cert_pem) else {
+        return true;
+    };
+    own.is_due(SystemTime::now())
+        || issuers.is_some_and(|issuers| !issuers.iter().any(|ca| own.is_issued_by(ca)))
 }
 
-async fn renew(renewal: &Renewal) -> Result<(), JoinError> {
-    let stored = Stored(&renewal.dir);
+/// Adopts the cluster's trust bundle. Returns the CAs that may have issued the node's certificate, or `None` if the
+/// server is too old to say.
+async fn follow_trust(
+    renewal: &Renewal,
+    trust: &Trust,
+) -> Result<Option<Vec<Certificate>>, JoinError> {
+    let fetch = async |client: &Client| {
+        once::<(), TrustResponse>(client, Method::GET, TRUST_PATH, None).await
+    };
+    let mut response = fetch(&renewal.client).await;
+    if let Err(Failure::Passing(_)) = response {
+        // The handshake may have failed over this node's certificate, or over a rotation that it missed.
+        let mut ca_pem = trust.pem();
+        let oldest = Certificate::parse(&ca_pem)?.fingerprint();
+        for server in renewal.servers.list() {
+            if let Some(successor) = successor_ca(&server, oldest).await {
+                ca_pem = successor;
+                break;
+            }
+        }
+        response = fetch(&connect(renewal.servers.list(), &ca_pem, None)?.0).await;
+    }
+    let TrustResponse { bundle, issuers } = match response {
+        Ok(response) => response,
+        Err(Failure::Final(_)) => return Ok(None),
+        Err(Failure::Passing(why)) => return Err(JoinError::Answer(why)),
+    };
+    if bundle != trust.pem() {
+        // Checked before it is stored, and stored before the node reports that it has it.
+        Trust::new(&bundle)?;
+        let stored = Stored(&renewal.dir);
+        stored.remember_cas(None)?;
+        stored.save_ca(&bundle)?;
+        trust.replace(&bundle)?;
+        tracing::info!("the cluster's CA bundle has changed");
+    }
+    Ok(Some(Certificate::parse_all(&issuers)?))
+}
+
+async fn renew(renewal: &Renewal, own: &Renewable) -> Result<(), JoinError> {
     let key = SigningRequest::new()?;
     let request = RenewRequest {
-        node_secret: stored.node_secret()?.to_string(),
+        node_secret: Stored(&renewal.dir).node_secret()?.to_string(),
         csr: key.csr_pem.clone(),
     };
-    let answer: RenewResponse = once(&renewal.client, Method::POST, RENEW_PATH, Some(&request))
-        .await
-        .map_err(|e| JoinError::Refused(e.message()))?;
-    let identity = key.complete(answer.certificate)?;
-    // Used only once it is stored: what is stored must be as good as what is shown.
-    identity.save(&renewal.dir, IDENTITY)?;
+    let response = match once(&renewal.client, Method::POST, RENEW_PATH, Some(&request)).await {
+        Err(Failure::Passing(_)) => {
+            let request = RecoverRequest {
+                certificate: own.current().cert_pem,
+                node_secret: request.node_secret,
+                csr: request.csr,
+            };
+            let (anonymous, _) = connect(renewal.servers.list(), &own.trust().pem(), None)?;
+            once(&anonymous, Method::POST, RECOVER_PATH, Some(&request)).await
+        }
+        response => response,
+    };
+    let response: RenewResponse = response.map_err(|e| JoinError::Refused(e.message()))?;
+    let identity = key.complete(response.certificate)?;
+    own.replace(&identity)?;
     renewal.servers.set_identity(&identity)?;
+    // A full disk must not take the node out of the cluster: the stored certificate can be recovered later.
+    if let Err(error) = identity.save(&renewal.dir, IDENTITY) {
+        tracing::warn!(%error, "the node's renewed certificate is in use but was not stored");
+    }
     renewal.identity.send_replace(identity);
     tracing::info!("the node's certificate was renewed");
     Ok(())
@@ -123,23 +213,4 @@ async fn follow_servers(renewal: &Renewal) -> Result<(), JoinError> {
     tracing::info!(?servers, "the cluster's servers have changed");
     renewal.servers.set(servers);
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_certificate_is_renewed_in_the_last_third_of_its_life() {
-        let at = |s| SystemTime::UNIX_EPOCH + Duration::from_secs(s);
-        for (now, expect) in [
-            (0, false),
-            (100, false),
-            (399, false),
-            (400, true),
-            (900, true),
-        ] {
-            assert_eq!(third_is_left(at(100), at(550), at(now)), expect, "{now}");
-        }
-    }
 }

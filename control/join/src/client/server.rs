@@ -66,12 +66,20 @@ struct Place {
 /// See [`JoinError`].
 pub async fn join_server(join: &ServerJoin) -> Result<JoinedServer, JoinError> {
     if let Some(place) = load(join)? {
+        if !Authority::exists(&join.dir) {
+            return Err(JoinError::OtherData {
+                name: join.name.clone(),
+                dir: join.dir.display().to_string(),
+                why: "has joined a cluster, but its CA (ca.crt and ca.key) is missing".to_owned(),
+            });
+        }
         let authority = Authority::load_or_create(&join.dir)?;
         same_cluster(
             &join.name,
             &join.dir,
             authority.ca_pem(),
             join.token.as_ref(),
+            |ca| authority.is_known_as(ca),
         )?;
         return Ok(JoinedServer {
             authority,
@@ -109,7 +117,8 @@ pub async fn join_server(join: &ServerJoin) -> Result<JoinedServer, JoinError> {
             "the server gave another CA certificate than it began with".to_owned(),
         ));
     }
-    let authority = Authority::import(&join.dir, &answer.ca, &answer.ca_key)?;
+    let authority =
+        Authority::import_with_history(&join.dir, &answer.ca, &answer.ca_key, &answer.ca_history)?;
     let place = Place {
         name: join.name.clone(),
         peer_url: join.peer_url.clone(),

@@ -1,16 +1,20 @@
 //! What a machine keeps of its joining, in a folder that its owner alone can read.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use euston_client::ServerAddress;
 use euston_tls::files::{self, Access};
-use euston_tls::{Fingerprint, Identity, TlsError};
+use euston_tls::{Certificate, Fingerprint, Identity, TlsError};
 
 use super::JoinError;
 use crate::secret::Secret;
 
 /// The name under which [`Identity::save`] keeps certificate and key.
 pub(super) const IDENTITY: &str = "node";
+
+/// Fingerprints, one on a line.
+const FORMER_CAS: &str = "ca.former";
 
 /// An agent's folder.
 pub(super) struct Stored<'a>(pub(super) &'a Path);
@@ -26,6 +30,26 @@ impl Stored<'_> {
 
     pub(super) fn save_ca(&self, pem: &str) -> Result<(), TlsError> {
         files::write(&self.path("ca.crt"), pem, Access::Everyone)
+    }
+
+    /// The fingerprints of the CAs that this cluster has or had: its tokens name one of them.
+    pub(super) fn known_cas(&self) -> Result<Vec<Fingerprint>, TlsError> {
+        let mut known = Vec::new();
+        if let Some(pem) = self.ca()? {
+            let bundle = Certificate::parse_all(&pem)?;
+            known.extend(bundle.iter().map(Certificate::fingerprint));
+        }
+        let former = files::read(&self.path(FORMER_CAS))?.unwrap_or_default();
+        known.extend(former.lines().filter_map(|l| l.parse::<Fingerprint>().ok()));
+        Ok(known)
+    }
+
+    /// Keeps `more` and all known CAs in [`known_cas`](Self::known_cas) when the bundle changes.
+    pub(super) fn remember_cas(&self, more: Option<Fingerprint>) -> Result<(), TlsError> {
+        let known = self.known_cas()?.into_iter().chain(more);
+        let lines: BTreeSet<String> = known.map(|ca| format!("{ca}\n")).collect();
+        let text: String = lines.into_iter().collect();
+        files::write(&self.path(FORMER_CAS), &text, Access::Everyone)
     }
 
     pub(super) fn identity(&self) -> Result<Option<Identity>, TlsError> {
@@ -64,10 +88,11 @@ pub(super) fn same_cluster(
     dir: &Path,
     stored_ca: &str,
     token: Option<&crate::JoinToken>,
+    is_known: impl Fn(Fingerprint) -> bool,
 ) -> Result<(), JoinError> {
-    let stored = Fingerprint::of_ca(stored_ca)?;
+    let stored = Certificate::parse(stored_ca)?.fingerprint();
     match token {
-        Some(token) if token.ca != stored => Err(JoinError::OtherData {
+        Some(token) if !is_known(token.ca) => Err(JoinError::OtherData {
             name: name.to_owned(),
             dir: dir.display().to_string(),
             why: format!(

@@ -1,11 +1,12 @@
 //! Workers: letting them in, renewing their certificates, telling them where the servers are.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
-use euston_tls::{Authority, PeerCertificate, TlsError};
+use euston_tls::{Authority, Certificate, PeerCertificate, PeerIdentity, Phase, TlsError};
 use http::header;
 
 use super::{Inner, from, peer, read};
@@ -14,7 +15,11 @@ use crate::group::Member;
 use crate::plan;
 use crate::refusal::{Refusal, Result};
 use crate::secret::Secret;
-use crate::wire::{Addresses, AgentRequest, AgentResponse, RenewRequest, RenewResponse};
+use crate::token::Role;
+use crate::wire::{
+    Addresses, AgentRequest, AgentResponse, RecoverRequest, RenewRequest, RenewResponse,
+    TrustResponse,
+};
 
 const NODES: &str = "system:nodes";
 const NODE_PREFIX: &str = "system:node:";
@@ -22,7 +27,24 @@ const NODE_PREFIX: &str = "system:node:";
 /// The CA's certificate, for somebody who knows its fingerprint.
 pub(super) async fn ca(State(inner): State<Arc<Inner>>) -> Response {
     let kind = [(header::CONTENT_TYPE, "application/x-pem-file")];
-    (kind, inner.authority.ca_pem().to_owned()).into_response()
+    (kind, inner.authority.serving_ca_pem()).into_response()
+}
+
+/// The proof that the CA succeeds former ones, for a machine that only knows one of those.
+pub(super) async fn ca_history(State(inner): State<Arc<Inner>>) -> Response {
+    let kind = [(header::CONTENT_TYPE, "application/x-pem-file")];
+    (kind, inner.authority.history()).into_response()
+}
+
+pub(super) async fn trust(State(inner): State<Arc<Inner>>) -> Json<TrustResponse> {
+    let authority = &inner.authority;
+    let bundle = authority.trust().pem();
+    // Until this server signs with the new CA, both are accepted: a node may have renewed at a server that does.
+    let issuers = match authority.rotation() {
+        Some(rotation) if rotation.phase >= Phase::Servers => authority.serving_ca_pem(),
+        _ => bundle.clone(),
+    };
+    Json(TrustResponse { bundle, issuers })
 }
 
 pub(super) async fn join(
@@ -64,12 +86,7 @@ pub(super) async fn renew(
 ) -> Result<Json<RenewResponse>> {
     let from = from(&request);
     let peer = peer(&request)?.clone();
-    let is_node = peer.organizations == [NODES];
-    let Some(node) = peer
-        .common_name
-        .strip_prefix(NODE_PREFIX)
-        .filter(|_| is_node)
-    else {
+    let Some(node) = node_name(&peer) else {
         return Err(Refusal::forbidden(format!(
             "{:?} is no node, and only nodes' certificates are renewed here; servers sign their own",
             peer.common_name
@@ -95,6 +112,64 @@ pub(super) async fn renew(
             Err(why)
         }
     }
+}
+
+/// A new certificate for a node whose own has expired or was issued by a former CA. The node's secret authenticates
+/// it, and the old certificate limits the names.
+pub(super) async fn recover(
+    State(inner): State<Arc<Inner>>,
+    request: Request,
+) -> Result<Json<RenewResponse>> {
+    let from = from(&request);
+    let asked: RecoverRequest = read(request).await?;
+    if !inner.wrong_tokens.may_try(Instant::now()) {
+        return Err(Refusal::too_many(
+            "there were too many wrong credentials just now; try again in a second",
+        ));
+    }
+    let recovered = async {
+        let (node, names) = recovered_names(&inner, &asked.certificate).await?;
+        claim::check(&inner.client, &node, &node_secret(&asked.node_secret)?).await?;
+        inner.wrong_tokens.right();
+        let certificate = sign(&inner.authority, &asked.csr, &node, &names)?;
+        tracing::info!(%node, %from, "a node's certificate was replaced, authenticated by its secret");
+        Ok(Json(RenewResponse { certificate }))
+    };
+    let refused = |why: &Refusal| tracing::warn!(%from, why = %why.message, "a node's certificate was not replaced");
+    recovered.await.inspect_err(refused)
+}
+
+/// The node that a certificate of this cluster is for, and its names.
+async fn recovered_names(inner: &Inner, pem: &str) -> Result<(String, Vec<String>)> {
+    let old = Certificate::parse(pem).map_err(|e| Refusal::bad_request(e.to_string()))?;
+    let is_issued_in = |cas: &str| {
+        let cas = Certificate::parse_all(cas).unwrap_or_default();
+        cas.iter().any(|ca| old.is_issued_by(ca))
+    };
+    let is_trusted = is_issued_in(&inner.authority.trust().pem());
+    let subject = old.identity();
+    let node = subject.as_ref().and_then(node_name);
+    let Some(node) = node.filter(|_| is_trusted || is_issued_in(&inner.authority.history())) else {
+        return Err(Refusal::forbidden(
+            "the certificate is not that of a node of this cluster",
+        ));
+    };
+    let names = old
+        .names()
+        .map_err(|e| Refusal::bad_request(e.to_string()))?;
+    if is_trusted {
+        return Ok((node.to_owned(), names));
+    }
+    // A former CA's key may have leaked, so its certificates grant no more than an agent token does.
+    let addresses: Vec<_> = names.iter().filter_map(|name| name.parse().ok()).collect();
+    let members = inner.group.members().await?;
+    let names = plan::node_names(node, &addresses, Role::Agent, &members)?;
+    Ok((node.to_owned(), names))
+}
+
+fn node_name(peer: &PeerIdentity) -> Option<&str> {
+    let name = peer.common_name.strip_prefix(NODE_PREFIX);
+    name.filter(|_| peer.organizations == [NODES])
 }
 
 /// Where the API is reached: for nodes, whose list grows old.

@@ -84,6 +84,9 @@ impl JoinService {
         let member = format!("{}/{{member}}", wire::MEMBERS_PATH);
         Router::new()
             .route(wire::CA_PATH, get(agent::ca))
+            .route(wire::CA_HISTORY_PATH, get(agent::ca_history))
+            .route(wire::TRUST_PATH, get(agent::trust))
+            .route(wire::RECOVER_PATH, post(agent::recover))
             .route(wire::JOIN_AGENT_PATH, post(agent::join))
             .route(wire::RENEW_PATH, post(agent::renew))
             .route(wire::SERVERS_PATH, get(agent::servers))

@@ -40,12 +40,18 @@ async fn admit(inner: &Inner, asked: &ServerRequest) -> Result<ServerResponse> {
              one that does"
         )));
     }
+    if inner.authority.rotation().is_some() {
+        return Err(Refusal::conflict(
+            "a CA rotation is in progress; complete it with `euston certificate rotate-ca finish`, then join",
+        ));
+    }
     let peer_url = plan::peer_url(&asked.peer_url)?;
     let member_id = take_place(inner, &asked.name, &peer_url).await?;
     tracing::info!(server = %asked.name, %token, "a token was used");
     Ok(ServerResponse {
-        ca: inner.authority.ca_pem().to_owned(),
+        ca: inner.authority.serving_ca_pem(),
         ca_key: inner.authority.key_pem(),
+        ca_history: inner.authority.history(),
         cluster_id: inner.group.cluster_id(),
         member_id,
         members: inner.group.members().await?,

@@ -273,3 +273,57 @@ async fn who_was_given_up_or_is_no_node_gets_no_new_certificate() {
         .unwrap();
     assert_eq!(ask(client(&joined), secret).await, 403);
 }
+
+#[tokio::test]
+async fn a_certificate_is_recovered_only_with_its_own_node_secret() {
+    let cluster = Cluster::start().await;
+    let token = cluster.token(Role::Agent).await;
+    let (join, other) = (
+        cluster.agent("w1", Some(token.clone())),
+        cluster.agent("w2", Some(token)),
+    );
+    let joined = join_agent(&join).await.unwrap();
+    join_agent(&other).await.unwrap();
+    let anonymous = connect(cluster.servers(), &joined.ca_pem, None).unwrap().0;
+    let recover = async |certificate: &str, dir: &std::path::Path| {
+        let secret = std::fs::read_to_string(dir.join("node.secret")).unwrap();
+        let key = SigningRequest::new().unwrap();
+        let body =
+            json!({"certificate": certificate, "nodeSecret": secret.trim(), "csr": key.csr_pem});
+        let request = Request::post("/euston/v1/recover").body(body.to_string().into_bytes());
+        match anonymous.request::<Value>(request.unwrap()).await {
+            Ok(new) => Ok(key
+                .complete(new["certificate"].as_str().unwrap().to_owned())
+                .unwrap()),
+            Err(kube::Error::Api(status)) => Err(status.code),
+            Err(e) => panic!("{e}"),
+        }
+    };
+    let own = &joined.identity.cert_pem;
+    let new = recover(own, &join.dir).await.unwrap();
+    assert_eq!(new.names().unwrap(), joined.identity.names().unwrap());
+    assert_eq!(new.subject().unwrap(), joined.identity.subject().unwrap());
+
+    let elsewhere = tempfile::tempdir().unwrap();
+    let foreign = euston_tls::Authority::load_or_create(elsewhere.path()).unwrap();
+    let foreign = foreign.issue_server(
+        "system:node:w1",
+        &["system:nodes"],
+        &["10.9.9.9".to_owned()],
+    );
+    assert_eq!(recover(own, &other.dir).await.unwrap_err(), 403);
+    assert_eq!(
+        recover(&foreign.unwrap().cert_pem, &join.dir)
+            .await
+            .unwrap_err(),
+        403
+    );
+    assert_eq!(recover(&joined.ca_pem, &join.dir).await.unwrap_err(), 403);
+    assert_eq!(recover("text", &join.dir).await.unwrap_err(), 400);
+    let secrets: Api<Secret> = Api::namespaced(cluster.client.clone(), "kube-system");
+    secrets
+        .delete("euston-node-w1", &DeleteParams::default())
+        .await
+        .unwrap();
+    assert_eq!(recover(own, &join.dir).await.unwrap_err(), 403);
+}

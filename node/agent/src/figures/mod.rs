@@ -69,7 +69,10 @@ type Peer = Option<Extension<PeerIdentity>>;
 async fn metrics(State(api): State<Api>, peer: Peer) -> Response {
     match refusal(peer.as_ref(), MASTERS) {
         Some(refusal) => refusal,
-        None => in_text(own::text(&api.node, &api.manager.figures())),
+        None => {
+            let own = own::text(&api.node, &api.manager.figures());
+            in_text(own.map(|text| text + &crate::server::certificates::metrics(&api.node.config)))
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use rustls::{
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::fmt;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
 
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
@@ -27,31 +27,41 @@ pub type PodRoots = Arc<dyn Fn() -> Arc<[CertificateDer<'static>]> + Send + Sync
 pub(super) struct NodeRoots {
     extra_pem: String,
     /// Loaded on first use: reading the host's certificates takes longer than the rest of a node's start.
-    store: OnceLock<Result<RootCertStore, TlsSetupError>>,
+    host: OnceLock<RootCertStore>,
+    /// The host's CAs with a version of the cluster's bundle, and that version.
+    merged: Mutex<Option<(String, Arc<RootCertStore>)>>,
 }
 
 impl NodeRoots {
     pub(super) fn new(extra_pem: String) -> Self {
         Self {
             extra_pem,
-            store: OnceLock::new(),
+            host: OnceLock::new(),
+            merged: Mutex::default(),
         }
     }
 
-    pub(super) fn load(&self) -> Result<&RootCertStore, TlsSetupError> {
-        let store = self.store.get_or_init(|| {
+    /// The present CAs, which change with a rotation of the cluster's.
+    pub(super) fn load(&self) -> Result<Arc<RootCertStore>, TlsSetupError> {
+        let host = self.host.get_or_init(|| {
             let mut roots = RootCertStore::empty();
             // A host without certificates can still reach the cluster's own endpoints.
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            for certificate in CertificateDer::pem_slice_iter(self.extra_pem.as_bytes()) {
-                let certificate = certificate.map_err(|error| TlsSetupError(error.to_string()))?;
-                roots
-                    .add(certificate)
-                    .map_err(|error| TlsSetupError(error.to_string()))?;
-            }
-            Ok(roots)
+            roots
         });
-        store.as_ref().map_err(Clone::clone)
+        let bundle = euston_tls::Trust::latest(&self.extra_pem);
+        let mut merged = self.merged.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, roots)) = merged.as_ref().filter(|(known, _)| *known == bundle) {
+            return Ok(roots.clone());
+        }
+        let mut roots = host.clone();
+        for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
+            let certificate = certificate.map_err(|error| TlsSetupError(error.to_string()))?;
+            roots
+                .add(certificate)
+                .map_err(|error| TlsSetupError(error.to_string()))?;
+        }
+        Ok(merged.insert((bundle, Arc::new(roots))).1.clone())
     }
 }
 
@@ -106,7 +116,7 @@ impl ServerCertVerifier for Verifier {
             .node
             .load()
             .map_err(|error| Error::General(error.to_string()))?;
-        if let Err(error) = verify(node) {
+        if let Err(error) = verify(&node) {
             let own = self
                 .pod
                 .as_ref()
