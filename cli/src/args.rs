@@ -7,6 +7,8 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use euston_agent::HollowNodes;
 
+use crate::backup::BackupArgs;
+use crate::certificate::CertificateCommand;
 use crate::config_file::ConfigFile;
 use crate::deploy::DeployArgs;
 use crate::gateway::GatewayArgs;
@@ -76,7 +78,12 @@ pub(crate) enum Command {
     /// List, promote and remove the servers of a cluster
     #[command(subcommand)]
     Member(MemberCommand),
-    /// Save a cluster's data, and begin a cluster from saved data
+    /// Check and rotate certificates and the certificate authority
+    #[command(subcommand)]
+    Certificate(CertificateCommand),
+    /// Save, verify and restore backups: objects, images and CA in one archive
+    Backup(Box<BackupArgs>),
+    /// Save and restore the store alone, and recover from quorum loss
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
     /// Run a member of a replicated key-value store that speaks etcd's API, until Ctrl-C

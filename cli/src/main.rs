@@ -2,6 +2,8 @@
 
 mod agent;
 mod args;
+mod backup;
+mod certificate;
 mod cluster;
 mod config_file;
 mod deploy;
@@ -87,8 +89,16 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     let global = cli.global;
     systemd::keep_alive();
     match cli.command {
-        Command::Dev(options) => Box::pin(dev::run(*options, global.output)).await,
-        Command::Server(options) => Box::pin(server::run(*options, global.output)).await,
+        Command::Dev(options) => {
+            if let Some(dir) = &options.data_dir {
+                Box::pin(certificate::check_ca("dev", dir)).await?;
+            }
+            Box::pin(dev::run(*options, global.output)).await
+        }
+        Command::Server(options) => {
+            Box::pin(options.operations.prepare(&options)).await?;
+            Box::pin(server::run(*options, global.output)).await
+        }
         Command::Agent(options) => match options.hollow {
             Some(count) => Box::pin(hollow::run(count, *options, &global)).await,
             None => Box::pin(agent::run(*options, global.output)).await,
@@ -96,6 +106,8 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Deploy(options) => Box::pin(deploy::run(&options, &global)).await,
         Command::Token(command) => token::run(command, &global).await,
         Command::Member(command) => member::run(command, &global).await,
+        Command::Certificate(command) => Box::pin(certificate::run(command, &global)).await,
+        Command::Backup(args) => Box::pin(backup::run(*args, &global)).await,
         Command::Snapshot(command) => snapshot::run(command, &global).await,
         Command::Store(options) => Box::pin(store::run(*options, global.output)).await,
         Command::Image(command) => image::run(command, &global).await,

@@ -96,9 +96,11 @@ async fn save(file: &Path, global: &Global) -> anyhow::Result<()> {
     let progress = progress(about, global.output);
     // Beside the file, and under its name when it is whole and checked.
     let partial = Partial(PathBuf::from(format!("{shown}.partial")));
-    let mut out = tokio::fs::File::create(&partial.0)
-        .await
-        .with_context(attempt)?;
+    // It holds every Secret. A left-over file might have other permissions.
+    let _ = tokio::fs::remove_file(&partial.0).await;
+    let mut options = tokio::fs::File::options();
+    let options = options.write(true).create_new(true).mode(0o600);
+    let mut out = options.open(&partial.0).await.with_context(attempt)?;
     loop {
         let frame = tokio::time::timeout(STALLED, body.frame())
             .await

@@ -6,12 +6,18 @@ use anyhow::{Context, bail};
 use euston_apiserver::{ApiServer, MASTERS};
 use euston_client::pods::all_pods;
 use euston_scheduler::Profile;
+use euston_tls::Trust;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::{Api, Patch, PatchParams};
 use raft_store::Store;
+use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 /// For controllers and scheduler to finish what they are writing when another server leads. It fences nothing: the
 /// other one begins at once, and what both write is told apart by the preconditions that it carries.
 const HAND_OVER: Duration = Duration::from_secs(5);
+
+const PUBLISH_RETRY: Duration = Duration::from_secs(5);
 
 /// What controllers and scheduler are started with, each time.
 type Options = (euston_controllers::Options, Vec<Profile>);
@@ -24,6 +30,7 @@ pub(crate) async fn run(
     store: Store,
     api: ApiServer,
     options: Options,
+    trust: Trust,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
     let mut leadership = store.leadership();
@@ -38,7 +45,7 @@ pub(crate) async fn run(
             desk.lead();
         }
         let working = shutdown.child_token();
-        let mut work = Box::pin(work(&api, options.clone(), working.clone()));
+        let mut work = Box::pin(work_with_current_ca(&api, &options, &trust, &working));
         tokio::select! {
             ended = &mut work => {
                 ended?;
@@ -60,6 +67,47 @@ pub(crate) async fn run(
                 "controllers or scheduler did not end within {HAND_OVER:?} and are cut off"
             ),
         }
+    }
+}
+
+/// Runs [`work`], and restarts it when a CA rotation changes the bundle that the controllers publish.
+async fn work_with_current_ca(
+    api: &ApiServer,
+    options: &Options,
+    trust: &Trust,
+    working: &CancellationToken,
+) -> anyhow::Result<()> {
+    loop {
+        let (bundle, round) = (trust.pem(), working.child_token());
+        let mut options = options.clone();
+        options.0.ca_pem = bundle.clone();
+        let mut work = Box::pin(work(api, options, round.clone()));
+        let changed = async {
+            tokio::select! {
+                () = publish_client_ca(api, &bundle) => trust.changed_from(&bundle).await,
+                () = trust.changed_from(&bundle) => {}
+            }
+        };
+        tokio::select! {
+            ended = &mut work => return ended,
+            () = Box::pin(changed) => round.cancel(),
+        }
+        tokio::time::timeout(HAND_OVER, work)
+            .await
+            .unwrap_or(Ok(()))?;
+    }
+}
+
+/// Updates the CAs by which aggregated API servers authenticate this one and its clients. Retries until it succeeds.
+async fn publish_client_ca(api: &ApiServer, bundle: &str) {
+    let client = api.client("system:euston:certificates", &[MASTERS]);
+    let maps: Api<ConfigMap> = Api::namespaced(client, "kube-system");
+    let name = euston_access::defaults::AUTHENTICATION_FOR_OTHERS;
+    let patch = json!({"data": {"client-ca-file": bundle, "requestheader-client-ca-file": bundle}});
+    let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
+    while let Err(error) = maps.patch(name, &params, &patch).await {
+        tracing::debug!(%error, "cannot update the ConfigMap {name}; trying again");
+        tokio::time::sleep(PUBLISH_RETRY).await;
     }
 }
 

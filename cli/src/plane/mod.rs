@@ -81,7 +81,7 @@ impl Plane {
         let api = Box::pin(ApiServer::start(euston_apiserver::Config {
             store: config.store.clone(),
             images: config.images,
-            node_client: Some(node_client),
+            node_client: Some(node_client.clone()),
             front_proxy: Some(front_proxy),
             advertise: Some(config.advertise),
             shutdown: serving.clone(),
@@ -93,13 +93,23 @@ impl Plane {
             drain_timeout: DRAIN,
             ..ServeLimits::default()
         };
+        let renewer = config.pki.renewer.clone();
+        let url = format!("https://{}", SocketAddr::from(config.advertise));
+        renewer.keep_kubeconfig(url, &config.pki.admin);
+        let certificates = crate::certificate::Service {
+            renewer: renewer.clone(),
+            store: config.store.clone(),
+            api: api.client("system:euston:certificates", &[MASTERS]),
+            peers: node_client,
+        };
+        api.add_metrics(move || renewer.metrics());
         let router = api.router().merge(desk.router()).merge(routes(&api));
+        let router = router.merge(certificates.router());
         parts.spawn(
             "API server",
             euston_tls::serve(config.listener, tls, router, limits, serving.clone()),
         );
         let options = euston_controllers::Options {
-            ca_pem: ca_pem.to_owned(),
             signer: Some(Arc::new(signer::Signer(config.pki.authority.clone()))),
             heartbeats: Some(desk),
             ..Default::default()
@@ -110,6 +120,7 @@ impl Plane {
                 config.store.clone(),
                 api.clone(),
                 (options, config.profiles),
+                config.pki.authority.trust().clone(),
                 working.clone(),
             ),
         );

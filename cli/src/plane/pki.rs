@@ -8,6 +8,8 @@ use anyhow::Context;
 use euston_apiserver::{FrontProxy, MASTERS};
 use euston_tls::{Authority, Identity};
 
+use crate::certificate::Renewer;
+
 /// The organization of the certificates that may act as a Raft member.
 pub(crate) const SERVERS: &str = "euston:servers";
 
@@ -23,6 +25,9 @@ pub(crate) struct Pki {
     pub(crate) node_client: Identity,
     /// What it shows to API servers of others.
     pub(crate) front_proxy: Identity,
+    /// Renews all identities. The fields above are their initial versions; TLS configurations built from them
+    /// follow each renewal.
+    pub(crate) renewer: Arc<Renewer>,
 }
 
 impl Pki {
@@ -32,10 +37,10 @@ impl Pki {
     /// When files cannot be read or written.
     pub(crate) fn open(dir: &Path, sans: &[String]) -> anyhow::Result<Self> {
         let make = || {
-            let authority = Authority::load_or_create(dir)?;
-            Ok::<_, euston_tls::TlsError>(Self {
+            let authority = Arc::new(Authority::load_or_create(dir)?);
+            let admin = authority.ensure_client(dir, "admin", "kubernetes-admin", &[MASTERS])?;
+            anyhow::Ok(Self {
                 server: authority.ensure_server(dir, "apiserver", "kube-apiserver", &[], sans)?,
-                admin: authority.ensure_client(dir, "admin", "kubernetes-admin", &[MASTERS])?,
                 node_client: authority.ensure_client(
                     dir,
                     "apiserver-node-client",
@@ -43,7 +48,9 @@ impl Pki {
                     &[MASTERS],
                 )?,
                 front_proxy: authority.ensure_client(dir, "front-proxy", FrontProxy::NAME, &[])?,
-                authority: Arc::new(authority),
+                renewer: Renewer::start(authority.clone(), dir, &admin)?,
+                admin,
+                authority,
             })
         };
         make().context("cannot prepare the cluster's certificates")

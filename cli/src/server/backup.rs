@@ -1,4 +1,4 @@
-//! The route behind `euston snapshot save`.
+//! The routes behind `euston snapshot save` and `euston backup save`.
 
 use axum::Router;
 use axum::body::Body;
@@ -14,6 +14,8 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::may_everything;
+use crate::backup::{ARCHIVE_PATH, Source};
+use crate::output;
 
 /// Where it is.
 pub(crate) const PATH: &str = "/euston/v1/snapshot";
@@ -23,14 +25,30 @@ pub(crate) const BYTES_ABOUT: &str = "euston-bytes-about";
 const CHUNKS_AHEAD: usize = 2;
 
 /// Serves everything that `store` holds, as of the moment of the request, to those who may do everything.
-pub(crate) fn router(store: Store) -> Router {
-    Router::new().route(PATH, get(serve)).with_state(store)
+pub(crate) fn router(store: Store, source: Source) -> Router {
+    let archives = Router::new().route(ARCHIVE_PATH, get(serve_archive));
+    let snapshots = Router::new().route(PATH, get(serve)).with_state(store);
+    snapshots.merge(archives.with_state(source))
+}
+
+fn forbidden() -> Response {
+    let why = format!("only members of {MASTERS} may read everything that the cluster holds\n");
+    (StatusCode::FORBIDDEN, why).into_response()
+}
+
+async fn serve_archive(State(source): State<Source>, extensions: Extensions) -> Response {
+    if !may_everything(&extensions) {
+        return forbidden();
+    }
+    match source.archive().await {
+        Ok(chunks) => Body::from_stream(chunks).into_response(),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, output::sentence(&error)).into_response(),
+    }
 }
 
 async fn serve(State(store): State<Store>, extensions: Extensions) -> Response {
     if !may_everything(&extensions) {
-        let why = format!("only members of {MASTERS} may read everything that the cluster holds\n");
-        return (StatusCode::FORBIDDEN, why).into_response();
+        return forbidden();
     }
     // What was acknowledged before the request is in it.
     if let Err(error) = store.read_index().await {

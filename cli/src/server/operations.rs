@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use clap::Args;
@@ -12,17 +13,54 @@ use euston_join::JoinService;
 use super::group::StoreGroup;
 use super::member::Member;
 use super::{backup, may_everything};
-use crate::args::ServerArgs;
-use crate::kubeconfig;
+use crate::args::{ServerArgs, duration};
+use crate::backup::{NODE_GRACE, Recovery, Restore, S3Options, Schedule, ScheduleOptions, Source};
 use crate::place::Place;
 use crate::plane::{Parts, Pki, Plane};
+use crate::{certificate, kubeconfig, machine};
 
 /// The `kubernetes` Service's address, under which pods reach the API.
 const SERVICE_IP: &str = "10.96.0.1";
 
-/// Flags for certificates and backups.
+/// Flags for backups.
 #[derive(Args, Debug, Clone)]
-pub(crate) struct OperationsOptions {}
+pub(crate) struct OperationsOptions {
+    #[command(flatten)]
+    schedule: ScheduleOptions,
+    /// Restore this backup into the empty data directory before starting: a file, s3://BUCKET/KEY.tar, or the newest
+    /// backup in a directory or under an S3 prefix. Later starts with the same value continue with the restored data
+    #[arg(long, value_name = "LOCATION", conflicts_with = "join")]
+    restore_from: Option<String>,
+    /// How long the nodes of the restored backup have to reconnect before their pods and volumes are replaced
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = NODE_GRACE, requires = "restore_from")]
+    restore_node_grace: Duration,
+    #[command(flatten)]
+    s3: S3Options,
+}
+
+impl OperationsOptions {
+    /// Checks these flags, restores a backup if one is named, and checks that existing data has its CA.
+    pub(crate) async fn prepare(&self, args: &ServerArgs) -> anyhow::Result<()> {
+        let name = machine::name(args.name.as_deref())?;
+        self.s3.check_used(
+            [&self.schedule.backup_to, &self.restore_from]
+                .into_iter()
+                .flatten(),
+        )?;
+        self.schedule.check(&self.s3)?;
+        if let Some(source) = &self.restore_from {
+            let restore = Restore {
+                source,
+                s3: &self.s3,
+                name: &name,
+                data_dir: &args.data_dir,
+                node_grace: self.restore_node_grace,
+            };
+            restore.once().await?;
+        }
+        certificate::check_ca(&name, &args.data_dir).await
+    }
+}
 
 /// Opens the server's certificates and writes the admin kubeconfig.
 pub(super) fn open_pki(
@@ -32,12 +70,10 @@ pub(super) fn open_pki(
     place: &Place,
 ) -> anyhow::Result<Pki> {
     let pki = Pki::open(&place.pki(), &sans(args, name, api))?;
-    let text = kubeconfig::render(
-        &format!("https://{api}"),
-        pki.authority.ca_pem(),
-        &pki.admin,
-    );
+    let url = format!("https://{api}");
+    let text = kubeconfig::render(&url, pki.authority.ca_pem(), &pki.admin);
     kubeconfig::write(&place.kubeconfig(), &text)?;
+    pki.renewer.keep_kubeconfig(url, &pki.admin);
     Ok(pki)
 }
 
@@ -58,13 +94,43 @@ impl Operations<'_> {
         let group = Arc::new(StoreGroup(store.clone()));
         JoinService::new(self.pki.authority.clone(), client, group)
             .router()
-            .merge(backup::router(store.clone()))
+            .merge(backup::router(store.clone(), self.source()))
             .merge(self.images.sibling_router(may_everything))
     }
 
     /// Starts the background tasks.
-    pub(super) fn start(&self, _plane: &Plane, _parts: &mut Parts) -> anyhow::Result<()> {
-        let _ = (self.options, self.place);
+    pub(super) fn start(&self, plane: &Plane, parts: &mut Parts) -> anyhow::Result<()> {
+        let options = self.options;
+        let schedule = Schedule::new(&options.schedule, &options.s3, self.source());
+        if let Some(schedule) = schedule {
+            plane.api.add_metrics(schedule.metrics());
+            parts.spawn("backup schedule", until(plane, schedule.run()));
+        }
+        if let Some(recovery) = Recovery::pending(self.place.path(), plane.admin())? {
+            parts.spawn("recovery after a restore", until(plane, recovery.run()));
+        }
+        Ok(())
+    }
+
+    fn source(&self) -> Source {
+        Source {
+            store: self.member.store.clone(),
+            images: self.images.clone(),
+            authority: self.pki.authority.clone(),
+            tokens: self.place.tokens(),
+        }
+    }
+}
+
+/// Runs `task` as a part that ends with the control plane, and no earlier.
+fn until<F: Future<Output = ()>>(
+    plane: &Plane,
+    task: F,
+) -> impl Future<Output = anyhow::Result<()>> + use<F> {
+    let (ending, task) = (plane.ending(), Box::pin(task));
+    async move {
+        ending.run_until_cancelled(task).await;
+        ending.cancelled().await;
         Ok(())
     }
 }

@@ -24,6 +24,7 @@ mod catalog;
 mod copies;
 mod door;
 mod error;
+mod export;
 mod http;
 mod index;
 mod over_http;

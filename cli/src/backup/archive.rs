@@ -1,0 +1,374 @@
+//! The archive: an uncompressed tar file, written and read in one pass.
+//!
+//! ```text
+//! backup.json               the format and the origin; first
+//! pki/ca.*                  the CA
+//! tokens/{server,agent}     the initial join tokens, if the server has them
+//! store/000000, ...         a snapshot of the store in pieces, since tar needs each size in advance
+//! images/blobs/sha256/HEX   the registry's content
+//! checksum                  the SHA-256 of all bytes before its content; last
+//! ```
+
+use std::cell::RefCell;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use euston_tls::Authority;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+pub(super) const FORMAT: u32 = 1;
+pub(super) const TOKENS: [&str; 2] = ["server", "agent"];
+pub(super) const BLOBS: &str = "images/blobs/sha256";
+/// The file in which the pieces of the snapshot are joined.
+pub(super) const SNAPSHOT: &str = "snapshot.db";
+const MANIFEST: &str = "backup.json";
+const MANIFEST_BYTES_MAX: u64 = 64 << 10;
+const CHECKSUM: &str = "checksum";
+const CHECKSUM_BYTES: usize = 64;
+const BLOCK: usize = 512;
+/// After the checksum: the rest of its block, and tar's two closing blocks.
+const TRAILER: [u8; 3 * BLOCK - CHECKSUM_BYTES] = [0; 3 * BLOCK - CHECKSUM_BYTES];
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Manifest {
+    pub(super) format: u32,
+    pub(super) created: Timestamp,
+    /// The version of the server that wrote it.
+    pub(super) version: String,
+    pub(super) cluster_id: String,
+    pub(super) image_blobs: usize,
+}
+
+/// What a verified archive holds.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Contents {
+    #[serde(flatten)]
+    pub(super) manifest: Manifest,
+    pub(super) bytes: u64,
+}
+
+/// What is written to disk while an archive is verified. After an error the files are not to be used.
+#[derive(Clone, Copy)]
+pub(super) enum Extract<'a> {
+    Nothing,
+    Snapshot(&'a Path),
+    All(&'a Path),
+}
+
+/// Hashes and counts the bytes that pass through.
+struct Hashed<T> {
+    inner: T,
+    hasher: Sha256,
+    bytes: u64,
+}
+
+impl<T> Hashed<T> {
+    fn new(inner: T) -> Self {
+        Self {
+            inner,
+            hasher: Sha256::new(),
+            bytes: 0,
+        }
+    }
+
+    fn update(&mut self, bytes: &[u8]) -> usize {
+        self.hasher.update(bytes);
+        self.bytes += bytes.len() as u64;
+        bytes.len()
+    }
+
+    fn hex(&self) -> String {
+        format!("{:x}", self.hasher.clone().finalize())
+    }
+}
+
+impl<W: Write> Write for Hashed<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.inner.write(bytes)?;
+        Ok(self.update(&bytes[..written]))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
+}
+
+/// Lets the hash be read while `tar` holds the reader.
+struct SharedReader<'a, R>(&'a RefCell<Hashed<R>>);
+
+impl<R: Read> Read for SharedReader<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut hashed = self.0.borrow_mut();
+        let read = hashed.inner.read(buffer)?;
+        Ok(hashed.update(&buffer[..read]))
+    }
+}
+
+pub(super) struct Writer<W> {
+    out: Hashed<W>,
+    modified: u64,
+}
+
+impl<W: Write> Writer<W> {
+    pub(super) fn new(out: W, manifest: &Manifest) -> io::Result<Self> {
+        let mut writer = Self {
+            out: Hashed::new(out),
+            modified: u64::try_from(manifest.created.as_second()).unwrap_or_default(),
+        };
+        writer.add_bytes(MANIFEST, &serde_json::to_vec_pretty(manifest)?)?;
+        Ok(writer)
+    }
+
+    pub(super) fn add_bytes(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.add(name, bytes.len() as u64, bytes)
+    }
+
+    pub(super) fn add(&mut self, name: &str, size: u64, data: impl Read) -> io::Result<()> {
+        self.header(name, size)?;
+        if io::copy(&mut data.take(size), &mut self.out)? != size {
+            return Err(io::Error::other(format!("{name} shrank while it was read")));
+        }
+        let padding = size.next_multiple_of(BLOCK as u64) - size;
+        self.out.write_all(&[0; BLOCK][..padding as usize])
+    }
+
+    pub(super) fn finish(mut self) -> io::Result<()> {
+        self.header(CHECKSUM, CHECKSUM_BYTES as u64)?;
+        let checksum = self.out.hex();
+        self.out.write_all(checksum.as_bytes())?;
+        self.out.write_all(&TRAILER)?;
+        self.out.flush()
+    }
+
+    fn header(&mut self, name: &str, size: u64) -> io::Result<()> {
+        let mut header = tar::Header::new_ustar();
+        header.set_path(name)?;
+        header.set_entry_type(tar::EntryType::Regular);
+        header.set_size(size);
+        header.set_mode(0o600);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(self.modified);
+        header.set_cksum();
+        self.out.write_all(header.as_bytes())
+    }
+}
+
+/// The name of a piece of the snapshot.
+pub(super) fn piece(index: usize) -> String {
+    format!("store/{index:06}")
+}
+
+/// Reads a whole archive and verifies every byte.
+pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Contents> {
+    const TRUNCATED: &str = "the archive is truncated";
+    let input = RefCell::new(Hashed::new(input));
+    let mut archive = tar::Archive::new(SharedReader(&input));
+    // Raw, because `tar` would read long-name entries of any size into memory.
+    let mut entries = archive.entries()?.raw(true);
+    let manifest = match entries.next() {
+        Some(Ok(first)) if *first.path_bytes() == *MANIFEST.as_bytes() => read_manifest(first)?,
+        _ => bail!(
+            "it is not a backup archive; a file from `euston snapshot save` is for `euston snapshot restore`"
+        ),
+    };
+    let mut snapshot = match extract {
+        Extract::Nothing => None,
+        Extract::Snapshot(dir) | Extract::All(dir) => Some(create(&dir.join(SNAPSHOT))?),
+    };
+    let (mut pieces, mut blobs, mut ca_files) = (0, 0, 0);
+    loop {
+        let entry = entries.next().context(TRUNCATED)?;
+        let mut entry = entry.context("the archive is damaged or truncated")?;
+        let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        if name == CHECKSUM {
+            break;
+        }
+        let is_hex = |text: &str| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit());
+        let (mut file, mut digest) = (None, None);
+        let is_piece = name == piece(pieces);
+        match name.rsplit_once('/') {
+            _ if is_piece => pieces += 1,
+            Some(("pki", file)) if Authority::FILES.contains(&file) => {
+                ca_files += usize::from(Authority::FILES[..2].contains(&file));
+            }
+            Some(("tokens", file)) if TOKENS.contains(&file) => {}
+            Some((BLOBS, hex)) if is_hex(hex) => (blobs, digest) = (blobs + 1, Some(hex)),
+            _ => bail!("the archive is damaged: it has the unexpected entry {name:?}"),
+        }
+        if let (Extract::All(dir), false) = (extract, is_piece) {
+            file = Some(create(&dir.join(&name))?);
+        }
+        let mut discard = io::sink();
+        let mut out = Hashed::<&mut dyn Write>::new(match (&mut file, &mut snapshot) {
+            (Some(file), _) => file,
+            (None, Some(snapshot)) if is_piece => snapshot,
+            _ => &mut discard,
+        });
+        let copied =
+            io::copy(&mut entry, &mut out).with_context(|| format!("cannot extract {name}"))?;
+        ensure!(copied == entry.size(), TRUNCATED);
+        ensure!(
+            digest.is_none_or(|digest| digest == out.hex()),
+            "the archive is damaged: {name} does not match its digest"
+        );
+        if let Some(file) = file {
+            file.sync_all()
+                .with_context(|| format!("cannot extract {name}"))?;
+        }
+    }
+    let expected = [input.borrow().hex().as_bytes(), &TRAILER].concat();
+    let mut rest = Vec::new();
+    SharedReader(&input)
+        .take(expected.len() as u64 + 1)
+        .read_to_end(&mut rest)?;
+    ensure!(rest.len() >= expected.len(), TRUNCATED);
+    ensure!(
+        rest == expected,
+        "the archive is damaged: its checksum does not match"
+    );
+    ensure!(
+        pieces > 0 && ca_files == 2 && blobs == manifest.image_blobs,
+        "the archive is incomplete: it lacks the store, the CA or images"
+    );
+    let bytes = input.borrow().bytes;
+    Ok(Contents { manifest, bytes })
+}
+
+fn read_manifest(entry: impl Read) -> anyhow::Result<Manifest> {
+    #[derive(Deserialize)]
+    struct Versioned {
+        format: u32,
+    }
+    let damaged = || format!("the archive is damaged or truncated in {MANIFEST}");
+    let mut text = Vec::new();
+    entry.take(MANIFEST_BYTES_MAX).read_to_end(&mut text)?;
+    let Versioned { format } = serde_json::from_slice(&text).with_context(damaged)?;
+    ensure!(
+        format == FORMAT,
+        "the archive has the format {format} and this version reads {FORMAT}; use a newer version of Euston"
+    );
+    serde_json::from_slice(&text).with_context(damaged)
+}
+
+fn create(path: &Path) -> anyhow::Result<File> {
+    let create = || {
+        let dir = path.parent().unwrap_or(path);
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(dir)?;
+        File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)
+    };
+    create().with_context(|| format!("cannot create {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn manifest() -> Manifest {
+        Manifest {
+            format: FORMAT,
+            created: Timestamp::UNIX_EPOCH,
+            version: "1".to_owned(),
+            cluster_id: "c".to_owned(),
+            image_blobs: 1,
+        }
+    }
+
+    fn blob() -> String {
+        format!("{BLOBS}/{:x}", Sha256::digest("wasm"))
+    }
+
+    fn archive(manifest: &Manifest, entries: &[(&str, &str)]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let mut writer = Writer::new(&mut bytes, manifest).unwrap();
+        let ca = [("pki/ca.crt", "c"), ("pki/ca.key", "k")];
+        for (name, content) in ca.iter().chain(entries) {
+            writer.add_bytes(name, content.as_bytes()).unwrap();
+        }
+        writer.finish().unwrap();
+        bytes
+    }
+
+    fn whole() -> Vec<u8> {
+        let entries = [
+            ("store/000000", "sna"),
+            ("store/000001", "pshot"),
+            (&blob()[..], "wasm"),
+        ];
+        archive(&manifest(), &entries)
+    }
+
+    #[test]
+    fn an_archive_is_extracted_as_it_was_written() {
+        let (dir, bytes) = (tempfile::tempdir().unwrap(), whole());
+        let contents = read(&bytes[..], Extract::All(dir.path())).unwrap();
+        assert_eq!(
+            (contents.manifest, contents.bytes),
+            (manifest(), bytes.len() as u64)
+        );
+        for (file, content) in [
+            (SNAPSHOT, "snapshot"),
+            ("pki/ca.key", "k"),
+            (&blob()[..], "wasm"),
+        ] {
+            assert_eq!(fs::read_to_string(dir.path().join(file)).unwrap(), content);
+        }
+    }
+
+    #[test]
+    fn every_truncation_and_every_changed_byte_is_refused() {
+        let bytes = whole();
+        for at in 0..bytes.len() {
+            assert!(read(&bytes[..at], Extract::Nothing).is_err(), "cut at {at}");
+            let mut changed = bytes.clone();
+            changed[at] ^= 1 << (at % 8);
+            assert!(
+                read(&changed[..], Extract::Nothing).is_err(),
+                "changed at {at}"
+            );
+        }
+        assert!(read(&[&bytes[..], b"\0"].concat()[..], Extract::Nothing).is_err());
+    }
+
+    #[test]
+    fn an_archive_with_a_valid_checksum_is_still_checked() {
+        let check = |manifest: &Manifest, entries: &[(&str, &str)], expect: &str| {
+            let error = read(&archive(manifest, entries)[..], Extract::Nothing).unwrap_err();
+            assert!(error.to_string().contains(expect), "{error}");
+        };
+        check(
+            &Manifest {
+                format: 2,
+                ..manifest()
+            },
+            &[],
+            "newer version",
+        );
+        check(&manifest(), &[("store/000000", "s")], "incomplete");
+        check(&manifest(), &[("store/000001", "s")], "unexpected entry");
+        check(
+            &manifest(),
+            &[("pki/other/ca.key", "k")],
+            "unexpected entry",
+        );
+        check(
+            &manifest(),
+            &[(&blob(), "rot")],
+            "does not match its digest",
+        );
+    }
+}

@@ -1,0 +1,154 @@
+//! Turning an archive into the data directory of a new cluster of one server.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use euston_tls::Authority;
+use raft_store::{Config, NewGroup, SKIPPED_REVISIONS};
+
+use super::archive::{self, Contents};
+use super::location::Location;
+use super::recovery::Marker;
+use super::s3_options::S3Options;
+use super::transfer::{self, Depth};
+use crate::place::Place;
+
+/// Inside the data directory, which may be a mount point, so that its entries can be renamed into place.
+const STAGING: &str = ".restore";
+/// What a restore creates. The store is last: until it is in place, the restore can be repeated.
+const ENTRIES: [&str; 5] = [Marker::FILE, "pki", "tokens", "images", "store"];
+
+pub(crate) struct Restore<'a> {
+    /// An archive, or a location whose newest archive is taken.
+    pub(crate) source: &'a str,
+    pub(crate) s3: &'a S3Options,
+    /// The new server's name.
+    pub(crate) name: &'a str,
+    pub(crate) data_dir: &'a Path,
+    pub(crate) node_grace: Duration,
+}
+
+pub(super) struct Restored {
+    pub(super) archive: String,
+    pub(super) contents: Contents,
+    pub(super) group: NewGroup,
+}
+
+impl Restore<'_> {
+    /// Restores unless the data directory was restored from the same source, so that a service can be restarted.
+    pub(crate) async fn once(&self) -> anyhow::Result<()> {
+        let (source, dir) = (self.source, self.data_dir);
+        if dir.join("store").exists()
+            && Marker::read(dir)?.is_some_and(|done| done.source == source)
+        {
+            tracing::warn!(
+                "{} was already restored from {source}; continuing with its data",
+                dir.display()
+            );
+            return Ok(());
+        }
+        let Restored {
+            archive, contents, ..
+        } = Box::pin(self.run()).await?;
+        tracing::warn!(
+            "restored {archive}, taken at {:.0}. {}",
+            contents.manifest.created,
+            self.notice()
+        );
+        Ok(())
+    }
+
+    pub(super) fn notice(&self) -> String {
+        format!(
+            "It holds no volume data. Nodes that do not reconnect within {} s of the server's start are deleted, and \
+             their pods start on other nodes with empty volumes.",
+            self.node_grace.as_secs()
+        )
+    }
+
+    /// Restores. After a failure the data directory is as it was.
+    pub(super) async fn run(&self) -> anyhow::Result<Restored> {
+        let (location, name) = Location::find(self.source, self.s3).await?;
+        let existed = self.data_dir.exists();
+        let place = Place::open(Some(self.data_dir), "")?.lock().await?;
+        let restored = self.unpack(&location, &name, place.path()).await;
+        if let Err(error) = remove(&place.path().join(STAGING)) {
+            tracing::warn!(%error, "cannot remove {STAGING} from the data directory");
+        }
+        if restored.is_err() && !existed {
+            // Fails only if it is not empty.
+            let _ = fs::remove_dir(place.path());
+        }
+        let archive = location.describe(&name);
+        let (contents, group) = restored.with_context(|| {
+            format!("cannot restore {archive} into {}", self.data_dir.display())
+        })?;
+        Ok(Restored {
+            archive,
+            contents,
+            group,
+        })
+    }
+
+    async fn unpack(
+        &self,
+        location: &Location,
+        name: &str,
+        dir: &Path,
+    ) -> anyhow::Result<(Contents, NewGroup)> {
+        let was_interrupted = dir.join(Marker::FILE).exists() && !dir.join("store").exists();
+        if !was_interrupted
+            && let Some(found) = ENTRIES.iter().find(|entry| dir.join(entry).exists())
+        {
+            bail!("the directory is not empty, it has {found}; give an empty or a new one");
+        }
+        let staging = dir.join(STAGING);
+        remove(&staging)?;
+        fs::DirBuilder::new().mode(0o700).create(&staging)?;
+        let chunks = location.open(name).await?;
+        let contents = transfer::verify(chunks, Depth::Extract(staging.clone()), None).await?;
+        let config = Config::new(self.name, staging.join("store"));
+        let mut marker = Marker::new(self.source, self.name, self.node_grace);
+        let dir = dir.to_owned();
+        tokio::task::spawn_blocking(move || {
+            Authority::load_or_create(&staging.join("pki"))?;
+            let group =
+                raft_store::restore(&staging.join(archive::SNAPSHOT), &config, SKIPPED_REVISIONS)?;
+            marker.revision = group.revision;
+            marker.write(&staging)?;
+            install(&staging, &dir)?;
+            Ok((contents, group))
+        })
+        .await?
+    }
+}
+
+fn install(staging: &Path, dir: &Path) -> io::Result<()> {
+    let blobs = Path::new(archive::BLOBS).ancestors();
+    for created in blobs.chain(["pki", "tokens"].map(Path::new)) {
+        if let Ok(created) = File::open(staging.join(created)) {
+            created.sync_all()?;
+        }
+    }
+    for entry in ENTRIES {
+        if entry != Marker::FILE {
+            remove(&dir.join(entry))?;
+        }
+        if staging.join(entry).exists() {
+            fs::rename(staging.join(entry), dir.join(entry))?;
+            File::open(dir)?.sync_all()?;
+        }
+    }
+    Ok(())
+}
+
+fn remove(dir: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}

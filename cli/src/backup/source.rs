@@ -1,0 +1,116 @@
+//! Producing an archive in a running server.
+
+use std::collections::BTreeSet;
+use std::io::{self, BufWriter, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context;
+use bytes::Bytes;
+use euston_images::{Digest, Registry};
+use euston_tls::Authority;
+use jiff::Timestamp;
+use raft_store::{Backup, Store};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::archive::{self, Manifest, Writer};
+use super::transfer::{CHUNK_BYTES, CHUNKS_AHEAD, Chunks};
+
+/// The parts of a server that a backup reads.
+#[derive(Clone)]
+pub(crate) struct Source {
+    pub(crate) store: Store,
+    pub(crate) images: Registry,
+    pub(crate) authority: Arc<Authority>,
+    /// The directory of the initial join tokens.
+    pub(crate) tokens: PathBuf,
+}
+
+impl Source {
+    /// An archive of everything that was acknowledged before the call, produced as fast as it is read.
+    pub(crate) async fn archive(&self) -> anyhow::Result<Chunks> {
+        // Before the snapshot: a store that is ahead of these files in a CA rotation can resume it.
+        let ca = self.authority.export();
+        let mut blobs = self.images.retain_referenced().await?;
+        self.store
+            .read_index()
+            .await
+            .context("cannot read the store")?;
+        let (snapshot, created) = (self.store.backup(), Timestamp::now());
+        // The index is read on both sides of the snapshot, to cover concurrent pushes and deletions.
+        blobs.extend(self.images.retain_referenced().await?);
+        // A failure after the response has begun could not state its cause.
+        for digest in &blobs {
+            self.images.open_blob(*digest).await?;
+        }
+        let manifest = Manifest {
+            format: archive::FORMAT,
+            created,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            cluster_id: self.cluster_id(),
+            image_blobs: blobs.len(),
+        };
+        let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
+        let source = self.clone();
+        tokio::task::spawn_blocking(move || {
+            let out = BufWriter::with_capacity(CHUNK_BYTES, ChannelWriter(&sender));
+            let written = Writer::new(out, &manifest)
+                .and_then(|writer| source.write(writer, &ca, snapshot, &blobs));
+            if let Err(error) = written {
+                tracing::warn!(%error, "a backup was aborted");
+                // The reader may be gone.
+                let _ = sender.blocking_send(Err(error));
+            }
+        });
+        Ok(Box::pin(ReceiverStream::new(chunks)))
+    }
+
+    pub(super) fn cluster_id(&self) -> String {
+        format!("{:x}", self.store.status().cluster_id)
+    }
+
+    fn write(
+        &self,
+        mut writer: Writer<impl Write>,
+        ca: &[(&str, String)],
+        snapshot: Backup,
+        blobs: &BTreeSet<Digest>,
+    ) -> io::Result<()> {
+        for (name, text) in ca {
+            writer.add_bytes(&format!("pki/{name}"), text.as_bytes())?;
+        }
+        for name in archive::TOKENS {
+            let token = euston_tls::files::read(&self.tokens.join(name));
+            if let Some(token) = token.map_err(io::Error::other)? {
+                writer.add_bytes(&format!("tokens/{name}"), token.as_bytes())?;
+            }
+        }
+        for (index, piece) in snapshot.enumerate() {
+            writer.add_bytes(&archive::piece(index), &piece?)?;
+        }
+        for digest in blobs {
+            let (file, size) = Handle::current().block_on(async {
+                let (file, size) = self.images.open_blob(*digest).await?;
+                io::Result::Ok((file.into_std().await, size))
+            })?;
+            writer.add(&format!("{}/{}", archive::BLOBS, digest.hex()), size, file)?;
+        }
+        writer.finish()
+    }
+}
+
+struct ChannelWriter<'a>(&'a mpsc::Sender<io::Result<Bytes>>);
+
+impl Write for ChannelWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
+        sent.map_err(|_| io::Error::other("the receiver has stopped reading"))?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
