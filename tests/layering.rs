@@ -299,7 +299,18 @@ const WITHIN: &[(&str, &str, &[&str], &str)] = &[
     (
         "cli/src",
         "raft_store::",
-        &["dev/boot.rs", "plane", "server", "store", "snapshot.rs"],
+        &[
+            "backup/restore.rs",
+            "backup/source.rs",
+            "backup/transfer.rs",
+            "certificate/missing.rs",
+            "certificate/service.rs",
+            "dev/boot.rs",
+            "plane",
+            "server",
+            "store",
+            "snapshot.rs",
+        ],
         "what runs a member of the store, and what works on its files, names it; other commands are clients of the API",
     ),
 ];
