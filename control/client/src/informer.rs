@@ -75,6 +75,8 @@ struct Inner<K> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Listing,
+    /// Still listing, with the content that [`Informer::restore`] supplied.
+    Restored,
     Synced,
     Stopped,
 }
@@ -260,9 +262,28 @@ where
     pub async fn synced(&self) -> bool {
         let mut phase = self.inner.phase.subscribe();
         phase
-            .wait_for(|phase| *phase != Phase::Listing)
+            .wait_for(|phase| matches!(phase, Phase::Synced | Phase::Stopped))
             .await
             .is_ok_and(|phase| *phase == Phase::Synced)
+    }
+
+    /// Waits until the informer has content, listed or [restored](Self::restore); `false` if it stopped before that.
+    pub async fn populated(&self) -> bool {
+        let mut phase = self.inner.phase.subscribe();
+        phase
+            .wait_for(|phase| *phase != Phase::Listing)
+            .await
+            .is_ok_and(|phase| *phase != Phase::Stopped)
+    }
+
+    /// Supplies saved objects until the first list replaces them. Has no effect if the informer already has content.
+    pub fn restore(&self, objects: Vec<K>) {
+        // The write lock keeps a list from completing between the check and the replacement.
+        let handlers = self.inner.handlers.write();
+        if *self.inner.phase.borrow() == Phase::Listing {
+            let objects = objects.into_iter().map(Arc::new).collect();
+            self.inner.replace(&handlers, objects, Phase::Restored);
+        }
     }
 
     /// Whether the first list is complete.
@@ -331,20 +352,20 @@ impl<K: Resource> Inner<K> {
         }
     }
 
-    fn replace(&self, objects: Vec<Arc<K>>) {
-        let handlers = self.handlers.read();
+    fn replace(&self, handlers: &[Handler<K>], objects: Vec<Arc<K>>, phase: Phase) {
         let differences = self.store.write().replace(objects);
         for (old, new) in &differences {
-            self.announce(&handlers, old.as_ref(), new.as_ref());
+            self.announce(handlers, old.as_ref(), new.as_ref());
         }
-        drop(handlers);
-        self.phase.send_replace(Phase::Synced);
+        self.phase.send_replace(phase);
     }
 
     fn close(&self) {
+        let mut handlers = self.handlers.write();
         self.phase.send_replace(Phase::Stopped);
         // Handlers often hold other informers; letting go of them here frees cycles of them.
-        self.handlers.write().clear();
+        handlers.clear();
+        drop(handlers);
         for feed in self
             .feeds
             .write()
@@ -391,7 +412,10 @@ async fn follow<K>(
                 match event {
                     watcher::Event::Init => listing.clear(),
                     watcher::Event::InitApply(object) => listing.push(Arc::new(prepare(object))),
-                    watcher::Event::InitDone => inner.replace(std::mem::take(&mut listing)),
+                    watcher::Event::InitDone => {
+                        let listed = std::mem::take(&mut listing);
+                        inner.replace(&inner.handlers.read(), listed, Phase::Synced);
+                    }
                     watcher::Event::Apply(object) => inner.apply(prepare(object)),
                     watcher::Event::Delete(object) => inner.delete(&prepare(object)),
                 }

@@ -26,7 +26,10 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::line::{self, LINE_PATH, LINE_PROTOCOL};
-use crate::{BEAT_PATH, BREAK_PATH, Granted, Judged, Knock, Ledger, RELAY_PATH, Terms};
+use crate::{
+    BEAT_PATH, BREAK_PATH, Granted, Judged, Knock, Ledger, RELAY_PATH, REQUEST_TIMEOUT, Terms,
+    knock,
+};
 
 /// Heartbeats that wait for the next round: several of each of 5,000 nodes. One more is refused, and the agent asks
 /// another server.
@@ -36,10 +39,10 @@ const QUEUE_MAX: usize = 16_384;
 const GATHER: Duration = Duration::from_millis(10);
 /// Heartbeats of one round; what is more waits for the next, a moment later.
 const ROUND_MAX: usize = 8192;
-/// Rounds under way: one that hangs with a dead leader must not hold up the next.
-const ROUNDS_MAX: usize = 4;
-/// For a round. A lease of which more than this is over would be worth little.
-const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
+/// Rounds in flight: one per [`GATHER`] at a latency of 2.5 s. Beyond that, heartbeats wait and rounds grow larger.
+const ROUNDS_MAX: usize = 256;
+/// How often a round in flight checks whether the leader has changed.
+const LEADER_CHECK: Duration = Duration::from_millis(50);
 /// Lines that are open at one time: of 5,000 nodes, some of which are just changing from one to another. A node that
 /// finds no place sends requests.
 const LINES_MAX: usize = 8192;
@@ -68,6 +71,10 @@ pub trait Group: Send + Sync + 'static {
     /// # Errors
     /// Why the group did not answer.
     async fn confirm(&self) -> Result<(), String>;
+    /// Whether every server waits for a pod's [`FencingDelay`](crate::FencingDelay) when it leads. Older versions do not.
+    fn honours_fencing_delays(&self) -> bool {
+        true
+    }
 }
 
 /// Whether a node has stopped running what must not run twice.
@@ -199,6 +206,25 @@ impl Desk {
         self.ledger(|ledger, now| ledger.knocked(node, answer, now));
     }
 
+    /// How long a [TCP probe](crate::tcp_probe) of the node may take.
+    pub fn probe_timeout(&self, node: &str) -> Duration {
+        let timeout = self.ledger(|ledger, _| ledger.probe_timeout(node));
+        timeout.unwrap_or(knock::TIMEOUT)
+    }
+
+    /// The node's share of the [`FencingDelay`](crate::FencingDelay) of its pods. `None` if no delay may be recorded:
+    /// this server does not lead, or another one would ignore it.
+    pub fn fencing_delay(&self, node: &str) -> Option<Duration> {
+        if !self.0.group.honours_fencing_delays() {
+            return None;
+        }
+        let lease = match self.0.group.is_alone() {
+            true => self.0.terms.lone_lease,
+            false => self.0.terms.lease,
+        };
+        self.ledger(|ledger, _| ledger.fencing_delay(node, lease))
+    }
+
     /// Whether the node is silent; `None` where this server cannot tell.
     pub fn is_silent(&self, node: &str) -> Option<bool> {
         self.ledger(|ledger, _| ledger.is_silent(node)).flatten()
@@ -213,13 +239,18 @@ impl Desk {
     /// Whether the node has stopped running what must not run twice. Whoever removes a pod on the strength of it
     /// must have read the pod before, and do it on the condition that it is unchanged.
     pub async fn fence(&self, node: &str) -> Fence {
+        self.fence_with_delay(node, Duration::ZERO).await
+    }
+
+    /// The same for a pod with a [`FencingDelay`](crate::FencingDelay).
+    pub async fn fence_with_delay(&self, node: &str, delay: Duration) -> Fence {
         let term = self.0.group.leads();
-        match self.ledger(|ledger, now| ledger.fenced_in(node, now)) {
+        match self.ledger(|ledger, now| ledger.fenced_with_delay_in(node, delay, now)) {
             None => return Fence::Unknown,
             Some(left) if !left.is_zero() => return Fence::In(left),
             Some(_) => {}
         }
-        let confirmed = tokio::time::timeout(ROUND_TIMEOUT, self.0.group.confirm()).await;
+        let confirmed = tokio::time::timeout(REQUEST_TIMEOUT, self.0.group.confirm()).await;
         if matches!(confirmed, Ok(Ok(()))) && self.0.group.leads() == term {
             Fence::Certain
         } else {
@@ -239,7 +270,10 @@ impl Desk {
         });
         // Noted before it is confirmed, never the other way round: a lease counts from here.
         noted?;
+        let began = Instant::now();
         self.0.group.confirm().await.ok()?;
+        let took = began.elapsed();
+        self.ledger(|ledger, _| nodes.iter().for_each(|node| ledger.confirmed(node, took)));
         let lease = if self.0.group.is_alone() {
             self.ledger(Ledger::note_alone)?;
             self.0.terms.lone_lease
@@ -296,6 +330,23 @@ impl Desk {
         tokio::join!(self.beats(nodes, waiting), self.breaks(breaks));
     }
 
+    /// Runs a request to the leader. `None` if it times out or the leader changes: a request to a dead leader must not
+    /// keep its heartbeats from the next one.
+    async fn under_this_leader<T>(&self, request: impl Future<Output = T>) -> Option<T> {
+        let leader = || (self.0.group.leads(), self.0.group.leader_url());
+        let before = leader();
+        let changed = async {
+            while leader() == before {
+                tokio::time::sleep(LEADER_CHECK).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            done = tokio::time::timeout(REQUEST_TIMEOUT, request) => done.ok(),
+            () = changed => None,
+        }
+    }
+
     async fn beats(&self, nodes: Vec<String>, waiting: Vec<oneshot::Sender<Option<Granted>>>) {
         if nodes.is_empty() {
             return;
@@ -308,13 +359,13 @@ impl Desk {
             let granted: Granted = serde_json::from_slice(&answer).map_err(|e| e.to_string())?;
             Ok::<_, String>(Some(granted))
         };
-        let granted = match tokio::time::timeout(ROUND_TIMEOUT, round).await {
-            Ok(Ok(granted)) => granted,
-            Ok(Err(why)) => {
+        let granted = match self.under_this_leader(round).await {
+            Some(Ok(granted)) => granted,
+            Some(Err(why)) => {
                 tracing::debug!(%why, "heartbeats could not be passed on");
                 None
             }
-            Err(_) => None,
+            None => None,
         };
         for answer in waiting {
             // Fails where the agent has gone elsewhere.
@@ -329,8 +380,8 @@ impl Desk {
         if self.0.group.leads().is_some() {
             return self.note_breaks(&nodes);
         }
-        let told = tokio::time::timeout(ROUND_TIMEOUT, self.pass_on(BREAK_PATH, &nodes));
-        if let Ok(Err(why)) = told.await {
+        let told = self.under_this_leader(self.pass_on(BREAK_PATH, &nodes));
+        if let Some(Err(why)) = told.await {
             // The leader finds them by their silence then.
             tracing::debug!(%why, "that nodes' lines broke could not be passed on");
         }
@@ -418,7 +469,7 @@ async fn open_line(State(desk): State<Desk>, mut request: Request) -> Response {
     };
     let desk = Arc::downgrade(&desk.0);
     tokio::spawn(async move {
-        match tokio::time::timeout(ROUND_TIMEOUT, upgrade).await {
+        match tokio::time::timeout(REQUEST_TIMEOUT, upgrade).await {
             Ok(Ok(upgraded)) => attend(desk, node, TokioIo::new(upgraded)).await,
             Ok(Err(error)) => tracing::debug!(%node, %error, "a line for heartbeats broke off"),
             Err(_) => tracing::debug!(%node, "a line for heartbeats was not taken up"),
@@ -441,7 +492,7 @@ async fn attend(desk: Weak<Inner>, node: String, mut line: impl AsyncRead + Asyn
         // When too many wait here, the agent learns that there is no lease, and asks another server.
         let granted = desk.hear(node.clone()).await.ok().flatten();
         let lease = granted.map(|granted| Duration::from_millis(granted.lease_millis));
-        let told = tokio::time::timeout(ROUND_TIMEOUT, line::grant(&mut line, lease)).await;
+        let told = tokio::time::timeout(REQUEST_TIMEOUT, line::grant(&mut line, lease)).await;
         if told != Ok(true) {
             break;
         }
@@ -460,7 +511,7 @@ async fn names(request: Request) -> Result<Vec<String>, Response> {
         return Err(refusal(StatusCode::FORBIDDEN, why));
     }
     let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect();
-    match tokio::time::timeout(ROUND_TIMEOUT, body).await {
+    match tokio::time::timeout(REQUEST_TIMEOUT, body).await {
         Ok(Ok(body)) => serde_json::from_slice(&body.to_bytes())
             .map_err(|error| refusal(StatusCode::BAD_REQUEST, &error.to_string())),
         _ => Err(refusal(StatusCode::BAD_REQUEST, "the body did not come")),

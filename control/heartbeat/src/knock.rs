@@ -7,9 +7,9 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Node;
 use tokio::net::TcpStream;
 
-/// For a connection: machines answer by themselves, however busy they are, and a first packet that was lost is sent again
-/// only after a second.
-const TIMEOUT: Duration = Duration::from_millis(400);
+/// For a connection: twice the longest supported round trip. The kernel responds however busy the agent is, and a lost SYN
+/// is retransmitted only after a second.
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Where a node's agent listens, as the Node says.
 pub fn agent_address(node: &Node) -> Option<SocketAddr> {
@@ -35,7 +35,12 @@ pub enum Knock {
 
 /// Tries to connect. Nothing is said: that it is the agent who opens is not certain, nor need it be.
 pub async fn knock(agent: SocketAddr) -> Knock {
-    match tokio::time::timeout(TIMEOUT, TcpStream::connect(agent)).await {
+    tcp_probe(agent, TIMEOUT).await
+}
+
+/// The same with a timeout, such as [`Desk::probe_timeout`](crate::Desk::probe_timeout).
+pub async fn tcp_probe(agent: SocketAddr, timeout: Duration) -> Knock {
+    match tokio::time::timeout(timeout, TcpStream::connect(agent)).await {
         Ok(Ok(_)) => Knock::Opened,
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Knock::Refused,
         _ => Knock::Unanswered,

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use ahash::AHashMap;
 
-use crate::{EVERY, Knock, Terms, fenced_after};
+use crate::latency::Latency;
+use crate::{EVERY, Knock, Terms, fenced_after, knock};
 
 /// How often [`Ledger::sweep`] is to be called.
 pub const SWEEP: Duration = Duration::from_millis(100);
@@ -46,6 +47,7 @@ struct Heard {
     at: Duration,
     /// How late it has been lately.
     delay: Duration,
+    latency: Latency,
     silent: bool,
     /// It fell silent, and that was believed: it says nothing about the others.
     lost: bool,
@@ -109,6 +111,7 @@ impl Ledger {
             let heard = Heard {
                 at: now.max(YOUNG) + SETTLE,
                 delay: Duration::ZERO,
+                latency: Latency::default(),
                 silent: false,
                 lost: false,
                 dubious: now >= YOUNG,
@@ -138,10 +141,40 @@ impl Ledger {
         };
         let late = now.saturating_sub(heard.at).saturating_sub(EVERY);
         heard.delay = late.min(DELAY_MAX).max(heard.delay.mul_f64(0.98));
+        if let Some(previous) = heard.beat {
+            heard.latency.arrived(now.saturating_sub(previous));
+        }
         (heard.at, heard.beat) = (now, Some(now));
         (heard.knocked, heard.answer, heard.refused) = (None, None, None);
         (heard.dubious, heard.lost) = (false, false);
         std::mem::replace(&mut heard.silent, false)
+    }
+
+    /// The group took this long to confirm the leader for a heartbeat of the node.
+    pub fn confirmed(&mut self, node: &str, took: Duration) {
+        if let Some(heard) = self.nodes.get_mut(node) {
+            heard.latency.confirmed(took);
+        }
+    }
+
+    /// How long a TCP probe of the node may take.
+    pub fn probe_timeout(&self, node: &str) -> Duration {
+        let heard = self.nodes.get(node);
+        knock::TIMEOUT + heard.map_or(Duration::ZERO, |heard| heard.latency.allowance())
+    }
+
+    /// How much longer than `lease` the node's fenced pods should run: until the node could be found lost, and long
+    /// enough for its latency. The latter is a power of two seconds, so that it rarely changes.
+    pub fn fencing_delay(&self, node: &str, lease: Duration) -> Duration {
+        let needed = self
+            .nodes
+            .get(node)
+            .map(|heard| heard.latency.lease_needed());
+        let seconds = match needed.unwrap_or_default().saturating_sub(lease) {
+            Duration::ZERO => 0,
+            lacking => (lacking.as_secs() + 1).next_power_of_two(),
+        };
+        Duration::from_secs(seconds).max(self.terms.patience.saturating_sub(lease))
     }
 
     /// The connection broke over which the node's heartbeats came.
@@ -176,8 +209,10 @@ impl Ledger {
         }
         self.swept = now;
         let now = self.awake(now);
-        let is_late =
-            |heard: &Heard| now.saturating_sub(heard.at) > LATE || heard.refused.is_some();
+        let is_late = |heard: &Heard| {
+            let allowed = LATE + heard.latency.allowance();
+            now.saturating_sub(heard.at) > allowed || heard.refused.is_some()
+        };
         let (mut all, mut late) = (0, 0);
         for heard in self.nodes.values().filter(|heard| !heard.lost) {
             all += 1;
@@ -196,11 +231,12 @@ impl Ledger {
                 heard.knocked = Some(now);
                 judged.late.push(name.clone());
             }
+            let allowance = heard.latency.allowance();
             let allowed = match heard.answer {
                 _ if doubtful => DOUBTFUL_PATIENCE.max(patience),
-                Some(Knock::Refused | Knock::Unanswered) => patience + heard.delay,
+                Some(Knock::Refused | Knock::Unanswered) => patience + heard.delay.max(allowance),
                 // Also while nobody has knocked yet.
-                Some(Knock::Opened) | None => HANGS.max(patience),
+                Some(Knock::Opened) | None => HANGS.max(patience) + allowance,
             };
             let is_gone = !doubtful && heard.refused.is_some_and(|since| now >= since + gone);
             let fell = !heard.silent && (is_gone || age >= allowed);
@@ -236,10 +272,15 @@ impl Ledger {
     /// How long until a node has certainly stopped running what must not run twice; zero if it has. A node that was
     /// never heard here may have been heard by the leader before, up to the last moment.
     pub fn fenced_in(&self, node: &str, now: Duration) -> Duration {
+        self.fenced_with_delay_in(node, Duration::ZERO, now)
+    }
+
+    /// The same for a pod with a [`FencingDelay`](crate::FencingDelay).
+    pub fn fenced_with_delay_in(&self, node: &str, delay: Duration, now: Duration) -> Duration {
         let beat = self.nodes.get(node).and_then(|heard| heard.beat);
         let at = beat.unwrap_or_default().max(self.began);
-        let lone = at.min(self.alone) + fenced_after(self.terms.lone_lease);
-        (at + fenced_after(self.terms.lease))
+        let lone = at.min(self.alone) + fenced_after(self.terms.lone_lease + delay);
+        (at + fenced_after(self.terms.lease + delay))
             .max(lone)
             .saturating_sub(self.awake(now))
     }
@@ -409,6 +450,26 @@ mod tests {
         // A machine that is gone says nothing.
         check(true, |_| Knock::Unanswered, Some(1300));
         check(false, |_| Knock::Unanswered, Some(2300));
+    }
+
+    #[test]
+    fn the_node_loss_timeout_applies_however_the_node_failed() {
+        for answer in [Knock::Refused, Knock::Unanswered, Knock::Opened] {
+            let terms = Terms::with_node_loss_timeout(ms(30_000));
+            let mut ledger = Ledger::new(terms, ms(20_000), LONG_AGO);
+            ledger.heard("n", ms(20_000));
+            ledger.broke("n");
+            let found = (20_000..60_000).step_by(100).find(|now| {
+                ledger.heard("other", ms(*now));
+                let judged = ledger.sweep(ms(*now));
+                for late in &judged.late {
+                    ledger.knocked(late, answer, ms(*now));
+                }
+                !judged.fallen.is_empty()
+            });
+            assert!((49_000..=50_000).contains(&found.unwrap()), "{answer:?}");
+            assert_eq!(ledger.fencing_delay("n", terms.lease), ms(28_750));
+        }
     }
 
     #[test]

@@ -19,28 +19,40 @@
 //! That takes connections as long as the agent's process is there, however busy its machine is. When the process is gone
 //! the machine refuses them, and the node is lost at once.
 //!
+//! Timeouts follow the latency of each node's heartbeats (`latency`, [`Hedger`]). The lease itself is fixed, because a new
+//! leader must know how long to wait; a pod that needs more has a [`FencingDelay`].
+//!
 //! [`desk`] is the server's end, with its I/O; `line` and `knock` are I/O too, all else is pure.
 
+mod delay;
 pub mod desk;
+mod hedge;
 mod knock;
+mod latency;
 mod ledger;
 mod line;
 mod once;
 #[cfg(test)]
 mod sim;
+mod stop;
 mod tenure;
 
 use std::time::Duration;
 
+pub use delay::FencingDelay;
 pub use desk::{Busy, Desk, Fence, Group};
-pub use knock::{Knock, agent_address, knock};
+pub use hedge::{Grant, Hedger};
+pub use knock::{Knock, agent_address, knock, tcp_probe};
 pub use ledger::{Judged, Ledger, SWEEP};
 pub use line::Line;
 pub use once::{HEARTBEAT_ANNOTATION, has_claims, runs_once};
+pub use stop::{SHUTTING_DOWN, announced_stop};
 pub use tenure::{Moment, Pass, Renewed, Tenure};
 
 /// Between two heartbeats of a node.
 pub const EVERY: Duration = Duration::from_millis(500);
+/// For one heartbeat, at the agent and at each server: three round trips and two fsyncs, with a wide margin.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What is agreed on between servers and nodes. All servers of a cluster must have the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,12 +80,23 @@ impl Default for Terms {
 }
 
 impl Terms {
+    /// The defaults, with another time after which a silent node is lost. A timeout below the default is raised to it.
+    pub fn with_node_loss_timeout(timeout: Duration) -> Self {
+        let default = Self::default();
+        let extra = timeout.saturating_sub(default.patience);
+        Self {
+            patience: default.patience + extra,
+            gone: default.gone + extra,
+            ..default
+        }
+    }
+
     /// For nodes in the process of their only server: neither can be lost without the other, and whoever is late is
     /// merely busy.
     pub fn one_process() -> Self {
         Self {
-            lease: Duration::from_secs(30),
-            lone_lease: Duration::from_secs(30),
+            lease: Duration::from_secs(40),
+            lone_lease: Duration::from_secs(40),
             patience: Duration::from_secs(40),
             gone: Duration::from_secs(40),
         }

@@ -1,5 +1,8 @@
 //! One StatefulSet pod, a few agents and servers, under a seed: messages are lost and late, agents and servers pause
 //! and are cut off, leaders change and do not know it. At no moment does the pod run on two agents.
+//! The pod's fencing delay grows at random times, and its agent learns of that late.
+
+mod latency;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,9 +34,11 @@ enum Mail {
 
 struct Agent {
     clock: f64,
-    tenure: Arc<Tenure>,
     /// The pod that it holds, with its uid.
     pod: Option<(u64, Pass)>,
+    /// That pod's lease, and its fencing delay as the agent knows it.
+    tenure: Arc<Tenure>,
+    delay: Duration,
     next: u64,
     paused_until: u64,
     cut_until: u64,
@@ -55,6 +60,8 @@ struct World {
     mail: VecDeque<(u64, Mail)>,
     /// The pod in the store: uid, version, agent.
     pod: (u64, u64, usize),
+    /// Its fencing delay in the store.
+    delay: Duration,
     replaced: u32,
 }
 
@@ -68,6 +75,7 @@ impl World {
         let agent = |random: &mut StdRng| Agent {
             clock: 1.0 + random.random_range(-DRIFT..DRIFT),
             tenure: Arc::default(),
+            delay: Duration::ZERO,
             pod: None,
             next: random.random_range(0..500),
             paused_until: 0,
@@ -87,6 +95,7 @@ impl World {
             servers: (0..SERVERS).map(server).collect(),
             mail: VecDeque::new(),
             pod: (1, 1, 0),
+            delay: Duration::ZERO,
             replaced: 0,
         };
         world.elect(0);
@@ -131,7 +140,7 @@ impl World {
             }
             Mail::Grant(agent, sent) => {
                 let now = self.own_time(agent);
-                let lease = Terms::default().lease;
+                let lease = Terms::default().lease + self.agents[agent].delay;
                 self.agents[agent].tenure.renew(sent, lease, now);
             }
             Mail::Confirm(agent, uid, episode) => {
@@ -152,6 +161,7 @@ impl World {
                     // Its successor goes to another node at once.
                     let next = (self.pod.2 + 1) % AGENTS;
                     self.pod = (self.pod.0 + 1, version + 1, next);
+                    self.delay = Duration::ZERO;
                     self.replaced += 1;
                 }
             }
@@ -167,8 +177,10 @@ impl World {
             if at != agent {
                 here.pod = None;
             } else if here.pod.as_ref().is_none_or(|(known, _)| *known != uid) {
+                here.tenure = Arc::default();
                 here.pod = Some((uid, Pass::new(here.tenure.clone())));
             }
+            here.delay = self.delay;
         }
         if self.now >= self.agents[agent].next {
             self.agents[agent].next = self.now + EVERY.as_millis() as u64;
@@ -206,7 +218,8 @@ impl World {
             ledger.broke(&at.to_string());
         }
         let node = at.to_string();
-        let lost = ledger.is_silent(&node) == Some(true) && ledger.fenced_in(&node, now).is_zero();
+        let fenced_in = ledger.fenced_with_delay_in(&node, self.delay, now);
+        let lost = ledger.is_silent(&node) == Some(true) && fenced_in.is_zero();
         if lost && *believed == self.term {
             self.send(Mail::Remove(version));
         }
@@ -222,6 +235,10 @@ impl World {
                 true => self.agents[agent].paused_until = until,
                 false => self.agents[agent].cut_until = until,
             }
+        }
+        if self.random.random_ratio(1, 6000) {
+            self.delay += ms(1000);
+            self.pod.1 += 1;
         }
         if self.random.random_ratio(1, 1500) {
             let server = self.random.random_range(0..SERVERS);

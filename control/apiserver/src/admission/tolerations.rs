@@ -2,6 +2,7 @@
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/taint-and-toleration/>.
 
 use euston_api::labels::{TAINT_NOT_READY, TAINT_UNREACHABLE};
+use euston_api::owners::controller_of;
 use k8s_openapi::api::core::v1::{Pod, PodSpec, Toleration};
 
 use super::plugin::{Plugin, Request};
@@ -9,10 +10,11 @@ use crate::error::Result;
 use crate::registry::Part;
 use crate::registry::object::AnyObject;
 
-/// How long, in seconds. A node that says that it is not ready is there and may soon be again, as in Kubernetes. One that
-/// is unreachable was missed for as long as is needed to be sure: Kubernetes' five minutes on top would only keep what ran
-/// there from being replaced.
-const SECONDS: [(&str, i64); 2] = [(TAINT_NOT_READY, 300), (TAINT_UNREACHABLE, 0)];
+/// Kubernetes' default for both taints.
+const SECONDS: i64 = 300;
+/// Controllers whose pods are replaced without loss. Their pods do not wait for an unreachable node. Evicting any other pod
+/// destroys it or counts as a failure of its Job.
+const REPLICATING: [&str; 3] = ["ReplicaSet", "ReplicationController", "StatefulSet"];
 
 /// Gives pods the two tolerations that every pod has. Also when they are written again, from a manifest that says nothing of
 /// them.
@@ -23,15 +25,18 @@ impl Plugin for DefaultTolerations {
         if let Some(pod) = object.as_any_mut().downcast_mut::<Pod>()
             && request.part == Part::Main
         {
-            tolerate_short_absence(pod.spec.get_or_insert_default());
+            let owner = controller_of(&pod.metadata);
+            let is_replica = owner.is_some_and(|owner| REPLICATING.contains(&owner.kind.as_str()));
+            tolerate_short_absence(pod.spec.get_or_insert_default(), is_replica);
         }
         Ok(())
     }
 }
 
 /// Adds those of the two that the pod has no opinion about.
-fn tolerate_short_absence(spec: &mut PodSpec) {
-    for (taint, seconds) in SECONDS {
+fn tolerate_short_absence(spec: &mut PodSpec, is_replica: bool) {
+    let unreachable = if is_replica { 0 } else { SECONDS };
+    for (taint, seconds) in [(TAINT_NOT_READY, SECONDS), (TAINT_UNREACHABLE, unreachable)] {
         let tolerations = spec.tolerations.get_or_insert_default();
         let tolerates = |t: &Toleration| {
             let key = t.key.as_deref().unwrap_or_default();
@@ -57,6 +62,23 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
+    fn only_replicas_leave_an_unreachable_node_immediately() {
+        for (kind, seconds) in [
+            ("ReplicaSet", 0),
+            ("StatefulSet", 0),
+            ("Job", 300),
+            ("Kafka", 300),
+        ] {
+            let owner = json!({"apiVersion": "v1", "kind": kind, "name": "o", "uid": "u", "controller": true});
+            let pod = json!({"metadata": {"ownerReferences": [owner]}, "spec": {}});
+            let made = admitted::<Pod>(&DefaultTolerations, "", "pods", &pod).unwrap();
+            let toleration = &made["spec"]["tolerations"][1];
+            assert_eq!(toleration["key"], TAINT_UNREACHABLE);
+            assert_eq!(toleration["tolerationSeconds"], seconds, "{kind}");
+        }
+    }
+
+    #[test]
     fn an_absence_is_tolerated_unless_the_pod_says_otherwise() {
         let check = |tolerations: Value, expected: &[&str]| {
             let pod = json!({"spec": {"tolerations": tolerations}});
@@ -77,7 +99,7 @@ mod tests {
         };
         let (not_ready, unreachable) = (
             "node.kubernetes.io/not-ready:300",
-            "node.kubernetes.io/unreachable:0",
+            "node.kubernetes.io/unreachable:300",
         );
         check(Value::Null, &[not_ready, unreachable]);
         check(

@@ -3,7 +3,7 @@
 //!
 //! All servers are one to the caller: requests go to `https://kubernetes.default.svc`, a name that every
 //! server's certificate carries, so it does not matter under which address a server is reached. A
-//! server that dies silently is noticed within two seconds ([`silence`]); its watches then fail,
+//! server that dies silently is noticed within two seconds on a fast link ([`silence`]); its watches then fail,
 //! and whoever watched starts again on a connection to the next one.
 
 mod address;

@@ -13,15 +13,19 @@ use tokio::time::{Instant, Sleep};
 
 /// Between two looks.
 const EVERY: Duration = Duration::from_millis(350);
-/// So many looks in a row without a byte, and the server is given up: under two seconds, so that a node is back at another
-/// server before it counts as lost.
+/// Consecutive checks without a byte after which a server on a fast link is given up: under two seconds.
 const LOOKS: u32 = 5;
+/// Round trips that are added to that time, so that a ping may be retransmitted twice on a slow link.
+const ROUND_TRIPS: u32 = 5;
 /// The same where there is no other server. One that is merely slow is better than none.
 const LOOKS_ALONE: u32 = 30;
 
 pub(super) struct Silence {
     look: Pin<Box<Sleep>>,
     looks: u32,
+    connected: Instant,
+    /// The checks that [`ROUND_TRIPS`] take. Measured by the server's first frame, which takes one round trip.
+    extra_looks: Option<u32>,
 }
 
 impl Silence {
@@ -29,17 +33,27 @@ impl Silence {
         Self {
             look: Box::pin(tokio::time::sleep(EVERY)),
             looks: 0,
+            connected: Instant::now(),
+            extra_looks: None,
         }
     }
 
     /// The server said something.
     pub(super) fn ends(&mut self) {
         self.looks = 0;
+        self.extra_looks.get_or_insert_with(|| {
+            let allowance = self.connected.elapsed() * ROUND_TRIPS;
+            allowance.div_duration_f32(EVERY) as u32
+        });
     }
 
     /// Ready when it has lasted too long. To be asked after an attempt to read, which found nothing.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, is_alone: bool) -> Poll<()> {
-        let most = if is_alone { LOOKS_ALONE } else { LOOKS };
+        let adapted = LOOKS.saturating_add(self.extra_looks.unwrap_or(0));
+        let most = match is_alone {
+            true => LOOKS_ALONE,
+            false => adapted.min(LOOKS_ALONE),
+        };
         while self.look.as_mut().poll(cx).is_ready() {
             let now = Instant::now();
             if now < self.look.deadline() + EVERY {
@@ -63,6 +77,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn silence_is_long_when_nobody_was_held_up() {
         let mut silence = Silence::new();
+        silence.ends();
         let mut lasts = async |time: Duration, is_alone: bool| {
             let over = timeout(time, poll_fn(|cx| silence.poll(cx, is_alone)));
             let is_over = over.await.is_ok();
@@ -81,5 +96,20 @@ mod tests {
         assert!(lasts(EVERY * 6, false).await);
         assert!(!lasts(EVERY * 6, true).await, "there is nobody else");
         assert!(lasts(EVERY * 31, true).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_timeout_grows_with_the_round_trip() {
+        for (round_trip, expect) in [(1, 1750), (300, 3150), (5000, 10_500)] {
+            let mut silence = Silence::new();
+            let connected = Instant::now();
+            tokio::time::sleep(Duration::from_millis(round_trip)).await;
+            silence.ends();
+            poll_fn(|cx| silence.poll(cx, false)).await;
+            // The first check after a long wait is discarded as late.
+            let skipped = if round_trip > 700 { round_trip } else { 0 };
+            let took = connected.elapsed() - Duration::from_millis(skipped);
+            assert_eq!(took.as_millis(), expect, "{round_trip} ms");
+        }
     }
 }

@@ -117,6 +117,23 @@ async fn until(informer: &Informer<ConfigMap>, condition: impl Fn(&Informer<Conf
 }
 
 #[tokio::test]
+async fn restored_objects_serve_until_the_first_list_and_never_replace_it() {
+    let (client, script, _watches) = client(Vec::new());
+    let informer = Informer::<ConfigMap>::start(client, Selection::all(), CancellationToken::new());
+    let saved = || vec![serde_json::from_value(object("saved", 1)).unwrap()];
+    informer.restore(saved());
+    assert!(within(informer.populated()).await);
+    assert!(informer.get("ns", "saved").is_some() && !informer.is_synced());
+    script
+        .lists
+        .lock()
+        .push_back(list(10, &[object("listed", 3)], None));
+    assert!(within(informer.synced()).await);
+    informer.restore(saved());
+    assert!(informer.get("ns", "saved").is_none() && informer.get("ns", "listed").is_some());
+}
+
+#[tokio::test]
 async fn lists_in_pages_then_follows_the_watch() {
     let (client, script, mut watches) = client(vec![
         list(10, &[object("a", 3)], Some("more")),

@@ -6,26 +6,74 @@
 
 use std::time::Duration;
 
+use euston_api::labels::{TAINT_NOT_READY, TAINT_UNREACHABLE};
+use euston_api::owners::controller_of;
 use euston_api::placement::tolerates;
+use euston_heartbeat::has_claims;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Pod, Taint};
+use k8s_openapi::api::core::v1::{Pod, Taint, Toleration};
 
 use super::lifecycle::NO_EXECUTE;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How long a pod that is not a replica waits for an unreachable node by default. Admission gives new pods the same.
+const NOT_REPLICATED_SECONDS: i64 = 300;
+
+/// Ordered by how long the pod stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict {
-    Stay,
-    LeaveIn(Duration),
     Leave,
+    LeaveIn(Duration),
+    Stay,
 }
 
-pub(super) fn verdict(pod: &Pod, taints: &[Taint], now: Timestamp) -> Verdict {
-    let none = Vec::new();
-    let tolerations = pod
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.tolerations.as_ref())
-        .unwrap_or(&none);
+/// Decides for a pod on a node with these taints. `stopped`: the node's agent announced its stop.
+pub(super) fn decide(pod: &Pod, taints: &[Taint], stopped: bool, now: Timestamp) -> Verdict {
+    let with = |mut taints: Vec<Taint>| {
+        // The data of its claims is on that node, so it could run nowhere else.
+        if has_claims(pod) {
+            taints.retain(|taint| taint.key != TAINT_UNREACHABLE);
+        }
+        verdict(pod, &taints, now)
+    };
+    let actual = with(taints.to_vec());
+    if !stopped {
+        return actual;
+    }
+    // An announced stop never evicts a pod sooner than a crash would.
+    let mut crashed = taints.to_vec();
+    for taint in crashed.iter_mut().filter(|t| t.key == TAINT_NOT_READY) {
+        TAINT_UNREACHABLE.clone_into(&mut taint.key);
+    }
+    actual.max(with(crashed))
+}
+
+/// The pod's tolerations. Admission gives replicas 0 s for an unreachable node, and earlier versions gave that to every pod.
+/// On a pod that is not a replica (any more), that default is read as the current one. It is recognised by its position:
+/// admission appends it after a toleration for a node that is not ready.
+fn tolerations(pod: &Pod) -> Vec<Toleration> {
+    let own = pod.spec.as_ref().and_then(|spec| spec.tolerations.clone());
+    let mut tolerations = own.unwrap_or_default();
+    let kind = controller_of(&pod.metadata).map(|owner| owner.kind.as_str());
+    if matches!(
+        kind,
+        Some("ReplicaSet" | "ReplicationController" | "StatefulSet")
+    ) {
+        return tolerations;
+    }
+    let is_for = |toleration: &Toleration, key| toleration.key.as_deref() == Some(key);
+    let from_not_ready = tolerations
+        .iter_mut()
+        .skip_while(|t| !is_for(t, TAINT_NOT_READY));
+    for toleration in from_not_ready {
+        if is_for(toleration, TAINT_UNREACHABLE) && toleration.toleration_seconds == Some(0) {
+            toleration.toleration_seconds = Some(NOT_REPLICATED_SECONDS);
+        }
+    }
+    tolerations
+}
+
+fn verdict(pod: &Pod, taints: &[Taint], now: Timestamp) -> Verdict {
+    let tolerations = tolerations(pod);
     let mut verdict = Verdict::Stay;
     for taint in taints.iter().filter(|taint| taint.effect == NO_EXECUTE) {
         let mut matching = tolerations
@@ -163,6 +211,41 @@ mod tests {
                 expect,
                 "{taints:?} {tolerations:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_short_interruption_evicts_only_replicas_and_a_stop_evicts_nothing() {
+        let tolerate = |key: &str, seconds: Option<i64>| json!({"key": key, "operator": "Exists", "effect": NO_EXECUTE, "tolerationSeconds": seconds});
+        let not_ready = tolerate(TAINT_NOT_READY, Some(300));
+        let unreachable = |seconds| tolerate(TAINT_UNREACHABLE, seconds);
+        let default = json!([not_ready, unreachable(Some(0))]);
+        let explicit = json!([unreachable(Some(0)), not_ready]);
+        let forever = json!([unreachable(None), not_ready]);
+        let claim = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "c"}}]);
+        let (leave, stay) = (Verdict::Leave, Verdict::Stay);
+        let wait = Verdict::LeaveIn(Duration::from_secs(200));
+        // The verdicts 100 s after a crash and after an announced stop.
+        for (owner, tolerations, volumes, expect) in [
+            (None, &default, &Value::Null, [wait, wait]),
+            (Some("Job"), &default, &Value::Null, [wait, wait]),
+            (Some("Job"), &explicit, &Value::Null, [leave, wait]),
+            (Some("ReplicaSet"), &default, &Value::Null, [leave, wait]),
+            (Some("StatefulSet"), &default, &Value::Null, [leave, wait]),
+            (Some("StatefulSet"), &default, &claim, [stay, stay]),
+            (Some("StatefulSet"), &forever, &Value::Null, [stay, stay]),
+        ] {
+            let owners = owner.map(|kind| json!([{"apiVersion": "v1", "kind": kind, "name": "o", "uid": "u", "controller": true}]));
+            let pod: Pod = serde_json::from_value(json!({
+                "metadata": {"name": "p", "ownerReferences": owners},
+                "spec": {"containers": [], "tolerations": tolerations, "volumes": volumes},
+            }))
+            .unwrap();
+            let found =
+                [(TAINT_UNREACHABLE, false), (TAINT_NOT_READY, true)].map(|(key, stopped)| {
+                    decide(&pod, &[taint(key, "", NO_EXECUTE, 0)], stopped, at(100))
+                });
+            assert_eq!(found, expect, "{owner:?} {tolerations} {volumes}");
         }
     }
 

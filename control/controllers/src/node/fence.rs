@@ -14,6 +14,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{DeleteParams, Preconditions};
 
+use super::fencing_delay::recorded;
 use super::lifecycle::is_ready;
 use super::monitor::beats;
 use crate::Shared;
@@ -83,6 +84,10 @@ impl Reconcile for Controller {
         if !(pods::is_terminating(&pod) && runs_once(&pod)) {
             return Ok(Next::Done);
         }
+        // Its agent never suspends it, so only that agent can confirm that it has stopped.
+        let Some(delay) = recorded(&pod).limit() else {
+            return Ok(Next::Done);
+        };
         if self.desk.is_silent(node) != Some(true) {
             // A node that is not ready may have been found lost by an earlier leader. This one has yet to find out, and
             // nothing about the node changes then.
@@ -95,7 +100,7 @@ impl Reconcile for Controller {
                 false => Next::Done,
             });
         }
-        match self.desk.fence(node).await {
+        match self.desk.fence_with_delay(node, delay).await {
             Fence::In(left) => return Ok(Next::After(left + Duration::from_millis(1))),
             Fence::Unknown => return Ok(Next::After(ASK_AGAIN)),
             Fence::Certain => {}

@@ -9,6 +9,7 @@ use euston_api::labels::{
     TAINT_PID_PRESSURE, TAINT_UNREACHABLE, TAINT_UNSCHEDULABLE,
 };
 use euston_api::time::whole_seconds;
+use euston_heartbeat::announced_stop;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint};
 
@@ -67,8 +68,11 @@ pub(super) fn plan(
     let mut conditions = old.clone();
     if silent_for >= grace {
         plan.silent = true;
-        for type_ in REPORTED {
-            mark_unknown(&mut conditions, type_, now);
+        // A node that announced its stop stays not ready, which pods tolerate for longer than an unreachable one.
+        if !announced_stop(node) {
+            for type_ in REPORTED {
+                mark_unknown(&mut conditions, type_, now);
+            }
         }
     } else {
         plan.look_again = Some(grace.saturating_sub(silent_for));
@@ -271,6 +275,21 @@ mod tests {
                 silent: true,
                 ..Plan::default()
             }
+        );
+    }
+
+    #[test]
+    fn a_node_that_announced_its_stop_does_not_become_unreachable() {
+        let ready = json!({"type": "Ready", "status": "False", "message": "node is shutting down"});
+        let stopped = serde_json::from_value(json!({
+            "metadata": {"name": "n1", "annotations": {"euston.dev/heartbeat": "true"}},
+            "status": {"conditions": [ready]},
+        }));
+        let plan = plan(&stopped.unwrap(), GRACE, GRACE, true, at(0));
+        assert!(plan.silent && plan.conditions.is_none(), "{plan:?}");
+        assert_eq!(
+            tainted(&plan),
+            ["not-ready:NoSchedule", "not-ready:NoExecute"]
         );
     }
 

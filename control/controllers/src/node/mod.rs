@@ -3,6 +3,7 @@
 
 mod eviction;
 mod fence;
+mod fencing_delay;
 mod ipam;
 mod lifecycle;
 mod monitor;
@@ -21,6 +22,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         ranges::run(shared.clone()),
         monitor::run(shared.clone()),
         taints::run(shared.clone()),
+        fencing_delay::run(shared.clone()),
         fence::run(shared)
     );
 }

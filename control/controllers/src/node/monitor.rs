@@ -11,7 +11,7 @@ use euston_api::time::whole_seconds;
 use euston_client::{
     EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue, errors, reference,
 };
-use euston_heartbeat::{Desk, HEARTBEAT_ANNOTATION, Knock, SWEEP, agent_address, knock};
+use euston_heartbeat::{Desk, HEARTBEAT_ANNOTATION, Knock, SWEEP, agent_address, tcp_probe};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, Pod, Taint};
 use kube::Api;
@@ -31,7 +31,7 @@ use crate::writes;
 
 /// Nodes looked at at once.
 const WORKERS: usize = 8;
-/// Agents knocked at at once, each for less than half a second. The others are late for longer, and their turn comes.
+/// Agents knocked at at once, each for less than a second on a fast network. The others are late for longer, and their turn comes.
 const KNOCKS_MAX: usize = 256;
 
 /// When each node was last heard of, by this process's own clock: clocks of nodes are not trusted.
@@ -152,7 +152,8 @@ pub(crate) async fn listen(nodes: Informer<Node>, desk: Desk, queue: WorkQueue<O
             };
             if knocks.len() < KNOCKS_MAX {
                 let desk = desk.clone();
-                knocks.spawn(async move { desk.knocked(&node, knock(agent).await) });
+                let probe = tcp_probe(agent, desk.probe_timeout(&node));
+                knocks.spawn(async move { desk.knocked(&node, probe.await) });
             }
         }
         for node in judged.fallen {

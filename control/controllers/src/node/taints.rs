@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ahash::RandomState;
-use euston_api::labels::TAINT_UNREACHABLE;
 use euston_client::{EventRecorder, EventType, Next, ObjectKey, WorkQueue, reference};
-use euston_heartbeat::has_claims;
+use euston_heartbeat::announced_stop;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -15,7 +14,7 @@ use kube::Api;
 use kube::api::{DeleteParams, PatchParams, Preconditions};
 use parking_lot::Mutex;
 
-use super::eviction::{Verdict, verdict};
+use super::eviction::{Verdict, decide};
 use super::lifecycle::NO_EXECUTE;
 use crate::Shared;
 use crate::error::{Attempt, Error, unless_gone};
@@ -95,6 +94,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             let moved = delta.old.is_none_or(|old| {
                 pods::node_name(old) != Some(node)
                     || tolerations(old) != tolerations(pod)
+                    || old.metadata.owner_references != pod.metadata.owner_references
                     || old.metadata.uid != pod.metadata.uid
             });
             if moved
@@ -147,7 +147,7 @@ impl Reconcile for Controller {
         let Some(node) = informers.nodes.get("", node_name) else {
             return Ok(Next::Done);
         };
-        match verdict(&pod, &self.that_move(&pod, &node), Timestamp::now()) {
+        match self.verdict(&pod, &node) {
             Verdict::Stay => return Ok(Next::Done),
             Verdict::LeaveIn(left) => return Ok(Next::After(left)),
             Verdict::Leave => {}
@@ -158,9 +158,7 @@ impl Reconcile for Controller {
             .get_opt(node_name)
             .await
             .attempting(|| format!("read Node {node_name} before evicting pod {key} from it"))?;
-        let still = live.is_some_and(|node| {
-            verdict(&pod, &self.that_move(&pod, &node), Timestamp::now()) == Verdict::Leave
-        });
+        let still = live.is_some_and(|node| self.verdict(&pod, &node) == Verdict::Leave);
         if !still {
             return Ok(Next::Done);
         }
@@ -169,16 +167,11 @@ impl Reconcile for Controller {
 }
 
 impl Controller {
-    /// The taints that can make the pod leave. Where its node is only out of touch, one with claims stays: its data is there,
-    /// and it could run nowhere else.
-    fn that_move(&self, pod: &Pod, node: &Node) -> Vec<Taint> {
+    fn verdict(&self, pod: &Pod, node: &Node) -> Verdict {
         let mut taints = executing(node);
-        if has_claims(pod) {
-            taints.retain(|taint| taint.key != TAINT_UNREACHABLE);
-        }
         let name = node.metadata.name.as_deref().unwrap_or_default();
         self.noticed.date(name, &mut taints);
-        taints
+        decide(pod, &taints, announced_stop(node), Timestamp::now())
     }
 
     async fn evict(&self, key: &ObjectKey, pod: &Pod) -> Result<Next, Error> {
