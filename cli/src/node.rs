@@ -7,9 +7,21 @@ use k8s_openapi::api::core::v1::Node;
 use kube::runtime::wait::await_condition;
 use kube::{Api, Client};
 
+use crate::output;
+
 /// From the start of an agent to its node being Ready. Takes well under a second; a machine that is busy or slow gets
 /// this long before something is taken to be broken.
 const NODE_READY: Duration = Duration::from_secs(60);
+/// After the watch of the node has failed.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Waits until a node is registered and Ready, however long the control plane is unavailable.
+pub(crate) async fn ready_eventually(client: &Client, name: &str) {
+    while let Err(error) = ready_soon(client, name).await {
+        tracing::warn!("still trying: {}", output::sentence(&error));
+        tokio::time::sleep(RETRY).await;
+    }
+}
 
 /// Waits until a node is registered and Ready.
 ///

@@ -17,8 +17,6 @@ use crate::{machine, node, output, plane};
 
 /// For all pods of the node to end.
 const STOP: Duration = Duration::from_secs(20);
-/// Between looks at whether the node is Ready, where looking fails.
-const AGAIN: Duration = Duration::from_secs(1);
 
 /// What `-o json` prints when the node is Ready.
 #[derive(Serialize)]
@@ -50,8 +48,12 @@ pub(crate) async fn run(args: AgentArgs, format: Format) -> anyhow::Result<()> {
         output::text("\nStopping.\n")?;
     }
     node.staying.cancel();
+    let stop = async {
+        node.agent.drain().await;
+        node.agent.shutdown(STOP).await;
+    };
     tokio::select! {
-        () = node.agent.shutdown(STOP) => {}
+        () = Box::pin(stop) => {}
         () = signals.next() => bail!("stopped at once, at the second signal; its pods were cut off"),
     }
     shown
@@ -99,11 +101,7 @@ impl Node {
 
     /// Says when the node is Ready, and then waits for ever.
     async fn show(&self, begun: Instant, format: Format) -> anyhow::Result<()> {
-        // Servers may be down for as long as they like: what is stored here is enough to go on with.
-        while let Err(e) = node::ready_soon(&self.client, &self.name).await {
-            tracing::warn!("still trying: {}", output::sentence(&e));
-            tokio::time::sleep(AGAIN).await;
-        }
+        node::ready_eventually(&self.client, &self.name).await;
         crate::systemd::ready();
         let ready = begun.elapsed().as_secs_f64();
         let servers = self.servers.join(", ");

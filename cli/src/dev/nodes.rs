@@ -77,6 +77,8 @@ fn config(
     );
     config.runtime = Some(runtime.clone());
     config.heartbeat = Some(heartbeat);
+    // The node never runs without its server.
+    config.checkpoint = false;
     Ok(config)
 }
 

@@ -10,6 +10,7 @@ use euston_join::client::{JOIN_PATIENCE, ServerJoin, join_server};
 use euston_tls::HttpsClient;
 use kube::Client;
 use raft_store::{Start, Store};
+use tokio::time::timeout;
 
 use super::member::{self, Member};
 use super::node;
@@ -21,6 +22,8 @@ use crate::plane::{self, Parts, Pki, Plane};
 
 /// For all pods of the node to end.
 const AGENT_STOP: Duration = Duration::from_secs(20);
+/// A restarted server that has no quorum after this time starts its node first, which then runs from its checkpoint.
+const QUORUM_WAIT: Duration = Duration::from_secs(1);
 
 /// Where a server's data come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +72,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     let (origin, start) = begin(args, &name, &place, peer).await?;
     let pki = operations::open_pki(args, &name, api, &place)?;
     let code = place.code_cache();
-    let (member, runtime) = tokio::try_join!(
+    let (member, mut runtime) = tokio::try_join!(
         Member::open(&args.store, &name, &place, &pki, peer, start),
         async {
             if args.no_agent {
@@ -80,6 +83,14 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     )?;
     let url = format!("https://{api}");
     let ca_pem = pki.authority.ca_pem().to_owned();
+    let start_node = |runtime| node::start(args, &name, api, &place, &pki, runtime);
+    let mut agent = None;
+    if origin == Origin::Back
+        && timeout(QUORUM_WAIT, member.has_leader()).await.is_err()
+        && let Some(runtime) = runtime.take()
+    {
+        agent = Some(start_node(runtime).await?);
+    }
     member.has_leader().await?;
     let others = siblings(&member.store, &pki)?;
     let images = plane::open_registry(&place.images(), &member.store, others).await?;
@@ -116,10 +127,9 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         ending.cancelled().await;
         Ok(())
     });
-    let agent = match runtime {
-        Some(runtime) => Some(node::start(args, &name, api, &place, &pki, runtime).await?),
-        None => None,
-    };
+    if let Some(runtime) = runtime {
+        agent = Some(start_node(runtime).await?);
+    }
     let server = Server {
         admin: plane.admin(),
         name,
@@ -139,6 +149,7 @@ impl Server {
     /// Stops in the reverse order, so that each part can still reach what it needs to end well.
     pub(crate) async fn stop(self, parts: Parts) {
         if let Some(agent) = self.agent {
+            agent.drain().await;
             agent.shutdown(AGENT_STOP).await;
         }
         self.member.hand_over().await;

@@ -1,6 +1,7 @@
 //! The node that runs in a server's process, and how the server judges the liveness of nodes.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
@@ -8,17 +9,31 @@ use euston_agent::{Agent, AgentConfig, Heartbeat};
 use euston_heartbeat::Terms;
 use euston_sandbox::Runtime;
 
-use crate::args::ServerArgs;
+use crate::args::{ServerArgs, duration};
 use crate::place::Place;
 use crate::plane::Pki;
 
 /// Flags for the detection of lost nodes.
 #[derive(Args, Debug, Clone)]
-pub(crate) struct LivenessOptions {}
+pub(crate) struct LivenessOptions {
+    /// How long a node may be silent before its replicated pods are replaced. Use the same value on every server
+    /// [default: 1.25 s, longer on slow links and disks]
+    #[arg(long, value_name = "DURATION", value_parser = node_loss_timeout)]
+    node_loss_timeout: Option<Duration>,
+}
+
+fn node_loss_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = duration(text)?;
+    match (2..=3600).contains(&timeout.as_secs()) {
+        true => Ok(timeout),
+        false => Err("expected a duration from 2s to 1h".to_owned()),
+    }
+}
 
 impl LivenessOptions {
     pub(super) fn terms(&self) -> Terms {
-        Terms::default()
+        self.node_loss_timeout
+            .map_or_else(Terms::default, Terms::with_node_loss_timeout)
     }
 }
 

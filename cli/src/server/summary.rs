@@ -43,8 +43,11 @@ pub(super) async fn show(server: &Server, started: Instant, format: Format) -> a
     if server.origin == Origin::First {
         first_tokens(server).await?;
     }
-    if server.agent.is_some() {
-        node::ready_soon(&server.admin, &server.name).await?;
+    match (&server.agent, server.origin) {
+        (None, _) => {}
+        // Its node may be running pods, which must not end because the quorum is lost again.
+        (Some(_), Origin::Back) => node::ready_eventually(&server.admin, &server.name).await,
+        (Some(_), _) => node::ready_soon(&server.admin, &server.name).await?,
     }
     crate::systemd::ready();
     let ready = started.elapsed();

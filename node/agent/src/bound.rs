@@ -4,9 +4,10 @@
 //! (the spec, labels, owners) is kept once for all of them, and the status as text, until a worker has read it and knows
 //! better. [`BoundPod::whole`] puts a `Pod` together again for those who need one.
 
-use crate::pod::conditions::is_always_ours;
+use crate::pod::conditions::{NODE_STOPPING, READY, is_always_ours};
 use crate::pod::desire::Desire;
 use ahash::{AHashMap, AHasher, RandomState};
+use euston_heartbeat::{FencingDelay, runs_once};
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodSpec, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
@@ -28,6 +29,9 @@ pub(crate) struct BoundPod {
     ended: bool,
     /// The servers say that it is not ready, since they did not hear this node.
     missed: bool,
+    ready: bool,
+    /// It was ready until its node stopped.
+    withdrawn: bool,
     /// Conditions that others than this node may have written.
     others: Vec<PodCondition>,
     status: StatusText,
@@ -65,11 +69,13 @@ impl BoundPod {
         metadata.managed_fields = None;
         let phase = status.as_ref().and_then(|status| status.phase.as_deref());
         let conditions = status.iter().flat_map(|s| s.conditions.iter().flatten());
-        let missed =
-            |c: &PodCondition| c.type_ == "Ready" && c.reason.as_deref() == Some("NodeNotReady");
+        let ready = conditions.clone().find(|c| c.type_ == READY);
+        let reason = ready.and_then(|ready| ready.reason.as_deref());
         Self {
             ended: matches!(phase, Some("Succeeded" | "Failed")),
-            missed: conditions.clone().any(missed),
+            missed: reason == Some("NodeNotReady"),
+            ready: ready.is_some_and(|ready| ready.status == "True"),
+            withdrawn: reason == Some(NODE_STOPPING),
             others: conditions
                 .filter(|condition| !is_always_ours(&condition.type_))
                 .cloned()
@@ -153,6 +159,25 @@ impl BoundPod {
     /// Whether the servers say that it is not ready, since they did not hear this node.
     pub(crate) fn is_missed(&self) -> bool {
         self.missed
+    }
+
+    /// Whether the API says that it is ready.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.ready
+    }
+
+    /// Whether it was ready until an announced stop of this node.
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.withdrawn
+    }
+
+    /// Whether it must not run twice.
+    pub(crate) fn runs_once(&self) -> bool {
+        runs_once(&self.common.pod)
+    }
+
+    pub(crate) fn fencing_delay(&self) -> FencingDelay {
+        FencingDelay::recorded(&self.others)
     }
 
     /// Conditions that others may have written, such as those of readiness gates.

@@ -51,6 +51,8 @@ pub struct AgentConfig {
     pub identity: euston_tls::Identity,
     /// Without it the node sends no heartbeats, and is known to live by its Lease alone.
     pub heartbeat: Option<Heartbeat>,
+    /// Whether the node saves its pods and routes, and restores them when it starts while no server responds.
+    pub checkpoint: bool,
     /// The sandbox host, where several agents share a process; one is made otherwise.
     pub runtime: Option<euston_sandbox::Runtime>,
     /// Whether pods may mount directories of the host.
@@ -107,6 +109,7 @@ impl AgentConfig {
             ca_pem: ca_pem.into(),
             identity,
             heartbeat: None,
+            checkpoint: true,
             runtime: None,
             allow_host_path: false,
             ingress_http: PortWish::Auto,

@@ -1,6 +1,11 @@
 //! ConfigMaps and Secrets: fetched when a container needs them, watched only for pods that mount
-//! them.
+//! them. While the node is offline, the last known version is used.
 
+mod known;
+
+pub(crate) use known::Known;
+
+use crate::touch::Offline;
 use bytes::Bytes;
 use euston_client::{Changes, Informer, Selection};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
@@ -114,11 +119,15 @@ pub(crate) struct Configs {
     watched: Mutex<HashMap<ConfigKey, Weak<Watched>>>,
     /// Something that is watched has changed.
     pub(crate) changed: Arc<Notify>,
+    pub(crate) known: Arc<Known>,
+    offline: Offline,
 }
 
 impl Configs {
-    pub(crate) fn new(client: kube::Client) -> Self {
+    pub(crate) fn new(client: kube::Client, known: Known, offline: Offline) -> Self {
         Self {
+            known: Arc::new(known),
+            offline,
             client,
             fetched: Mutex::default(),
             watched: Mutex::default(),
@@ -129,6 +138,20 @@ impl Configs {
     /// The object as it is now, or was at some time after `since`. Containers that ask together
     /// share a request.
     pub(crate) async fn get(&self, key: &ConfigKey, since: Instant) -> Result<Found, kube::Error> {
+        tokio::select! {
+            biased;
+            found = self.known.when_offline(key, &self.offline) => Ok(found),
+            fetched = self.fetch(key, since) => fetched,
+        }
+    }
+
+    /// Whether a volume, a setting or a certificate follows the object.
+    pub(crate) fn is_watched(&self, key: &ConfigKey) -> bool {
+        let watched = self.watched.lock();
+        watched.get(key).is_some_and(|one| one.strong_count() > 0)
+    }
+
+    async fn fetch(&self, key: &ConfigKey, since: Instant) -> Result<Found, kube::Error> {
         let slot = {
             let now = Instant::now();
             let mut fetched = self.fetched.lock();
@@ -161,6 +184,7 @@ impl Configs {
                 .await?
                 .map(|secret| Arc::new(ConfigData::of_secret(&secret))),
         };
+        self.known.put(key, found.clone());
         *slot = Fetched {
             began: Some(began),
             found: found.clone(),
@@ -180,7 +204,9 @@ impl Configs {
         let version = Arc::new(AtomicU64::new(0));
         let tell = {
             let (version, changed) = (version.clone(), self.changed.clone());
-            move || {
+            let (known, key) = (self.known.clone(), key.clone());
+            move |data: Option<ConfigData>| {
+                known.put(&key, data.map(Arc::new));
                 version.fetch_add(1, Ordering::Relaxed);
                 changed.notify_one();
             }
@@ -198,13 +224,19 @@ impl Configs {
             ),
         };
         match &source {
-            Source::Map(informer) => informer.on_change(move |_| tell()),
-            Source::Secret(informer) => informer.on_change(move |_| tell()),
+            Source::Map(informer) => {
+                informer.on_change(move |delta| tell(delta.new.map(|map| ConfigData::of_map(map))))
+            }
+            Source::Secret(informer) => informer.on_change(move |delta| {
+                tell(delta.new.map(|secret| ConfigData::of_secret(secret)))
+            }),
         }
         let new = Arc::new(Watched {
             key: key.clone(),
             source,
             version,
+            known: self.known.clone(),
+            offline: self.offline.clone(),
             _stop: stop.drop_guard(),
         });
         watched.insert(key.clone(), Arc::downgrade(&new));
@@ -223,6 +255,8 @@ pub(crate) struct Watched {
     source: Source,
     /// Counts its changes.
     pub(crate) version: Arc<AtomicU64>,
+    known: Arc<Known>,
+    offline: Offline,
     _stop: DropGuard,
 }
 
@@ -235,24 +269,31 @@ impl Watched {
                 Source::Secret(informer) => informer.synced().await,
             }
         };
-        if !tokio::time::timeout(SYNC_MAX, synced)
-            .await
-            .unwrap_or(false)
-        {
+        let synced = tokio::select! {
+            biased;
+            synced = tokio::time::timeout(SYNC_MAX, synced) => synced.unwrap_or(false),
+            found = self.known.when_offline(&self.key, &self.offline) => return Ok(found),
+        };
+        if !synced {
             return Err(format!(
                 "cannot read {} from the API server in {SYNC_MAX:?}",
                 self.key
             ));
         }
         let (namespace, name) = (&self.key.namespace, &self.key.name);
-        Ok(match &self.source {
+        let found = match &self.source {
             Source::Map(informer) => informer
                 .get(namespace, name)
                 .map(|map| Arc::new(ConfigData::of_map(&map))),
             Source::Secret(informer) => informer
                 .get(namespace, name)
                 .map(|secret| Arc::new(ConfigData::of_secret(&secret))),
-        })
+        };
+        if found.is_none() {
+            // No change announces that an object has never existed.
+            self.known.put(&self.key, None);
+        }
+        Ok(found)
     }
 
     /// Tells when it changes, beginning with its present state.

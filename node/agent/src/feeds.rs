@@ -1,23 +1,23 @@
-//! What the network of a node learns from the API: Services, their endpoints, and other nodes.
+//! What the network of a node learns from the API: Services, their [`endpoints`], and other nodes.
 
+pub(crate) mod endpoints;
+
+use crate::informers::Informers;
 use crate::node::Node;
 use crate::transport::Transport;
 use euston_api::labels::TOPOLOGY_ZONE;
-use euston_client::{Informer, Selection};
-use euston_heartbeat::{Knock, agent_address, knock};
+use euston_heartbeat::{Knock, agent_address, announced_stop, knock};
 use euston_network::NodePortEvent;
-use k8s_openapi::api::core::v1::{Node as ApiNode, Service};
-use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::core::v1::Node as ApiNode;
 use std::sync::Arc;
 use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
 
 /// The handlers run on the informers' tasks and only touch tables in memory.
-pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, stop: &CancellationToken) {
-    let client = || node.config.client.clone();
+pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Informers) {
     let table = node.net.table().clone();
-    Informer::<Service>::start(client(), Selection::all(), stop.clone()).on_change(move |delta| {
-        match (delta.new, delta.old) {
+    informers
+        .services
+        .on_change(move |delta| match (delta.new, delta.old) {
             (Some(service), _) => table.apply_service(service),
             (None, Some(old)) => {
                 if let (Some(namespace), Some(name)) = (&old.metadata.namespace, &old.metadata.name)
@@ -26,23 +26,9 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, stop: &Cancella
                 }
             }
             (None, None) => {}
-        }
-    });
-    let table = node.net.table().clone();
-    Informer::<EndpointSlice>::start(client(), Selection::all(), stop.clone()).on_change(
-        move |delta| match (delta.new, delta.old) {
-            (Some(slice), _) => table.apply_slice(slice),
-            (None, Some(old)) => {
-                if let (Some(namespace), Some(name)) = (&old.metadata.namespace, &old.metadata.name)
-                {
-                    table.remove_slice(namespace, name);
-                }
-            }
-            (None, None) => {}
-        },
-    );
+        });
     let me = node.clone();
-    Informer::<ApiNode>::start(client(), Selection::all(), stop.clone()).on_change(move |delta| {
+    informers.nodes.on_change(move |delta| {
         let Some(name) = delta
             .latest()
             .and_then(|node| node.metadata.name.as_deref())
@@ -60,7 +46,7 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, stop: &Cancella
                         me.health.send_modify(|_| {});
                     }
                 }
-                me.net.set_lost(name, is_given_up(node));
+                me.net.set_lost(name, is_down(node));
                 let range = node.spec.as_ref().and_then(|spec| spec.pod_cidr.as_deref());
                 if let Some(Ok(range)) = range.map(str::parse) {
                     me.net.set_node(name, range);
@@ -99,6 +85,11 @@ fn is_given_up(node: &ApiNode) -> bool {
     let conditions = node.status.as_ref().and_then(|s| s.conditions.as_ref());
     let mut conditions = conditions.into_iter().flatten();
     conditions.any(|c| c.type_ == "Ready" && c.status == "Unknown")
+}
+
+/// Whether the node was lost or had stopped, as far as the API knows.
+fn is_down(node: &ApiNode) -> bool {
+    is_given_up(node) || announced_stop(node)
 }
 
 /// Tells people about node ports that cannot be opened.

@@ -1,6 +1,7 @@
 //! A node's conditions: whether it takes pods, and what it is short of.
 
 use ahash::AHashMap;
+use euston_heartbeat::SHUTTING_DOWN;
 use k8s_openapi::api::core::v1::Node as ApiNode;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -70,7 +71,7 @@ impl Health {
     /// Whether the node takes pods.
     pub(crate) fn ready(self, times: &mut Times, now: Timestamp) -> Value {
         let (is, why) = match self {
-            Self { stopping: true, .. } => (false, ("KubeletNotReady", "node is shutting down")),
+            Self { stopping: true, .. } => (false, ("KubeletNotReady", SHUTTING_DOWN)),
             Self {
                 has_range: false, ..
             } => (false, ("KubeletNotReady", "the node has no podCIDR yet")),

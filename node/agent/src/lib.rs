@@ -17,6 +17,7 @@
 //! - [`remote`] is how clients reach into pods: exec, attach, port-forward, copying, proxying.
 //! - [`pressure`] evicts pods before the node runs out of something; [`shutdown`] ends them with it.
 //! - [`touch`] sends heartbeats, and stops what must not run twice while nobody answers them.
+//! - [`checkpoint`] saves the [`informers`] to disk, for a start while no server responds.
 //! - [`node`] keeps the Node object and its lease; [`status_writer`] brings statuses to the API.
 //! - [`hollow`] pretends nodes by the thousand, to try a control plane.
 //! - [`disk`] is where work on files waits for its turn.
@@ -25,6 +26,7 @@
 
 mod backends;
 mod bound;
+mod checkpoint;
 mod config;
 mod configs;
 mod demand;
@@ -41,8 +43,10 @@ mod hollow;
 mod hooks;
 mod hosts;
 mod images;
+mod informers;
 mod keyvalue;
 mod ledger;
+mod leftovers;
 mod links;
 mod logs;
 mod manager;
@@ -74,12 +78,13 @@ pub use hollow::{HollowConfig, HollowNodes, TAINT as HOLLOW_TAINT};
 pub use images::compose_spin_component;
 pub use pressure::threshold::{BadThreshold, EvictionThresholds};
 
-use crate::bound::BoundPod;
-use crate::configs::Configs;
+use crate::checkpoint::Checkpoint;
+use crate::configs::{Configs, Known};
 use crate::figures::Counters;
 use crate::figures::machine::Machine;
 use crate::front::Front;
 use crate::images::Images;
+use crate::informers::Informers;
 use crate::ledger::Ledger;
 use crate::links::ServiceLinks;
 use crate::logs::writer::LogDisk;
@@ -88,7 +93,7 @@ use crate::node::Node;
 use crate::status_writer::StatusWriter;
 use crate::transport::Transport;
 use crate::upkeep::Keeper;
-use euston_client::{EventRecorder, Informer, Selection, lean};
+use euston_client::EventRecorder;
 use euston_images::Puller;
 use euston_network::{
     Dns, NodePorts, NodePortsConfig, OutsideClient, OutsideConfig, PodNet, PodNetConfig,
@@ -96,7 +101,6 @@ use euston_network::{
 };
 use euston_sandbox::{Runtime, RuntimeConfig};
 use euston_tls::{ClientAuth, HttpsClient, ServeLimits};
-use kube::Api;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -208,13 +212,15 @@ impl Agent {
             .capacity
             .unwrap_or_else(|| Capacity::of_machine(&config.data_dir));
         let client = config.client.clone();
+        let (touch, checkpoint) = (touch::Touch::default(), Arc::new(Checkpoint::default()));
+        let known = Known::new(config.checkpoint.then(|| checkpoint.clone()));
         let node = Arc::new(Node {
             capacity,
             host_ip: config.address.to_string(),
             runtime,
             net,
             images,
-            configs: Configs::new(client.clone()),
+            configs: Configs::new(client.clone(), known, touch.offline()),
             keeper: Keeper::default(),
             links: ServiceLinks::default(),
             key_value: keyvalue::Calls::new(client.clone()),
@@ -228,7 +234,8 @@ impl Agent {
             health: watch::Sender::default(),
             shutdown: CancellationToken::new(),
             began: Instant::now(),
-            touch: touch::Touch::default(),
+            touch,
+            checkpoint,
             machine: Machine::new(),
             counters: Counters::new()?,
             gateway: euston_api::ingress::write_ports(http, https),
@@ -240,18 +247,15 @@ impl Agent {
 
         let feeds = CancellationToken::new();
         let mut tasks = JoinSet::new();
-        feeds::start(&node, transport, &feeds);
-        front.follow(&node, &mut tasks, &feeds);
+        let informers = Informers::start(&node, &feeds);
+        feeds::start(&node, transport, &informers);
+        tasks.spawn(feeds::endpoints::follow(&node, &informers));
+        front.follow(&node, &mut tasks, &informers);
         for dns in dns {
             tasks.spawn(dns.serve(feeds.clone()));
         }
         tasks.spawn(feeds::report_listeners(node.clone(), heard));
-        let mine = Selection::fields(format!("spec.nodeName={}", node.config.node_name));
-        let by_claim = volumes::local_path::pod_index();
-        let pods: Informer<BoundPod> = Informer::builder(Api::all(lean(&client)))
-            .select(mine)
-            .index(by_claim.0, by_claim.1)
-            .start(node.shutdown.clone());
+        let pods = informers.pods.clone();
         front::follow_pods(&node, &pods);
         tasks.spawn(volumes::local_path::keep(node.clone(), pods.clone()));
         let changes = pods.subscribe();
@@ -265,9 +269,10 @@ impl Agent {
             node.shutdown.clone(),
         ));
         tasks.spawn(node.images.clone().compile_ahead(node.shutdown.clone()));
-        let manager = Manager::new(node.clone(), pods);
-        tasks.spawn(node::keep_registered(node.clone()));
-        tasks.spawn(touch::beat::keep(node.clone()));
+        let manager = Manager::new(node.clone(), pods.clone());
+        tasks.spawn(node::keep_registered(node.clone(), pods));
+        tasks.spawn(touch::beat::keep(node.clone(), feeds.clone()));
+        tasks.spawn(checkpoint::run(node.clone(), informers, manager.clone()));
         tasks.spawn(upkeep::run(node.clone()));
         tasks.spawn(manager.clone().run(changes));
         tasks.spawn(figures::keep(node.clone(), manager.clone()));
@@ -302,6 +307,19 @@ impl Agent {
         self.front.ports()
     }
 
+    /// Announces the stop, takes the pods out of the endpoints and waits until traffic has moved to other nodes. Call it
+    /// before [`Self::shutdown`] if the rest of the cluster keeps running.
+    pub async fn drain(&self) {
+        // The checkpoint must show the pods as they will be after the next start: ready, unless they are to terminate.
+        let save = async {
+            if self.node.config.shutdown_grace.is_zero() {
+                self.node.checkpoint.close().await;
+            }
+        };
+        tokio::join!(save, shutdown::announce(&self.node));
+        Box::pin(shutdown::withdraw(&self.node, &self.manager)).await;
+    }
+
     /// Says that the node is not Ready, ends the pods for good if they have a grace period for that
     /// ([`AgentConfig::shutdown_grace`]), and otherwise stops their containers and leaves them in the
     /// API as they are, so that they run again when the agent does. What has not ended after the grace
@@ -309,6 +327,7 @@ impl Agent {
     pub async fn shutdown(mut self, timeout: Duration) {
         shutdown::announce(&self.node).await;
         shutdown::end_pods(&self.node, &self.manager).await;
+        self.node.checkpoint.close().await;
         let orderly = async {
             self.node.shutdown.cancel();
             self.manager.tasks.close();

@@ -2,13 +2,13 @@
 
 use crate::bound::BoundPod;
 use crate::figures::PodFigures;
+use crate::leftovers;
 use crate::logs::writer::LogWriter;
 use crate::node::Node;
 use crate::pod::state::EndCause;
 use crate::pressure::plan::refusal;
 use crate::remote::live::Live;
 use crate::status_writer::PodId;
-use crate::volumes;
 use crate::worker::{self, Input, Shown};
 use ahash::{AHashMap, AHashSet};
 use axum::http::StatusCode;
@@ -109,10 +109,17 @@ impl Manager {
 
     /// Follows the informer until it ends.
     pub(crate) async fn run(self, mut changes: Changes) {
-        if !self.pods.synced().await {
+        if !self.pods.populated().await {
             return;
         }
-        self.forget_strangers().await;
+        // Listed before any worker adds to them.
+        let dirs = leftovers::list(&self.node).await;
+        let removal = leftovers::remove(self.node.clone(), self.pods.clone(), dirs);
+        if self.pods.is_synced() {
+            removal.await;
+        } else {
+            self.tasks.spawn(removal);
+        }
         while let Some(batch) = changes.next().await {
             match batch {
                 ChangeBatch::Keys(keys) => keys.iter().for_each(|key| self.look_at(key)),
@@ -226,6 +233,7 @@ impl Manager {
         let (input, inputs) = watch::channel(Input {
             pod,
             gone: false,
+            node_stopping: false,
             told: objection.map(|why| (why, Duration::ZERO)),
         });
         let (show, shown) = watch::channel(Shown::default());
@@ -238,34 +246,6 @@ impl Manager {
             worker::run(node, id, inputs, show).await;
             workers.lock().remove(&uid);
         });
-    }
-
-    /// Removes what pods left on disk that are no longer bound to this node.
-    async fn forget_strangers(&self) {
-        let known: AHashSet<String> = self
-            .pods
-            .list()
-            .iter()
-            .filter_map(|pod| pod.metadata.uid.clone())
-            .collect();
-        let dir = self.node.config.data_dir.join("pods");
-        let removal = tokio::task::spawn_blocking(move || -> std::io::Result<()> {
-            for entry in std::fs::read_dir(&dir)? {
-                let entry = entry?;
-                let name = entry.file_name();
-                let uid = name.to_str().and_then(|name| name.rsplit('_').next());
-                if uid.is_some_and(|uid| !known.contains(uid)) {
-                    volumes::remove_pod(&entry.path())?;
-                }
-            }
-            volumes::sweep_memory(&dir)
-        });
-        match removal.await {
-            Ok(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::warn!(%error, "cannot remove what former pods left on disk");
-            }
-            _ => {}
-        }
     }
 
     /// Finds the log of a container.
@@ -358,6 +338,31 @@ impl Manager {
         if let Some(mut shown) = shown {
             let _ = shown.wait_for(|shown| shown.over).await;
         }
+    }
+
+    /// Has the pods that Services send requests to report that they are not ready. Returns the addresses of all pods.
+    pub(crate) fn withdraw(&self) -> Vec<IpAddr> {
+        let table = self.node.net.table();
+        let workers = self.workers.lock();
+        let withdraw = |handle: &Handle| {
+            let ip = handle.shown.borrow().ip?;
+            if table.takes_requests(ip) {
+                handle.input.send_modify(|input| input.node_stopping = true);
+            }
+            Some(ip)
+        };
+        workers.values().filter_map(withdraw).collect()
+    }
+
+    /// What the checkpoint keeps of a pod's status, if the pod has a worker.
+    pub(crate) fn progress(&self, uid: &str) -> Option<Arc<[u8]>> {
+        self.workers
+            .lock()
+            .get(uid)?
+            .shown
+            .borrow()
+            .progress
+            .clone()
     }
 
     fn shown(&self, namespace: &str, name: &str) -> Result<Shown, Missing> {

@@ -1,5 +1,7 @@
 //! What the pods of a node share, and the node's own object in the API. [`Health`] is what that says.
 
+use crate::bound::BoundPod;
+use crate::checkpoint::Checkpoint;
 use crate::config::{AgentConfig, Capacity};
 use crate::configs::Configs;
 use crate::figures::Counters;
@@ -11,12 +13,14 @@ use crate::ledger::Ledger;
 use crate::links::ServiceLinks;
 use crate::logs::writer::LogDisk;
 use crate::pod::Now;
+use crate::pod::desire::PullPolicy;
+use crate::shutdown;
 use crate::standin::Spoken;
 use crate::status_writer::StatusWriter;
 use crate::touch::Touch;
 use crate::upkeep::Keeper;
 use euston_api::ingress::GATEWAY_PORTS;
-use euston_client::{EventRecorder, errors};
+use euston_client::{EventRecorder, Informer, errors};
 use euston_heartbeat::HEARTBEAT_ANNOTATION;
 use euston_network::{IpPool, PodNet};
 use euston_sandbox::Runtime;
@@ -56,6 +60,9 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// bounds what a burst of thousands of pods holds in memory, and nothing waits long for its turn.
 const STARTS_MAX: usize = 256;
 
+/// Other nodes may learn a little later than this one that a pod gets no more requests.
+const WITHDRAW_MARGIN: Duration = Duration::from_millis(250);
+
 /// The shared parts of an agent.
 pub(crate) struct Node {
     pub(crate) config: AgentConfig,
@@ -80,6 +87,7 @@ pub(crate) struct Node {
     pub(crate) shutdown: CancellationToken,
     pub(crate) began: Instant,
     pub(crate) touch: Touch,
+    pub(crate) checkpoint: Arc<Checkpoint>,
     pub(crate) machine: Machine,
     pub(crate) counters: Counters,
     /// The ports of its gateway, as the Node object tells them.
@@ -93,6 +101,19 @@ impl Node {
         Now {
             mono: self.began.elapsed(),
             wall: Timestamp::now(),
+        }
+    }
+
+    /// How long a pod keeps serving after it has left this node's service table.
+    pub(crate) fn withdraw_margin(&self) -> Duration {
+        WITHDRAW_MARGIN + self.touch.latency()
+    }
+
+    /// The policy to pull by. While the node is offline, an image on disk is better than no container.
+    pub(crate) fn pull_policy(&self, wanted: PullPolicy) -> PullPolicy {
+        match wanted {
+            PullPolicy::Always if self.touch.offline().now() => PullPolicy::IfNotPresent,
+            wanted => wanted,
         }
     }
 
@@ -152,11 +173,16 @@ impl Node {
 }
 
 /// Keeps the Node object and its lease until shutdown.
-pub(crate) async fn keep_registered(node: Arc<Node>) {
+pub(crate) async fn keep_registered(node: Arc<Node>, pods: Informer<BoundPod>) {
     let api: Api<ApiNode> = Api::all(node.config.client.clone());
     let work = async {
         let times = Mutex::new(Times::default());
-        retry("register the node", || register(&node, &api, &times)).await;
+        let registered = retry("register the node", || register(&node, &api, &times));
+        tokio::join!(registered, shutdown::resumed(&pods));
+        if node.config.heartbeat.is_some() {
+            // A node that is Ready before the leader has heard it again would be found lost.
+            let _ = tokio::time::timeout(REQUEST_TIMEOUT, node.touch.heard()).await;
+        }
         // Ready means that pods can run, and they need addresses.
         let mut images = node.images.changes();
         let mut health = node.health.subscribe();
@@ -182,7 +208,7 @@ pub(crate) async fn keep_registered(node: Arc<Node>) {
     }
 }
 
-/// Writes once, and as the last, that the node is not Ready.
+/// Writes that the node is not Ready because it stops; retries until that succeeds.
 pub(crate) async fn say_stopping(node: &Node) {
     let api: Api<ApiNode> = Api::all(node.config.client.clone());
     let mut health = *node.health.borrow();
@@ -191,9 +217,13 @@ pub(crate) async fn say_stopping(node: &Node) {
         json!({"status": {"conditions": [health.ready(&mut Times::default(), Timestamp::now())]}});
     let (name, params) = (&node.config.node_name, PatchParams::default());
     let patch = Patch::Strategic(patch);
-    if let Err(error) = api.patch_status(name, &params, &patch).await {
-        tracing::warn!(%error, "cannot tell the API server of the shutdown; it will find out by itself");
-    }
+    retry("announce the shutdown", || async {
+        match api.patch_status(name, &params, &patch).await {
+            Err(error) if !errors::is_not_found(&error) => Err(error),
+            _ => Ok(()),
+        }
+    })
+    .await;
 }
 
 /// Tries until it works: without it the node is of no use, and the API server may just be starting.

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 /// The ConfigMap with the cluster's CA, which a controller makes in every namespace.
-const ROOT_CA: &str = "kube-root-ca.crt";
+pub(crate) const ROOT_CA: &str = "kube-root-ca.crt";
 
 /// What a container is started with.
 pub(crate) struct Built {
@@ -101,7 +101,7 @@ async fn files_of_images(
             about: &about,
         };
         let secrets = secrets::of_pod(node, bound, name, Instant::now(), &about).await;
-        let policy = PullPolicy::parse(image.pull_policy.as_deref());
+        let policy = node.pull_policy(PullPolicy::parse(image.pull_policy.as_deref()));
         let files = node.images.files(name, policy, &secrets, told).await;
         let files = files.map_err(|none| none.message)?;
         let (dir, volume) = (dir.to_owned(), volume.name.clone());

@@ -88,6 +88,8 @@ impl Drop for Address {
 pub(crate) struct Remaining {
     pub(crate) listener: Listener,
     pub(crate) _address: Option<Arc<Address>>,
+    /// Keeps its pod in the checkpoint.
+    pub(crate) _saved: Option<Arc<[u8]>>,
 }
 
 #[async_trait]

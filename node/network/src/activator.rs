@@ -160,12 +160,16 @@ impl Demand {
     }
 
     /// A request finds no pod, and somebody could answer in its place. Returns whether that is right, and whether it is
-    /// the first.
-    fn wake(&self) -> (bool, bool) {
+    /// the first. No pod can be created while the node is `offline`, so that time does not count against the limit.
+    fn wake(&self, offline: bool) -> (bool, bool) {
         let mut counts = self.counts.lock();
-        let woken = Woken::again(counts.woken, Instant::now());
+        let mut woken = Woken::again(counts.woken, Instant::now());
+        let first = woken.since == woken.last;
+        if offline {
+            woken.since = woken.last;
+        }
         counts.woken = Some(woken);
-        (woken.has_hope(), woken.since == woken.last)
+        (woken.has_hope(), first)
     }
 
     /// The endpoints of the Service have changed.
@@ -324,7 +328,7 @@ impl Stay {
     /// Somebody is to be asked. Has a pod made for later requests, and returns whether it is likely enough to come.
     pub(crate) fn ask(&mut self, table: &ServiceTable) -> bool {
         self.has_asked = true;
-        let (has_hope, first) = self.busy.0.wake();
+        let (has_hope, first) = self.busy.0.wake(table.is_offline());
         if first {
             table.tell_held();
         }
@@ -400,18 +404,32 @@ mod tests {
     async fn a_pod_is_wanted_while_somebody_stands_in_for_it() {
         let demand = Arc::new(Demand::default());
         let second = Duration::from_secs(1);
-        assert_eq!(demand.wake(), (true, true));
+        assert_eq!(demand.wake(false), (true, true));
         assert_eq!(demand.read(false).0.held, 1);
         tokio::time::advance(40 * second).await;
-        assert_eq!(demand.wake(), (true, false));
+        assert_eq!(demand.wake(false), (true, false));
         tokio::time::advance(40 * second).await;
         // For a minute none has come: it is not said that one will.
-        assert_eq!(demand.wake(), (false, false));
+        assert_eq!(demand.wake(false), (false, false));
         assert_eq!(demand.read(false).0.active, 1);
         assert_eq!(demand.read(true).0.active, 0);
-        assert_eq!(demand.wake(), (true, true), "it slept again");
+        assert_eq!(demand.wake(false), (true, true), "it slept again");
         tokio::time::advance(60 * second).await;
         assert_eq!(demand.read(false).0.held, 0, "nobody asks any more");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_standby_serves_for_a_whole_outage_and_a_minute_more() {
+        let demand = Demand::default();
+        let step = Duration::from_secs(40);
+        for _ in 0..100 {
+            tokio::time::advance(step).await;
+            assert!(demand.wake(true).0);
+        }
+        for expect in [true, false] {
+            tokio::time::advance(step).await;
+            assert_eq!(demand.wake(false).0, expect);
+        }
     }
 
     #[test]

@@ -66,6 +66,6 @@ pub use podnet::{PodNet, PodNetConfig, PortInUse};
 pub use route::{Caller, SendOptions};
 pub use standin::{SetKey, StandIn, StandIns};
 pub use table::{
-    Backend, Endpoint, EndpointSet, Hints, HostPort, Place, PortDef, Scope, Service, ServiceDef,
-    ServiceTable, SliceDef, Tried,
+    Backend, Endpoint, EndpointSet, Hints, HostPort, LastEndpoint, Place, PortDef, Scope, Service,
+    ServiceDef, ServiceTable, SliceDef, Tried,
 };

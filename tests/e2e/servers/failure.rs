@@ -35,14 +35,14 @@ fn once() -> StatefulSet {
     .unwrap()
 }
 
-fn is_ready(pod: &Pod) -> bool {
+pub(super) fn is_ready(pod: &Pod) -> bool {
     let conditions = pod.status.as_ref().and_then(|s| s.conditions.as_ref());
     let mut conditions = conditions.into_iter().flatten();
     pod.metadata.deletion_timestamp.is_none()
         && conditions.any(|c| c.type_ == "Ready" && c.status == "True")
 }
 
-fn place(pod: &Pod) -> &str {
+pub(super) fn place(pod: &Pod) -> &str {
     let spec = pod.spec.as_ref();
     spec.and_then(|s| s.node_name.as_deref())
         .unwrap_or_default()
@@ -63,7 +63,7 @@ async fn successor(client: &kube::Client, before: &str) -> Pod {
 }
 
 /// Waits until so many pods of a Deployment are ready on other nodes than `lost`.
-async fn elsewhere(client: &kube::Client, app: &str, count: usize, lost: &str) {
+pub(super) async fn elsewhere(client: &kube::Client, app: &str, count: usize, lost: &str) {
     let pods: Api<Pod> = Api::namespaced(client.clone(), "default");
     let select = ListParams::default().labels(&format!("app={app}"));
     until("its pods are ready elsewhere", || async {
@@ -102,7 +102,7 @@ fn open_log(dir: &Path, uid: &str) -> Option<File> {
     None
 }
 
-fn signal(machine: &Machine, signal: Signal) {
+pub(super) fn signal(machine: &Machine, signal: Signal) {
     kill_process(Pid::from_child(&machine.child), signal).unwrap();
 }
 

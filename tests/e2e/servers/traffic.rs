@@ -16,7 +16,7 @@ const CLIENTS: usize = 4;
 const NODE_PORT: u16 = 30_478;
 
 /// Clients that ask until they are told to stop.
-struct Traffic {
+pub(super) struct Traffic {
     answered: Arc<AtomicU64>,
     failures: Arc<Mutex<Vec<String>>>,
     stop: Arc<AtomicBool>,
@@ -24,7 +24,7 @@ struct Traffic {
 }
 
 impl Traffic {
-    fn begin(urls: &[String]) -> Self {
+    pub(super) fn begin(urls: &[String]) -> Self {
         let mut traffic = Self {
             answered: Arc::default(),
             failures: Arc::default(),
@@ -51,7 +51,7 @@ impl Traffic {
     }
 
     /// Waits until a hundred more were answered, so that whatever has just changed was asked; no request may have failed.
-    async fn went_on(&self, during: &str) {
+    pub(super) async fn went_on(&self, during: &str) {
         let before = self.answered.load(Ordering::Relaxed);
         until("requests are answered", || async {
             let now = self.answered.load(Ordering::Relaxed);
@@ -68,9 +68,10 @@ impl Traffic {
         assert!(failures.is_empty(), "{during}: {failures:#?}");
     }
 
-    async fn end(mut self) {
+    pub(super) async fn end(mut self) {
         self.stop.store(true, Ordering::Relaxed);
         while self.tasks.join_next().await.is_some() {}
+        assert_eq!(*self.failures.lock().unwrap(), [""; 0]);
     }
 }
 

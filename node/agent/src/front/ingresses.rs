@@ -1,14 +1,14 @@
 //! The Ingresses whose class the gateway serves.
 
 use super::certificates;
+use crate::informers::Informers;
 use crate::node::Node;
 use euston_api::ingress;
-use euston_client::{ChangeBatch, Informer, ObjectKey, Selection};
+use euston_client::{ChangeBatch, Informer, ObjectKey};
 use euston_network::{Certificates, Routes};
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use std::collections::HashMap;
 use std::sync::Arc;
-use tokio_util::sync::CancellationToken;
 
 struct Follower {
     node: Arc<Node>,
@@ -20,20 +20,18 @@ struct Follower {
     encrypted: HashMap<ObjectKey, certificates::Following>,
 }
 
-/// Follows them until `stop`.
+/// Follows them until the informers stop.
 pub(super) async fn follow(
     node: Arc<Node>,
     routes: Arc<Routes>,
     certificates: Arc<Certificates>,
-    stop: CancellationToken,
+    informers: Informers,
 ) {
-    let client = || node.config.client.clone();
-    let classes = Informer::<IngressClass>::start(client(), Selection::all(), stop.clone());
-    let ingresses = Informer::<Ingress>::start(client(), Selection::all(), stop.clone());
-    // Classes first: without them all Ingresses would be looked at twice.
-    if !classes.synced().await {
+    // Services too: some have the gateway's port, and every route leads to one.
+    if !informers.populated().await {
         return;
     }
+    let (classes, ingresses) = (informers.classes, informers.ingresses);
     let (mut changed, mut reclassed) = (ingresses.subscribe(), classes.subscribe());
     let mut follower = Follower {
         node,
@@ -43,6 +41,10 @@ pub(super) async fn follow(
         certificates,
         encrypted: HashMap::new(),
     };
+    for ingress in follower.ingresses.list() {
+        follower.take(ObjectKey::of(&ingress.metadata)).await;
+    }
+    follower.routes.set_loading(false);
     loop {
         let batch = tokio::select! {
             batch = changed.next() => batch,

@@ -13,11 +13,11 @@ mod policies;
 pub(crate) use policies::{follow_pods, identity};
 
 use crate::config::{AgentConfig, AgentError};
+use crate::informers::Informers;
 use crate::node::Node;
 use euston_network::{Certificates, Gateway, GatewayConfig, PodNet, Routes};
 use std::sync::Arc;
 use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
 
 /// Connections to the gateway at one time: with those to node ports, half of the descriptors that processes commonly may
 /// open.
@@ -31,10 +31,11 @@ pub(crate) struct Front {
 }
 
 impl Front {
-    /// Opens the gateway's ports. It knows no Ingress yet, and nobody gets into a pod before the policies are known.
+    /// Opens the gateway's ports. It responds with 503 until it has its routes, and no request reaches a pod before the policies are known.
     pub(crate) async fn open(config: &AgentConfig, net: &Arc<PodNet>) -> Result<Self, AgentError> {
         net.policies().set_known(false);
         let routes = Arc::new(Routes::default());
+        routes.set_loading(true);
         let shown = euston_tls::throwaway("Euston, without a certificate for this name")?;
         let certificates = Certificates::new(&shown.cert_pem, &shown.key_pem)?;
         let certificates = Arc::new(certificates);
@@ -58,19 +59,14 @@ impl Front {
     }
 
     /// Begins to follow the API.
-    pub(crate) fn follow(
-        &self,
-        node: &Arc<Node>,
-        tasks: &mut JoinSet<()>,
-        stop: &CancellationToken,
-    ) {
-        tasks.spawn(policies::follow(node.clone(), stop.clone()));
+    pub(crate) fn follow(&self, node: &Arc<Node>, tasks: &mut JoinSet<()>, informers: &Informers) {
+        tasks.spawn(policies::follow(node.clone(), informers.clone()));
         let (routes, certificates) = (self.routes.clone(), self.certificates.clone());
         tasks.spawn(ingresses::follow(
             node.clone(),
             routes,
             certificates,
-            stop.clone(),
+            informers.clone(),
         ));
     }
 }

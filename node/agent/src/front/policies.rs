@@ -1,15 +1,14 @@
 //! NetworkPolicies, the labels of namespaces, and who the pods of this node are.
 
 use crate::bound::BoundPod;
+use crate::informers::Informers;
 use crate::node::Node;
-use euston_client::{Informer, Selection};
+use euston_client::Informer;
 use euston_network::netpolicy::{NamedPort, PodIdentity, Protocol};
-use k8s_openapi::api::core::v1::{Namespace, Pod};
-use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::core::v1::Pod;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tokio_util::sync::CancellationToken;
 
 /// A pod as policies see it.
 pub(crate) fn identity(pod: &Pod, ip: IpAddr) -> PodIdentity {
@@ -59,11 +58,10 @@ pub(crate) fn follow_pods(node: &Arc<Node>, pods: &Informer<BoundPod>) {
     });
 }
 
-/// Follows policies and namespaces until `stop`. The handlers run on the informers' tasks and only touch tables in
+/// Follows policies and namespaces. The handlers run on the informers' tasks and only touch tables in
 /// memory.
-pub(super) async fn follow(node: Arc<Node>, stop: CancellationToken) {
-    let client = || node.config.client.clone();
-    let namespaces = Informer::<Namespace>::start(client(), Selection::all(), stop.clone());
+pub(super) async fn follow(node: Arc<Node>, informers: Informers) {
+    let (namespaces, policies) = (informers.namespaces, informers.policies);
     let net = node.net.clone();
     namespaces.on_change(move |delta| {
         let Some(name) = delta.latest().and_then(|one| one.metadata.name.as_deref()) else {
@@ -74,7 +72,6 @@ pub(super) async fn follow(node: Arc<Node>, stop: CancellationToken) {
             .map(|one| one.metadata.labels.clone().unwrap_or_default());
         net.policies().set_namespace(name, labels);
     });
-    let policies = Informer::<NetworkPolicy>::start(client(), Selection::all(), stop.clone());
     let net = node.net.clone();
     policies.on_change(move |delta| {
         let Some(latest) = delta.latest() else { return };
@@ -89,7 +86,7 @@ pub(super) async fn follow(node: Arc<Node>, stop: CancellationToken) {
             tracing::error!(%namespace, %name, %error, "a NetworkPolicy cannot be read; what it said before stays in force");
         }
     });
-    if namespaces.synced().await && policies.synced().await {
+    if namespaces.populated().await && policies.populated().await {
         node.net.policies().set_known(true);
     }
 }

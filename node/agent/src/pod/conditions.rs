@@ -19,6 +19,9 @@ pub(crate) const RESIZE_PENDING: &str = "PodResizePending";
 pub(crate) const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
 const DISRUPTION_TARGET: &str = "DisruptionTarget";
 
+/// Why a pod with ready containers is not ready: it leaves the endpoints before its node stops.
+pub(crate) const NODE_STOPPING: &str = "NodeShuttingDown";
+
 /// Those that a status of this node always has.
 const ALWAYS: [&str; 5] = [
     SCHEDULED,
@@ -121,6 +124,7 @@ pub(super) fn conditions(
             let message = format!("the condition {gate:?} of a readiness gate is not True");
             (false, Some("ReadinessGatesNotReady"), Some(message))
         }
+        ((true, ..), None) if around.node_stopping => (false, Some(NODE_STOPPING), None),
         (containers, _) => containers.clone(),
     };
     let mut conditions = vec![

@@ -12,9 +12,12 @@ const LOST_CODE: i32 = 137;
 const LOST_REASON: &str = "ContainerStatusUnknown";
 const LOST_MESSAGE: &str = "the container ended together with the node's agent";
 
-/// The state to go on from. Containers that had ended for good stay so; what ran is started again
-/// where the restart policy lets it, counting a restart; init containers run again first, since the
-/// pod's sandbox is a new one.
+/// The state to continue from. Containers that had terminated permanently stay so. Those that were running start again
+/// whatever their restart policy, since they did not fail; init containers run again first, since the pod's sandbox is
+/// a new one.
+///
+/// This counts as a restart only in pods that always restart. In a pod that runs to completion, the count is of failures,
+/// and a Job would hold it against its `backoffLimit`.
 pub(crate) fn recover(desire: &Desire, status: &core::PodStatus, now: Now) -> Observed {
     let mut observed = Observed::new(desire, now);
     if let Some(started) = &status.start_time {
@@ -32,13 +35,21 @@ pub(crate) fn recover(desire: &Desire, status: &core::PodStatus, now: Now) -> Ob
             .flatten()
             .find(|status| status.name == name)
     };
+    let mut containers = desire.containers.iter();
+    let completes = containers.any(|desired| desired.role == Role::Main && !desired.again(0));
     for (desired, view) in desire.containers.iter().zip(&mut observed.containers) {
         if let Some(status) = find(&desired.name) {
             *view = before(status);
         }
+        let latest = match &view.stage {
+            Stage::Exited(ended) => Some(ended),
+            _ => view.last.as_ref(),
+        };
+        view.repeats =
+            completes && latest.is_some_and(|end| end.reason == LOST_REASON || end.exit_code == 0);
         if let Stage::Exited(ended) = &view.stage
             && desired.role == Role::Main
-            && desired.again(ended.exit_code)
+            && (desired.again(ended.exit_code) || ended.reason == LOST_REASON)
         {
             view.last = Some(ended.clone());
             view.stage = Stage::Waiting;
@@ -110,4 +121,38 @@ fn before(status: &core::ContainerStatus) -> ContainerView {
         view.ran = last.is_some();
     }
     view
+}
+
+/// The part of a status that the checkpoint keeps: what [`recover`] reads, and the address.
+pub(crate) fn essentials(status: &core::PodStatus) -> core::PodStatus {
+    let container = |status: &core::ContainerStatus| {
+        let state = status.state.as_ref();
+        let has_ended = state.is_some_and(|state| state.terminated.is_some());
+        core::ContainerStatus {
+            name: status.name.clone(),
+            restart_count: status.restart_count,
+            state: state.filter(|state| state.waiting.is_none()).cloned(),
+            last_state: status.last_state.clone(),
+            image_id: match has_ended {
+                true => status.image_id.clone(),
+                false => String::new(),
+            },
+            ..core::ContainerStatus::default()
+        }
+    };
+    let containers = |list: &Option<Vec<core::ContainerStatus>>| {
+        list.as_ref()
+            .map(|list| list.iter().map(container).collect())
+    };
+    core::PodStatus {
+        // A pod that its node terminated must not start again. Any other phase follows from the containers, and leaving
+        // it out gives the pod a worker, which reports a result that the API may not have yet.
+        phase: status.phase.clone().filter(|_| status.reason.is_some()),
+        pod_ip: status.pod_ip.clone(),
+        start_time: status.start_time.clone(),
+        container_statuses: containers(&status.container_statuses),
+        init_container_statuses: containers(&status.init_container_statuses),
+        ephemeral_container_statuses: containers(&status.ephemeral_container_statuses),
+        ..core::PodStatus::default()
+    }
 }

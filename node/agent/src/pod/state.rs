@@ -44,6 +44,8 @@ pub(crate) struct ContainerView {
     pub(crate) restarts: i32,
     /// Whether one was ever started, so that the next start is a restart.
     pub(crate) ran: bool,
+    /// Its next start repeats one that an agent restart interrupted, and does not count as a restart.
+    pub(crate) repeats: bool,
     /// How the one before ended.
     pub(crate) last: Option<Terminated>,
     pub(crate) image_id: Option<String>,
@@ -364,7 +366,7 @@ impl Observed {
                     (self.containers.get_mut(index), desire.containers.get(index))
                 {
                     view.restarts = view.attempt();
-                    view.ran = true;
+                    (view.ran, view.repeats) = (true, false);
                     view.attempts.reset();
                     view.image_id = Some(image_id);
                     view.container_id = Some(container_id);
@@ -484,7 +486,7 @@ const CONFIG_RETRY_MAX: Duration = Duration::from_secs(20);
 impl ContainerView {
     /// The number of the next start: 0 for the first, and it names the log file.
     pub(crate) fn attempt(&self) -> i32 {
-        if self.ran {
+        if self.ran && !self.repeats {
             self.restarts + 1
         } else {
             self.restarts

@@ -17,6 +17,8 @@ pub(crate) struct Surroundings {
     /// What the API holds now; the times of conditions that do not change come from there.
     pub(crate) conditions: Vec<core::PodCondition>,
     pub(crate) readiness_gates: Vec<String>,
+    /// The node is about to stop.
+    pub(crate) node_stopping: bool,
     /// Why resources that were asked for are not given yet: reason and message.
     pub(crate) resize_pending: Option<(&'static str, String)>,
 }

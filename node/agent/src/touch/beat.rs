@@ -1,32 +1,31 @@
-//! Sends the heartbeats: over a line to one server, and when that does not answer at once, as requests to that one and
-//! to the next.
+//! Sends the heartbeats: over a persistent stream to one server, and as requests to the others when that one is slow.
 
 use crate::config::Heartbeat;
 use crate::node::Node;
 use bytes::Bytes;
-use euston_heartbeat::{BEAT_PATH, EVERY, Granted, Line, Moment};
+use euston_heartbeat::{BEAT_PATH, EVERY, Granted, Hedger, Line, Moment};
 use euston_tls::HttpsClient;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use http::Request;
 use http_body_util::{BodyExt, Empty, Limited};
+use parking_lot::Mutex;
 use std::io;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-/// A server that has not answered after this time is asked on, and the next one too.
-const NEXT_AFTER: Duration = Duration::from_millis(300);
-/// For a heartbeat in all. Its lease would be nearly over.
-const GIVE_UP: Duration = Duration::from_secs(1);
-/// After one that nobody answered.
-const AGAIN: Duration = Duration::from_millis(100);
-/// After so many of them, new connections are made: old ones may lead nowhere, and would be the last to notice.
-const NEW_CONNECTIONS_AFTER: u32 = 3;
-/// Between two attempts to open a line. Requests do as well, at a higher price.
-const LINE_AGAIN: Duration = Duration::from_secs(2);
+/// Without a lease for this long, plus twice the recent latency, the node is offline. Longer than an election on a healthy
+/// network, and than the first heartbeat at a round trip of 300 ms.
+const OFFLINE_AFTER: Duration = Duration::from_secs(3);
+/// Without a lease for this long, requests use new connections: TCP is slow to notice that a path works again.
+const RECONNECT_AFTER: Duration = Duration::from_secs(2);
+/// Between two attempts to open a stream. Requests work as well, at a higher cost.
+const STREAM_RETRY: Duration = Duration::from_secs(2);
+/// For one attempt.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Of an answer.
 const ANSWER_BYTES_MAX: usize = 1024;
 
@@ -49,13 +48,12 @@ fn thread() -> Option<&'static Handle> {
     THREAD.get_or_init(begin).as_ref()
 }
 
-/// Sends heartbeats until the agent shuts down.
-pub(crate) async fn keep(node: Arc<Node>) {
+/// Sends heartbeats until `stop`, which must come after the pods have drained: fenced pods need the lease for that.
+pub(crate) async fn keep(node: Arc<Node>, stop: CancellationToken) {
     let Some(heartbeat) = node.config.heartbeat.clone() else {
         return;
     };
-    let shutdown = node.shutdown.clone();
-    let work = shutdown.run_until_cancelled_owned(async move { run(&node, heartbeat).await });
+    let work = stop.run_until_cancelled_owned(async move { run(&node, heartbeat).await });
     let Some(thread) = thread() else {
         tracing::warn!("heartbeats have no thread of their own, and may come late");
         work.await;
@@ -67,135 +65,137 @@ pub(crate) async fn keep(node: Arc<Node>) {
 }
 
 async fn run(node: &Node, mut heartbeat: Heartbeat) {
-    let mut client = None;
-    let mut lines = Lines::default();
-    let mut preferred = String::new();
-    let mut unanswered = 0u32;
+    let mut hedger = Hedger::default();
+    let mut connections = Connections::default();
     loop {
-        if client.is_none() || heartbeat.identity.has_changed().unwrap_or(false) {
-            let identity = heartbeat.identity.borrow_and_update().clone();
-            match HttpsClient::new(&node.config.ca_pem, Some(&identity)) {
-                Ok(made) => client = Some(made),
-                Err(error) => {
-                    tracing::error!(%error, "cannot send heartbeats with the node's certificate");
-                    tokio::time::sleep(GIVE_UP).await;
-                    continue;
-                }
-            }
+        if heartbeat.identity.has_changed().unwrap_or(false) {
+            heartbeat.identity.mark_unchanged();
+            connections.client = None;
         }
-        let Some(calls) = &client else { continue };
-        let next = Instant::now() + EVERY;
-        // Before anything is sent: the lease counts from here.
-        let sent = Moment::now();
-        let answer = match lines.beat().await {
-            Some((server, lease)) => Some((server, sent, lease)),
-            None => {
-                let mut servers = (heartbeat.servers)();
-                if let Some(at) = servers.iter().position(|server| *server == preferred) {
-                    servers.rotate_left(at);
+        let began = Instant::now();
+        let offline_at = began + OFFLINE_AFTER + 2 * hedger.latency();
+        let grant = {
+            let send = |server: &str| connections.send(node, &heartbeat, server, began);
+            let mut beat = pin!(hedger.beat(&*heartbeat.servers, Moment::now, send));
+            match timeout_at(offline_at, &mut beat).await {
+                Ok(grant) => grant,
+                Err(_) => {
+                    set_offline(node, true);
+                    beat.await
                 }
-                let sent = Moment::now();
-                let answer = ask(calls, servers).await;
-                answer.map(|(server, lease)| (server, sent, lease))
             }
         };
-        match answer {
-            Some((server, sent, lease)) => {
-                if node.touch.renew(sent, lease) {
-                    tracing::debug!(%server, "in touch with the servers");
-                    // They may have written that nothing is known of this node.
-                    node.health.send_modify(|_| {});
-                }
-                preferred = server;
-                unanswered = 0;
-                lines.keep(calls, &preferred, next).await;
-            }
-            None => {
-                unanswered += 1;
-                if unanswered == NEW_CONNECTIONS_AFTER {
-                    tracing::warn!(
-                        "no server answers heartbeats; pods that must not run twice stand still until one does"
-                    );
-                }
-                if unanswered.is_multiple_of(NEW_CONNECTIONS_AFTER) {
-                    client = None;
-                }
-                tokio::time::sleep(AGAIN).await;
-            }
+        if node.touch.renew(grant.sent, grant.lease, hedger.latency()) {
+            tracing::debug!(server = %grant.server, "in touch with the servers");
+            // They may have written that nothing is known of this node.
+            node.health.send_modify(|_| {});
         }
+        set_offline(node, false);
+        connections.open_stream(&grant.server);
+        connections.idle_until(began + EVERY).await;
     }
 }
 
-/// The line to a server, if there is one.
+fn set_offline(node: &Node, offline: bool) {
+    let state = &node.touch.offline;
+    if !state.send_if_modified(|was| std::mem::replace(was, offline) != offline) {
+        return;
+    }
+    node.net.table().set_offline(offline);
+    match offline {
+        true => tracing::warn!(
+            "the control plane is unavailable; pods keep running, except those that it could replace under the same name"
+        ),
+        false => tracing::info!("the control plane is available again"),
+    }
+}
+
+/// The connections to the servers.
 #[derive(Default)]
-struct Lines {
-    open: Option<(String, Line)>,
-    /// When the last one was asked for.
-    tried: Option<Instant>,
+struct Connections {
+    /// With the time when it was made.
+    client: Option<(HttpsClient, Instant)>,
+    /// The stream and its server, between two heartbeats. A heartbeat takes it and puts it back with the response, so a
+    /// late response is never mistaken for that of the next heartbeat.
+    stream: Arc<Mutex<Option<(String, Line)>>>,
+    /// The last attempt to open a stream, and when it began.
+    opening: Option<(AbortOnDropHandle<()>, Instant)>,
 }
 
-impl Lines {
-    /// Sends a heartbeat over the line, and returns the server with the lease that it gave. `None` if there is no line, or no
-    /// lease came back soon: then the servers are to be asked otherwise.
-    async fn beat(&mut self) -> Option<(String, Duration)> {
-        let (server, line) = self.open.as_mut()?;
-        match tokio::time::timeout(NEXT_AFTER, line.beat()).await {
-            Ok(Ok(lease)) => Some((server.clone(), lease?)),
-            // Also when the answer is merely late: it would be taken for that to the next heartbeat.
-            _ => {
-                self.open = None;
-                None
+impl Connections {
+    /// One request for the heartbeat that was due at `due`.
+    fn send(
+        &mut self,
+        node: &Node,
+        heartbeat: &Heartbeat,
+        server: &str,
+        due: Instant,
+    ) -> impl Future<Output = Option<Duration>> + use<> {
+        let slot = self.stream.clone();
+        let stream = slot.lock().take_if(|(to, _)| to == server);
+        let is_stale = |made: Instant| made.max(due).elapsed() >= RECONNECT_AFTER;
+        if self.client.as_ref().is_none_or(|(_, made)| is_stale(*made)) {
+            self.connect(node, heartbeat);
+        }
+        let client = self.client.as_ref().map(|(client, _)| client.clone());
+        let server = server.to_owned();
+        async move {
+            if let Some((to, mut line)) = stream
+                && let Ok(lease) = line.beat().await
+            {
+                *slot.lock() = Some((to, line));
+                return lease;
+            }
+            request(&client?, server).await
+        }
+    }
+
+    fn connect(&mut self, node: &Node, heartbeat: &Heartbeat) {
+        match HttpsClient::new(&node.config.ca_pem, Some(&heartbeat.identity.borrow())) {
+            Ok(client) => self.client = Some((client, Instant::now())),
+            Err(error) => {
+                tracing::error!(%error, "cannot send heartbeats with the node's certificate");
             }
         }
     }
 
-    /// Waits until the `next` heartbeat is due, or the line breaks: then the other servers are to hear at once that only one
-    /// of them is gone. The line is to be to `server`, which answered last.
-    async fn keep(&mut self, client: &HttpsClient, server: &str, next: Instant) {
-        let is_due = self.tried.is_none_or(|tried| tried.elapsed() >= LINE_AGAIN);
-        let is_there = self.open.as_ref().is_some_and(|(to, _)| to == server);
-        if !is_there && is_due {
-            (self.open, self.tried) = (None, Some(Instant::now()));
-            match tokio::time::timeout_at(next, Line::open(client, server)).await {
-                Ok(Ok(line)) => self.open = Some((server.to_owned(), line)),
-                Ok(Err(error)) => tracing::debug!(%error, "no line for heartbeats"),
-                Err(_) => tracing::debug!(%server, "no line for heartbeats: it took too long"),
+    /// Opens a stream to `server` in the background, unless there is one.
+    fn open_stream(&mut self, server: &str) {
+        let is_open = matches!(&*self.stream.lock(), Some((to, _)) if to == server);
+        let may_retry = |(task, began): &(AbortOnDropHandle<()>, Instant)| {
+            task.is_finished() && began.elapsed() >= STREAM_RETRY
+        };
+        let Some((client, _)) = &self.client else {
+            return;
+        };
+        if is_open || !self.opening.as_ref().is_none_or(may_retry) {
+            return;
+        }
+        let (client, server, slot) = (client.clone(), server.to_owned(), self.stream.clone());
+        let task = tokio::spawn(async move {
+            match timeout(STREAM_TIMEOUT, Line::open(&client, &server)).await {
+                Ok(Ok(line)) => *slot.lock() = Some((server, line)),
+                Ok(Err(error)) => tracing::debug!(%error, "cannot open a heartbeat stream"),
+                Err(_) => tracing::debug!(%server, "opening a heartbeat stream timed out"),
             }
-        }
-        let Some((_, line)) = &mut self.open else {
-            return tokio::time::sleep_until(next).await;
+        });
+        self.opening = Some((AbortOnDropHandle::new(task), Instant::now()));
+    }
+
+    /// Waits until the `next` heartbeat is due or the stream breaks: then another server should hear from the node
+    /// immediately.
+    async fn idle_until(&mut self, next: Instant) {
+        let stream = self.stream.lock().take();
+        let Some((to, mut line)) = stream else {
+            return sleep_until(next).await;
         };
-        if tokio::time::timeout_at(next, line.broken()).await.is_ok() {
-            self.open = None;
+        if timeout_at(next, line.broken()).await.is_err() {
+            self.stream.lock().get_or_insert((to, line));
         }
     }
 }
 
-/// The server that answered first, and the lease that it gave.
-async fn ask(client: &HttpsClient, servers: Vec<String>) -> Option<(String, Duration)> {
-    let mut asked = FuturesUnordered::new();
-    let mut others = servers.into_iter();
-    let give_up = Instant::now() + GIVE_UP;
-    loop {
-        let more = others.next();
-        let is_more = more.is_some();
-        asked.extend(more.map(|server| one(client, server)));
-        let until = match is_more {
-            true => give_up.min(Instant::now() + NEXT_AFTER),
-            false => give_up,
-        };
-        match tokio::time::timeout_at(until, asked.next()).await {
-            Ok(Some(Some(answer))) => return Some(answer),
-            // It refused: the next one, at once.
-            Ok(Some(None)) => {}
-            Ok(None) => return None,
-            Err(_) if Instant::now() >= give_up => return None,
-            Err(_) => {}
-        }
-    }
-}
-
-async fn one(client: &HttpsClient, server: String) -> Option<(String, Duration)> {
+async fn request(client: &HttpsClient, server: String) -> Option<Duration> {
     let body = Empty::<Bytes>::new().map_err(|never| match never {});
     let request = Request::post(format!("{server}{BEAT_PATH}")).body(body.boxed_unsync());
     let answer = match client.send(request.ok()?).await {
@@ -212,5 +212,5 @@ async fn one(client: &HttpsClient, server: String) -> Option<(String, Duration)>
     let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
     let body = body.collect().await.ok()?.to_bytes();
     let granted: Granted = serde_json::from_slice(&body).ok()?;
-    Some((server, Duration::from_millis(granted.lease_millis)))
+    Some(Duration::from_millis(granted.lease_millis))
 }

@@ -1,47 +1,56 @@
-//! In touch with the servers. The agent sends heartbeats, and by their answers it has a lease; pods that must not run
-//! twice stand still whenever that has run out. `euston_heartbeat` says why that makes them run once.
+//! Contact with the servers. The responses to the agent's heartbeats are a lease, and fenced pods are suspended whenever it
+//! has expired. `euston_heartbeat` explains why they then never run twice.
 //!
 //! - [`beat`] sends the heartbeats;
-//! - this file keeps a [`PodPass`] for each such pod, and has it confirmed by the API before it runs.
+//! - this file keeps a [`PodPass`] for each fenced pod, and has it confirmed by the API before the pod runs;
+//! - [`Offline`] tells the rest of the agent when to fall back on what it last knew.
 
 pub(crate) mod beat;
 
+use crate::bound::BoundPod;
 use crate::node::Node;
+use crate::status_writer::PodId;
 use ahash::AHashMap;
-use euston_client::errors;
-use euston_heartbeat::{Moment, Pass, Renewed, Tenure, runs_once};
+use euston_client::{errors, patch_status};
+use euston_heartbeat::{FencingDelay, Moment, Pass, Renewed, Tenure};
 use euston_sandbox::Permission;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
-use kube::api::{Patch, PatchParams};
+use kube::api::Patch;
 use parking_lot::Mutex;
 use serde_json::json;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::{Notify, watch};
+use tokio_util::task::AbortOnDropHandle;
 
 /// The condition that is written to a pod before it runs.
 const IN_TOUCH: &str = "euston.dev/InTouch";
-/// For the API to take it. One that comes later is as good as none, for the lease may be over.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// After a failure to do so.
+/// For that write, which takes seconds on slow disks. A late one is safe: it counts only for the lease in which it began.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(20);
+/// After it failed.
 const CONFIRM_AGAIN: Duration = Duration::from_millis(100);
-/// Guests that send a request while they must not wait for so long until they ask again.
+/// After it found the pod removed.
+const GONE_PAUSE: Duration = Duration::from_secs(2);
+/// How often a suspended guest's request checks whether it may proceed.
 const HELD_PAUSE: Duration = Duration::from_millis(10);
 
 /// Whether one pod may run now.
 #[derive(Debug)]
 pub(crate) struct PodPass {
+    /// The node's lease, extended by the pod's fencing delay.
+    tenure: Arc<Tenure>,
     pass: Pass,
-    /// The pod has ended here.
-    over: CancellationToken,
+    /// Its fencing delay is unlimited.
+    exempt: AtomicBool,
+    /// The lease has begun again, so the pod must be confirmed.
+    begun: Notify,
 }
 
 impl Permission for PodPass {
     fn is_given(&self) -> bool {
-        self.pass.holds(Moment::now())
+        self.exempt.load(Ordering::SeqCst) || self.pass.holds(Moment::now())
     }
 }
 
@@ -54,103 +63,166 @@ impl PodPass {
     }
 }
 
+struct Fenced {
+    pass: Arc<PodPass>,
+    delay: FencingDelay,
+    _confirming: AbortOnDropHandle<()>,
+}
+
+impl Fenced {
+    fn renew(&self, (sent, lease): (Moment, Duration)) {
+        if let Some(delay) = self.delay.limit()
+            && self.pass.tenure.renew(sent, lease + delay, Moment::now()) == Renewed::Begins
+        {
+            self.pass.begun.notify_one();
+        }
+    }
+}
+
+#[derive(Default)]
+struct Leases {
+    /// When the last heartbeat that got a lease was sent, and the lease.
+    last: Option<(Moment, Duration)>,
+    latency: Duration,
+    /// By uid. As many as there are fenced pods on this node.
+    pods: AHashMap<Arc<str>, Fenced>,
+}
+
 /// The lease of this node, and the pods that run by it.
 #[derive(Default)]
 pub(crate) struct Touch {
-    tenure: Arc<Tenure>,
-    /// By uid. As many as there are such pods on this node.
-    passes: Mutex<AHashMap<Arc<str>, Arc<PodPass>>>,
-    /// Touched when a lease begins.
-    begun: watch::Sender<()>,
+    /// The lease with an allowance for latency. No pod runs by it.
+    contact: Tenure,
+    leases: Mutex<Leases>,
+    /// Whether a heartbeat was ever acknowledged.
+    heard: watch::Sender<bool>,
+    offline: watch::Sender<bool>,
+}
+
+/// Whether no server has acknowledged a heartbeat for some seconds: they are down, unreachable or without quorum.
+#[derive(Clone)]
+pub(crate) struct Offline(pub(crate) watch::Receiver<bool>);
+
+impl Offline {
+    pub(crate) fn now(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    /// Completes when the node is offline.
+    pub(crate) async fn wait(&self) {
+        if self.0.clone().wait_for(|offline| *offline).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Runs work that needs the control plane. `None` if the node is offline, or goes offline first.
+    pub(crate) async fn unless<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.wait() => None,
+            done = work => Some(done),
+        }
+    }
 }
 
 impl Touch {
-    /// An answer to a heartbeat came. Returns whether the node was out of touch before.
-    fn renew(&self, sent: Moment, lease: Duration) -> bool {
-        let begins = self.tenure.renew(sent, lease, Moment::now()) == Renewed::Begins;
-        if begins {
-            self.begun.send_replace(());
-        }
-        begins
+    /// A heartbeat got a lease. Returns whether the node was out of touch before.
+    fn renew(&self, sent: Moment, lease: Duration, latency: Duration) -> bool {
+        let mut leases = self.leases.lock();
+        (leases.last, leases.latency) = (Some((sent, lease)), latency);
+        leases
+            .pods
+            .values()
+            .for_each(|pod| pod.renew((sent, lease)));
+        self.heard
+            .send_if_modified(|heard| !std::mem::replace(heard, true));
+        self.contact.renew(sent, lease + 3 * latency, Moment::now()) == Renewed::Begins
     }
 
     /// Whether the servers answer.
     pub(crate) fn is_on(&self) -> bool {
-        self.tenure.episode(Moment::now()).is_some()
+        self.contact.episode(Moment::now()).is_some()
     }
 
-    /// Whether a pod stands still because they do not.
+    /// Completes once the leader has received a heartbeat from this process.
+    pub(crate) async fn heard(&self) {
+        // The sender is in `self`.
+        let _ = self.heard.subscribe().wait_for(|heard| *heard).await;
+    }
+
+    pub(crate) fn offline(&self) -> Offline {
+        Offline(self.offline.subscribe())
+    }
+
+    /// The recent peak of the time that a heartbeat takes.
+    pub(crate) fn latency(&self) -> Duration {
+        self.leases.lock().latency
+    }
+
+    /// The pass of a fenced pod; `None` for others, and where there are no heartbeats.
+    pub(crate) fn pass(&self, uid: &str) -> Option<Arc<PodPass>> {
+        self.leases.lock().pods.get(uid).map(|pod| pod.pass.clone())
+    }
+
+    /// Whether a pod is suspended.
     pub(crate) fn holds_still(&self, uid: &str) -> bool {
-        let passes = self.passes.lock();
-        passes.get(uid).is_some_and(|pass| !pass.is_given())
+        self.pass(uid).is_some_and(|pass| !pass.is_given())
     }
 
     /// A pod has ended here.
     pub(crate) fn forget(&self, uid: &str) {
-        if let Some(pass) = self.passes.lock().remove(uid) {
-            pass.over.cancel();
-        }
+        self.leases.lock().pods.remove(uid);
     }
 }
 
-/// The pass of a pod that must not run twice; `None` for others, and where there are no heartbeats.
-pub(crate) fn pass(node: &Arc<Node>, pod: &Pod) -> Option<Arc<PodPass>> {
-    if node.config.heartbeat.is_none() || !runs_once(pod) {
-        return None;
+/// Takes the current version of a pod. If it must not run twice, it gets a pass with the delay that it records.
+pub(crate) fn follow(node: &Node, id: &PodId, pod: &BoundPod) {
+    if node.config.heartbeat.is_none() || !pod.runs_once() {
+        return;
     }
-    let uid: Arc<str> = pod.metadata.uid.as_deref()?.into();
-    let mut passes = node.touch.passes.lock();
-    if let Some(pass) = passes.get(&uid) {
-        return Some(pass.clone());
-    }
-    let pass = Arc::new(PodPass {
-        pass: Pass::new(node.touch.tenure.clone()),
-        over: CancellationToken::new(),
-    });
-    passes.insert(uid.clone(), pass.clone());
-    drop(passes);
-    let keep = keep_confirmed(node.clone(), pod.clone(), pass.clone());
-    let over = pass.over.clone();
-    tokio::spawn(async move {
-        tokio::select! {
-            () = keep => {}
-            () = over.cancelled() => {}
+    let leases = &mut *node.touch.leases.lock();
+    let fenced = leases.pods.entry(id.uid.clone()).or_insert_with(|| {
+        let tenure = Arc::new(Tenure::default());
+        let pass = Arc::new(PodPass {
+            pass: Pass::new(tenure.clone()),
+            tenure,
+            exempt: AtomicBool::new(false),
+            begun: Notify::new(),
+        });
+        let confirm = keep_confirmed(node.config.client.clone(), id.clone(), pass.clone());
+        Fenced {
+            pass,
+            delay: FencingDelay::Seconds(0),
+            _confirming: AbortOnDropHandle::new(tokio::spawn(confirm)),
         }
     });
-    Some(pass)
+    fenced.delay = pod.fencing_delay();
+    let exempt = fenced.delay == FencingDelay::Unlimited;
+    fenced.pass.exempt.store(exempt, Ordering::SeqCst);
+    if let Some(last) = leases.last {
+        fenced.renew(last);
+    }
 }
 
-/// Has the pod confirmed whenever a lease begins.
-async fn keep_confirmed(node: Arc<Node>, pod: Pod, pass: Arc<PodPass>) {
-    let mut begun = node.touch.begun.subscribe();
-    let meta = &pod.metadata;
-    let (namespace, name) = (
-        meta.namespace.as_deref().unwrap_or_default(),
-        meta.name.as_deref().unwrap_or_default(),
-    );
-    let api: Api<Pod> = Api::namespaced(node.config.client.clone(), namespace);
+/// Has the pod confirmed whenever its lease begins.
+async fn keep_confirmed(client: kube::Client, id: PodId, pass: Arc<PodPass>) {
+    let (namespace, name) = (&*id.namespace, &*id.name);
     loop {
-        begun.mark_unchanged();
         let Some(episode) = pass.pass.wants(Moment::now()) else {
-            tokio::select! {
-                changed = begun.changed() => if changed.is_err() { return },
-                () = node.shutdown.cancelled() => return,
-            }
+            pass.begun.notified().await;
             continue;
         };
-        // The time is in it so that every one changes the pod: whoever would remove it finds it changed.
+        // The time makes every confirmation change the pod, so that a concurrent removal fails.
         let patch = Patch::Strategic(json!({
-            "metadata": {"uid": meta.uid},
+            "metadata": {"uid": &*id.uid},
             "status": {"conditions": [{
                 "type": IN_TOUCH, "status": "True", "reason": "NodeInTouch",
                 "message": format!("its node may run it since {}", Timestamp::now()),
             }]},
         }));
-        let params = PatchParams::default();
-        let written =
-            tokio::time::timeout(CONFIRM_TIMEOUT, api.patch_status(name, &params, &patch)).await;
-        match written {
-            Ok(Ok(_)) => pass.pass.confirm(episode),
+        let write = patch_status::<Pod>(&client, namespace, name, &patch);
+        match Box::pin(tokio::time::timeout(CONFIRM_TIMEOUT, write)).await {
+            Ok(Ok(())) => pass.pass.confirm(episode),
             // It was removed, or replaced: its worker learns of it too, and ends it and this.
             Ok(Err(error)) if errors::is_not_found(&error) || errors::is_conflict(&error) => {
                 tracing::info!(
@@ -158,7 +230,7 @@ async fn keep_confirmed(node: Arc<Node>, pod: Pod, pass: Arc<PodPass>) {
                     namespace,
                     "a pod is gone and stays stopped here"
                 );
-                tokio::time::sleep(CONFIRM_TIMEOUT).await;
+                tokio::time::sleep(GONE_PAUSE).await;
             }
             failed => {
                 let why = match failed {

@@ -18,7 +18,7 @@ use crate::volumes;
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, PodSpec, Volume};
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// What a pod refers to may come a moment later than the pod: a manifest has an order, and a new namespace gets its
@@ -81,6 +81,21 @@ pub(crate) async fn write(
     }
 }
 
+/// The tokens as they are on disk, for a node that is offline. A missing one is empty until a server issues it: there
+/// is no API server to present it to, and the pod should run.
+async fn tokens_on_disk(
+    wanted: Vec<tokens::Wanted>,
+    file: impl Fn(&tokens::Wanted) -> PathBuf,
+) -> Issued {
+    let mut found = tokens::Tokens::new();
+    for want in wanted {
+        let token = tokio::fs::read(file(&want)).await.unwrap_or_default();
+        found.insert((want.volume, want.path), token.into());
+    }
+    let due = (!found.is_empty()).then_some(tokens::RETRY);
+    (found, due)
+}
+
 /// Writes what is not there or has changed. Returns how long until a token is due. `issued` keeps the tokens for a
 /// caller that tries again.
 async fn write_now(
@@ -106,7 +121,11 @@ async fn write_now(
     let file = |want: &tokens::Wanted| volumes::file(dir, &want.volume, &want.path);
     if issued.is_none() {
         let wanted = tokens::wanted(list.iter().copied());
-        *issued = Some(tokens::get(&node.config.client, pod, spec, wanted, file).await?);
+        let fresh = tokens::get(&node.config.client, pod, spec, wanted.clone(), file);
+        *issued = Some(match node.touch.offline().unless(Box::pin(fresh)).await {
+            Some(fresh) => fresh?,
+            None => tokens_on_disk(wanted, file).await,
+        });
     }
     let (tokens, due) = issued.get_or_insert_default();
     let due = *due;

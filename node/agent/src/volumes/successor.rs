@@ -9,7 +9,6 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Beside the directories of pods, where an agent removes at its start what belongs to none of them.
 const PLACE: &str = "standin~";
@@ -38,11 +37,11 @@ impl Drop for Place {
 /// # Errors
 /// The system's.
 pub(crate) fn again(pods: &Path, mounts: &[Mount]) -> io::Result<Arc<[Mount]>> {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
     if mounts.is_empty() {
         return Ok(Arc::default());
     }
-    let number = NEXT.fetch_add(1, Ordering::Relaxed);
+    // Differs from what an earlier agent has left, which may not be removed yet.
+    let number: u64 = rand::random();
     let place = Arc::new(Place(pods.join(format!("{PLACE}{number}"))));
     let once_more = |(index, mount): (usize, &Mount)| -> io::Result<Mount> {
         let path = place.0.join(index.to_string());

@@ -1,23 +1,17 @@
 //! Does what was decided for a pod. Whatever takes time becomes an operation that ends in news.
 
 use super::news::Done;
+use super::standby;
 use super::start::start_container;
 use super::{LOG_CLOSE, Slot, Worker};
-use crate::front;
 use crate::hooks::{self, Asked, Bad};
 use crate::pod::plan::{Action, StopReason};
 use crate::pod::probe::ProbeKind;
 use crate::pod::state::{ContainerView, News, Run};
 use crate::setup;
-use crate::standin::{self, Address, Needs, Remaining};
-use crate::volumes;
 use euston_client::EventType;
-use euston_network::StandIn;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Other nodes may learn a little later than this one that a pod gets no more requests.
-const WITHDRAW_MARGIN: Duration = Duration::from_millis(250);
 /// What a container has left for its end when its preStop hook took the whole grace period, as in
 /// Kubernetes.
 const AFTER_HOOK: Duration = Duration::from_secs(2);
@@ -62,7 +56,7 @@ impl Worker {
                         let began = Instant::now();
                         node.net.table().withdrawn(ip, at_most).await;
                         let left = at_most.saturating_sub(began.elapsed());
-                        tokio::time::sleep(WITHDRAW_MARGIN.min(left)).await;
+                        tokio::time::sleep(node.withdraw_margin().min(left)).await;
                     }
                     Done::News(News::Withdrawn)
                 });
@@ -97,57 +91,9 @@ impl Worker {
         let is_ready = view
             .and_then(ContainerView::running)
             .is_some_and(Run::ready);
-        let (Some((ports, listener)), Some(ip), true) = (
-            &running.listener,
-            self.observed.ip,
-            is_ready && running.needs != Needs::Pod,
-        ) else {
-            return;
-        };
-        // Who stands in has one.
-        let [port] = ports[..] else { return };
-        let stand_ins = self.node.net.table().stand_ins();
-        let set = standin::replica_set(&self.id.namespace, self.pod.shared_metadata());
-        let Some(set) = set.filter(|set| stand_ins.wanted(set)) else {
-            return;
-        };
-        let mounts = match running.opens_files {
-            true => &running.live.mounts[..],
-            false => &[],
-        };
-        // A few links at most, once in a pod's life.
-        let mounts = volumes::again(&self.node.config.data_dir.join("pods"), mounts);
-        let again = mounts
-            .map_err(|error| error.to_string())
-            .and_then(|mounts| {
-                let output = self.node.spoken.begin(&set);
-                let again = running.live.container.again(output, mounts);
-                again.map_err(|error| error.to_string())
-            });
-        let container = match again {
-            Ok(container) => container,
-            Err(error) => {
-                tracing::debug!(pod = %self.id.name, %error, "nobody can stand in for the pod");
-                return;
-            }
-        };
-        let address = (running.needs == Needs::Address).then(|| {
-            Arc::new(Address {
-                node: Arc::downgrade(&self.node),
-                ip,
-            })
-        });
-        let remaining = Remaining {
-            listener: listener.again(container),
-            _address: address.clone(),
-        };
-        let stand_in = StandIn {
-            handler: Arc::new(remaining),
-            pod: Arc::new(front::identity(&self.pod.whole(), ip)),
-            port,
-        };
-        self.address = address;
-        stand_ins.put(&set, stand_in);
+        if let (Some(ip), true) = (self.observed.ip, is_ready) {
+            self.address = standby::keep(&self.node, &self.pod, running, ip);
+        }
     }
 
     fn start(&mut self, index: usize, attempt: i32) {

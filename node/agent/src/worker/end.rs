@@ -5,18 +5,17 @@ use crate::bound::BoundPod;
 use crate::disk::on_disk;
 use crate::node::Node;
 use crate::pod::status::phase;
+use crate::shutdown::DRAIN_MAX;
 use crate::status_writer::PodId;
 use crate::volumes;
 use euston_api::owners::controller_of;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{DeleteParams, Preconditions};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The last status has this long to arrive before the pod is deleted all the same.
 const LAST_STATUS: Duration = Duration::from_secs(10);
-/// The agent shuts down: containers have this long.
-const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// A pod whose name its successor will have stays in the API for at least this long after its deletion was asked for.
 ///
 /// `kubectl delete` and `kubectl wait --for=delete` ask which pod there is, and then watch its name until that one is gone; a script
@@ -52,19 +51,17 @@ impl Worker {
 
     /// The agent shuts down: containers stop, and the API keeps the pod as it is.
     pub(super) async fn leave(mut self) {
+        let deadline = Instant::now() + self.desire.grace.min(DRAIN_MAX);
+        let left = || deadline.saturating_duration_since(Instant::now());
         let stops = self
             .slots
             .iter_mut()
             .filter_map(|slot| slot.running.take())
             .map(|running| async move {
                 if let Some((_, listener)) = &running.listener {
-                    listener.drain(SHUTDOWN_GRACE).await;
+                    listener.drain(left()).await;
                 }
-                let _ = tokio::time::timeout(
-                    SHUTDOWN_GRACE,
-                    running.live.container.stop(SHUTDOWN_GRACE),
-                )
-                .await;
+                let _ = tokio::time::timeout(left(), running.live.container.stop(left())).await;
                 running.log.close(LOG_CLOSE).await;
             });
         futures::future::join_all(stops).await;

@@ -3,7 +3,7 @@
 //! - [`spec`] takes new versions of the pod's spec; [`act`] does what was decided; [`news`] turns what
 //!   came of it into news for the plan.
 //! - [`start`] puts a container together; [`last_words`] is what it leaves behind.
-//! - [`report`] tells others; [`end`] is how a worker leaves.
+//! - [`report`] tells others; [`end`] is how a worker leaves; [`standby`] keeps a pod's server after the pod.
 
 mod act;
 mod end;
@@ -12,9 +12,11 @@ mod news;
 mod program;
 mod report;
 mod spec;
+mod standby;
 mod start;
 
 pub(crate) use end::delete;
+pub(crate) use standby::restore_standby;
 
 use crate::bound::BoundPod;
 use crate::logs::{self, writer::LogWriter};
@@ -29,6 +31,7 @@ use crate::pod::status::DEADLINE_MESSAGE;
 use crate::remote::live::Live;
 use crate::standin::Address;
 use crate::status_writer::PodId;
+use crate::touch;
 use euston_client::{EventType, reference};
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -62,6 +65,8 @@ pub(crate) struct Input {
     pub(crate) gone: bool,
     /// The node wants it to end: why, and the time it has.
     pub(crate) told: Option<(EndCause, Duration)>,
+    /// The node is about to stop: the pod reports that it is not ready, and keeps running.
+    pub(crate) node_stopping: bool,
 }
 
 /// What others may ask a worker's pod for.
@@ -77,6 +82,8 @@ pub(crate) struct Shown {
     pub(crate) started: Option<Timestamp>,
     /// Everything of it has ended for good, and the API is being told.
     pub(crate) over: bool,
+    /// What the checkpoint keeps of its status, in JSON.
+    pub(crate) progress: Option<Arc<[u8]>>,
 }
 
 /// The log of a container.
@@ -125,6 +132,7 @@ struct Worker {
     /// Its conditions; before the first report, those that an earlier agent wrote.
     conditions: Box<[Told]>,
     hold_report: Option<Duration>,
+    node_stopping: bool,
     shown: watch::Sender<Shown>,
 }
 
@@ -148,6 +156,7 @@ pub(crate) async fn run(
         if let Some((cause, grace)) = latest.told {
             worker.observed.end(cause, grace, now);
         }
+        worker.node_stopping = latest.node_stopping;
         worker.take_pod(latest.pod);
         let wake = worker.step(latest.gone);
         if worker.observed.released {
@@ -187,7 +196,9 @@ impl Worker {
         });
         let conditions = old.and_then(|old| old.conditions.as_ref());
         let before = old.and_then(|old| old.pod_ip.as_deref());
-        Self {
+        touch::follow(&node, &id, &pod);
+        let worker = Self {
+            node_stopping: false,
             dir: logs::pod_dir(&node.config.data_dir, &id.namespace, &id.name, &id.uid),
             before: before.and_then(|ip| ip.parse().ok()),
             address: None,
@@ -211,7 +222,11 @@ impl Worker {
             pod,
             desire,
             shown,
+        };
+        if let Some(old) = old {
+            worker.save(old);
         }
+        worker
     }
 
     /// Decides and acts; returns when to look again.

@@ -31,7 +31,13 @@ pub(super) async fn prepare(
     let secrets = secrets::of_pod(node, pod, name, since, about).await;
     let present = node
         .images
-        .ensure(name, desired.pull, since, &secrets, events)
+        .ensure(
+            name,
+            node.pull_policy(desired.pull),
+            since,
+            &secrets,
+            events,
+        )
         .await;
     let Present { id, loaded, pulled } = present.map_err(|none| (none.why, none.message))?;
     let message = match pulled {

@@ -1,14 +1,17 @@
 //! What a pod's worker tells others: its status, events, and where logs are.
 
-use super::{Shown, ShownLog, Worker};
+use super::{ShownLog, Worker};
 use crate::bound::json_hash;
+use crate::checkpoint::Kind;
 use crate::pod::Now;
 use crate::pod::conditions::{READY, RESIZE_IN_PROGRESS, RESIZE_PENDING, Told};
+use crate::pod::recover::essentials;
 use crate::pod::state::{HoldReason, Stage};
 use crate::pod::status::{Surroundings, status, waits_for};
 use crate::standin;
-use euston_client::EventType;
-use k8s_openapi::api::core::v1::PodCondition;
+use euston_client::{EventType, ObjectKey};
+use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// For so long a node goes by its own word that a pod is ready: the API has told of it by then, or something is wrong.
@@ -44,6 +47,7 @@ impl Worker {
     pub(super) fn report(&mut self, now: Now) -> Option<Duration> {
         let around = Surroundings {
             host_ip: self.node.host_ip.clone(),
+            node_stopping: self.node_stopping,
             generation: self.pod.metadata.generation,
             conditions: self.known_conditions(),
             resize_pending: self
@@ -89,9 +93,25 @@ impl Worker {
         if !was_ready && is_ready(&self.conditions) && self.observed.ending.is_none() {
             self.serve_early();
         }
+        self.save(&status);
         self.node.statuses.submit(&self.id, status, gone);
         self.reported = Some(hash);
         None
+    }
+
+    /// Hands a status to the checkpoint.
+    pub(super) fn save(&self, status: &PodStatus) {
+        if !self.node.config.checkpoint {
+            return;
+        }
+        let progress = serde_json::to_vec(&essentials(status)).ok().map(Arc::from);
+        let changed = self.shown.send_if_modified(|shown| {
+            std::mem::replace(&mut shown.progress, progress) != shown.progress
+        });
+        if changed {
+            let key = ObjectKey::of(&self.pod.metadata);
+            self.node.checkpoint.changed(Kind::Pod, key);
+        }
     }
 
     /// Has requests that wait on this node for such a pod come at once, and not when the API has told of it.
@@ -151,13 +171,9 @@ impl Worker {
             .zip(&self.slots)
             .filter_map(|(name, slot)| Some((name.clone(), slot.running.as_ref()?.live.clone())))
             .collect();
-        let over = self.shown.borrow().over;
-        self.shown.send_replace(Shown {
-            logs,
-            live,
-            ip: self.observed.ip,
-            started: Some(self.observed.started),
-            over,
+        self.shown.send_modify(|shown| {
+            (shown.logs, shown.live) = (logs, live);
+            (shown.ip, shown.started) = (self.observed.ip, Some(self.observed.started));
         });
     }
 }

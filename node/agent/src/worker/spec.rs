@@ -5,6 +5,7 @@ use crate::bound::BoundPod;
 use crate::pod::Now;
 use crate::pod::resources::Requests;
 use crate::pod::state::EndCause;
+use crate::touch;
 use euston_client::EventType;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
@@ -65,6 +66,9 @@ impl Worker {
         pod.drop_status();
         if !self.pod.is_alike(&pod) {
             self.node.keeper.update(&self.node, &self.id.uid, &pod);
+        }
+        if !Arc::ptr_eq(&self.pod, &pod) {
+            touch::follow(&self.node, &self.id, &pod);
         }
         self.pod = pod;
         if self.is_overruled() {

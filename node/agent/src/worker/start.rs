@@ -18,7 +18,6 @@ use crate::settings::PodSettings;
 use crate::setup;
 use crate::spin;
 use crate::standin::{self, Needs};
-use crate::touch;
 use crate::trust::Trust;
 use crate::upkeep::{Awaited, Part};
 use crate::volumes::layer;
@@ -178,7 +177,7 @@ pub(super) async fn start_container(
     });
     let key_value = (is_spin || uses(imports, Provider::KeyValue))
         .then(|| keyvalue::of_pod(node, pod, output.clone()));
-    let pass = touch::pass(node, pod);
+    let pass = node.touch.pass(uid);
     let trust = Trust::new(&node.net, mounts.clone(), &built.env.own, output.clone());
     let network = Arc::new(Outbound {
         net: node.net.clone(),

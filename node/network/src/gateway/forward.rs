@@ -85,6 +85,13 @@ impl Connection {
             Ok(authority) => authority,
             Err(why) => return closing(plain(StatusCode::BAD_REQUEST, why)),
         };
+        if self.routes.is_loading() {
+            let why = "the gateway is starting and has not loaded its routes yet";
+            let mut answer = plain(StatusCode::SERVICE_UNAVAILABLE, why);
+            let retry = HeaderValue::from_static("1");
+            answer.headers_mut().insert(header::RETRY_AFTER, retry);
+            return answer;
+        }
         let path = head.uri.path();
         let found = self.routes.find(authority.host(), path);
         if let Some(route) = &found

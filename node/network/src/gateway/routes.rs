@@ -13,6 +13,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Annotation on an Ingress: `true` sends clients that come without TLS to `https://`.
 pub const FORCE_TLS: &str = "euston.dev/force-tls";
@@ -221,9 +222,20 @@ struct Writer {
 pub struct Routes {
     index: ArcSwap<Index>,
     writer: Mutex<Writer>,
+    loading: AtomicBool,
 }
 
 impl Routes {
+    /// Sets whether the routes are still being loaded. Until they are complete, the gateway responds with 503: a 404 or
+    /// another Ingress's default backend would be a wrong response that clients do not retry.
+    pub fn set_loading(&self, loading: bool) {
+        self.loading.store(loading, Ordering::Release);
+    }
+
+    pub(super) fn is_loading(&self) -> bool {
+        self.loading.load(Ordering::Acquire)
+    }
+
     /// Takes an Ingress as it is now, new or changed.
     pub fn apply(&self, ingress: &Ingress) {
         if let Some(def) = IngressDef::from_api(ingress) {

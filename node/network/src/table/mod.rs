@@ -7,6 +7,7 @@ mod affinity;
 mod early;
 mod endpoints;
 mod model;
+mod outage;
 mod ports;
 #[cfg(test)]
 mod sim;
@@ -16,6 +17,7 @@ mod tests;
 pub(crate) use endpoints::InFlight;
 pub use endpoints::{Endpoint, EndpointSet, Place, Tried};
 pub use model::{Backend, Hints, PortDef, ServiceDef, SliceDef};
+pub use outage::LastEndpoint;
 pub use ports::HostPort;
 pub(crate) use ports::{NodePort, Use};
 
@@ -31,6 +33,7 @@ use parking_lot::Mutex;
 use ports::{Claim, Own};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::futures::Notified;
@@ -181,6 +184,8 @@ pub struct ServiceTable {
     /// The Services that scale with their requests and had some lately.
     busy: Mutex<AHashSet<Key>>,
     stand_ins: StandIns,
+    /// The node cannot reach the control plane.
+    offline: AtomicBool,
 }
 
 impl ServiceTable {
@@ -200,6 +205,7 @@ impl ServiceTable {
             held: watch::Sender::new(0),
             busy: Mutex::default(),
             stand_ins: StandIns::default(),
+            offline: AtomicBool::new(false),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Lives of pods, told as news and what is done about them.
 
 use super::*;
-use crate::pod::recover::recover;
+use crate::pod::recover::{essentials, recover};
 use crate::pod::state::News;
 use crate::pod::status::{Surroundings, status};
 use k8s_openapi::api::core::v1::{PodSpec, PodStatus};
@@ -432,8 +432,8 @@ fn after_a_restart_of_the_agent_pods_go_on() {
         (
             "Never",
             running.clone(),
-            "release",
-            "Failed unready ContainerStatusUnknown(137)/2",
+            "setup",
+            "Running unready ContainerCreating/2",
         ),
         (
             "OnFailure",
@@ -459,7 +459,9 @@ fn after_a_restart_of_the_agent_pods_go_on() {
         let old: PodStatus = serde_json::from_value(json!({"phase": "Running", "containerStatuses": [
             {"name": "c", "image": "app", "imageID": "app@sha256:1", "ready": true, "restartCount": 2, "state": state}]}))
         .unwrap();
-        story.observed = recover(&story.desire, &old, story.now());
+        story.observed = recover(&story.desire, &essentials(&old), story.now());
+        // An interruption is not a failure, and counts only where every exit does.
+        let restarts = if policy == "Always" { 3 } else { 2 };
         assert_eq!(story.act(), action, "{policy} {state}");
         assert_eq!(story.shown(), shown, "{policy} {state}");
         if action == "setup" {
@@ -467,12 +469,33 @@ fn after_a_restart_of_the_agent_pods_go_on() {
                 story.hear(News::SetUp {
                     ip: "10.128.0.2".parse().unwrap()
                 }),
-                "start 0#3"
+                format!("start 0#{restarts}")
             );
             story.started(0);
-            assert_eq!(story.shown(), "Running ready running/3");
+            assert_eq!(story.shown(), format!("Running ready running/{restarts}"));
         }
     }
+}
+
+#[test]
+fn agent_restarts_do_not_count_against_a_job_but_its_failures_do() {
+    let mut story = Story::of(json!({"restartPolicy": "OnFailure",
+        "initContainers": [{"name": "i"}], "containers": [{"name": "c"}]}));
+    for _ in 0..3 {
+        assert_eq!(story.set_up(), "start 0#0");
+        story.started(0);
+        assert_eq!(story.exited(0, 0), "start 1#0");
+        story.started(1);
+        // Twice: the second restart comes before any container has started.
+        for _ in 0..2 {
+            story.observed = recover(&story.desire, &story.status(), story.now());
+        }
+    }
+    story.set_up();
+    story.started(0);
+    story.exited(0, 0);
+    story.started(1);
+    assert_eq!(story.exited(1, 1), "start 1#1");
 }
 
 #[test]

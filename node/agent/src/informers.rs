@@ -1,0 +1,58 @@
+//! The agent's copies of the objects that its pods and routes depend on. The checkpoint saves and restores all of them.
+
+use crate::bound::BoundPod;
+use crate::node::Node;
+use crate::volumes::local_path;
+use euston_client::{Informer, Selection, lean};
+use k8s_openapi::api::core::v1::{Namespace, Node as ApiNode, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::networking::v1::{Ingress, IngressClass, NetworkPolicy};
+use kube::Api;
+use tokio_util::sync::CancellationToken;
+
+#[derive(Clone)]
+pub(crate) struct Informers {
+    /// Those that are bound to this node.
+    pub(crate) pods: Informer<BoundPod>,
+    pub(crate) nodes: Informer<ApiNode>,
+    pub(crate) services: Informer<Service>,
+    pub(crate) slices: Informer<EndpointSlice>,
+    pub(crate) namespaces: Informer<Namespace>,
+    pub(crate) policies: Informer<NetworkPolicy>,
+    pub(crate) classes: Informer<IngressClass>,
+    pub(crate) ingresses: Informer<Ingress>,
+}
+
+impl Informers {
+    /// Follows pods until the node shuts down, and the rest until `stop`.
+    pub(crate) fn start(node: &Node, stop: &CancellationToken) -> Self {
+        let client = || node.config.client.clone();
+        let mine = Selection::fields(format!("spec.nodeName={}", node.config.node_name));
+        let (by_claim, claims_of) = local_path::pod_index();
+        Self {
+            pods: Informer::builder(Api::all(lean(&client())))
+                .select(mine)
+                .index(by_claim, claims_of)
+                .start(node.shutdown.clone()),
+            nodes: Informer::start(client(), Selection::all(), stop.clone()),
+            services: Informer::start(client(), Selection::all(), stop.clone()),
+            slices: Informer::start(client(), Selection::all(), stop.clone()),
+            namespaces: Informer::start(client(), Selection::all(), stop.clone()),
+            policies: Informer::start(client(), Selection::all(), stop.clone()),
+            classes: Informer::start(client(), Selection::all(), stop.clone()),
+            ingresses: Informer::start(client(), Selection::all(), stop.clone()),
+        }
+    }
+
+    /// Waits until all have content, listed or restored; `false` if one stopped first.
+    pub(crate) async fn populated(&self) -> bool {
+        self.pods.populated().await
+            && self.nodes.populated().await
+            && self.services.populated().await
+            && self.slices.populated().await
+            && self.namespaces.populated().await
+            && self.policies.populated().await
+            && self.classes.populated().await
+            && self.ingresses.populated().await
+    }
+}
