@@ -21,7 +21,7 @@ pub struct Config {
     /// milliseconds of disk writes. When it is full, requests wait up to `request_timeout`, then get
     /// [`crate::Error::Overloaded`].
     pub queue_bytes: usize,
-    /// How long a request may wait for its answer. Default 10 s.
+    /// How long a request may wait for its response. Default 10 s. It grows with measured latency, up to 60 s.
     pub request_timeout: Duration,
     /// Memory that superseded versions and the history of changes may take before the oldest half is compacted away
     /// unasked. Default 256 MiB.
@@ -34,10 +34,11 @@ pub struct Config {
     pub snapshot_log_bytes: u64,
     /// Log entries kept behind a snapshot, for members that lag a little. Default 1,000.
     pub log_entries_kept: u64,
-    /// The length of a Raft tick: heartbeats are sent every second one, members ask for votes after 9 silent ones, and
-    /// in turns.
-    /// Default 25 ms, which suits members in one data centre.
+    /// The length of a Raft tick, which is half the heartbeat interval. Default 25 ms.
     pub tick: Duration,
+    /// The shortest time that a leader may be silent before an election. It grows with measured latency and after
+    /// failed elections. At least 8 ticks, which is the default.
+    pub election_timeout: Option<Duration>,
     /// How a new data directory begins; an existing one goes on as what it is. Default [`Start::Alone`].
     pub start: Start,
     /// Bytes of keys, values and history, with what they cost around them, beyond which writes that need room are
@@ -84,6 +85,7 @@ impl Config {
             snapshot_log_bytes: 64 << 20,
             log_entries_kept: 1_000,
             tick: Duration::from_millis(25),
+            election_timeout: None,
             start: Start::Alone,
             db_bytes_max: 8 << 30,
         }
@@ -92,6 +94,12 @@ impl Config {
     /// Whether the data directory is a member's already, so that [`Config::start`] does not matter any more.
     pub fn is_begun(&self) -> bool {
         self.data_dir.join(crate::node::MEMBER_FILE).exists()
+    }
+
+    /// The configured election timeout, or its default.
+    pub(crate) fn election_timeout_min(&self) -> Duration {
+        self.election_timeout
+            .unwrap_or(self.tick * crate::node::LEASE_TICKS as u32)
     }
 
     /// Refuses values with which the store could not work.
@@ -121,6 +129,13 @@ impl Config {
                 "txn_ops_max, history_revisions_max (at least 2) and tick must not be zero"
                     .to_owned(),
             );
+        }
+        let shortest = self.tick * crate::node::LEASE_TICKS as u32;
+        let election_timeout = self.election_timeout_min();
+        if election_timeout < shortest {
+            return refuse(format!(
+                "the election timeout is {election_timeout:?}, must be at least four heartbeat intervals ({shortest:?})"
+            ));
         }
         Ok(())
     }

@@ -90,6 +90,12 @@ pub enum Error {
         "the store outgrew its quota and takes nothing that needs room: delete keys, compact, then turn the alarm off"
     )]
     NoSpace,
+    /// Disks are full; nothing was written. Writes resume without intervention once there is free space.
+    #[error("the store is read-only because the disk of {} is full: free disk space there", members.join(", "))]
+    DiskFull {
+        /// The names of the members whose disks block the write.
+        members: Vec<String>,
+    },
     /// There is no such member in the group.
     #[error("there is no member {id:016x} in the group")]
     MemberNotFound {
@@ -195,6 +201,16 @@ pub enum StopCause {
         confirmed: u64,
         /// The last one it has.
         last: u64,
+    },
+    /// The group has committed a command that only a newer version can apply.
+    #[error(
+        "log entry {index} has command format {found}, which this version cannot read: upgrade this member"
+    )]
+    NewerFormat {
+        /// The entry.
+        index: u64,
+        /// Its format.
+        found: u8,
     },
     /// The log or the state contradicts itself.
     #[error("{what}; this is a bug or damaged memory: restart this member, which replays its log")]

@@ -31,6 +31,7 @@ mod lessor;
 #[doc(hidden)]
 pub mod machine;
 mod member;
+mod metrics;
 mod mvcc;
 mod node;
 mod store;
@@ -42,7 +43,7 @@ pub use config::{Config, Start};
 pub use error::{Error, OpenError, StopCause};
 pub use kv::{Event, EventKind, KeyRange, KeyValue, Revision};
 pub use lessor::{LEASE_TTL_MAX_SECONDS, LEASE_TTL_MIN_SECONDS, LeaseGranted, LeaseTtl};
-pub use member::{Alarm, Member};
+pub use member::{Alarm, DiskSpace, FEATURE_LEVEL, Member, MemberStatus};
 pub use mvcc::StateHash;
 pub use node::{
     Backup, Leadership, NewGroup, SKIPPED_REVISIONS, SnapshotFormat, SnapshotStatus,

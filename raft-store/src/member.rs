@@ -1,5 +1,13 @@
 //! A member of the group, as its table of members has it.
 
+use std::time::Duration;
+
+/// The feature level of this program. It rises with every release that adds data or behaviour which older members cannot
+/// handle; such a feature waits for [`crate::Store::feature_level`].
+pub const FEATURE_LEVEL: u32 = 2;
+/// The level of the first release, which does not report one.
+pub(crate) const FEATURE_LEVEL_FIRST: u32 = 1;
+
 /// A member, as the group knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Member {
@@ -22,4 +30,35 @@ pub enum Alarm {
     NoSpace,
     /// Its data contradicts that of other members.
     Corrupt,
+}
+
+/// The state of the disk that holds a member's log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DiskSpace {
+    /// It has free space.
+    #[default]
+    Available,
+    /// It is full. The member continues on its reserve.
+    Full,
+    /// It is full and the reserve is nearly used up. The member votes, but accepts no more entries.
+    Exhausted,
+}
+
+/// The health of a member, as seen from the local one. Refreshed four times a second.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberStatus {
+    /// The member.
+    pub id: u64,
+    /// Whether it responds to probes.
+    pub reachable: bool,
+    /// The version of its program. `None` if it has not responded yet, or is too old to report it.
+    pub version: Option<String>,
+    /// Its [`FEATURE_LEVEL`]; 1 if it has not reported one.
+    pub feature_level: u32,
+    /// Entries that it had yet to apply at its last report, compared with the most up-to-date member.
+    pub lag: Option<u64>,
+    /// The measured round-trip time to it. `None` for the local member.
+    pub round_trip: Option<Duration>,
+    /// The state of its disk, as last reported.
+    pub space: DiskSpace,
 }

@@ -12,11 +12,12 @@ use crate::config::Config;
 use crate::error::{Error, OpenError, StopCause};
 use crate::kv::{KeyRange, Revision};
 use crate::lessor::{LeaseGranted, LeaseTtl};
-use crate::member::{Alarm, Member};
+use crate::member::{Alarm, DiskSpace, FEATURE_LEVEL_FIRST, Member, MemberStatus};
+use crate::metrics::Scrape;
 use crate::mvcc;
 use crate::mvcc::{Outcome, StateHash};
 use crate::node::{
-    self, Answer, Backup, Leadership, MemberChange, Question, Request, Requests, Shared,
+    self, Answer, Backup, DiskHealth, Leadership, MemberChange, Question, Request, Requests, Shared,
 };
 use crate::transport::{Inbox, Transport};
 use crate::txn::{Consistency, RangeRequest, RangeResponse, Txn, TxnResponse};
@@ -26,6 +27,8 @@ use crate::watch::{Hub, Watcher};
 const QUEUE_UNIT_BYTES: usize = 1024;
 /// How long to wait for a leader to have handed over before it is asked once more.
 const MOVE_AGAIN: Duration = Duration::from_secs(1);
+/// What a leadership transfer before a shutdown may take, in addition to one election.
+const HAND_OVER_MIN: Duration = Duration::from_secs(1);
 /// What a request takes beside its keys and values.
 const REQUEST_OVERHEAD_BYTES: usize = 256;
 
@@ -43,14 +46,24 @@ struct Inner {
     requests: Requests,
     room: Arc<Semaphore>,
     config: Config,
+    disk: Arc<DiskHealth>,
     /// Closes when the node's thread has ended and let go of the data directory.
     ended: tokio::sync::watch::Receiver<()>,
 }
 
+impl Inner {
+    fn begin_shutdown(&self) {
+        // The thread may be in a write that waits for disk space.
+        self.disk.reserve.set_waiting(false);
+        // Fails where the thread has ended already.
+        let _ = self.requests.send(Request::Shutdown);
+    }
+}
+
 impl Drop for Inner {
     fn drop(&mut self) {
-        // The network may hold on to the member's inbox, so a closed channel does not tell. Fails where the thread has ended.
-        let _ = self.requests.send(Request::Shutdown);
+        // The network may hold on to the member's inbox, so a closed channel does not tell.
+        self.begin_shutdown();
     }
 }
 
@@ -86,7 +99,7 @@ impl Store {
             shared,
             inbox: sink,
             ended,
-            ..
+            health: disk,
         } = node::open(config.clone(), transport, requests.clone(), inbox).await?;
         let applied = shared.applied.subscribe();
         tokio::spawn(Hub::run(shared.clone(), applied));
@@ -98,6 +111,7 @@ impl Store {
                 requests,
                 room: Arc::new(Semaphore::new(units)),
                 config,
+                disk,
                 ended,
             }),
         })
@@ -111,8 +125,7 @@ impl Store {
     /// Stops the member: requests under way are answered, new ones get [`Error::Stopped`]. When it returns, the data
     /// directory is free to be opened again.
     pub async fn shutdown(&self) {
-        // Fails where the thread has ended already.
-        let _ = self.inner.requests.send(Request::Shutdown);
+        self.inner.begin_shutdown();
         let mut ended = self.inner.ended.clone();
         // Never changes; it fails when the thread has let go of it.
         let _ = ended.changed().await;
@@ -276,6 +289,57 @@ impl Store {
         self.inner.shared.state.read().members()
     }
 
+    /// The health of all members as this one sees it, by id. Never waits, and needs no quorum.
+    pub fn member_statuses(&self) -> Vec<MemberStatus> {
+        self.inner.shared.member_statuses()
+    }
+
+    /// The lowest [`crate::FEATURE_LEVEL`] among all members, learners included. A member that has not reported since this
+    /// one started counts as level 1. Never waits.
+    pub fn feature_level(&self) -> u32 {
+        let statuses = self.member_statuses();
+        let level = |member: &Member| {
+            let status = statuses.iter().find(|status| status.id == member.id);
+            status.map_or(FEATURE_LEVEL_FIRST, |status| status.feature_level)
+        };
+        let lowest = self.members().iter().map(level).min();
+        lowest.unwrap_or(FEATURE_LEVEL_FIRST)
+    }
+
+    /// The quota in bytes; 0 if there is none.
+    pub fn quota_bytes(&self) -> u64 {
+        self.inner.config.db_bytes_max
+    }
+
+    /// How long an election may take at the measured latency.
+    pub fn election_timeout(&self) -> Duration {
+        self.inner.shared.status().election_timeout
+    }
+
+    /// How long a request may take: [`Config::request_timeout`], or more if the measured latency needs it.
+    pub fn request_timeout(&self) -> Duration {
+        let measured = self.inner.shared.status().request_timeout;
+        self.inner.config.request_timeout.max(measured)
+    }
+
+    /// This member's metrics in Prometheus' text format. Never waits, and needs no quorum.
+    pub fn metrics(&self) -> String {
+        let shared = &self.inner.shared;
+        let raft = shared.status();
+        let scrape = Scrape {
+            status: self.status(),
+            members: self.member_statuses(),
+            alarms: self.alarms(),
+            committed_index: raft.committed_index,
+            quota_bytes: self.quota_bytes(),
+            leader_timeout: raft.leader_timeout,
+        };
+        shared.metrics.encode(&scrape).unwrap_or_else(|error| {
+            tracing::error!(%error, "failed to encode the store's metrics");
+            String::new()
+        })
+    }
+
     /// Tells the group of a new member, which is then to be started with [`crate::Start::Join`]. A learner gets the log
     /// without having a vote until it is promoted, so that it never holds up the others.
     ///
@@ -402,7 +466,8 @@ impl Store {
     /// is down or lags behind.
     pub async fn move_leader(&self, to: u64) -> Result<(), Error> {
         let what = "moving leadership";
-        let deadline = tokio::time::Instant::now() + self.inner.config.request_timeout;
+        let after = self.request_timeout();
+        let deadline = tokio::time::Instant::now() + after;
         if self.status().leader == Some(to) {
             return Ok(());
         }
@@ -419,13 +484,42 @@ impl Store {
             match tokio::time::timeout_at(deadline.min(again), moved).await {
                 Ok(_) => return self.check_running(),
                 Err(_) if again < deadline => {}
-                Err(_) => {
-                    return Err(Error::Timeout {
-                        what,
-                        after: self.inner.config.request_timeout,
-                    });
-                }
+                Err(_) => return Err(Error::Timeout { what, after }),
             }
+        }
+    }
+
+    /// If this member leads, transfers leadership to the healthiest other voter. Before a shutdown, that is faster than
+    /// letting the others detect it. A failure is only logged: the others then hold an election.
+    pub async fn hand_over(&self) {
+        let status = self.status();
+        if status.leader != Some(status.member_id) || status.stopped.is_some() {
+            return;
+        }
+        let members = self.members();
+        let votes = |id| {
+            members
+                .iter()
+                .any(|member| member.id == id && !member.learner)
+        };
+        let others = self.member_statuses().into_iter();
+        let successor = others
+            .filter(|other| other.id != status.member_id && votes(other.id))
+            .min_by_key(|other| {
+                (
+                    !other.reachable,
+                    other.space != DiskSpace::Available,
+                    other.lag,
+                )
+            });
+        let Some(successor) = successor else {
+            return;
+        };
+        let limit = HAND_OVER_MIN + self.election_timeout();
+        match timeout(limit, self.move_leader(successor.id)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::info!(%error, "failed to transfer leadership"),
+            Err(_) => tracing::info!("leadership was not transferred within {limit:?}"),
         }
     }
 
@@ -570,6 +664,12 @@ impl Store {
         bytes: usize,
         command: &Command,
     ) -> Result<Outcome, Error> {
+        // The thread rejects it too, unless it is in a write that waits for disk space.
+        if self.inner.disk.reserve.space() == DiskSpace::Exhausted {
+            self.check_running()?;
+            let members = vec![self.inner.config.name.clone()];
+            return Err(Error::DiskFull { members });
+        }
         let (reply, answer) = oneshot::channel();
         self.send(bytes, |room| Request::Propose {
             entry: command.encode(),
@@ -631,7 +731,7 @@ impl Store {
         what: &'static str,
         answer: oneshot::Receiver<Result<T, Error>>,
     ) -> Result<T, Error> {
-        let after: Duration = self.inner.config.request_timeout;
+        let after = self.request_timeout();
         match timeout(after, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(Error::Stopped {

@@ -18,10 +18,15 @@ use crate::translate::Refused;
 /// The metadata's name, and the value that counts.
 const NAME: &str = "hasleader";
 const YES: &str = "true";
-/// How often a stream looks whether there is a leader, and how often in a row there must be none. Together more than an
-/// election takes at default settings; a change of leader alone must end no stream, nor keep one from beginning.
+/// How often a stream checks for a leader.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-const MISSED_MAX: u32 = 3;
+/// The shortest time without a leader that ends a stream.
+const LEADERLESS_MIN: Duration = Duration::from_millis(1500);
+
+/// How long there may be no leader. A change of leader alone must end no stream, nor keep one from beginning.
+fn leaderless_max(context: &Context) -> Duration {
+    LEADERLESS_MIN.max(context.store.election_timeout() * 2)
+}
 
 /// Whether a call wants there to be a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +48,7 @@ impl Wanted {
         }
         let mut leadership = context.store.leadership();
         let led = leadership.wait_for(|now| now.leader.is_some());
-        match tokio::time::timeout(LOOK_EVERY * MISSED_MAX, led).await {
+        match tokio::time::timeout(leaderless_max(context), led).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Refused::NoLeader.into()),
         }
@@ -57,7 +62,7 @@ pub(crate) async fn over(context: Arc<Context>, wanted: Wanted) -> Status {
         return Refused::Stopped.into();
     }
     let mut missed = 0;
-    while missed < MISSED_MAX {
+    while LOOK_EVERY * missed < leaderless_max(&context) {
         if tokio::time::timeout(LOOK_EVERY, context.stop.cancelled())
             .await
             .is_ok()

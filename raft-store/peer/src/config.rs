@@ -13,6 +13,9 @@ use crate::error::PeerError;
 pub struct PeerConfig {
     /// Where to listen for other members; port 0 chooses a free one.
     pub listen: SocketAddr,
+    /// The URLs at which this member listens. Other members try them first, so that a member that restarts at a new
+    /// address is reached before the group has recorded it. Default none.
+    pub advertise: Vec<String>,
     /// Mutual TLS. Without it members speak plain TCP, and `listen` must be a loopback address.
     pub tls: Option<PeerTls>,
     /// Listen in plain TCP on an address that others on the network can reach: whoever reaches it can write to the
@@ -28,7 +31,8 @@ pub struct PeerConfig {
     pub frame_bytes_max: usize,
     /// Incoming connections at one time. Default 256: two for each member, and room for those that end slowly.
     pub connections_max: usize,
-    /// For a connection to be set up and its first call admitted, and for a call to present itself. Default 1 s.
+    /// For a connection to be set up and its first call admitted, and for a call to present itself. Default 3 s:
+    /// TCP and TLS take two round trips, and a lost SYN is repeated after a second.
     pub connect_timeout: Duration,
     /// The pause after a first failure to reach a member; it doubles with every further one. Default 20 ms.
     pub backoff_min: Duration,
@@ -36,7 +40,7 @@ pub struct PeerConfig {
     pub backoff_max: Duration,
     /// How often a silent connection is asked whether it is still there. Default 500 ms.
     pub keepalive_interval: Duration,
-    /// How long the answer may take. Default 1.5 s.
+    /// How long the answer may take. Default 3 s: a few retransmissions over a long link.
     pub keepalive_timeout: Duration,
     /// How often the round trip to a member is measured. Default 1 s.
     pub round_trip_interval: Duration,
@@ -52,21 +56,29 @@ impl PeerConfig {
     pub fn new(listen: SocketAddr) -> Self {
         Self {
             listen,
+            advertise: Vec::new(),
             tls: None,
             plain_beyond_loopback: false,
             strangers: true,
             queue_bytes: 64 << 20,
             frame_bytes_max: 512 << 20,
             connections_max: 256,
-            connect_timeout: Duration::from_secs(1),
+            connect_timeout: Duration::from_secs(3),
             backoff_min: Duration::from_millis(20),
             backoff_max: Duration::from_secs(1),
             keepalive_interval: Duration::from_millis(500),
-            keepalive_timeout: Duration::from_millis(1500),
+            keepalive_timeout: Duration::from_secs(3),
             round_trip_interval: Duration::from_secs(1),
             snapshot_stall_max: Duration::from_secs(30),
             snapshot_finish_max: Duration::from_secs(600),
         }
+    }
+
+    /// Raises the connection timeouts so that they do not undercut a store's configured election timeout.
+    pub fn allow_for(&mut self, store: &raft_store::Config) {
+        let election_timeout = store.election_timeout.unwrap_or_default();
+        self.connect_timeout = self.connect_timeout.max(election_timeout);
+        self.keepalive_timeout = self.keepalive_timeout.max(election_timeout);
     }
 
     pub(crate) fn check(&self) -> Result<(), PeerError> {

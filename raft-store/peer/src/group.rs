@@ -1,7 +1,5 @@
 //! Asking a running group who its members are.
 
-use std::time::Duration;
-
 use raft_store::Member;
 
 use crate::address::Address;
@@ -9,9 +7,6 @@ use crate::config::PeerConfig;
 use crate::error::PeerError;
 use crate::link::Link;
 use crate::proto;
-
-/// For the answer, once there is a connection: it is one message, made of what is in memory.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// A group, as one of its members knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +26,7 @@ pub(crate) async fn ask(url: &str, config: &PeerConfig) -> Result<Group, PeerErr
     let address = Address::parse(url, config.tls.is_some()).map_err(failed)?;
     let link = Link::connect(&address, config).await;
     let link = link.map_err(|trouble| failed(trouble.to_string()))?;
-    let answer = link.members(ANSWER_MAX).await;
+    let answer = link.members(config.connect_timeout).await;
     let answer = answer.map_err(|trouble| failed(trouble.to_string()))?;
     Ok(Group {
         cluster_id: answer.cluster_id,

@@ -173,7 +173,7 @@ mod tests {
             from: 0xa,
             to: 0xb,
             run: 1,
-            peer_urls: Vec::new(),
+            ..Handshake::default()
         }
     }
 

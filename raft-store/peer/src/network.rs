@@ -120,6 +120,7 @@ impl Network {
             to,
             run: self.run,
             peer_urls: own.map_or_else(Vec::new, |own| own.peer_urls.clone()),
+            advertised_urls: self.config.advertise.clone(),
         }
     }
 
@@ -159,6 +160,10 @@ impl Network {
                 self.refusals_said
                     .lock()
                     .forget(|(from, _)| *from == peer.id);
+                let tls = self.config.tls.is_some();
+                let advertised = call.advertised_urls.iter().take(URLS_MAX / 2);
+                let advertised = advertised.filter(|url| Address::parse(url, tls).is_ok());
+                peer.set_advertised(advertised.cloned().collect());
                 peer.heard();
                 Ok(peer)
             }

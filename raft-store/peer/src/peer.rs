@@ -20,7 +20,9 @@ pub(crate) struct Peer {
     pub(crate) id: u64,
     /// Whether it is in the table; otherwise it is a stranger that is heard for a while.
     pub(crate) listed: AtomicBool,
+    /// The advertised URLs, then the recorded ones.
     pub(crate) urls: watch::Sender<Vec<String>>,
+    sources: Mutex<UrlSources>,
     pub(crate) queue: Queue,
     pub(crate) sent: Sent,
     pub(crate) connected: AtomicBool,
@@ -36,6 +38,13 @@ pub(crate) struct Peer {
     heard_at: Mutex<Instant>,
 }
 
+struct UrlSources {
+    /// From the member's last call.
+    advertised: Vec<String>,
+    /// From the table of members.
+    recorded: Vec<String>,
+}
+
 impl Peer {
     pub(crate) fn new(
         id: u64,
@@ -47,7 +56,11 @@ impl Peer {
         Self {
             id,
             listed: AtomicBool::new(listed),
-            urls: watch::Sender::new(urls),
+            urls: watch::Sender::new(urls.clone()),
+            sources: Mutex::new(UrlSources {
+                advertised: Vec::new(),
+                recorded: urls,
+            }),
             queue: Queue::new(queue_bytes),
             sent: Sent::default(),
             connected: AtomicBool::new(false),
@@ -69,12 +82,31 @@ impl Peer {
         }
     }
 
+    /// Sets the URLs that the table of members records.
     pub(crate) fn set_urls(&self, urls: &[String]) {
+        let mut sources = self.sources.lock();
+        sources.recorded = urls.to_vec();
+        self.publish_urls(&sources);
+    }
+
+    /// Sets the URLs at which the member itself says that it listens.
+    pub(crate) fn set_advertised(&self, urls: Vec<String>) {
+        let mut sources = self.sources.lock();
+        sources.advertised = urls;
+        self.publish_urls(&sources);
+    }
+
+    fn publish_urls(&self, sources: &UrlSources) {
+        let mut urls = sources.advertised.clone();
+        let others = sources.recorded.iter();
+        urls.extend(
+            others
+                .filter(|url| !sources.advertised.contains(url))
+                .cloned(),
+        );
         self.urls.send_if_modified(|now| {
-            let changed = now != urls;
-            if changed {
-                *now = urls.to_vec();
-            }
+            let changed = *now != urls;
+            *now = urls;
             changed
         });
     }

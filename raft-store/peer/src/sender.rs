@@ -138,7 +138,8 @@ impl Sender {
             } {
                 self.report_unreachable();
             }
-            let round_trip = link.hello(self.handshake(), HELLO_TIMEOUT).await?;
+            let limit = HELLO_TIMEOUT.max(self.network.config.connect_timeout);
+            let round_trip = link.hello(self.handshake(), limit).await?;
             self.peer.sent.set_round_trip(round_trip);
             self.peer.heard();
         }

@@ -25,8 +25,13 @@ use crate::txn;
 
 /// The format this program writes. It reads format 1 too, which knew no ranges in conditions, no nested transactions
 /// and no commands but transactions and compactions.
-const FORMAT: u8 = 2;
+const FORMAT: u8 = FORMAT_BASELINE;
 const FORMAT_FIRST: u8 = 1;
+/// The newest format that every release reads. Existing kinds of commands stay in it. A new kind gets a higher format,
+/// which a member proposes only once all members report that they read it.
+pub(crate) const FORMAT_BASELINE: u8 = 2;
+/// The newest format that this program reads.
+pub(crate) const FORMAT_READ_MAX: u8 = 2;
 const HEADER_BYTES: usize = 5;
 
 /// A change of the state machine.
@@ -58,7 +63,7 @@ pub(crate) enum Command {
 pub(crate) enum DecodeError {
     #[error("a command of {0} bytes is shorter than its header")]
     Short(usize),
-    #[error("a command has format {0}, this program knows {FORMAT_FIRST} to {FORMAT}")]
+    #[error("a command has format {0}, this program knows {FORMAT_FIRST} to {FORMAT_READ_MAX}")]
     Format(u8),
     #[error("a command's checksum does not match")]
     Checksum,
@@ -66,6 +71,11 @@ pub(crate) enum DecodeError {
     Protobuf(String),
     #[error("a command lacks {0}")]
     Missing(&'static str),
+}
+
+/// The format of an encoded command.
+pub(crate) fn format_of(entry: &[u8]) -> u8 {
+    entry.first().copied().unwrap_or_default()
 }
 
 impl Command {
@@ -105,7 +115,7 @@ impl Command {
         let Some((&[format, a, b, c, d], body)) = entry.split_first_chunk::<HEADER_BYTES>() else {
             return Err(DecodeError::Short(entry.len()));
         };
-        if !(FORMAT_FIRST..=FORMAT).contains(&format) {
+        if !(FORMAT_FIRST..=FORMAT_READ_MAX).contains(&format) {
             return Err(DecodeError::Format(format));
         }
         if crc32fast::hash(body) != u32::from_le_bytes([a, b, c, d]) {

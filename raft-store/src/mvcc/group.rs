@@ -26,6 +26,12 @@ impl State {
         self.group.members.get(&id)
     }
 
+    /// A member's name for messages, or its id if it has published none.
+    pub(crate) fn member_name(&self, id: u64) -> String {
+        let named = self.member(id).filter(|member| !member.name.is_empty());
+        named.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
+    }
+
     /// Adds a member, or replaces what is known of it. One that was removed stays removed.
     pub(crate) fn set_member(&mut self, member: Member) {
         if !self.is_removed(member.id) {

@@ -4,6 +4,7 @@
 //! LOCK        held by the one process that uses the directory
 //! MEMBER      who this member is; written last when a directory is set up
 //! LOGS        the newest log files that there have been; see [`super::floor`]
+//! RESERVE     disk space set aside for the log; see [`super::reserve`]
 //! log/        raft-engine's files
 //! snapshots/  the newest snapshot
 //! ```
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use prost::Message;
 
+use super::reserve::RESERVE_FILE;
 use super::stage;
 use crate::error::OpenError;
 
@@ -169,7 +171,13 @@ impl DataDir {
 
     /// Something in a directory that is not of an unused data directory.
     pub(super) fn occupied_by(path: &Path) -> Result<Option<PathBuf>, OpenError> {
-        let ours = [LOCK_FILE, LOG_DIR, SNAPSHOTS_DIR, stage::UNFINISHED];
+        let ours = [
+            LOCK_FILE,
+            RESERVE_FILE,
+            LOG_DIR,
+            SNAPSHOTS_DIR,
+            stage::UNFINISHED,
+        ];
         let ours = ours.map(|name| path.join(name));
         let mut all = list(path)?;
         all.retain(|path| !ours.contains(path));

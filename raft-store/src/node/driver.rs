@@ -5,7 +5,6 @@
 //! when it has written, as do the other members' answers.
 
 use std::collections::VecDeque;
-use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,10 +20,12 @@ use super::intake::Intake;
 use super::log::RaftLog;
 use super::outlet::TransportOutlet;
 use super::reads::Waiting;
+use super::reserve;
 use super::snapshot::Meta;
 use super::{Request, Requests, Shared, command};
 use crate::config::Config;
 use crate::error::{Error, StopCause};
+use crate::member::DiskSpace;
 
 /// Bytes of commands taken up in one turn: more would let the first wait for the last.
 const TURN_BYTES: usize = 16 << 20;
@@ -34,6 +35,8 @@ const TURN_REQUESTS: usize = 8192;
 const SNAPSHOT_TURNS: u64 = 8;
 /// How long to let a failed snapshot be before trying again.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
+/// How often a full disk is checked for free space.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) type MemberCore = Core<RaftLog, TransportOutlet>;
 
@@ -63,6 +66,9 @@ pub(super) struct Driver {
     began: Instant,
     next_tick: Instant,
     retry_snapshot_at: Option<Instant>,
+    next_space_check: Instant,
+    /// The log was compacted, and its old files have not been purged yet.
+    purge_due: bool,
 }
 
 impl Driver {
@@ -74,6 +80,8 @@ impl Driver {
             began,
             parts,
             retry_snapshot_at: None,
+            next_space_check: began,
+            purge_due: false,
         }
     }
 
@@ -81,7 +89,6 @@ impl Driver {
         self.parts.core.shared().clone()
     }
 
-    #[cfg(test)]
     pub(super) fn health(&self) -> Arc<DiskHealth> {
         self.parts.health.clone()
     }
@@ -106,6 +113,7 @@ impl Driver {
         let now = Instant::now();
         if now >= self.next_tick {
             self.next_tick = now + self.parts.config.tick;
+            self.check_space(now);
             self.parts.core.tick(now - self.began);
         }
         if shutdown {
@@ -118,10 +126,36 @@ impl Driver {
         self.parts.core.keep_house();
         match self.parts.chores.finished() {
             Some(outcome) => self.chore_done(outcome)?,
-            None if self.parts.chores.is_idle() => self.snapshot_if_due()?,
-            None => {}
+            None if !self.parts.chores.is_idle() => {}
+            None if self.purge_due => self.purge_if_synced()?,
+            None => self.snapshot_if_due()?,
         }
         Ok(())
+    }
+
+    /// Ends the state of a full disk once the reserve fits again.
+    fn check_space(&mut self, now: Instant) {
+        let reserve = &self.parts.health.reserve;
+        if now < self.next_space_check || reserve.space() == DiskSpace::Available {
+            return;
+        }
+        self.next_space_check = now + SPACE_CHECK_INTERVAL;
+        if let Err(error) = reserve.fill() {
+            tracing::error!(%error, "failed to restore the disk reserve");
+            self.next_space_check = now + SNAPSHOT_RETRY;
+        }
+    }
+
+    fn purge_if_synced(&mut self) -> Result<(), StopCause> {
+        let log = self.parts.core.log();
+        if !log.is_compaction_synced() {
+            return Ok(());
+        }
+        self.purge_due = false;
+        match self.parts.chores.purge(log.engine()) {
+            Some(outcome) => self.chore_done(outcome),
+            None => Ok(()),
+        }
     }
 
     /// Has the log written by a thread of its own once there are other members, who are to hear of this one while its disk is at work.
@@ -267,29 +301,23 @@ impl Driver {
                 tracing::debug!(index = position.index, bytes, "wrote a snapshot");
                 self.parts.snapshot_bytes = bytes;
                 let kept = self.parts.config.log_entries_kept;
-                let log = self.parts.core.log_mut();
-                log.compact(position, kept)?;
-                let engine = log.engine();
-                if let Some(outcome) = self.parts.chores.purge(engine) {
-                    return self.chore_done(outcome);
-                }
+                self.parts.core.log_mut().compact(position, kept)?;
+                self.purge_due = true;
             }
-            chores::Outcome::SnapshotFailed(error) => match error.kind() {
-                ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-                    tracing::error!(%error, "no room for a snapshot; the log grows until there is");
-                    self.retry_snapshot();
-                }
-                // Anything else may be a failed sync, after which nothing the disk says can be relied on.
-                _ => {
-                    return Err(StopCause::Disk {
-                        what: format!(
-                            "writing a snapshot to {}",
-                            self.parts.dir.snapshots().display()
-                        ),
-                        error: error.to_string().into(),
-                    });
-                }
-            },
+            chores::Outcome::SnapshotFailed(error) if reserve::is_full(&error) => {
+                tracing::error!(%error, "no room for a snapshot; the log grows until there is");
+                self.retry_snapshot();
+            }
+            // Anything else may be a failed sync, after which nothing the disk says can be relied on.
+            chores::Outcome::SnapshotFailed(error) => {
+                return Err(StopCause::Disk {
+                    what: format!(
+                        "writing a snapshot to {}",
+                        self.parts.dir.snapshots().display()
+                    ),
+                    error: error.to_string().into(),
+                });
+            }
             chores::Outcome::Purged(result) => {
                 if let Some(error) = self.parts.health.failure() {
                     return Err(StopCause::Disk {
@@ -340,6 +368,7 @@ impl Driver {
                 | Request::Shutdown => {}
             }
         }
+        self.parts.health.reserve.set_waiting(false);
         self.parts.chores.cancel();
     }
 }

@@ -3,6 +3,11 @@
 //! A frame is either a message of Raft's or one of ours beside it: a command on its way to the leader, the leader's
 //! refusal of one, a question that only a leader can answer, its answer. The messages are derives, so that no build
 //! needs a protobuf compiler; tags are never reused, and a frame of no known kind is refused.
+//!
+//! The first release closes a stream at such a frame, but skips unknown fields. A probe is therefore encoded as a query for
+//! lease 0 with a report in an extra field. Members of that release answer it too, without a report.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -10,6 +15,12 @@ use protobuf::Message as _;
 use raft::eraftpb::Message;
 
 use crate::lessor::LeaseTtl;
+use crate::member::DiskSpace;
+
+/// Set in the id of a query that is a probe. The other bits are the sender's clock in microseconds.
+const PROBE_BIT: u64 = 1 << 63;
+/// Longer version strings are cut off.
+const VERSION_CHARS_MAX: usize = 64;
 
 /// Names a command from its proposal to its application: which start of which member proposed it, as its how manieth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -92,6 +103,55 @@ pub(crate) enum Answer {
     NotLeader,
 }
 
+/// What a member reports about itself in probes and their responses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Report {
+    /// The version of its program.
+    pub(super) version: String,
+    pub(super) feature_level: u32,
+    /// The newest command format that it reads.
+    pub(super) command_format: u32,
+    /// The last entry that it has applied.
+    pub(super) applied: u64,
+    /// How long its log writes take.
+    pub(super) sync: Duration,
+    pub(super) space: DiskSpace,
+}
+
+impl From<&Report> for proto::Report {
+    fn from(report: &Report) -> Self {
+        Self {
+            version: report.version.clone(),
+            feature_level: report.feature_level,
+            command_format: report.command_format,
+            applied: report.applied,
+            sync_micros: u32::try_from(report.sync.as_micros()).unwrap_or(u32::MAX),
+            space: match report.space {
+                DiskSpace::Available => 0,
+                DiskSpace::Full => 1,
+                DiskSpace::Exhausted => 2,
+            },
+        }
+    }
+}
+
+impl From<proto::Report> for Report {
+    fn from(report: proto::Report) -> Self {
+        Self {
+            version: report.version.chars().take(VERSION_CHARS_MAX).collect(),
+            feature_level: report.feature_level,
+            command_format: report.command_format,
+            applied: report.applied,
+            sync: Duration::from_micros(report.sync_micros.into()),
+            space: match report.space {
+                0 => DiskSpace::Available,
+                1 => DiskSpace::Full,
+                _ => DiskSpace::Exhausted,
+            },
+        }
+    }
+}
+
 /// See the module.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Frame {
@@ -117,6 +177,16 @@ pub(crate) enum Frame {
         id: u64,
         answer: Answer,
     },
+    Probe {
+        /// By the sender's clock.
+        sent: Duration,
+        report: Report,
+    },
+    ProbeResponse {
+        /// Copied from the probe.
+        sent: Duration,
+        report: Option<Report>,
+    },
 }
 
 impl Frame {
@@ -128,7 +198,22 @@ impl Frame {
                 sequence: id.sequence,
             })
         };
+        let probe_id = |sent: &Duration| PROBE_BIT | sent.as_micros() as u64;
+        let report = match self {
+            Self::Probe { report, .. } => Some(report.into()),
+            Self::ProbeResponse { report, .. } => report.as_ref().map(Into::into),
+            _ => None,
+        };
         let kind = match self {
+            Self::Probe { sent, .. } => Kind::Question(proto::Question {
+                id: probe_id(sent),
+                what: Some(proto::What::TimeToLive(0)),
+            }),
+            Self::ProbeResponse { sent, .. } => Kind::Answer(proto::Answer {
+                id: probe_id(sent),
+                what: 2,
+                lease: None,
+            }),
             Self::Raft(message) => Kind::Raft(
                 // Fails only for messages that lack a required field, and these have none.
                 message.write_to_bytes().unwrap_or_default().into(),
@@ -180,7 +265,8 @@ impl Frame {
                 },
             }),
         };
-        proto::Frame { kind: Some(kind) }.encode_to_vec().into()
+        let kind = Some(kind);
+        proto::Frame { kind, report }.encode_to_vec().into()
     }
 
     /// Says what is wrong with bytes that are no frame.
@@ -195,7 +281,16 @@ impl Frame {
                 sequence: id.sequence,
             })
         };
+        let sent = |id: u64| Duration::from_micros(id & !PROBE_BIT);
         Ok(match frame.kind.ok_or("a frame is of no known kind")? {
+            Kind::Question(probe) if probe.id & PROBE_BIT != 0 => Self::Probe {
+                sent: sent(probe.id),
+                report: frame.report.ok_or("a probe lacks its report")?.into(),
+            },
+            Kind::Answer(response) if response.id & PROBE_BIT != 0 => Self::ProbeResponse {
+                sent: sent(response.id),
+                report: frame.report.map(Into::into),
+            },
             Kind::Raft(bytes) => {
                 // Copied: entries stay in memory for a while, and what was received is a part of a much larger buffer.
                 let message = Message::parse_from_bytes(&bytes)
@@ -259,6 +354,24 @@ mod proto {
     pub(super) struct Frame {
         #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5")]
         pub(super) kind: Option<Kind>,
+        #[prost(message, optional, tag = "6")]
+        pub(super) report: Option<Report>,
+    }
+
+    #[derive(Clone, PartialEq, prost::Message)]
+    pub(super) struct Report {
+        #[prost(string, tag = "1")]
+        pub(super) version: String,
+        #[prost(uint32, tag = "2")]
+        pub(super) command_format: u32,
+        #[prost(uint64, tag = "3")]
+        pub(super) applied: u64,
+        #[prost(uint32, tag = "4")]
+        pub(super) sync_micros: u32,
+        #[prost(uint32, tag = "5")]
+        pub(super) space: u32,
+        #[prost(uint32, tag = "6")]
+        pub(super) feature_level: u32,
     }
 
     #[derive(Clone, PartialEq, prost::Oneof)]
@@ -354,7 +467,7 @@ pub(super) mod tests {
     fn nested_groups_in_a_raft_message_are_rejected() {
         let start_of_group_100 = [0xa3, 0x06];
         let kind = Some(proto::Kind::Raft(start_of_group_100.repeat(1 << 20).into()));
-        let bytes = proto::Frame { kind }.encode_to_vec().into();
+        let bytes = proto::Frame { kind, report: None }.encode_to_vec().into();
         assert!(Frame::decode(&bytes).is_err_and(|error| error.contains("cannot be read")));
     }
 
@@ -408,7 +521,40 @@ pub(super) mod tests {
         ] {
             frames.push(Frame::Answer { id: 8, answer });
         }
+        let sent = Duration::from_micros(1_234_567);
+        let report = Report {
+            version: "1.2.3".to_owned(),
+            feature_level: 5,
+            command_format: 2,
+            applied: 77,
+            sync: Duration::from_millis(3),
+            space: DiskSpace::Full,
+        };
+        for report in [None, Some(report.clone())] {
+            frames.push(Frame::ProbeResponse { sent, report });
+        }
+        frames.push(Frame::Probe { sent, report });
         frames
+    }
+
+    /// A member of the first release closes the stream at a frame that it cannot decode.
+    #[test]
+    fn the_first_release_decodes_every_frame() {
+        #[derive(Clone, PartialEq, prost::Message)]
+        struct FirstFrame {
+            #[prost(oneof = "proto::Kind", tags = "1, 2, 3, 4, 5")]
+            kind: Option<proto::Kind>,
+        }
+        for frame in frames() {
+            let is_known = match FirstFrame::decode(frame.encode()).unwrap().kind {
+                Some(proto::Kind::Raft(_) | proto::Kind::Forward(_)) => true,
+                Some(proto::Kind::Refused(refused)) => (1..=4).contains(&refused.why),
+                Some(proto::Kind::Question(question)) => question.what.is_some(),
+                Some(proto::Kind::Answer(answer)) => (1..=4).contains(&answer.what),
+                None => false,
+            };
+            assert!(is_known, "{frame:?}");
+        }
     }
 
     #[test]
@@ -433,7 +579,7 @@ pub(super) mod tests {
     proptest! {
         #[test]
         fn damaged_frames_are_refused_or_read_but_never_panic(
-            which in 0..14_usize, at in 0..64_usize, bit in 0..8_u32, cut in 0..64_usize,
+            which in 0..17_usize, at in 0..64_usize, bit in 0..8_u32, cut in 0..64_usize,
         ) {
             let mut bytes = frames()[which].encode().to_vec();
             let at = at % bytes.len();

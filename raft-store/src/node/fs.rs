@@ -1,6 +1,6 @@
 //! The file system as raft-engine sees it.
 //!
-//! Two things differ from its default. A failed sync is remembered and reported to the caller of the write, where
+//! Three things differ from its default. A write that finds the disk full uses the [`Reserve`]. A failed sync is remembered and reported to the caller of the write, where
 //! raft-engine would panic; from then on every sync fails, since what the disk holds is unknown. And space for a log
 //! file is not only reserved but filled with zeros: a sync of a reserved stretch has to write the file system's
 //! journal too, every time, while a sync over written zeros writes the data alone.
@@ -8,37 +8,45 @@
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
 
 use super::floor::Floor;
+use super::reserve::{Reserve, is_full};
+use crate::metrics::Metrics;
 
 /// Zeros are written in pieces of this size.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
-/// Whether syncing has ever failed.
-#[derive(Debug, Default)]
-pub(super) struct DiskHealth {
+/// The state of the log's disk: whether a sync has ever failed, whether it is full, how long syncs take.
+#[derive(Debug)]
+pub(crate) struct DiskHealth {
     failed: OnceLock<Arc<str>>,
+    pub(crate) reserve: Reserve,
+    pub(super) metrics: Arc<Metrics>,
     #[cfg(test)]
     pub(super) fail_syncs: std::sync::atomic::AtomicBool,
     #[cfg(test)]
-    pub(super) full: std::sync::atomic::AtomicBool,
+    pub(super) power_cut: OnceLock<super::log::power_cut::Recorder>,
 }
 
 impl DiskHealth {
+    pub(super) fn new(data_dir: &Path) -> Self {
+        Self {
+            failed: OnceLock::new(),
+            reserve: Reserve::new(data_dir),
+            metrics: Arc::default(),
+            #[cfg(test)]
+            fail_syncs: false.into(),
+            #[cfg(test)]
+            power_cut: OnceLock::new(),
+        }
+    }
+
     /// The first failure, if there was one.
     pub(super) fn failure(&self) -> Option<Arc<str>> {
         self.failed.get().cloned()
-    }
-
-    /// Fails where a test has filled the disk.
-    fn check_room(&self) -> io::Result<()> {
-        #[cfg(test)]
-        if self.full.load(std::sync::atomic::Ordering::SeqCst) {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        Ok(())
     }
 
     fn note(&self, result: io::Result<()>) {
@@ -69,13 +77,17 @@ pub(super) struct LogFileSystem {
 /// An open log file.
 pub(super) struct LogHandle {
     inner: Arc<InnerHandle>,
+    #[cfg(test)]
+    path: std::path::PathBuf,
     health: Arc<DiskHealth>,
 }
 
 impl LogFileSystem {
-    fn wrap(&self, inner: InnerHandle) -> LogHandle {
+    fn wrap(&self, inner: InnerHandle, _path: &Path) -> LogHandle {
         LogHandle {
             inner: Arc::new(inner),
+            #[cfg(test)]
+            path: _path.to_owned(),
             health: self.health.clone(),
         }
     }
@@ -87,15 +99,15 @@ impl FileSystem for LogFileSystem {
     type Writer = LogWriter;
 
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<LogHandle> {
-        let inner = Inner {}.create(&path)?;
-        self.floor.created(path.as_ref())?;
-        Ok(self.wrap(inner))
+        let (path, reserve) = (path.as_ref(), &self.health.reserve);
+        let inner = reserve.write(0, || Inner {}.create(path))?;
+        reserve.write(0, || self.floor.created(path))?;
+        Ok(self.wrap(inner, path))
     }
 
     fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> io::Result<LogHandle> {
-        Inner {}
-            .open(path, permission)
-            .map(|inner| self.wrap(inner))
+        let inner = Inner {}.open(&path, permission)?;
+        Ok(self.wrap(inner, path.as_ref()))
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
@@ -130,7 +142,13 @@ impl Handle for LogHandle {
     }
 
     fn sync(&self) -> io::Result<()> {
+        let began = Instant::now();
         self.health.note(Handle::sync(&*self.inner));
+        self.health.metrics.sync(began.elapsed());
+        #[cfg(test)]
+        if let Some(recorder) = self.health.power_cut.get() {
+            recorder.synced(&self.path);
+        }
         Ok(())
     }
 }
@@ -158,8 +176,12 @@ pub(super) struct LogWriter {
 
 impl Write for LogWriter {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
-        self.health.check_room()?;
-        self.inner.write(buf)
+        // A failed write does not move the offset, so the next attempt overwrites whatever part of it was written.
+        let reserve = &self.health.reserve;
+        reserve.write(buf.len(), || {
+            reserve.take_simulated(buf.len() as u64)?;
+            self.inner.write(buf)
+        })
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -187,12 +209,19 @@ impl WriteExt for LogWriter {
                 break Ok(());
             }
             let piece = &ZEROS[..left.min(ZEROS.len())];
-            if let Err(error) = self.write_all(piece) {
+            // Not from the reserve: the write that follows takes only what it needs.
+            if let Err(error) = self.inner.write_all(piece) {
                 break Err(error);
             }
             left -= piece.len();
         };
         self.inner.seek(SeekFrom::Start(back))?;
-        filled
+        match filled {
+            Err(error) if is_full(&error) => {
+                self.health.reserve.note_full();
+                Ok(())
+            }
+            other => other,
+        }
     }
 }

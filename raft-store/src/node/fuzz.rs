@@ -213,7 +213,8 @@ fn entry(index: u64) -> Entry {
 fn open(log: &Path) -> Result<RaftLog, OpenError> {
     let start = Position { index: 0, term: 0 };
     let conf_state = ConfState::default();
-    RaftLog::open(log, Arc::default(), start, conf_state, Opening::Continue)
+    let health = Arc::new(super::DiskHealth::new(log));
+    RaftLog::open(log, health, start, conf_state, Opening::Continue)
 }
 
 /// What disks do: bits that flip, sectors and stretches that are zero, an end that is missing, space behind it.

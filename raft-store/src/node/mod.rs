@@ -24,6 +24,7 @@ mod offline;
 mod outlet;
 mod proposals;
 mod reads;
+mod reserve;
 #[cfg(test)]
 mod sim;
 mod snapshot;
@@ -32,8 +33,9 @@ mod start;
 #[cfg(test)]
 mod tests;
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -41,12 +43,16 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
 use crate::error::{Error, StopCause};
 use crate::kv::Revision;
+use crate::member::MemberStatus;
+use crate::metrics::Metrics;
 use crate::mvcc::{Outcome, State};
 use crate::watch::Hub;
 
+pub(crate) use self::core::LEASE_TICKS;
 pub(crate) use change::MemberChange;
 pub(crate) use dir::MEMBER_FILE;
 pub(crate) use frame::{Answer, Question};
+pub(crate) use fs::DiskHealth;
 pub(crate) use inbox::CoreInbox;
 pub(crate) use intake::{Requests, intake};
 pub use offline::{
@@ -142,7 +148,14 @@ pub(crate) struct RaftStatus {
     pub(crate) leader: Option<u64>,
     pub(crate) term: u64,
     pub(crate) last_index: u64,
+    pub(crate) committed_index: u64,
     pub(crate) applied_index: u64,
+    /// How long a leader may be silent at present.
+    pub(crate) leader_timeout: Duration,
+    /// How long an election may take at present.
+    pub(crate) election_timeout: Duration,
+    /// How long requests need at the measured latency.
+    pub(crate) request_timeout: Duration,
 }
 
 /// Who leads the group, as a member knows it.
@@ -166,21 +179,25 @@ pub(crate) struct Shared {
     /// The applied revision. Also touched when the member stops, to wake those who wait for it.
     pub(crate) applied: watch::Sender<Revision>,
     pub(crate) hub: Hub,
+    pub(crate) metrics: Arc<Metrics>,
     status: Mutex<RaftStatus>,
+    member_statuses: Mutex<Vec<MemberStatus>>,
     leadership: watch::Sender<Leadership>,
     stopped: OnceLock<StopCause>,
     sole_voter: AtomicBool,
 }
 
 impl Shared {
-    fn new(cluster_id: u64, member_id: u64, state: State) -> Self {
+    fn new(cluster_id: u64, member_id: u64, state: State, metrics: Arc<Metrics>) -> Self {
         Self {
             cluster_id,
             member_id,
             applied: watch::Sender::new(state.revision()),
             state: RwLock::new(state),
             hub: Hub::default(),
+            metrics,
             status: Mutex::default(),
+            member_statuses: Mutex::default(),
             leadership: watch::Sender::new(Leadership::default()),
             stopped: OnceLock::new(),
             sole_voter: AtomicBool::new(false),
@@ -199,6 +216,14 @@ impl Shared {
 
     pub(crate) fn status(&self) -> RaftStatus {
         *self.status.lock()
+    }
+
+    pub(crate) fn member_statuses(&self) -> Vec<MemberStatus> {
+        self.member_statuses.lock().clone()
+    }
+
+    fn set_member_statuses(&self, statuses: Vec<MemberStatus>) {
+        *self.member_statuses.lock() = statuses;
     }
 
     fn set_sole_voter(&self, sole: bool) {

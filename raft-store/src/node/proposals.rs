@@ -11,9 +11,6 @@ use std::time::Duration;
 use super::frame::{Proposal, ProposalId, Refusal};
 use super::{Reply, Room};
 
-/// How long a command may be without effect under one leader before it is sent again: the frame that carried it may
-/// have been lost with a connection.
-const SEND_AGAIN_AFTER: Duration = Duration::from_millis(500);
 /// Ranges of commands that a leader remembers, so that what is sent again is not done again. There is a gap for each frame that was
 /// lost, until it is sent again: far fewer than this.
 const RANGES_REMEMBERED: usize = 4096;
@@ -24,6 +21,13 @@ pub(super) struct Pending {
     pub(super) reply: Reply,
     pub(super) _room: Option<Room>,
     sent: Option<Sent>,
+}
+
+impl Pending {
+    /// Whether a leader may have taken it.
+    pub(super) fn may_be_taken(&self) -> bool {
+        self.sent.is_some()
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -165,14 +169,14 @@ impl Proposals {
             .collect()
     }
 
-    /// Commands without effect for so long that the leader of `term`, who has them or not, is sent them again. Those that
-    /// nobody waits for any more are forgotten; they may still take effect.
-    pub(super) fn overdue(&mut self, term: u64, now: Duration) -> Vec<u64> {
+    /// Commands sent to the leader of `term` at least `after` ago: their frame may have been lost with a connection.
+    /// Those whose caller has gone are forgotten; they may still take effect.
+    pub(super) fn overdue(&mut self, term: u64, now: Duration, after: Duration) -> Vec<u64> {
         let mut overdue = Vec::new();
         self.pending.retain(|sequence, pending| {
             let due = pending
                 .sent
-                .filter(|sent| sent.term == term && now >= sent.at + SEND_AGAIN_AFTER);
+                .filter(|sent| sent.term == term && now >= sent.at + after);
             if due.is_some() {
                 if pending.reply.is_closed() {
                     return false;

@@ -8,10 +8,6 @@ use super::Room;
 use crate::error::Error;
 use crate::kv::Revision;
 
-/// After so long without an answer a round is asked for once more: its messages may have been lost, or the leader
-/// was too new to answer.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
-
 /// Who waits for a read.
 pub(super) struct Waiting {
     pub(super) reply: oneshot::Sender<Result<Revision, Error>>,
@@ -20,7 +16,6 @@ pub(super) struct Waiting {
 
 struct Round {
     id: u64,
-    asked: Duration,
     /// The entry to apply first, once the group has named it.
     index: Option<u64>,
     waiting: Vec<Waiting>,
@@ -33,6 +28,10 @@ pub(super) struct Reads {
     /// Not asked for yet.
     new: Vec<Waiting>,
     rounds: Vec<Round>,
+    /// When the last round began.
+    asked: Duration,
+    /// Whether to begin a round even without new reads.
+    overdue: bool,
 }
 
 impl Reads {
@@ -40,19 +39,21 @@ impl Reads {
         self.new.push(waiting);
     }
 
-    /// Begins a round for all reads that are not in one; `None` if there are none.
+    /// Begins a round for all reads that are not in one, and for those that are overdue; `None` if there are none.
     pub(super) fn begin(&mut self, now: Duration) -> Option<u64> {
         self.new.retain(|waiting| !waiting.reply.is_closed());
-        if self.new.is_empty() {
+        if !std::mem::take(&mut self.overdue) && self.new.is_empty() {
             return None;
         }
         self.last += 1;
-        self.rounds.push(Round {
-            id: self.last,
-            asked: now,
-            index: None,
-            waiting: std::mem::take(&mut self.new),
-        });
+        self.asked = now;
+        if !self.new.is_empty() {
+            self.rounds.push(Round {
+                id: self.last,
+                index: None,
+                waiting: std::mem::take(&mut self.new),
+            });
+        }
         Some(self.last)
     }
 
@@ -66,29 +67,38 @@ impl Reads {
         }
     }
 
-    /// Puts reads whose rounds were not answered in time back among the new ones.
-    pub(super) fn give_up_old(&mut self, now: Duration) {
-        let new = &mut self.new;
+    /// Schedules another round if the last one has been unconfirmed for `retry_after`: a message may be lost, or the
+    /// leader too new to respond. Earlier rounds stay, so a late response still confirms them.
+    pub(super) fn retry_overdue(&mut self, now: Duration, retry_after: Duration) {
+        self.new.retain(|waiting| !waiting.reply.is_closed());
         self.rounds.retain_mut(|round| {
-            let old = round.index.is_none() && now >= round.asked + ASK_AGAIN_AFTER;
-            if old {
-                new.append(&mut round.waiting);
-            }
-            !old
+            round.waiting.retain(|waiting| !waiting.reply.is_closed());
+            !round.waiting.is_empty()
         });
+        let unconfirmed = self.rounds.iter().any(|round| round.index.is_none());
+        self.overdue = unconfirmed && now >= self.asked + retry_after;
     }
 
     /// Those whose entry is applied.
     pub(super) fn take_ready(&mut self, applied: u64) -> Vec<Waiting> {
-        let mut ready = Vec::new();
+        self.take_confirmed(|index| index <= applied)
+    }
+
+    /// Those that wait for an entry after `last`.
+    pub(super) fn take_beyond(&mut self, last: u64) -> Vec<Waiting> {
+        self.take_confirmed(|index| index > last)
+    }
+
+    fn take_confirmed(&mut self, wanted: impl Fn(u64) -> bool) -> Vec<Waiting> {
+        let mut taken = Vec::new();
         self.rounds.retain_mut(|round| {
-            let done = round.index.is_some_and(|index| index <= applied);
+            let done = round.index.is_some_and(&wanted);
             if done {
-                ready.append(&mut round.waiting);
+                taken.append(&mut round.waiting);
             }
             !done
         });
-        ready
+        taken
     }
 
     /// Everything, at the end.

@@ -40,8 +40,7 @@ pub(crate) struct Opened {
     pub(crate) inbox: Arc<CoreInbox>,
     /// Closes when the member's thread has ended and let go of the data directory.
     pub(crate) ended: watch::Receiver<()>,
-    #[cfg(test)]
-    pub(super) health: Arc<DiskHealth>,
+    pub(crate) health: Arc<DiskHealth>,
 }
 
 /// Starts the thread of a member, which recovers and then serves `inbox`, whose other end is `requests`.
@@ -67,7 +66,6 @@ pub(crate) async fn open(
                         shared: driver.shared(),
                         inbox: Arc::new(inbox),
                         ended,
-                        #[cfg(test)]
                         health: driver.health(),
                     };
                     drop(requests);
@@ -111,6 +109,8 @@ fn recover(
         log_bytes,
         health,
     } = read_member(&dir, &identity)?;
+    let reserved = health.reserve.fill();
+    reserved.map_err(OpenError::io("reserving disk space in", dir.path()))?;
     let committed = log.committed();
     let sole_voter = log.conf_state().voters == [identity.member_id];
     let raft = RawNode::new(
@@ -123,7 +123,12 @@ fn recover(
             "Raft does not accept what was recovered: {error}"
         )))
     })?;
-    let shared = Arc::new(Shared::new(identity.cluster_id, identity.member_id, state));
+    let shared = Arc::new(Shared::new(
+        identity.cluster_id,
+        identity.member_id,
+        state,
+        health.metrics.clone(),
+    ));
     let mut core = Core::new(
         raft,
         identity.cluster_id,
@@ -132,6 +137,8 @@ fn recover(
         Options {
             history_bytes_max: config.history_bytes_max,
             history_revisions_max: config.history_revisions_max,
+            tick: config.tick,
+            election_timeout: config.election_timeout_min(),
             seed: rand::random(),
         },
         meta.position,
@@ -149,6 +156,7 @@ fn recover(
     if sole_voter {
         core.lead_alone().map_err(OpenError::Stopped)?;
     }
+    health.reserve.set_waiting(true);
     let core_inbox = CoreInbox::new(shared, requests.clone(), dir.snapshots());
     let driver = Driver::new(Parts {
         core,
@@ -179,7 +187,7 @@ pub(super) struct Recovered {
 /// Reads a member's snapshot and opens the log behind it, finishing the installation of a snapshot that was interrupted.
 pub(super) fn read_member(dir: &DataDir, identity: &Identity) -> Result<Recovered, OpenError> {
     let (loaded, opening) = load(dir, identity)?;
-    let health = Arc::new(DiskHealth::default());
+    let health = Arc::new(DiskHealth::new(dir.path()));
     let mut log = RaftLog::open(
         &dir.log(),
         health.clone(),

@@ -41,6 +41,8 @@ pub(crate) fn image(from: &Path, to: &Path) {
         let to = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
             image(&entry.path(), &to);
+        } else if entry.file_name() == "RESERVE" {
+            // Large, and holds no data.
         } else if std::fs::copy(entry.path(), to).is_err() {
             // Removed while the directory was listed, by a store that runs on.
             assert!(!entry.path().exists(), "{entry:?}");

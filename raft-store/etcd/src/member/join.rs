@@ -14,9 +14,6 @@ const ASK_FOR: Duration = Duration::from_secs(30);
 /// Between rounds of questions.
 const ASK_PAUSE: Duration = Duration::from_millis(250);
 
-/// For the others to say whether they have seen a member before. In a new group, hardly any is there yet.
-const SEEN_WITHIN: Duration = Duration::from_secs(1);
-
 /// Refuses to begin as a member of a new group that another one has seen serve before: its data directory was lost, and with it what
 /// it voted and confirmed, so that an acknowledged write could be lost if it went on as who it was.
 pub(super) async fn check_unseen(
@@ -25,7 +22,7 @@ pub(super) async fn check_unseen(
 ) -> Result<(), MemberError> {
     let own = config.own_peer_urls();
     let asked = others(config).map(|url| async move {
-        let answer = timeout(SEEN_WITHIN, ask_members(url, peer.clone()));
+        let answer = timeout(peer.connect_timeout, ask_members(url, peer.clone()));
         Some((url, answer.await.ok()?.ok()?))
     });
     for (url, group) in join_all(asked).await.into_iter().flatten() {

@@ -16,7 +16,7 @@ use raft_store::{Error, OpenError, SKIPPED_REVISIONS, Start, StopCause, Store};
 use raft_store_peer::{PeerConfig, PeerError, PeerNetwork};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -27,8 +27,6 @@ use crate::{EtcdError, EtcdServer};
 /// Between attempts to tell the group this member's name and where its clients reach it. Until there is a leader, none
 /// succeeds.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(500);
-/// For another member to take over when this one stops: some elections' time. If none does, they elect one when it has gone.
-const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
 /// Why a member could not be started, or ended.
 #[derive(Debug, thiserror::Error)]
@@ -116,10 +114,11 @@ impl Member {
             .await
             .map_err(failed)?;
         let client_address = clients.local_addr().map_err(failed)?;
-        let peer = PeerConfig {
+        let mut peer = PeerConfig {
             tls: config.tls.as_ref().map(|tls| tls.peer.clone()),
             ..PeerConfig::new(config.listen_peer)
         };
+        peer.allow_for(&config.store);
         if config.state == InitialState::New && !config.store.is_begun() {
             // Before others can find this one and wait for its answer.
             join::check_unseen(&peer, &config).await?;
@@ -203,8 +202,7 @@ impl Member {
     /// # Errors
     /// [`MemberError::Serve`] if clients could not be served.
     pub async fn shutdown(self) -> Result<(), MemberError> {
-        // If it takes too long, the others elect a leader by themselves.
-        let _ = timeout(HAND_OVER_MAX, hand_over(&self.store)).await;
+        self.store.hand_over().await;
         self.stop.cancel();
         let served = self.serving.await;
         self.store.shutdown().await;
@@ -254,21 +252,5 @@ async fn publish(store: Store, client_urls: Vec<String>) {
             }
         }
         sleep(PUBLISH_PAUSE).await;
-    }
-}
-
-/// Lets another member lead, if this one does.
-async fn hand_over(store: &Store) {
-    let status = store.status();
-    if status.leader != Some(status.member_id) || status.stopped.is_some() {
-        return;
-    }
-    let others = store.members().into_iter();
-    for other in others.filter(|other| !other.learner && other.id != status.member_id) {
-        // One that is down, or lags, is passed over.
-        let moved = timeout(HAND_OVER_MAX / 3, store.move_leader(other.id)).await;
-        if matches!(moved, Ok(Ok(()))) {
-            return;
-        }
     }
 }

@@ -142,6 +142,8 @@ pub(crate) fn status_of(error: &Error) -> Status {
         Error::LeaseExists { .. } => Refused::LeaseExists,
         Error::LeaseTtl { .. } => Refused::LeaseTtl,
         Error::NoSpace => Refused::NoSpace,
+        // etcd has no such error: it exits.
+        Error::DiskFull { .. } => return Status::resource_exhausted(error.to_string()),
         Error::MemberNotFound { .. } => Refused::MemberNotFound,
         Error::MemberExists => Refused::PeerUrlExists,
         Error::NotLearner { .. } => Refused::NotLearner,

@@ -8,9 +8,9 @@ use std::process::Command;
 use super::*;
 
 /// More than is written until the test ends, however long that takes on a busy machine.
-const DISK_BYTES: usize = 128 << 20;
+const DISK_BYTES: usize = 256 << 20;
 /// So that the space that the log has reserved is soon used up.
-const VALUE_BYTES: usize = 8 << 10;
+const VALUE_BYTES: usize = 60 << 10;
 
 /// A file system of its own in a directory, as long as this lives.
 struct SmallDisk(PathBuf);
@@ -55,7 +55,7 @@ impl Drop for SmallDisk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_whose_disk_is_full_stops_and_says_so_and_comes_back_when_there_is_room() {
+async fn a_member_whose_disk_is_full_does_not_stop_the_others_and_catches_up_when_there_is_space() {
     let dir = tempfile::tempdir().unwrap();
     let full = 2;
     let Some(disk) = SmallDisk::mount(&dir.path().join(format!("Store/m{full}"))) else {
@@ -65,20 +65,19 @@ async fn a_member_whose_disk_is_full_stops_and_says_so_and_comes_back_when_there
     let clients = Clients::start(2, VALUE_BYTES, &test.group.addresses(), &test.record, 0);
     test.more_writes().await;
     let in_the_way = disk.fill();
-    until("the member has ended", async || {
-        test.group.has_ended(full).then_some(())
-    })
-    .await;
-    let log = test.group.log(full);
-    for reason in [
-        "No space left on device",
-        "check the disk and its free space",
-    ] {
-        assert!(log.contains(reason), "{reason}: {log}");
-    }
+    let logged = async |test: &Test, text: &str| {
+        until(text, async || {
+            test.group.log(full).contains(text).then_some(())
+        })
+        .await;
+    };
+    logged(&test, "No space left on device").await;
+    test.more_writes().await;
+    logged(&test, "its reserve is used up").await;
     test.more_writes().await;
     fs::remove_file(in_the_way).unwrap();
-    test.group.restart(full);
+    logged(&test, "has free space again").await;
+    assert!(!test.group.has_ended(full));
     test.leader().await;
     test.more_writes().await;
     clients.stop().await;

@@ -31,7 +31,7 @@ pub(super) fn fitting() -> Handshake {
         from: 0xa,
         to: 0xb,
         run: 1,
-        peer_urls: Vec::new(),
+        ..Handshake::default()
     }
 }
 

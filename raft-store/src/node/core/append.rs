@@ -81,6 +81,10 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 if raft.lead_transferee.is_some() || raft.prs().get(raft.id).is_none() {
                     return Err(Refusal::Again);
                 }
+                // The sender rejects it once it knows that the group is read-only, or finds the next leader.
+                if !self.has_space_to_lead() {
+                    return Err(Refusal::Again);
+                }
                 // What was received is a part of a much larger buffer, which an entry is not to keep in memory.
                 let data = match origin {
                     Some(_) => Bytes::copy_from_slice(command),

@@ -4,7 +4,7 @@ use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry, Snapshot};
 
 use super::{Core, Disk, EXPIRIES_PER_TICK, Outlet, SWEEP_REVISIONS, broken, change, is_change};
-use crate::command::Command;
+use crate::command::{Command, DecodeError, FORMAT_READ_MAX};
 use crate::error::{Error, StopCause};
 use crate::mvcc::Outcome;
 use crate::node::frame::ProposalId;
@@ -111,8 +111,13 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         if entry.data.is_empty() {
             return Ok(None);
         }
-        let command = Command::decode(&entry.data)
-            .map_err(|error| broken(format!("entry {}: {error}", entry.index)))?;
+        let index = entry.index;
+        let command = Command::decode(&entry.data).map_err(|error| match error {
+            DecodeError::Format(found) if found > FORMAT_READ_MAX => {
+                StopCause::NewerFormat { index, found }
+            }
+            error => broken(format!("entry {index}: {error}")),
+        })?;
         let outcome = self.shared.state.write().apply_command(&command);
         self.sweeping |= matches!(command, Command::Compact(_));
         if self.is_leader() {
@@ -173,7 +178,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         if self.sweeping {
             self.sweeping = self.shared.state.write().sweep(SWEEP_REVISIONS);
         }
-        if self.is_leader() {
+        if self.is_leader() && self.has_space_to_lead() {
             self.compact_if_overdue();
         }
     }
@@ -209,7 +214,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
     }
 
     pub(super) fn expire_leases(&mut self) {
-        if !self.is_leader() {
+        if !self.is_leader() || !self.has_space_to_lead() {
             return;
         }
         for id in self.lessor.expired(self.now, EXPIRIES_PER_TICK) {

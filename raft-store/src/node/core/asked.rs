@@ -2,9 +2,10 @@
 
 use raft::eraftpb::Message;
 
-use super::{ASK_AGAIN_AFTER, Asker, Core, Disk, Outlet};
+use super::{Asker, Core, Disk, Outlet};
+use crate::command;
 use crate::error::Error;
-use crate::node::frame::{Answer, Frame, ProposalId, Question, Refusal};
+use crate::node::frame::{Answer, Frame, Proposal, ProposalId, Question, Refusal};
 
 /// The member that asks, a number of its present life, and the round.
 const READ_CONTEXT_BYTES: usize = 3 * size_of::<u64>();
@@ -46,14 +47,19 @@ impl<D: Disk, O: Outlet> Core<D, O> {
     }
 
     pub(super) fn send_proposal(&mut self, sequence: u64, again: bool) {
-        let Some(proposal) = self
-            .proposals
-            .get(sequence)
-            .map(|pending| pending.proposal.clone())
-        else {
+        let Some(pending) = self.proposals.get(sequence) else {
             return;
         };
+        let proposal = pending.proposal.clone();
         let id = self.proposals.id(sequence);
+        if !pending.may_be_taken()
+            && let Some(error) = self.rejection(&proposal)
+        {
+            if let Some(pending) = self.proposals.take(id) {
+                pending.reply.fail(error);
+            }
+            return;
+        }
         let term = self.raft.raft.term;
         if self.is_leader() {
             match self.append(id, None, &proposal) {
@@ -70,6 +76,19 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             };
             self.outlet.frame(leader, frame);
         }
+    }
+
+    /// Why a proposal must not be sent. Membership changes always may: they replace members that are full or outdated.
+    fn rejection(&self, proposal: &Proposal) -> Option<Error> {
+        let Proposal::Command(entry) = proposal else {
+            return None;
+        };
+        if !self.all_read_format(command::format_of(entry)) {
+            return Some(Error::Unavailable {
+                what: "this operation needs a newer version on all members; finish the upgrade",
+            });
+        }
+        self.read_only()
     }
 
     /// A leader did not take a proposal of this member's.
@@ -142,7 +161,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             .filter(|(_, asked)| {
                 asked
                     .sent
-                    .is_none_or(|sent| self.now >= sent + ASK_AGAIN_AFTER)
+                    .is_none_or(|sent| self.now >= sent + self.timing.retry_after())
             })
             .map(|(id, asked)| (*id, asked.question))
             .collect();

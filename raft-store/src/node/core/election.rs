@@ -4,10 +4,17 @@
 //! vote for itself, nobody would be elected, and the next attempt would come a whole silence later: with three members and
 //! random times, one death of a leader in ten would cost twice as much as the others. So they take turns, which depend on
 //! the term, and who comes later finds a leader when its turn comes.
+//!
+//! The ticks in this module are those of the election clock, which runs slower than the heartbeats' when
+//! [`super::timing`] asks for a longer timeout.
+
+use std::time::Duration;
+
+use super::{Core, Disk, Outlet};
 
 /// Ticks since the last word from a leader during which members refuse to vote for another one, and after which a leader
 /// that hears no majority steps down.
-pub(in crate::node) const LEASE_TICKS: usize = 8;
+pub(crate) const LEASE_TICKS: usize = 8;
 /// The first turn: by then, that time is over for the others too, whose clocks tick at other moments.
 const FIRST_TURN_TICKS: usize = LEASE_TICKS + 1;
 /// From one turn to the next: time to be elected, or nearly so, on a busy machine.
@@ -35,6 +42,30 @@ pub(super) fn patience(
     let place = place.unwrap_or_default() as u64;
     let turn = (place + term) % (others.len() as u64).max(1);
     FIRST_TURN_TICKS + (turn as usize).min(TURNS - 1) * TURN_TICKS
+}
+
+impl<D: Disk, O: Outlet> Core<D, O> {
+    /// Ticks Raft, with its election clock slowed down so that [`LEASE_TICKS`] last as long as the current timeout.
+    pub(super) fn tick_raft(&mut self) {
+        let raft = &mut self.raft.raft;
+        let is_electing = raft.leader_id == 0;
+        let timeout = if is_electing || raft.lead_transferee.is_some() {
+            self.timing.election_timeout()
+        } else {
+            self.timing.leader_timeout()
+        };
+        // A vote cannot be sent before it is synced, so the election has not begun for the others.
+        if !(is_electing && self.unwritten.holds_any()) {
+            self.election_credit += self.options.tick * LEASE_TICKS as u32;
+        }
+        match self.election_credit.checked_sub(timeout) {
+            // Credit that was gathered under a longer timeout does not speed up a shorter one.
+            Some(rest) if rest >= timeout => self.election_credit = Duration::ZERO,
+            Some(rest) => self.election_credit = rest,
+            None => raft.election_elapsed = raft.election_elapsed.saturating_sub(1),
+        }
+        self.raft.tick();
+    }
 }
 
 #[cfg(test)]

@@ -9,8 +9,11 @@ mod apply;
 mod asked;
 mod election;
 mod gather;
+mod peers;
 mod renewals;
 mod seams;
+mod space;
+mod timing;
 mod unwritten;
 
 use std::any::Any;
@@ -35,11 +38,14 @@ use crate::kv::Revision;
 use crate::lessor::Lessor;
 
 use append::Commands;
-pub(super) use election::{LEASE_TICKS, TURNS_END_TICKS};
+pub(crate) use election::LEASE_TICKS;
+pub(super) use election::TURNS_END_TICKS;
 use gather::{Forwarded, Gathering, Patience};
+use peers::Peers;
 use renewals::{Asker, Renewal};
 pub(crate) use seams::Arrived;
 pub(super) use seams::{Disk, Outlet};
+use timing::Timing;
 use unwritten::Unwritten;
 
 /// Compacted revisions cleared per turn, some 100 microseconds; see [`crate::mvcc::State::sweep`].
@@ -48,8 +54,6 @@ const SWEEP_REVISIONS: usize = 256;
 const EXPIRIES_PER_TICK: usize = 256;
 /// What leases get on top when the leader changes.
 const LEASE_ALLOWANCE: Duration = Duration::from_secs(1);
-/// How long to wait for a leader's answer before asking again.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// Entries that a learner may lack and still be promoted.
 const LEARNER_LAG: u64 = 1_000;
 
@@ -58,6 +62,9 @@ const LEARNER_LAG: u64 = 1_000;
 pub(super) struct Options {
     pub(super) history_bytes_max: usize,
     pub(super) history_revisions_max: u64,
+    pub(super) tick: Duration,
+    /// The lower bound of the election timeout; at least [`LEASE_TICKS`] ticks.
+    pub(super) election_timeout: Duration,
     pub(super) seed: u64,
 }
 
@@ -89,6 +96,14 @@ pub(super) struct Core<D: Disk, O: Outlet> {
     role: Role,
     /// Ticks without a leader's word before an election, see [`election::patience`].
     election_ticks: usize,
+    /// Time that the election clock has yet to count, multiplied by [`LEASE_TICKS`].
+    election_credit: Duration,
+    /// The term at the start: elections before it do not count for back-off.
+    first_term: u64,
+    /// The last leader that was logged.
+    last_leader: u64,
+    timing: Timing,
+    peers: Peers,
     /// The tick at which this member came to lead, if it does.
     leads_since: u64,
     arrived: Option<Arrived>,
@@ -142,6 +157,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 leader: raft.raft.leader_id,
                 term: raft.raft.term,
             },
+            first_term: raft.raft.term,
             raft,
             unwritten: Unwritten::default(),
             cluster_id,
@@ -160,6 +176,10 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             lessor: Lessor::default(),
             renewals: Vec::new(),
             election_ticks: 0,
+            election_credit: Duration::ZERO,
+            last_leader: 0,
+            timing: Timing::default(),
+            peers: Peers::default(),
             leads_since: 0,
             arrived: None,
             retry: false,
@@ -172,6 +192,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             ticks: 0,
             heard: HashMap::new(),
         };
+        core.timing = core.measure();
+        core.shared.set_member_statuses(core.member_statuses());
         core.take_turn();
         core.announce_members();
         core
@@ -260,6 +282,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
     /// A tick of Raft's clock.
     pub(super) fn tick(&mut self, now: Duration) {
         self.now = now;
+        self.timing = self.measure();
+        self.probe();
         if self.raft.raft.promotable() {
             self.raft
                 .raft
@@ -267,16 +291,21 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         }
         let was_asking = self.raft.raft.state == StateRole::PreCandidate;
         if !self.must_write_before_it_leads() {
-            self.raft.tick();
+            self.tick_raft();
         }
         self.ticks += 1;
         if was_asking && self.raft.raft.state == StateRole::PreCandidate {
             self.ask_again();
         }
         self.hand_over_if_stuck();
-        self.reads.give_up_old(now);
+        self.hand_over_if_full();
+        self.reads.retry_overdue(now, self.timing.retry_after());
+        self.fail_reads_without_space();
         if let Some(term) = self.leader().map(|_| self.raft.raft.term) {
-            for sequence in self.proposals.overdue(term, now) {
+            for sequence in self
+                .proposals
+                .overdue(term, now, self.timing.resend_after())
+            {
                 // What a leader proposed itself is in its log; only what was sent can have been lost.
                 if !self.is_leader() {
                     self.send_proposal(sequence, true);
@@ -346,6 +375,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                     self.outlet.frame(from, Frame::Answer { id, answer });
                 }
             }
+            Frame::Probe { sent, report } => self.probe_received(from, sent, report),
+            Frame::ProbeResponse { sent, report } => self.probe_answered(from, sent, report),
             Frame::Answer { id, answer } => {
                 // Asked again at a later tick otherwise.
                 if answer != Answer::NotLeader {
@@ -388,6 +419,9 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         if message.get_msg_type() == MessageType::MsgTimeoutNow && self.must_write_before_it_leads()
         {
             // It leads after the next silence.
+            return Ok(());
+        }
+        if message.get_msg_type() == MessageType::MsgAppend && self.exceeds_space(&message) {
             return Ok(());
         }
         // Raft itself refuses what it cannot use: messages from those it does not know, or of terms gone by.
@@ -497,7 +531,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         }
         log.append(ready.number(), entries, ready.hs(), ready.must_sync())?;
         self.unwritten
-            .add(ready.number(), ready.must_sync(), later, self.ticks);
+            .add(ready.number(), ready.must_sync(), later, self.now);
         self.raft.advance_append_async(ready);
         if installs {
             // Raft must know that it is there before it hears that it is applied.
@@ -514,7 +548,12 @@ impl<D: Disk, O: Outlet> Core<D, O> {
     fn send(&mut self, messages: Vec<Message>) {
         for mut message in messages {
             let to = message.to;
-            if message.get_msg_type() == MessageType::MsgSnapshot {
+            let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
+            if self.exceeds_space(&message) {
+                if is_snapshot {
+                    self.snapshot_sent(to, false);
+                }
+            } else if is_snapshot {
                 // Raft chose it when it wrote the message; what is applied now is as good, and at hand.
                 let log = self.raft.store();
                 let conf_state = match log.initial_state() {
@@ -549,8 +588,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             return;
         }
         let before = std::mem::replace(&mut self.role, role);
+        self.note_leader(before.leader);
         if role.state == StateRole::Leader && before.state != StateRole::Leader {
-            tracing::debug!(term = role.term, "this member leads");
             self.taken = Taken::default();
             self.compacting_to = 0;
             self.leads_since = self.ticks;
@@ -562,6 +601,27 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             self.take_turn();
         }
         self.retry = true;
+    }
+
+    /// Logs and counts changes of the leader. Their target is enabled at the default log level.
+    fn note_leader(&mut self, before: u64) {
+        let Role { leader, term, .. } = self.role;
+        if leader == before {
+            return;
+        }
+        if leader != 0 && std::mem::replace(&mut self.last_leader, leader) != leader {
+            self.shared.metrics.leader_changed();
+        }
+        let state = self.shared.state.read();
+        if self.raft.raft.prs().conf().voters().ids().len() < 2 {
+            tracing::debug!(term, "the only voter is the leader");
+        } else if leader == 0 {
+            let leader = state.member_name(before);
+            tracing::info!(target: "raft_store::leader", term, "{leader} is no longer the leader");
+        } else {
+            let leader = state.member_name(leader);
+            tracing::info!(target: "raft_store::leader", term, "{leader} is the leader");
+        }
     }
 
     /// Raft itself would draw it at random, from a source of its own.
@@ -585,7 +645,11 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             leader: self.leader(),
             term: raft.term,
             last_index: raft.raft_log.last_index(),
+            committed_index: raft.raft_log.committed,
             applied_index: self.applied.index,
+            leader_timeout: self.timing.leader_timeout(),
+            election_timeout: self.timing.election_timeout(),
+            request_timeout: self.timing.request_timeout(),
         };
         self.shared.set_status(status);
     }

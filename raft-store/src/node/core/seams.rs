@@ -6,7 +6,7 @@ use super::super::frame::Frame;
 use super::super::log::Position;
 use super::super::snapshot::Meta;
 use crate::error::StopCause;
-use crate::member::Member;
+use crate::member::{DiskSpace, Member};
 use crate::mvcc::State;
 
 /// Where a member keeps its log. Everything else that is durable is written around the core.
@@ -30,6 +30,9 @@ pub(in crate::node) trait Disk: raft::Storage {
 
     /// Waits until all that was taken up is durable.
     fn wait(&mut self) -> Result<(), StopCause>;
+
+    /// Whether the disk has free space.
+    fn space(&self) -> DiskSpace;
 
     /// Notes what is applied, and who is in the group as of that.
     fn set_applied(&mut self, applied: Position, conf_state: Option<ConfState>);

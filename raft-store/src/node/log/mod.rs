@@ -3,6 +3,8 @@
 //! raft-engine keeps them. What is appended is in memory first, from where it is read again at once, to be sent to other
 //! members and to be applied; [`writer`] brings it to the disk meanwhile.
 
+#[cfg(test)]
+pub(super) mod power_cut;
 mod writer;
 
 use std::collections::VecDeque;
@@ -23,6 +25,7 @@ use super::fs::{DiskHealth, LogFileSystem};
 use super::snapshot::Meta;
 use crate::command as commands;
 use crate::error::{OpenError, StopCause};
+use crate::member::DiskSpace;
 
 /// raft-engine keeps many logs; this group's has this number.
 const GROUP: u64 = 1;
@@ -95,6 +98,12 @@ impl RaftLog {
     ) -> Result<Self, OpenError> {
         let floor = Floor::check(dir)?;
         audit(dir)?;
+        let file_bytes = FILE_BYTES;
+        #[cfg(test)]
+        let file_bytes = health
+            .power_cut
+            .get()
+            .map_or(file_bytes, |_| power_cut::FILE_BYTES);
         let config = raft_engine::Config {
             dir: dir.to_string_lossy().into_owned(),
             recovery_mode: RecoveryMode::TolerateTailCorruption,
@@ -102,8 +111,8 @@ impl RaftLog {
             // The audit relies on these two: no compression, and no file that holds what an earlier one held.
             batch_compression_threshold: ReadableSize(0),
             enable_log_recycle: false,
-            target_file_size: FILE_BYTES,
-            purge_threshold: FILE_BYTES,
+            target_file_size: file_bytes,
+            purge_threshold: file_bytes,
             ..Default::default()
         };
         let corrupt = |what: String| OpenError::Corrupt {
@@ -267,8 +276,18 @@ impl RaftLog {
                 };
                 // Changes of the group and what Raft adds by itself are not commands.
                 if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
-                    commands::Command::decode(&entry.data)
-                        .map_err(|error| corrupt(format!("entry {}: {error}", entry.index)))?;
+                    commands::Command::decode(&entry.data).map_err(|error| match error {
+                        commands::DecodeError::Format(found)
+                            if found > commands::FORMAT_READ_MAX =>
+                        {
+                            OpenError::UnknownFormat {
+                                file: self.writer.files.dir.to_path_buf(),
+                                found: found.into(),
+                                supported: commands::FORMAT_READ_MAX.into(),
+                            }
+                        }
+                        error => corrupt(format!("entry {}: {error}", entry.index)),
+                    })?;
                 }
                 bytes += entry_bytes(&entry) as u64;
             }
@@ -288,27 +307,21 @@ impl RaftLog {
         }
     }
 
-    /// Cuts off what a snapshot covers, except for the last `kept` entries.
+    /// Cuts off what a snapshot covers, except for the last `kept` entries. The record of that is written like an
+    /// append; files may be purged once [`RaftLog::is_compaction_synced`].
     pub(super) fn compact(&mut self, snapshot: Position, kept: u64) -> Result<(), StopCause> {
         let index = snapshot.index.saturating_sub(kept);
         if index > self.truncated.index {
-            self.writer.wait()?;
-            let files = &self.writer.files;
             let term = self
                 .term(index)
-                .map_err(|error| files.failed("reading the log in", error))?;
-            let truncated = Entry {
-                index,
-                term,
-                ..Entry::default()
-            };
-            let mut batch = LogBatch::with_capacity(2);
-            batch.add_command(GROUP, Command::Compact { index: index + 1 });
-            batch
-                .put_message(GROUP, TRUNCATED_KEY.to_vec(), &truncated)
-                .map_err(|error| files.failed("encoding for the log in", error))?;
-            // Need not be durable: if it is lost, there is more log than needed.
-            files.write(&mut batch, false)?;
+                .map_err(|error| self.writer.files.failed("reading the log in", error))?;
+            self.writer.append(Part {
+                number: 0,
+                entries: Vec::new(),
+                hard_state: self.hard_state.clone(),
+                truncated: Some(Position { index, term }),
+                bytes: 0,
+            })?;
             self.truncated = Position { index, term };
             while self.cache.front().is_some_and(|entry| entry.index <= index) {
                 self.cache_bytes -= self.cache.pop_front().as_ref().map_or(0, entry_bytes);
@@ -316,6 +329,11 @@ impl RaftLog {
         }
         self.snapshot = snapshot;
         Ok(())
+    }
+
+    /// Whether the last compaction survives a power cut. Without its record, purged files look like lost entries.
+    pub(super) fn is_compaction_synced(&self) -> bool {
+        !self.writer.is_truncating()
     }
 
     /// The engine, for work beside the log: removing files that nothing is left in.
@@ -400,6 +418,7 @@ impl Disk for RaftLog {
             bytes: entries.iter().map(entry_bytes).sum(),
             entries,
             hard_state: self.hard_state.clone(),
+            truncated: None,
         })
     }
 
@@ -409,6 +428,10 @@ impl Disk for RaftLog {
 
     fn wait(&mut self) -> Result<(), StopCause> {
         self.writer.wait()
+    }
+
+    fn space(&self) -> DiskSpace {
+        self.writer.files.health.reserve.space()
     }
 
     fn set_applied(&mut self, applied: Position, conf_state: Option<ConfState>) {

@@ -12,9 +12,9 @@ use std::thread::{self, JoinHandle};
 
 use parking_lot::{Condvar, Mutex};
 use raft::eraftpb::{Entry, HardState};
-use raft_engine::LogBatch;
+use raft_engine::{Command, LogBatch};
 
-use super::{Entries, GROUP, HARD_STATE_KEY, LogEngine};
+use super::{Entries, GROUP, HARD_STATE_KEY, LogEngine, Position, TRUNCATED_KEY};
 use crate::error::StopCause;
 use crate::node::core::panicked;
 use crate::node::fs::DiskHealth;
@@ -47,14 +47,9 @@ impl Files {
     }
 
     pub(super) fn failed(&self, what: &str, error: impl std::fmt::Display) -> StopCause {
-        let mut error = error.to_string();
-        // The engine has a word of its own for a full disk, in some of the places where it meets one.
-        if error.contains("nospace") && !error.contains("No space left on device") {
-            error.insert_str(0, "No space left on device: ");
-        }
         StopCause::Disk {
             what: format!("{what} {}", self.dir.display()),
-            error: error.into(),
+            error: error.to_string().into(),
         }
     }
 
@@ -64,16 +59,29 @@ impl Files {
             .add_entries::<Entries>(GROUP, &part.entries)
             .and_then(|()| batch.put_message(GROUP, HARD_STATE_KEY.to_vec(), &part.hard_state))
             .map_err(|error| self.failed("encoding for the log in", error))?;
+        if let Some(Position { index, term }) = part.truncated {
+            let truncated = Entry {
+                index,
+                term,
+                ..Entry::default()
+            };
+            batch.add_command(GROUP, Command::Compact { index: index + 1 });
+            batch
+                .put_message(GROUP, TRUNCATED_KEY.to_vec(), &truncated)
+                .map_err(|error| self.failed("encoding for the log in", error))?;
+        }
         self.write(&mut batch, true)
     }
 }
 
 /// A part of the log that is to be written.
 pub(super) struct Part {
-    /// What [`Writer::written`] says once it is.
+    /// What [`Writer::written`] says once it is; 0 leaves that as it was.
     pub(super) number: u64,
     pub(super) entries: Vec<Entry>,
     pub(super) hard_state: HardState,
+    /// The entry up to which the log is compacted with this write.
+    pub(super) truncated: Option<Position>,
     /// Memory that the entries take.
     pub(super) bytes: usize,
 }
@@ -87,9 +95,10 @@ impl Part {
             self.entries.extend(later.entries);
         }
         Self {
-            number: later.number,
+            number: self.number.max(later.number),
             entries: self.entries,
             hard_state: later.hard_state,
+            truncated: later.truncated.or(self.truncated),
             bytes: self.bytes + later.bytes,
         }
     }
@@ -146,7 +155,7 @@ impl Writer {
         match &mut self.by {
             By::Caller(written) => {
                 self.files.append(&part)?;
-                *written = part.number;
+                *written = part.number.max(*written);
                 Ok(())
             }
             By::Thread { desk, .. } => desk.put(part),
@@ -158,6 +167,14 @@ impl Writer {
         match &self.by {
             By::Caller(written) => Ok(*written),
             By::Thread { desk, .. } => desk.shelf.lock().written(),
+        }
+    }
+
+    /// Whether a compaction has been taken up and is not synced yet.
+    pub(super) fn is_truncating(&self) -> bool {
+        match &self.by {
+            By::Caller(_) => false,
+            By::Thread { desk, .. } => desk.shelf.lock().truncating.is_some(),
         }
     }
 
@@ -198,6 +215,8 @@ struct Shelf {
     waiting_bytes: usize,
     is_writing: bool,
     written: u64,
+    /// The latest compaction, until it is synced.
+    truncating: Option<Position>,
     failure: Option<StopCause>,
     closed: bool,
 }
@@ -220,6 +239,7 @@ impl Desk {
         self.wait(|shelf| shelf.waiting_bytes < WAITING_BYTES_MAX)?;
         let mut shelf = self.shelf.lock();
         shelf.waiting_bytes += part.bytes;
+        shelf.truncating = part.truncated.or(shelf.truncating);
         shelf.next = Some(match shelf.next.take() {
             Some(before) => before.and(part),
             None => part,
@@ -250,7 +270,10 @@ impl Desk {
             shelf.is_writing = false;
             shelf.waiting_bytes -= part.bytes;
             match result {
-                Ok(()) => shelf.written = part.number,
+                Ok(()) => {
+                    shelf.written = part.number.max(shelf.written);
+                    shelf.truncating.take_if(|at| Some(*at) == part.truncated);
+                }
                 Err(cause) => shelf.failure = Some(cause),
             }
             drop(shelf);
@@ -287,7 +310,7 @@ mod tests {
 
     use super::*;
     use crate::node::core::Disk as _;
-    use crate::node::log::{Opening, Position, RaftLog};
+    use crate::node::log::{Opening, RaftLog};
 
     fn open(dir: &Path, health: &Arc<DiskHealth>) -> RaftLog {
         // The newest file's number is kept beside it.
@@ -331,7 +354,7 @@ mod tests {
     #[test]
     fn what_is_handed_over_is_read_back_at_once_and_there_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let health = Arc::default();
+        let health = Arc::new(DiskHealth::new(dir.path()));
         let mut log = open(dir.path(), &health);
         log.append(1, entries(1..=3, 1), Some(&hard_state(1, 0)), true)
             .unwrap();
@@ -375,7 +398,7 @@ mod tests {
     #[test]
     fn after_a_failed_sync_nothing_is_written_any_more() {
         let dir = tempfile::tempdir().unwrap();
-        let health = Arc::<DiskHealth>::default();
+        let health = Arc::new(DiskHealth::new(dir.path()));
         let mut log = open(dir.path(), &health);
         log.write_aside(|| {}).unwrap();
         log.append(1, entries(1..=1, 1), None, true).unwrap();

@@ -14,6 +14,7 @@ use super::super::log::Position;
 use super::super::snapshot::Meta;
 use super::{Faults, Planted};
 use crate::error::StopCause;
+use crate::member::DiskSpace;
 use crate::mvcc::State;
 
 /// What the disk of a member holds.
@@ -101,6 +102,7 @@ pub(super) struct SimDisk {
     /// What survives a crash.
     durable: Arc<Mutex<Image>>,
     desk: Arc<Mutex<Desk>>,
+    pub(super) space: Arc<Mutex<DiskSpace>>,
     random: Arc<Mutex<StdRng>>,
     faults: Arc<Faults>,
     applied: Position,
@@ -115,6 +117,7 @@ impl SimDisk {
             seen: Arc::new(Mutex::new(image.clone())),
             durable: Arc::new(Mutex::new(image)),
             desk: Arc::default(),
+            space: Arc::default(),
             random: Arc::new(Mutex::new(random)),
             faults,
         }
@@ -244,6 +247,10 @@ impl Disk for SimDisk {
     fn wait(&mut self) -> Result<(), StopCause> {
         self.write_until(u64::MAX);
         self.written().map(drop)
+    }
+
+    fn space(&self) -> DiskSpace {
+        *self.space.lock().unwrap()
     }
 
     fn set_applied(&mut self, applied: Position, conf_state: Option<ConfState>) {

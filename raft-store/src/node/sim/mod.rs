@@ -30,10 +30,14 @@ pub(super) struct Faults {
     loss: f64,
     /// Probability that a frame arrives twice.
     repeat: f64,
+    /// Virtual milliseconds that a frame takes at least, and never less than 1.
+    delay_min: u64,
     /// Virtual milliseconds that a frame takes at most.
     delay_max: u64,
     /// Probability that a write fails.
     disk: f64,
+    /// Virtual milliseconds that a write takes at least, and never less than 1.
+    write_min: u64,
     /// Virtual milliseconds that a write takes, at most and but for some that take much longer.
     write_max: u64,
     /// Milliseconds between two disturbances (crash, partition, pause), about; 0 for none.

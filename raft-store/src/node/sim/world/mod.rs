@@ -3,6 +3,7 @@
 mod clients;
 mod disturbances;
 mod leases;
+mod progress;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +26,7 @@ use crate::error::{Error, StopCause};
 use crate::kv::{Event, Revision};
 use crate::member::Member;
 use crate::mvcc::{Outcome, State};
-use crate::node::core::{Arrived, Core, Options, Outlet};
+use crate::node::core::{Arrived, Core, LEASE_TICKS, Options, Outlet};
 use crate::node::frame::Frame;
 use crate::node::log::Position;
 use crate::node::snapshot::Meta;
@@ -97,6 +98,8 @@ struct Node {
     paused_until: u64,
     /// Whether its disk is at work.
     writes: bool,
+    /// Milliseconds that each write takes longer than on other disks.
+    slower_by: u64,
 }
 
 enum Happening {
@@ -235,6 +238,7 @@ impl World {
                 life: 0,
                 paused_until: 0,
                 writes: false,
+                slower_by: 0,
             },
         );
         self.start(id);
@@ -281,7 +285,7 @@ impl World {
         }
         std::mem::swap(&mut node.disk, &mut disk);
         let image = node.disk.seen.lock().unwrap().clone();
-        let shared = Arc::new(Shared::new(CLUSTER, id, image.state));
+        let shared = Arc::new(Shared::new(CLUSTER, id, image.state, Arc::default()));
         let raft = RawNode::new(
             &raft_config(id, image.meta.position.index),
             node.disk.clone(),
@@ -292,6 +296,8 @@ impl World {
         let options = Options {
             history_bytes_max: usize::MAX,
             history_revisions_max: u64::MAX,
+            tick: Duration::from_millis(TICK),
+            election_timeout: Duration::from_millis(TICK * LEASE_TICKS as u64),
             seed,
         };
         let core = Core::new(
@@ -364,7 +370,10 @@ impl World {
         let takes = if stalls && self.random.random_bool(STALL_PROBABILITY) {
             self.random.random_range(STALL)
         } else {
-            self.random.random_range(1..=self.faults.write_max)
+            node.slower_by
+                + self
+                    .random
+                    .random_range(self.faults.write_min.max(1)..=self.faults.write_max)
         };
         self.after(takes, Happening::Written(id, life, number));
     }
@@ -375,7 +384,9 @@ impl World {
 
     fn carry(&mut self, from: u64, sent: Sent) {
         let lost = !self.resting && self.random.random_bool(self.faults.loss);
-        let delay = self.random.random_range(1..=self.faults.delay_max);
+        let delay = self
+            .random
+            .random_range(self.faults.delay_min.max(1)..=self.faults.delay_max);
         match sent {
             Sent::Frame(to, frame) => {
                 if lost || self.cut.contains(&(from, to)) {
