@@ -4,12 +4,12 @@ use std::io::IsTerminal;
 
 use tracing_subscriber::EnvFilter;
 
-/// Starts logging: warnings, unless `-v` or `RUST_LOG` asks for more.
+/// Starts logging: warnings and leader changes, unless `-v` or `RUST_LOG` asks for more.
 pub(crate) fn start(verbose: u8) {
     // "euston" is a prefix of the name of every crate of ours but one. Our informers say what they cannot follow if that lasts;
     // kube warns of each refusal, and nodes are refused what belongs to pods that have just gone.
     let asked = match verbose {
-        0 => "warn,kube_runtime::watcher=error",
+        0 => "warn,kube_runtime::watcher=error,raft_store::leader=info",
         1 => "warn,kube_runtime::watcher=error,euston=info,raft_store=info",
         2 => "info,euston=debug,raft_store=debug",
         _ => "debug,euston=trace,raft_store=trace",

@@ -1,15 +1,17 @@
 //! `euston member`
 
 use clap::Subcommand;
-use euston_join::MemberList;
-use euston_join::client::{list_members, move_leader, promote_member, remove_member};
+use euston_join::client::{
+    disarm_alarms, list_alarms, list_members, move_leader, promote_member, remove_member,
+};
+use euston_join::{AlarmList, MemberList};
 
 use crate::args::{Format, Global};
 use crate::{cluster, output};
 
 #[derive(Subcommand, Debug, Clone)]
 pub(crate) enum MemberCommand {
-    /// List the servers
+    /// List the servers with their health, lag and version; works without quorum
     List,
     /// Give a server its vote at once; otherwise it gets it by itself when it has caught up
     Promote {
@@ -26,6 +28,17 @@ pub(crate) enum MemberCommand {
         /// Name or id
         member: String,
     },
+    /// List or clear the store's alarms
+    #[command(subcommand)]
+    Alarm(AlarmCommand),
+}
+
+#[derive(Subcommand, Debug, Clone)]
+pub(crate) enum AlarmCommand {
+    /// List the active alarms, with the store's size and quota
+    List,
+    /// Clear all alarms, so that writes resume. Compacts the store's history first if it exceeds the quota
+    Disarm,
 }
 
 /// Runs a member command against the cluster that is found, and prints the members as they are then.
@@ -40,6 +53,16 @@ pub(crate) async fn run(command: MemberCommand, global: &Global) -> anyhow::Resu
         MemberCommand::Promote { member } => promote_member(&client, &member).await?,
         MemberCommand::Remove { member } => remove_member(&client, &member).await?,
         MemberCommand::Lead { member } => move_leader(&client, &member).await?,
+        MemberCommand::Alarm(command) => {
+            let alarms = match command {
+                AlarmCommand::List => list_alarms(&client).await?,
+                AlarmCommand::Disarm => disarm_alarms(&client).await?,
+            };
+            return match global.output {
+                Format::Json => output::json(&alarms),
+                Format::Text => output::text(&alarm_table(&alarms)),
+            };
+        }
     };
     match global.output {
         Format::Json => output::json(&members),
@@ -56,6 +79,8 @@ fn table(list: &MemberList) -> String {
                 "leader"
             } else if member.learner {
                 "learner"
+            } else if member.reachable == Some(false) || list.leader.is_none() {
+                "voter"
             } else {
                 "follower"
             };
@@ -64,14 +89,49 @@ fn table(list: &MemberList) -> String {
             } else {
                 "<not started>"
             };
+            let status = &member.status;
+            let known = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
             vec![
                 member.id.to_string(),
                 name.to_owned(),
                 role.to_owned(),
                 member.client_urls.join(","),
                 member.peer_urls.join(","),
+                known(status.health.clone()),
+                known(status.lag.map(|lag| lag.to_string())),
+                known(status.version.clone()),
             ]
         })
         .collect();
-    output::table(&["ID", "NAME", "ROLE", "API", "PEERS"], &rows)
+    let header = [
+        "ID", "NAME", "ROLE", "API", "PEERS", "HEALTH", "LAG", "VERSION",
+    ];
+    let mut text = output::table(&header, &rows);
+    if list.quorum == Some(false) {
+        text.push_str("No quorum: this is the last state known to the server that responded.\n");
+    }
+    text
+}
+
+fn alarm_table(list: &AlarmList) -> String {
+    let rows = list.alarms.iter();
+    let rows = rows.map(|alarm| {
+        vec![
+            alarm.id.to_string(),
+            alarm.name.clone(),
+            alarm.alarm.clone(),
+        ]
+    });
+    let rows: Vec<Vec<String>> = rows.collect();
+    let alarms = if rows.is_empty() {
+        "No alarms.\n".to_owned()
+    } else {
+        output::table(&["ID", "NAME", "ALARM"], &rows)
+    };
+    let quota = match list.quota_bytes {
+        0 => "none".to_owned(),
+        bytes => output::size(bytes),
+    };
+    let size = output::size(list.size_bytes);
+    format!("{alarms}Store size: {size}, quota: {quota}\n")
 }

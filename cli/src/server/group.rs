@@ -1,11 +1,54 @@
 //! The store's group of members, as those who let others join need it.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
-use euston_join::{Group, GroupError, GroupId, Member};
-use raft_store::{Error, Store};
+use euston_join::{Alarm, AlarmList, Group, GroupError, GroupId, Member, MemberList, MemberStatus};
+use raft_store::{DiskSpace, Error, Store};
+use tokio::time::{sleep, timeout};
+
+/// How long a listing waits for the group to confirm it. After that, it shows the local state.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
+/// Between checks of whether a compaction has freed its memory.
+const SWEEP_POLL: Duration = Duration::from_millis(10);
 
 /// The group that `store` is a member of.
 pub(crate) struct StoreGroup(pub(crate) Store);
+
+impl StoreGroup {
+    /// Brings the local state up to date if the group responds in time, and returns whether it did.
+    async fn confirm(&self) -> bool {
+        matches!(
+            timeout(CONFIRM_WITHIN, self.0.read_index()).await,
+            Ok(Ok(_))
+        )
+    }
+
+    /// Compacts all history if the store exceeds its quota: deleted objects count until then.
+    async fn fit_quota(&self) -> Result<(), GroupError> {
+        let (store, quota) = (&self.0, self.0.quota_bytes());
+        if quota == 0 || store.status().db_bytes <= quota {
+            return Ok(());
+        }
+        match store.compact(store.revision()).await {
+            Ok(()) | Err(Error::Compacted { .. }) => {}
+            Err(error) => return Err(group_error(error)),
+        }
+        let size = store.status().db_bytes_in_use;
+        if size > quota {
+            return Err(GroupError::Refused(format!(
+                "the store holds {size} bytes after compaction, and its quota is {quota}: delete objects or raise --quota-backend-bytes"
+            )));
+        }
+        let swept = async {
+            while store.status().db_bytes > quota {
+                sleep(SWEEP_POLL).await;
+            }
+        };
+        let swept = timeout(store.request_timeout(), swept).await;
+        swept.map_err(|_| GroupError::Unavailable("compaction is still running; try again".into()))
+    }
+}
 
 #[async_trait]
 impl Group for StoreGroup {
@@ -16,6 +59,60 @@ impl Group for StoreGroup {
     async fn members(&self) -> Result<Vec<Member>, GroupError> {
         self.0.read_index().await.map_err(group_error)?;
         Ok(self.0.members().into_iter().map(member).collect())
+    }
+
+    async fn overview(&self) -> Result<MemberList, GroupError> {
+        let confirmed = self.confirm().await;
+        let statuses = self.0.member_statuses();
+        let mut members: Vec<Member> = self.0.members().into_iter().map(member).collect();
+        for member in &mut members {
+            if let Some(status) = statuses.iter().find(|status| status.id == member.id.0) {
+                member.reachable = Some(status.reachable);
+                member.status = member_status(status);
+            }
+        }
+        let voters = || members.iter().filter(|member| !member.learner);
+        let reachable = voters().filter(|member| member.reachable == Some(true));
+        let leader = self.leader();
+        // Over slow links and disks, a working group may need longer to confirm.
+        let quorum = confirmed || (leader.is_some() && reachable.count() > voters().count() / 2);
+        Ok(MemberList {
+            cluster_id: self.cluster_id(),
+            leader,
+            quorum: Some(quorum),
+            members,
+        })
+    }
+
+    async fn alarms(&self) -> Result<AlarmList, GroupError> {
+        self.confirm().await;
+        let members = self.0.members();
+        let alarms = self.0.alarms().into_iter().map(|(id, alarm)| {
+            let member = members.iter().find(|member| member.id == id);
+            Alarm {
+                id: GroupId(id),
+                name: member.map(|member| member.name.clone()).unwrap_or_default(),
+                alarm: match alarm {
+                    raft_store::Alarm::NoSpace => "NOSPACE".to_owned(),
+                    raft_store::Alarm::Corrupt => "CORRUPT".to_owned(),
+                },
+            }
+        });
+        Ok(AlarmList {
+            size_bytes: self.0.status().db_bytes,
+            quota_bytes: self.0.quota_bytes(),
+            alarms: alarms.collect(),
+        })
+    }
+
+    async fn disarm(&self) -> Result<(), GroupError> {
+        self.0.read_index().await.map_err(group_error)?;
+        for (member, alarm) in self.0.alarms() {
+            self.fit_quota().await?;
+            let cleared = self.0.alarm(alarm, member, false).await;
+            cleared.map_err(group_error)?;
+        }
+        Ok(())
     }
 
     fn leader(&self) -> Option<GroupId> {
@@ -57,6 +154,22 @@ fn member(member: raft_store::Member) -> Member {
         client_urls: member.client_urls,
         learner: member.learner,
         reachable: None,
+        status: MemberStatus::default(),
+    }
+}
+
+fn member_status(status: &raft_store::MemberStatus) -> MemberStatus {
+    let health = match status.space {
+        _ if !status.reachable => "unreachable",
+        DiskSpace::Available => "healthy",
+        DiskSpace::Full | DiskSpace::Exhausted => "disk-full",
+    };
+    let round_trip = status.round_trip.filter(|_| status.reachable);
+    MemberStatus {
+        health: Some(health.to_owned()),
+        lag: status.lag,
+        version: status.version.clone(),
+        round_trip_micros: round_trip.and_then(|time| time.as_micros().try_into().ok()),
     }
 }
 

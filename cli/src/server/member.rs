@@ -5,24 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::Args;
 use euston_tls::{ClientAuth, PeerIdentity};
 use raft_store::{Error, Start, Store};
 use raft_store_peer::{Caller, PeerConfig, PeerNetwork, PeerTls};
 
 use crate::place::Place;
 use crate::plane::{Pki, SERVERS};
+pub(crate) use crate::store::StoreOptions;
 
 /// The interval between log messages while there is no quorum.
 const STILL_WAITING: Duration = Duration::from_secs(10);
 /// Between attempts of what needs the group, while it has no leader or a learner has not caught up.
 const AGAIN: Duration = Duration::from_millis(200);
-/// How long a member that leads may take to hand over before it stops.
-const HAND_OVER: Duration = Duration::from_secs(2);
-
-/// Flags for the replicated store.
-#[derive(Args, Debug, Clone)]
-pub(crate) struct StoreOptions {}
 
 /// A running member.
 pub(crate) struct Member {
@@ -36,16 +30,23 @@ impl Member {
     /// # Errors
     /// When the port is taken, or the store is damaged.
     pub(crate) async fn open(
-        _options: &StoreOptions,
+        options: &StoreOptions,
         name: &str,
         place: &Place,
         pki: &Pki,
         listen: SocketAddr,
         start: Start,
     ) -> anyhow::Result<Self> {
+        let dir = place.store();
+        let mut config = raft_store::Config {
+            start,
+            ..raft_store::Config::new(name, &dir)
+        };
+        options.apply(&mut config)?;
         let identity = pki.peer(&place.pki(), name, listen.ip())?;
         let ca_pem = pki.authority.ca_pem();
-        let config = PeerConfig {
+        let mut peers = PeerConfig {
+            advertise: vec![format!("https://{listen}")],
             tls: Some(PeerTls {
                 server: euston_tls::server_config(ca_pem, &identity, ClientAuth::Required)?,
                 client: Arc::new(euston_tls::client_config(ca_pem, Some(&identity))?),
@@ -53,14 +54,10 @@ impl Member {
             }),
             ..PeerConfig::new(listen)
         };
-        let network = PeerNetwork::listen(config)
+        peers.allow_for(&config);
+        let network = PeerNetwork::listen(peers)
             .await
             .context("cannot talk to other servers; choose another port with --peer-port")?;
-        let dir = place.store();
-        let config = raft_store::Config {
-            start,
-            ..raft_store::Config::new(name, &dir)
-        };
         let store = Box::pin(Store::open_in_group(config, network.transport()))
             .await
             .with_context(|| format!("cannot open the store in {}", dir.display()))?;
@@ -97,19 +94,7 @@ impl Member {
 
     /// Hands leadership to another member, if this one has it: faster than the others would find out.
     pub(crate) async fn hand_over(&self) {
-        let status = self.store.status();
-        let members = self.store.members();
-        let heir = members
-            .iter()
-            .find(|member| !member.learner && member.id != status.member_id);
-        let (true, Some(heir)) = (status.leader == Some(status.member_id), heir) else {
-            return;
-        };
-        match tokio::time::timeout(HAND_OVER, self.store.move_leader(heir.id)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::info!(%error, "leadership was not handed over"),
-            Err(_) => tracing::info!("leadership was not handed over within {HAND_OVER:?}"),
-        }
+        self.store.hand_over().await;
     }
 
     /// Stops the network; the store has been stopped.

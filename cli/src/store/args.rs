@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
+use super::StoreOptions;
+
 #[derive(Args, Debug, Clone)]
 pub(crate) struct StoreArgs {
     #[command(flatten)]
@@ -50,9 +52,8 @@ pub(crate) struct StoreArgs {
     /// Let clients connect without a certificate: whoever reaches the port may read and write everything
     #[arg(long, requires = "ca")]
     pub(crate) anonymous_clients: bool,
-    /// Bytes of keys, values and history beyond which writes are refused until space is made; 0 for no bound
-    #[arg(long, value_name = "BYTES", default_value_t = 8 << 30)]
-    pub(crate) quota_backend_bytes: u64,
+    #[command(flatten)]
+    pub(crate) store: StoreOptions,
     /// The largest request, in bytes of keys and values
     #[arg(long, value_name = "BYTES", default_value_t = 1536 << 10)]
     pub(crate) max_request_bytes: usize,

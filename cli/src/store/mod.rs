@@ -1,6 +1,7 @@
 //! `euston store`: one member of a replicated store, served to clients of etcd.
 
 mod args;
+mod tuning;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,6 +15,7 @@ use serde::Serialize;
 
 use args::State;
 pub(crate) use args::StoreArgs;
+pub(crate) use tuning::StoreOptions;
 
 use crate::args::Format;
 use crate::signals::Signals;
@@ -89,7 +91,7 @@ fn config(args: &StoreArgs) -> anyhow::Result<MemberConfig> {
     };
     config.snapshot.clone_from(&args.from_snapshot);
     config.advertise_client.clone_from(&args.advertise_client);
-    config.store.db_bytes_max = args.quota_backend_bytes;
+    args.store.apply(&mut config.store)?;
     config.store.request_bytes_max = args.max_request_bytes;
     config.serve.request_bytes_max = args.max_request_bytes;
     config.serve.txn_ops_max = args.max_txn_ops;

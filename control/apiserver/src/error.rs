@@ -276,6 +276,11 @@ impl ApiError {
         Self::new(503, "ServiceUnavailable", message).retry_after(1)
     }
 
+    /// 507: the store has no space. Unlike after 503, clients report it instead of retrying for minutes.
+    pub fn insufficient_storage(message: impl Into<String>) -> Self {
+        Self::new(507, "InsufficientStorage", message)
+    }
+
     /// What a webhook says of a request that it denies. A status below 400 would not be a refusal, and is none.
     pub fn denied(webhook: &str, said: Option<Status>) -> Self {
         let said = said.unwrap_or_default();

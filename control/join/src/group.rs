@@ -6,6 +6,8 @@ use std::str::FromStr;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
+use crate::wire::{AlarmList, MemberList};
+
 /// The id of a member, or of a group. Shown in hexadecimal, as etcd's tools do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct GroupId(pub u64);
@@ -63,6 +65,27 @@ pub struct Member {
     /// Whether it can be reached now, where that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reachable: Option<bool>,
+    /// Its health, where that is known.
+    #[serde(flatten)]
+    pub status: MemberStatus,
+}
+
+/// The health of a member, as seen from the server that responds. Servers of the first release report none of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct MemberStatus {
+    /// `healthy`, `unreachable` or `disk-full`. Later versions may add values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<String>,
+    /// Log entries that it had yet to apply at its last report.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lag: Option<u64>,
+    /// The version of its program.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// The round-trip time to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub round_trip_micros: Option<u64>,
 }
 
 /// Why the group did not do what was asked. Each holds a sentence for people.
@@ -94,6 +117,35 @@ pub trait Group: Send + Sync + 'static {
     /// # Errors
     /// [`GroupError::Unavailable`] where the group cannot confirm it.
     async fn members(&self) -> Result<Vec<Member>, GroupError>;
+
+    /// The members, for an operator. An implementation should respond without quorum too.
+    ///
+    /// # Errors
+    /// By default, as [`Group::members`].
+    async fn overview(&self) -> Result<MemberList, GroupError> {
+        Ok(MemberList {
+            members: self.members().await?,
+            cluster_id: self.cluster_id(),
+            leader: self.leader(),
+            quorum: Some(true),
+        })
+    }
+
+    /// The active alarms.
+    ///
+    /// # Errors
+    /// [`GroupError::NotFound`] for a group without alarms, which is the default.
+    async fn alarms(&self) -> Result<AlarmList, GroupError> {
+        Err(GroupError::NotFound("this store has no alarms".to_owned()))
+    }
+
+    /// Clears all alarms.
+    ///
+    /// # Errors
+    /// As [`Group::alarms`], and [`GroupError::Refused`] while the store exceeds its quota.
+    async fn disarm(&self) -> Result<(), GroupError> {
+        self.alarms().await.map(drop)
+    }
 
     /// Who leads, as far as this member knows.
     fn leader(&self) -> Option<GroupId>;

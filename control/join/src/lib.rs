@@ -24,8 +24,8 @@ mod token;
 pub mod tokens;
 mod wire;
 
-pub use group::{Group, GroupError, GroupId, Member};
+pub use group::{Group, GroupError, GroupId, Member, MemberStatus};
 pub use secret::{Secret, SecretHash};
 pub use service::JoinService;
 pub use token::{JoinToken, ParseTokenError, Role, TokenId};
-pub use wire::{CA_PATH, MemberList};
+pub use wire::{Alarm, AlarmList, CA_PATH, MemberList};

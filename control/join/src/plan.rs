@@ -181,6 +181,7 @@ mod tests {
             learner: false,
             started,
             reachable: None,
+            status: Default::default(),
         }
     }
 

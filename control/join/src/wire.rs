@@ -24,6 +24,8 @@ pub(crate) const RENEW_PATH: &str = "/euston/v1/renew";
 pub(crate) const SERVERS_PATH: &str = "/euston/v1/servers";
 /// [`MemberList`], for administrators.
 pub(crate) const MEMBERS_PATH: &str = "/euston/v1/members";
+/// [`AlarmList`], for administrators. DELETE clears the alarms.
+pub(crate) const ALARMS_PATH: &str = "/euston/v1/alarms";
 
 /// The largest body of a request. A signing request has less than 1 KiB.
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -124,8 +126,35 @@ pub struct MemberList {
     /// Who leads, where there is a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<GroupId>,
+    /// Whether a majority of voters works. Without one, the list is the responding server's last known state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum: Option<bool>,
     /// All members, by id.
     pub members: Vec<Member>,
+}
+
+/// The store's alarms, with its size on the server that responds.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AlarmList {
+    /// Bytes of keys, values and history.
+    pub size_bytes: u64,
+    /// The quota; 0 if there is none.
+    pub quota_bytes: u64,
+    /// The active alarms.
+    pub alarms: Vec<Alarm>,
+}
+
+/// An active alarm.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Alarm {
+    /// The member that raised it.
+    pub id: GroupId,
+    /// That member's name.
+    pub name: String,
+    /// `NOSPACE` or `CORRUPT`, as in etcd.
+    pub alarm: String,
 }
 
 /// A machine that takes the place of a member.

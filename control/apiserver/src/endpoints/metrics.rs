@@ -122,6 +122,7 @@ pub fn answer(api: &Api, started: SystemTime) -> Response {
     let help = "Start time of the process since unix epoch in seconds.";
     family(&mut out, "process_start_time_seconds", gauge, help);
     let _ = writeln!(out, "process_start_time_seconds {started}");
+    out.push_str(&api.registry.storage().store_metrics());
     for source in api.metric_sources.lock().iter() {
         out.push_str(&source());
     }

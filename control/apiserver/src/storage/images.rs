@@ -118,7 +118,9 @@ fn stored(kv: KeyValue) -> Stored {
 
 fn catalog_error(error: Error) -> CatalogError {
     match error {
-        Error::TooLarge { .. } | Error::NoSpace => CatalogError::Full(error.to_string()),
+        Error::TooLarge { .. } | Error::NoSpace | Error::DiskFull { .. } => {
+            CatalogError::Full(error.to_string())
+        }
         other => CatalogError::Unavailable(other.to_string()),
     }
 }

@@ -203,6 +203,11 @@ impl Storage {
         self.wait_for(revision, FRESH_TIMEOUT).await
     }
 
+    /// The store's metrics, in the Prometheus text format.
+    pub fn store_metrics(&self) -> String {
+        self.store.metrics()
+    }
+
     /// True if no other server can know more than this one.
     pub fn is_alone(&self) -> bool {
         self.store.is_alone()
@@ -445,6 +450,10 @@ pub(crate) fn api_error(error: raft_store::Error) -> ApiError {
         Error::Overloaded { .. } => {
             ApiError::too_many_requests(format!("the store has too many writes waiting: {error}"))
         }
+        Error::NoSpace => ApiError::insufficient_storage(
+            "the store exceeded its quota and rejects writes: delete objects or raise --quota-backend-bytes, then run `euston member alarm disarm`",
+        ),
+        Error::DiskFull { .. } => ApiError::insufficient_storage(error.to_string()),
         other => ApiError::unavailable(format!("the store cannot serve this request: {other}")),
     }
 }

@@ -5,7 +5,7 @@ use kube::Client;
 
 use super::contact::{Failure, once};
 use crate::group::Member;
-use crate::wire::{MEMBERS_PATH, MemberList, ReplaceRequest};
+use crate::wire::{ALARMS_PATH, AlarmList, MEMBERS_PATH, MemberList, ReplaceRequest};
 
 const NO_BODY: Option<&()> = None;
 
@@ -76,6 +76,24 @@ pub async fn replace_member(
     let path = path(which, "/replace");
     let answer = once(client, Method::POST, &path, Some(&request)).await;
     answer.map_err(failed)
+}
+
+/// The store's active alarms.
+///
+/// # Errors
+/// As [`list_members`].
+pub async fn list_alarms(client: &Client) -> Result<AlarmList, MembersError> {
+    let response = once(client, Method::GET, ALARMS_PATH, NO_BODY).await;
+    response.map_err(failed("list the alarms".to_owned()))
+}
+
+/// Clears the store's alarms, compacting its history first if it exceeds the quota.
+///
+/// # Errors
+/// As [`list_members`].
+pub async fn disarm_alarms(client: &Client) -> Result<AlarmList, MembersError> {
+    let response = once(client, Method::DELETE, ALARMS_PATH, NO_BODY).await;
+    response.map_err(failed("clear the alarms".to_owned()))
 }
 
 fn failed(action: String) -> impl FnOnce(Failure) -> MembersError {

@@ -15,7 +15,8 @@ use euston_tls::TlsError;
 pub use agent::{AgentJoin, JoinedAgent, join_agent};
 pub use contact::JOIN_PATIENCE;
 pub use members::{
-    MembersError, list_members, move_leader, promote_member, remove_member, replace_member,
+    MembersError, disarm_alarms, list_alarms, list_members, move_leader, promote_member,
+    remove_member, replace_member,
 };
 pub use renewal::{Renewal, keep_current};
 pub use server::{JoinedServer, ServerJoin, join_server};

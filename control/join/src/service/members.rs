@@ -10,7 +10,7 @@ use super::{Inner, from, only_masters, peer, read};
 use crate::group::{GroupId, Member};
 use crate::plan;
 use crate::refusal::Result;
-use crate::wire::{MemberList, ReplaceRequest};
+use crate::wire::{AlarmList, MemberList, ReplaceRequest};
 
 pub(super) async fn list(
     State(inner): State<Arc<Inner>>,
@@ -72,14 +72,28 @@ pub(super) async fn replace(
     Ok(Json(inner.group.replace(id, &peer_url).await?))
 }
 
+pub(super) async fn alarms(
+    State(inner): State<Arc<Inner>>,
+    request: Request,
+) -> Result<Json<AlarmList>> {
+    only_masters(&request)?;
+    Ok(Json(inner.group.alarms().await?))
+}
+
+pub(super) async fn disarm(
+    State(inner): State<Arc<Inner>>,
+    request: Request,
+) -> Result<Json<AlarmList>> {
+    let Asker { user, from } = asked_by(&request)?;
+    tracing::info!(%user, %from, "clearing the store's alarms");
+    inner.group.disarm().await?;
+    Ok(Json(inner.group.alarms().await?))
+}
+
 async fn current(inner: &Inner) -> Result<Json<MemberList>> {
-    let mut members = inner.group.members().await?;
-    members.sort_by_key(|m| m.id);
-    Ok(Json(MemberList {
-        cluster_id: inner.group.cluster_id(),
-        leader: inner.group.leader(),
-        members,
-    }))
+    let mut list = inner.group.overview().await?;
+    list.members.sort_by_key(|m| m.id);
+    Ok(Json(list))
 }
 
 /// An administrator.

@@ -96,6 +96,10 @@ impl JoinService {
             .route(&format!("{member}/promote"), post(members::promote))
             .route(&format!("{member}/lead"), post(members::lead))
             .route(&format!("{member}/replace"), post(members::replace))
+            .route(
+                wire::ALARMS_PATH,
+                get(members::alarms).delete(members::disarm),
+            )
             .method_not_allowed_fallback(|| async { Refusal::method_not_allowed().into_response() })
             .layer(middleware::from_fn_with_state(inner.clone(), gate::bound))
             .with_state(inner.clone())

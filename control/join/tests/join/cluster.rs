@@ -187,6 +187,7 @@ fn member(member: raft_store::Member) -> Member {
         client_urls: member.client_urls,
         learner: member.learner,
         reachable: None,
+        status: Default::default(),
     }
 }
 

@@ -46,8 +46,6 @@ const BATCH_KEYS_MAX: usize = 900;
 const BATCH_BYTES_MAX: usize = CALL_BYTES_MAX + (CALL_BYTES_MAX >> 2);
 /// What a key takes in the store beside itself: the names before it.
 const KEY_OVERHEAD: usize = 192;
-/// How long a write may compete with those of other servers. They take turns of some milliseconds.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long one that has won leaves the ledger to others who wait for it: as long as its own write took, within these.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
@@ -320,7 +318,9 @@ impl Lane {
                     }
                     self.lost = false;
                 }
-                Ok(Attempt::Lost) if began.elapsed() < COMMIT_TIMEOUT => self.lost = true,
+                Ok(Attempt::Lost) if began.elapsed() < self.all.store.request_timeout() => {
+                    self.lost = true
+                }
                 Ok(Attempt::Lost) => {
                     let error = ApiError::too_many_requests(format!(
                         "the buckets of the namespace {:?} are written through other servers all the time; nothing was done",
