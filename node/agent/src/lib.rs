@@ -248,8 +248,8 @@ impl Agent {
         let feeds = CancellationToken::new();
         let mut tasks = JoinSet::new();
         let informers = Informers::start(&node, &feeds);
-        feeds::start(&node, transport, &informers);
-        tasks.spawn(feeds::endpoints::follow(&node, &informers));
+        feeds::start(&node, transport.clone(), &informers);
+        tasks.spawn(feeds::endpoints::follow(&node, transport, &informers));
         front.follow(&node, &mut tasks, &informers);
         for dns in dns {
             tasks.spawn(dns.serve(feeds.clone()));

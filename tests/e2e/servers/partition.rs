@@ -104,7 +104,7 @@ async fn in_namespace() {
     ip("rule add pref 100 lookup local");
     ip("rule del pref 0");
     let site = Site::new(78);
-    let server = site.server(1, None, &["--no-agent"]);
+    let mut server = site.server(1, None, &["--no-agent"]);
     let _agents = [site.agent(1), site.agent(2)];
     let client = server.client().await;
     for name in ["hello", "wires"] {
@@ -151,6 +151,39 @@ async fn in_namespace() {
     eprintln!(
         "an open connection ended {ended:?} after the cut; all was well {again:?} after its end"
     );
+
+    // Without a control plane to remove its endpoints, a node finds out by itself that another is unreachable.
+    let pods: Api<Pod> = Api::namespaced(client.clone(), "default");
+    let main = json!({ "name": "main", "image": "hello:v1" });
+    let near = json!({
+        "metadata": { "name": "near", "labels": { "app": "hello" } },
+        "spec": { "nodeName": "w1", "containers": [main] },
+    });
+    let near = serde_json::from_value(near).unwrap();
+    pods.create(&PostParams::default(), &near).await.unwrap();
+    let env = format!("{hello}env");
+    let served_by = async |pod: &str| {
+        until(&format!("{pod} responds"), || async {
+            let text = web::get_once(&env).await?;
+            text.contains(&format!("HOSTNAME={pod}"))
+                .then_some(())
+                .ok_or(text)
+        })
+        .await;
+    };
+    served_by("near").await;
+    server.kill();
+    ip(&format!("rule add pref 10 {cut}"));
+    for _ in 0..4 {
+        // The connection's own timeout is 30 s.
+        let response = tokio::time::timeout(CUT, web::get_once(&hello)).await;
+        response
+            .expect("it waits for the unreachable node")
+            .unwrap();
+    }
+    ip(&format!("rule del pref 10 {cut}"));
+    served_by("hello").await;
+    both().await;
 
     let slow = "qdisc add dev lo root netem delay 5ms 2ms loss 0.5%";
     // Kernels without netem get packet loss from nftables, without the delay.
