@@ -5,6 +5,9 @@ use euston_heartbeat::Group;
 use raft_store::{Leadership, Store};
 use tokio::sync::watch;
 
+/// The feature level of the first version that waits for fencing delays.
+const FENCING_DELAYS_SINCE: u32 = 2;
+
 /// The members of the store.
 pub(super) struct Members {
     store: Store,
@@ -39,5 +42,9 @@ impl Group for Members {
     async fn confirm(&self) -> Result<(), String> {
         let confirmed = self.store.read_index().await;
         confirmed.map(|_| ()).map_err(|e| e.to_string())
+    }
+
+    fn honours_fencing_delays(&self) -> bool {
+        self.store.feature_level() >= FENCING_DELAYS_SINCE
     }
 }
