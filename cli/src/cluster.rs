@@ -1,17 +1,13 @@
 //! Finding the cluster to talk to: as kubectl does, or the one `euston dev` that runs.
 
 use std::ffi::OsString;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use http::Uri;
-use hyper_util::client::proxy::matcher::Matcher;
 use kube::Client;
 use kube::config::{Config, KubeConfigOptions, Kubeconfig};
 
+use crate::proxy;
 use crate::sessions::{self, Session};
 
 /// Where a client's configuration comes from.
@@ -88,59 +84,16 @@ pub(crate) async fn connect(option: Option<&Path>) -> anyhow::Result<(Client, St
         Source::Environment => (Kubeconfig::read(), "KUBECONFIG".to_owned()),
     };
     let kubeconfig = kubeconfig.with_context(|| format!("cannot use the kubeconfig {shown}"))?;
-    let configured_proxy = configured_proxy(&kubeconfig);
+    let proxy_url = proxy::configured(&kubeconfig);
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
         .await
         .with_context(|| format!("cannot use the kubeconfig {shown}"))?;
-    // kube compares NO_PROXY with the proxy's host instead of the server's.
-    config.proxy_url = match configured_proxy {
-        Some(url) => Some(
-            url.parse()
-                .with_context(|| format!("invalid proxy-url in {shown}"))?,
-        ),
-        None => proxy(&Matcher::from_env(), &config.cluster_url)?,
-    };
+    config.proxy_url = proxy::choose(proxy_url.as_deref(), &config.cluster_url)
+        .with_context(|| format!("cannot use the proxy for the kubeconfig {shown}"))?;
     let url = config.cluster_url.to_string();
     let client = Client::try_from(config)
         .with_context(|| format!("cannot make a client from the kubeconfig {shown}"))?;
     Ok((client, url.trim_end_matches('/').to_owned()))
-}
-
-/// The `proxy-url` of the current context's cluster.
-fn configured_proxy(kubeconfig: &Kubeconfig) -> Option<String> {
-    let current = kubeconfig.current_context.as_ref()?;
-    let context = kubeconfig.contexts.iter().find(|c| c.name == *current)?;
-    let name = &context.context.as_ref()?.cluster;
-    let cluster = kubeconfig.clusters.iter().find(|c| c.name == *name)?;
-    cluster
-        .cluster
-        .as_ref()?
-        .proxy_url
-        .clone()
-        .filter(|url| !url.is_empty())
-}
-
-/// The proxy for `server`, with its credentials. As with kubectl, loopback is never proxied.
-fn proxy(proxies: &Matcher, server: &Uri) -> anyhow::Result<Option<Uri>> {
-    let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
-    let loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let Some(proxy) = proxies.intercept(server).filter(|_| !loopback) else {
-        return Ok(None);
-    };
-    let mut url = reqwest::Url::parse(&proxy.uri().to_string())?;
-    // kube takes the credentials from the URL.
-    if let Some(encoded) = proxy
-        .basic_auth()
-        .and_then(|value| value.as_bytes().strip_prefix(b"Basic "))
-    {
-        let pair = String::from_utf8(STANDARD.decode(encoded)?)?.replace('%', "%25");
-        let (user, password) = pair.split_once(':').unwrap_or((&pair, ""));
-        let set = url
-            .set_username(user)
-            .and_then(|()| url.set_password(Some(password)));
-        set.ok().context("the proxy's URL has no host")?;
-    }
-    Ok(Some(url.as_str().parse()?))
 }
 
 /// The certificate authority of a cluster of `euston server`, as text. Other clusters, `euston dev` among them, have no members,
@@ -205,30 +158,6 @@ mod tests {
             ..nothing()
         };
         assert_eq!(choose(dev).unwrap(), file("/k1"));
-    }
-
-    #[test]
-    fn the_proxy_is_chosen_by_the_servers_host() {
-        let proxies = Matcher::builder()
-            .https("http://user:p%40ss%25@proxy.internal:3128")
-            .no(".internal,10.0.0.0/8")
-            .build();
-        let through = Some("http://user:p%40ss%25@proxy.internal:3128/");
-        for (server, expect) in [
-            ("https://api.example.com:6443", through),
-            ("https://api.internal:6443", None),
-            ("https://10.1.2.3:6443", None),
-            ("https://127.0.0.2:6443", None),
-            ("https://[::1]:6443", None),
-            ("https://localhost:6443", None),
-        ] {
-            let chosen = proxy(&proxies, &server.parse().unwrap()).unwrap();
-            assert_eq!(
-                chosen.map(|url| url.to_string()).as_deref(),
-                expect,
-                "{server}"
-            );
-        }
     }
 
     #[test]

@@ -22,6 +22,7 @@ mod node_options;
 mod output;
 mod place;
 mod plane;
+mod proxy;
 mod registration;
 mod scheduling;
 mod server;
@@ -55,6 +56,11 @@ fn main() -> ExitCode {
     // The allocator asks for huge pages, of which an idle cluster uses little: they cost it 30 MiB. Where the
     // kernel refuses, that is all that is lost.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
+    // SAFETY: no thread has been started yet.
+    #[allow(unsafe_code)]
+    unsafe {
+        proxy::normalize_environment();
+    }
     let cli = match config_file::expand(&Cli::command(), std::env::args_os().collect()) {
         Ok(arguments) => Cli::parse_from(arguments),
         Err(e) => {
