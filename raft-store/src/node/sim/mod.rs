@@ -42,6 +42,8 @@ pub(super) struct Faults {
     write_max: u64,
     /// Milliseconds between two disturbances (crash, partition, pause), about; 0 for none.
     disturbance_every: u64,
+    /// Whether disturbances also fill and free disks.
+    full_disks: bool,
     planted: Option<Planted>,
 }
 
@@ -83,6 +85,7 @@ impl Faults {
             disk: level(&[0.0, 0.001, 0.01]),
             write_max: [1, 8, 40][(seed / 2 % 3) as usize],
             disturbance_every: [0, 3000, 800, 300][(seed / 5 % 4) as usize],
+            full_disks: seed % 11 < 3,
             ..Self::default()
         }
     }

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::{CLUSTER, Happening, Image, World};
 use crate::command::Command;
-use crate::member::Member;
+use crate::member::{DiskSpace, Member};
 use crate::mvcc::State;
 use crate::node::frame::Proposal;
 use crate::node::log::Position;
@@ -17,7 +17,8 @@ use crate::txn::Txn;
 
 impl World {
     pub(super) fn snapshot(&mut self, id: u64) {
-        let kept = self.random.random_range(0..20);
+        // At rest, as many as a real member keeps: a snapshot in the place of an entry leaves that write's outcome unknown.
+        let kept = self.random.random_range(0..20) + if self.resting { 1_000 } else { 0 };
         let Some(node) = self.nodes.get(&id) else {
             return;
         };
@@ -44,6 +45,10 @@ impl World {
         self.after(down, Happening::Restart(id));
     }
 
+    pub(super) fn set_space(&mut self, id: u64, space: DiskSpace) {
+        *self.nodes[&id].disk.space.lock().unwrap() = space;
+    }
+
     pub(super) fn some_node(&mut self) -> u64 {
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         ids[self.random.random_range(0..ids.len())]
@@ -59,6 +64,11 @@ impl World {
         {
             let mut state = running.shared.state.write();
             state.apply_command(&Command::Txn(Txn::put("stray", id.to_string())));
+        }
+        if self.faults.full_disks {
+            let states = [DiskSpace::Available, DiskSpace::Full, DiskSpace::Exhausted];
+            let (id, space) = (self.some_node(), states[self.random.random_range(0..3)]);
+            self.set_space(id, space);
         }
         match self.random.random_range(0..6) {
             0 | 1 => {

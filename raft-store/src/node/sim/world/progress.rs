@@ -130,10 +130,6 @@ impl World {
     fn kill(&mut self, id: u64) {
         self.nodes.get_mut(&id).unwrap().running = None;
     }
-
-    fn set_space(&mut self, id: u64, space: DiskSpace) {
-        *self.nodes[&id].disk.space.lock().unwrap() = space;
-    }
 }
 
 #[test]

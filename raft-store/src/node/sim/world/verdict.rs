@@ -6,6 +6,7 @@ use std::sync::Arc;
 use raft::eraftpb::{Message, MessageType};
 
 use super::{CLIENTS, Sent, World};
+use crate::member::DiskSpace;
 use crate::mvcc::State;
 use crate::node::frame::Frame;
 use crate::node::sim::history::{self, Operation, Told};
@@ -30,6 +31,7 @@ impl World {
         faults.disk = 0.0;
         self.faults = Arc::new(faults);
         for id in self.nodes.keys().copied().collect::<Vec<_>>() {
+            self.set_space(id, DiskSpace::Available);
             // Started anew, so that their disks fail no more.
             if let Some(node) = self.nodes.get_mut(&id) {
                 node.paused_until = 0;
