@@ -85,6 +85,14 @@ pub(super) fn number(file: &Path) -> Option<(usize, u64)> {
     Some((queue, file.file_stem()?.to_str()?.parse().ok()?))
 }
 
+/// The newest file of each queue.
+pub(super) fn newest_files(log: &Path) -> io::Result<Vec<PathBuf>> {
+    let queues = found(log)?.0.into_iter().zip(EXTENSIONS);
+    let queues = queues.filter(|(number, _)| *number > 0);
+    let file = |(number, extension)| log.join(format!("{number:016}.{extension}"));
+    Ok(queues.map(file).collect())
+}
+
 fn found(log: &Path) -> io::Result<Newest> {
     let mut newest = Newest::default();
     for file in fs::read_dir(log)? {

@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
 
-use super::floor::Floor;
+use super::floor::{Floor, newest_files};
 use super::reserve::{Reserve, is_full};
 use crate::metrics::Metrics;
 
@@ -83,6 +83,18 @@ pub(super) struct LogHandle {
 }
 
 impl LogFileSystem {
+    /// Syncs the files that are appended to. raft-engine syncs neither the header of a queue's first file, nor records that
+    /// it recovers from the page cache after a crash of the process.
+    pub(super) fn sync_newest(&self, dir: &Path) -> io::Result<()> {
+        for file in newest_files(dir)? {
+            self.open(file, Permission::ReadWrite)?.sync()?;
+        }
+        match self.health.failure() {
+            Some(error) => Err(io::Error::other(error.to_string())),
+            None => Ok(()),
+        }
+    }
+
     fn wrap(&self, inner: InnerHandle, _path: &Path) -> LogHandle {
         LogHandle {
             inner: Arc::new(inner),

@@ -124,14 +124,18 @@ impl RaftLog {
             floor,
         });
         let engine =
-            LogEngine::open_with_file_system(config, file_system).map_err(|error| match error {
-                raft_engine::Error::Io(source) => OpenError::Io {
-                    what: "opening the log in",
-                    path: dir.to_owned(),
-                    source,
-                },
-                error => corrupt(error.to_string()),
+            LogEngine::open_with_file_system(config, file_system.clone()).map_err(|error| {
+                match error {
+                    raft_engine::Error::Io(source) => OpenError::Io {
+                        what: "opening the log in",
+                        path: dir.to_owned(),
+                        source,
+                    },
+                    error => corrupt(error.to_string()),
+                }
             })?;
+        let synced = file_system.sync_newest(dir);
+        synced.map_err(OpenError::io("syncing the log in", dir))?;
         // raft-engine does not make the first file's name durable.
         sync_dir(dir).map_err(OpenError::io("syncing", dir))?;
 

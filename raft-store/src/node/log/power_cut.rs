@@ -127,14 +127,16 @@ fn run(seed: u64) {
         term: 1,
         ..HardState::default()
     };
-    for step in 1..=24 {
-        if step % 12 == 0 {
+    // With many entries kept, a purge removes entries that are newer than the previous compaction point, but not its record.
+    let kept = [2, 16][seed as usize / 2 % 2];
+    for step in 1..=32 {
+        if step % 4 == 0 {
             let last = &entries[hard_state.commit as usize - 1];
             snapshot = Position {
                 index: last.index,
                 term: last.term,
             };
-            log.compact(snapshot, 2).unwrap();
+            log.compact(snapshot, kept).unwrap();
             while !log.is_compaction_synced() {
                 log.written().unwrap();
                 thread::yield_now();
