@@ -13,16 +13,29 @@ import tempfile
 import time
 from pathlib import Path
 
-from cluster import Cluster, Failure
+from cluster import PODS, Cluster, Failure
 from fencing import Fencing
 from load import Load, remove_from_rotation
 from network import isolate
 
 
-def upgrade(old: Path, new: Path, directory: Path, agents_first: bool) -> None:
+def tolerate_restart(cluster: Cluster, pod: str) -> None:
+    """A leader of commit 2145b01f evicts the pods of a stopped node as soon as their tolerations allow."""
+    tolerations = [
+        {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300}
+        for taint in ["not-ready", "unreachable"]
+    ]
+    status, body = cluster.request(cluster.servers[0], "PATCH", f"{PODS}/{pod}", {"spec": {"tolerations": tolerations}})
+    if status != 200:
+        raise Failure(f"PATCH {pod}: {status} {body}")
+
+
+def upgrade(old: Path, new: Path, directory: Path) -> None:
     cluster = Cluster(old, directory)
     fencing, load = Fencing(directory), Load(cluster)
-    for machine in reversed(cluster.machines) if agents_first else cluster.machines:
+    for machine in cluster.machines:
+        tolerate_restart(cluster, f"bare-{machine.name}")
+    for machine in cluster.machines:
         time.sleep(3)
         remove_from_rotation(machine)
         machine.stop(signal.SIGTERM)
@@ -42,13 +55,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("old", type=Path, help="a released euston binary")
     parser.add_argument("new", type=Path, help="the binary to upgrade to")
-    parser.add_argument("--agents-first", action="store_true")
     arguments = parser.parse_args()
     isolate()
     directory = Path(tempfile.mkdtemp(prefix="euston-upgrade-"))
     print(f"logs in {directory}")
     try:
-        upgrade(arguments.old.resolve(), arguments.new.resolve(), directory, arguments.agents_first)
+        upgrade(arguments.old.resolve(), arguments.new.resolve(), directory)
     except Failure as failure:
         sys.exit(f"FAILED: {failure}")
     shutil.rmtree(directory, ignore_errors=True)
