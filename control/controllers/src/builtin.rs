@@ -30,8 +30,11 @@ type Definitions = fn() -> serde_json::Result<Vec<CustomResourceDefinition>>;
 /// Retries until the definitions are served. Returns `false` on shutdown. `name` is the prefix of the roles' names.
 pub(crate) async fn install(shared: &Shared, name: &str, group: &str, all: Definitions) -> bool {
     let work = async {
+        let mut logged = false;
         while let Err(error) = try_install(&shared.client, name, group, all).await {
-            tracing::warn!(%error, group, "cannot install built-in definitions; retrying");
+            if !std::mem::replace(&mut logged, true) {
+                tracing::warn!(%error, group, "cannot install built-in definitions; retrying");
+            }
             sleep(RETRY_INTERVAL).await;
         }
     };

@@ -404,7 +404,11 @@ async fn renew_lease(node: &Node) {
         retry("renew the node's lease", || async {
             let spec = json!({"holderIdentity": name, "leaseDurationSeconds": LEASE_SECONDS, "renewTime": renew_time()});
             let patch = Patch::Merge(json!({"spec": spec}));
-            match api.patch(name, &PatchParams::default(), &patch).await {
+            let renewed = api.patch(name, &PatchParams::default(), &patch).await;
+            // Heartbeats still succeed when the store is full, so only a write shows it.
+            let full = matches!(&renewed, Err(kube::Error::Api(status)) if status.code == http::StatusCode::INSUFFICIENT_STORAGE);
+            node.net.table().set_read_only(full);
+            match renewed {
                 Err(error) if errors::is_not_found(&error) => {
                     let lease = serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec}))
                         .map_err(kube::Error::SerdeError)?;

@@ -160,12 +160,12 @@ impl Demand {
     }
 
     /// A request finds no pod, and somebody could answer in its place. Returns whether that is right, and whether it is
-    /// the first. No pod can be created while the node is `offline`, so that time does not count against the limit.
-    fn wake(&self, offline: bool) -> (bool, bool) {
+    /// the first. No pod can be created during an `outage`, so that time does not count against the limit.
+    fn wake(&self, outage: bool) -> (bool, bool) {
         let mut counts = self.counts.lock();
         let mut woken = Woken::again(counts.woken, Instant::now());
         let first = woken.since == woken.last;
-        if offline {
+        if outage {
             woken.since = woken.last;
         }
         counts.woken = Some(woken);
@@ -328,7 +328,7 @@ impl Stay {
     /// Somebody is to be asked. Has a pod made for later requests, and returns whether it is likely enough to come.
     pub(crate) fn ask(&mut self, table: &ServiceTable) -> bool {
         self.has_asked = true;
-        let (has_hope, first) = self.busy.0.wake(table.is_offline());
+        let (has_hope, first) = self.busy.0.wake(table.is_outage());
         if first {
             table.tell_held();
         }

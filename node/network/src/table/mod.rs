@@ -186,6 +186,7 @@ pub struct ServiceTable {
     stand_ins: StandIns,
     /// The node cannot reach the control plane.
     offline: AtomicBool,
+    read_only: AtomicBool,
 }
 
 impl ServiceTable {
@@ -206,6 +207,7 @@ impl ServiceTable {
             busy: Mutex::default(),
             stand_ins: StandIns::default(),
             offline: AtomicBool::new(false),
+            read_only: AtomicBool::new(false),
         }
     }
 

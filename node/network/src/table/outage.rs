@@ -22,8 +22,14 @@ impl ServiceTable {
         self.offline.store(offline, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_offline(&self) -> bool {
-        self.offline.load(Ordering::Relaxed)
+    /// Sets whether the store rejects writes for lack of space, which has the same effect.
+    pub fn set_read_only(&self, read_only: bool) {
+        self.read_only.store(read_only, Ordering::Relaxed);
+    }
+
+    /// Whether the control plane cannot create pods.
+    pub(crate) fn is_outage(&self) -> bool {
+        self.offline.load(Ordering::Relaxed) || self.read_only.load(Ordering::Relaxed)
     }
 
     /// The last pod that a Service had before it was scaled to zero.
