@@ -306,6 +306,7 @@ const WITHIN: &[(&str, &str, &[&str], &str)] = &[
             "certificate/missing.rs",
             "certificate/service.rs",
             "dev/boot.rs",
+            "logging.rs",
             "plane",
             "server",
             "store",
