@@ -41,6 +41,10 @@ async fn idle_connections_leave_descriptors_for_the_store_and_the_api() {
     let node_port = idle_connections(&format!("{}:30080", site.address(1))).await;
     let gateway = idle_connections(&format!("{}:8080", site.address(1))).await;
     assert!(node_port.len() > 256, "{} connections", node_port.len());
+    // Checked now, because idle connections time out while a starved request waits.
+    let open = std::fs::read_dir(format!("/proc/{}/fd", server.child.id()));
+    let open = open.unwrap().count();
+    assert!(open < 768, "{open} of 1024 descriptors are in use");
     // Each of these needs a new connection, and the last two need new files.
     let maps = Api::default_namespaced(server.client().await);
     let (params, map) = (PostParams::default(), config_map("under-pressure"));
@@ -52,8 +56,6 @@ async fn idle_connections_leave_descriptors_for_the_store_and_the_api() {
     );
     let snapshot = site.data("snapshot.db");
     site.ask("s1", &["snapshot", "save", snapshot.to_str().unwrap()]);
-    let open = std::fs::read_dir(format!("/proc/{}/fd", server.child.id()));
-    assert!(open.unwrap().count() < 896);
 
     drop((node_port, gateway));
     until("the application responds again", || web::get_once(&url)).await;
