@@ -8,13 +8,13 @@ use euston_agent::EvictionThresholds;
 use crate::args::duration;
 use crate::registration::Registration;
 
-/// What a node lets its pods do, and how it treats them when it runs short of something, or ends.
+/// Registration, host paths, eviction and shutdown.
 #[derive(Args, Debug, Clone)]
 pub(crate) struct PodArgs {
     #[command(flatten)]
     pub(crate) registration: Registration,
-    /// Let pods mount files and directories of this machine (hostPath, and local PersistentVolumes). Whoever may
-    /// create pods can then read and change whatever this process can
+    /// Let pods mount files and directories of this machine (hostPath, and local PersistentVolumes). Any user with
+    /// permission to create pods then has this process's access to files
     #[arg(long)]
     pub(crate) allow_host_path: bool,
     /// The least that a node must have left; below it pods are evicted. Written as for the kubelet:
