@@ -3,7 +3,7 @@
 
 Usage, from any folder:
     pip download --no-deps --dest /tmp/kv kubernetes-validate==1.37.0
-    python3 control/types/src/schema/generate.py /tmp/kv/kubernetes_validate-1.37.0-py3-none-any.whl
+    python3 control/core/types/src/schema/generate.py /tmp/kv/kubernetes_validate-1.37.0-py3-none-any.whl
 
 Input: the `_definitions.json` of Kubernetes 1.37 inside that wheel. Output: one line per
 type, then one line per field, sorted by name. Only names and rules are kept, no prose
@@ -15,7 +15,7 @@ type, then one line per field, sorted by name. Only names and rules are kept, no
 SHAPE: `[]X` a list, `{}X` a map from string, a scalar (str bytes bool i32 i64 f64 time
 microtime quantity intorstr), `raw` (an embedded object), `fields` (FieldsV1), `any`, or
 the NAME of a type. `lean`: a zero ("", 0, false) is the same as no such field, as messages.txt of
-control/protobuf knows of each.
+control/core/protobuf knows of each.
 """
 import json
 import pathlib

@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn the_corpus_passes() {
-        let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
+        let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
         fuzz_support::replay(
             &corpus,
             TARGETS,

@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn the_corpus_finds_nothing() {
-        let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
+        let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
         replay(&corpus, TARGETS, &seeds());
     }
 }
