@@ -156,11 +156,7 @@ async fn status(file: &Path, format: Format) -> anyhow::Result<()> {
 }
 
 fn show(file: &Path, found: &SnapshotStatus, format: Format) -> anyhow::Result<()> {
-    let hash: String = found
-        .content_hash
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let hash = hex::encode(found.content_hash);
     let members: Vec<&str> = found.members.iter().map(|m| m.name.as_str()).collect();
     match format {
         Format::Json => output::json(&json!({

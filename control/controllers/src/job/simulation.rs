@@ -7,6 +7,8 @@ use std::sync::Arc;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 
 use super::backoff::Backoff;
 use super::indexes::Indexes;
@@ -17,16 +19,12 @@ use super::wanted::finished;
 use crate::pods;
 use crate::pods::tests::at;
 
-/// SplitMix64: a seed is enough to see a failure again.
-struct Dice(u64);
+/// A seed is enough to see a failure again.
+struct Dice(SplitMix64);
 
 impl Dice {
     fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        (mixed ^ (mixed >> 31)) % bound
+        self.0.next_u64() % bound
     }
 
     fn one_in(&mut self, chance: u64) -> bool {
@@ -63,7 +61,7 @@ impl World {
     fn new(seed: u64, words: &str) -> Self {
         Self {
             seed,
-            dice: Dice(seed),
+            dice: Dice(SplitMix64::seed_from_u64(seed)),
             second: 0,
             serial: 0,
             jobs: vec![job(words)],

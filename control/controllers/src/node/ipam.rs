@@ -4,6 +4,9 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::net::Ipv4Addr;
 
+use euston_api::names::parse_cidr;
+use ipnet::IpNet;
+
 /// A pod network: its address, its prefix length, and the prefix length of one node's range.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Network {
@@ -31,13 +34,14 @@ impl Network {
 
     /// The ranges that `cidr` overlaps, first and last; `None` if it lies outside or cannot be read.
     fn overlapped(&self, cidr: &str) -> Option<(u64, u64)> {
-        let (address, prefix) = cidr.split_once('/')?;
-        let (address, prefix): (Ipv4Addr, u32) = (address.parse().ok()?, prefix.parse().ok()?);
-        let size = 1u64 << 32u32.checked_sub(prefix)?;
-        let first = u64::from(u32::from(address)) / size * size;
+        let IpNet::V4(range) = parse_cidr(cidr)?.into() else {
+            return None;
+        };
+        let first = u64::from(range.network().to_bits());
+        let last = u64::from(range.broadcast().to_bits());
         let base = u64::from(u32::from(self.address));
         let end = base + (1u64 << (32 - u32::from(self.prefix)));
-        let (from, to) = (first.max(base), (first + size).min(end));
+        let (from, to) = (first.max(base), (last + 1).min(end));
         let step = 1u64 << (32 - u32::from(self.node_prefix));
         (from < to).then(|| ((from - base) / step, (to - 1 - base) / step))
     }

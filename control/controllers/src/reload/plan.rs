@@ -141,12 +141,7 @@ fn fingerprint<'a>(
             hash.update(part);
         }
     }
-    let bytes = hash.finalize();
-    bytes
-        .iter()
-        .take(8)
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(&hash.finalize()[..8])
 }
 
 pub(crate) fn of_config_map(object: &ConfigMap) -> String {

@@ -260,56 +260,12 @@ fn whole(text: &str) -> Result<u64, String> {
     Ok(number.unsigned_abs())
 }
 
-/// Reads Go's durations, `1h30m` or `1.5s`, in nanoseconds.
+/// [`crate::duration::parse`] with a wider result.
 ///
 /// # Errors
-/// What Go says of a text that is none.
+/// As there.
 pub fn duration(text: &str) -> Result<i128, String> {
-    let invalid = || format!("time: invalid duration {text:?}");
-    let (negative, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Ok(0);
-    }
-    if rest.is_empty() {
-        return Err(invalid());
-    }
-    let mut sum: f64 = 0.0;
-    while !rest.is_empty() {
-        let end = rest
-            .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .unwrap_or(rest.len());
-        let (number, tail) = rest.split_at(end);
-        if number.bytes().filter(|&b| b == b'.').count() > 1 || number.is_empty() || number == "." {
-            return Err(invalid());
-        }
-        let end = tail
-            .find(|c: char| c.is_ascii_digit() || c == '.')
-            .unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(end);
-        let factor = match unit {
-            "" => return Err(format!("time: missing unit in duration {text:?}")),
-            "ns" => 1.0,
-            "us" | "\u{b5}s" | "\u{3bc}s" => 1e3,
-            "ms" => 1e6,
-            "s" => 1e9,
-            "m" => 60e9,
-            "h" => 3600e9,
-            other => return Err(format!("time: unknown unit {other:?} in duration {text:?}")),
-        };
-        let number: f64 = number.parse().map_err(|_| invalid())?;
-        sum += number * factor;
-        rest = tail;
-    }
-    // Go counts in 64 bits.
-    if sum > 9_223_372_036_854_775_807.0 {
-        return Err(invalid());
-    }
-    #[allow(clippy::cast_possible_truncation)] // bounded just above
-    let sum = sum as i128;
-    Ok(if negative { -sum } else { sum })
+    crate::duration::parse(text).map(i128::from)
 }
 
 /// True for the name of a time zone of the IANA database, as it is written there, and

@@ -1,4 +1,4 @@
-//! Fuzz target: selectors, as they stand in a request. `control/fuzz` has its binary; see docs/fuzzing.md. Not part of the
+//! Fuzz targets: selectors and durations. `control/fuzz` has their binaries; see docs/fuzzing.md. Not part of the
 //! public interface.
 
 use fuzz_support::Target;
@@ -6,7 +6,7 @@ use fuzz_support::Target;
 use crate::selector::{FieldSelector, LabelSelector};
 
 /// All targets of this crate.
-pub const TARGETS: &[Target] = &[("selectors", selectors)];
+pub const TARGETS: &[Target] = &[("selectors", selectors), ("durations", durations)];
 
 /// A text as both kinds of selector: what is read shows itself as what is read as the same.
 ///
@@ -21,6 +21,16 @@ pub fn selectors(data: &[u8]) {
     }
     if let Ok(selector) = FieldSelector::parse(text) {
         assert_eq!(FieldSelector::parse(&selector.to_string()), Ok(selector));
+    }
+}
+
+/// A duration that parses keeps its value when written in nanoseconds.
+///
+/// # Panics
+/// If it does not.
+pub fn durations(data: &[u8]) {
+    if let Ok(nanos) = crate::duration::parse(&String::from_utf8_lossy(data)) {
+        assert_eq!(crate::duration::parse(&format!("{nanos}ns")), Ok(nanos));
     }
 }
 
@@ -40,7 +50,8 @@ mod tests {
             "",
         ];
         let seed = |text: &&str| ("selectors", text.as_bytes().to_vec());
-        texts.iter().map(seed).collect()
+        let duration = ("durations", b"-1h2m3.5s4us".to_vec());
+        texts.iter().map(seed).chain([duration]).collect()
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! quantities, selectors, placement, well-known labels. No I/O of any kind.
 
 pub mod cron;
+pub mod duration;
 pub mod field;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]

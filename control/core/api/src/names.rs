@@ -2,7 +2,9 @@
 //! each check returns every rule that the value breaks, in Kubernetes' words,
 //! and an empty list if the value is good.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
+
+use ipnet::IpNet;
 
 /// What is wrong with a name; empty if nothing is.
 pub type Problems = Vec<String>;
@@ -327,68 +329,48 @@ fn not_canonical(canonical: &dyn std::fmt::Display) -> String {
 
 /// A parsed [`cidr`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cidr {
-    address: IpAddr,
-    bits: u8,
-}
+pub struct Cidr(IpNet);
 
 /// The range that `value` writes; `None` if it is none.
 pub fn parse_cidr(value: &str) -> Option<Cidr> {
+    // `IpNet`'s own parser accepts leading zeros in an address, which Kubernetes rejects.
     let (address, bits) = value.split_once('/')?;
-    let address: IpAddr = address.parse().ok()?;
-    let max: u8 = if address.is_ipv4() { 32 } else { 128 };
     let bits = bits.parse::<u8>().ok().filter(|_| !bits.starts_with('+'))?;
-    (bits <= max).then_some(Cidr { address, bits })
+    IpNet::new(address.parse().ok()?, bits).ok().map(Cidr)
 }
 
 impl Cidr {
     /// The address as it was written, which need not be the first one.
     pub fn address(&self) -> IpAddr {
-        self.address
+        self.0.addr()
     }
 
     /// How many leading bits the addresses of the range share.
     pub fn bits(&self) -> u8 {
-        self.bits
+        self.0.prefix_len()
     }
 
     /// The same range, written with its first address.
     #[must_use]
     pub fn first(&self) -> Self {
-        let address = match self.address {
-            IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() & self.mask_v4()).into(),
-            IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & self.mask_v6()).into(),
-        };
-        Cidr { address, ..*self }
+        Self(self.0.trunc())
     }
 
     /// True if `ip` is of this family and in this range.
     pub fn contains(&self, ip: IpAddr) -> bool {
-        match (self.address, ip) {
-            (IpAddr::V4(own), IpAddr::V4(ip)) => {
-                (own.to_bits() ^ ip.to_bits()) & self.mask_v4() == 0
-            }
-            (IpAddr::V6(own), IpAddr::V6(ip)) => {
-                (own.to_bits() ^ ip.to_bits()) & self.mask_v6() == 0
-            }
-            _ => false,
-        }
+        self.0.contains(&ip)
     }
+}
 
-    // A shift by the whole width would overflow: no bit is shared then.
-    fn mask_v4(&self) -> u32 {
-        u32::MAX.checked_shl(32 - u32::from(self.bits)).unwrap_or(0)
-    }
-
-    fn mask_v6(&self) -> u128 {
-        let shift = 128 - u32::from(self.bits);
-        u128::MAX.checked_shl(shift).unwrap_or(0)
+impl From<Cidr> for IpNet {
+    fn from(cidr: Cidr) -> Self {
+        cidr.0
     }
 }
 
 impl std::fmt::Display for Cidr {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}", self.address, self.bits)
+        self.0.fmt(f)
     }
 }
 

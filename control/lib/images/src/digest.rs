@@ -23,27 +23,21 @@ impl Digest {
 
     /// The digest whose hexadecimal part is `hex`.
     pub(crate) fn from_hex(hex: &str) -> Option<Self> {
-        let hex = hex.as_bytes();
-        if hex.len() != 64 {
-            return None;
-        }
         let mut bytes = [0; 32];
-        for (byte, pair) in bytes.iter_mut().zip(hex.chunks_exact(2)) {
-            *byte = nibble(pair[0])? << 4 | nibble(pair[1])?;
-        }
-        Some(Self(bytes))
+        hex::decode_to_slice(hex, &mut bytes).ok()?;
+        // The OCI image specification forbids upper case.
+        (!hex.bytes().any(|digit| digit.is_ascii_uppercase())).then_some(Self(bytes))
     }
 
     /// The hexadecimal part.
     pub fn hex(&self) -> String {
-        self.0.iter().map(|b| format!("{b:02x}")).collect()
+        hex::encode(self.0)
     }
 }
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("sha256:")?;
-        self.0.iter().try_for_each(|b| write!(f, "{b:02x}"))
+        write!(f, "sha256:{}", self.hex())
     }
 }
 
@@ -65,14 +59,6 @@ impl FromStr for Digest {
         // Only the head of what was sent goes into the answer.
         let digest = text.strip_prefix("sha256:").and_then(Self::from_hex);
         digest.ok_or_else(|| DigestError(text.chars().take(80).collect()))
-    }
-}
-
-fn nibble(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
     }
 }
 

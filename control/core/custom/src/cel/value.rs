@@ -30,7 +30,7 @@ pub(super) enum Value {
     Optional(Option<Arc<Value>>),
     Quantity(Quantity),
     Ip(IpAddr),
-    Cidr(IpAddr, u8),
+    Cidr(ipnet::IpNet),
     Url(Arc<super::library::Url>),
     Semver([u64; 3], Arc<str>),
     /// A named format (`format.dns1123Label()`).
@@ -158,7 +158,7 @@ impl Value {
                 _ => false,
             },
             (Ip(a), Ip(b)) => a == b,
-            (Cidr(a, n), Cidr(b, m)) => a == b && n == m,
+            (Cidr(a), Cidr(b)) => a == b,
             (Url(a), Url(b)) => a.text == b.text,
             (Format(a), Format(b)) => a == b,
             _ => self.order(other) == Some(Ordering::Equal),

@@ -61,35 +61,7 @@ fn is_date_time(text: &str) -> bool {
 
 /// Go's durations (`1h30m`), and those with words (`3 days`) that strfmt takes as well.
 fn is_duration(text: &str) -> bool {
-    is_go_duration(text) || is_worded_duration(text)
-}
-
-fn is_go_duration(text: &str) -> bool {
-    const UNITS: &[&str] = &["ns", "us", "µs", "μs", "ms", "s", "m", "h"];
-    let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
-    if rest == "0" {
-        return true;
-    }
-    let mut any = false;
-    while !rest.is_empty() {
-        let number = rest
-            .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .unwrap_or(rest.len());
-        let digits = &rest[..number];
-        if digits.matches('.').count() > 1 || !digits.bytes().any(|b| b.is_ascii_digit()) {
-            return false;
-        }
-        let after = &rest[number..];
-        let unit = after
-            .find(|c: char| c.is_ascii_digit() || c == '.')
-            .unwrap_or(after.len());
-        if !UNITS.contains(&&after[..unit]) {
-            return false;
-        }
-        rest = &after[unit..];
-        any = true;
-    }
-    any
+    euston_api::duration::parse(text).is_ok() || is_worded_duration(text)
 }
 
 fn is_worded_duration(text: &str) -> bool {

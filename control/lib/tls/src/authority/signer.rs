@@ -132,12 +132,7 @@ fn ca_params(key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
     // A name of its own per CA: a certificate of another cluster is then refused as "unknown
     // issuer" and not as a puzzling "bad signature".
-    let fingerprint: String = params
-        .key_identifier(key)
-        .iter()
-        .take(4)
-        .map(|b| format!("{b:02x}"))
-        .collect();
+    let fingerprint = hex::encode(&params.key_identifier(key)[..4]);
     params.distinguished_name = name(&format!("euston-ca-{fingerprint}"), &[]);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![

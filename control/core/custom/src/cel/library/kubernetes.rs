@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use euston_api::names;
 use euston_api::quantity::Quantity;
+use ipnet::IpNet;
 
 use super::{Error, Result, Value};
 
@@ -67,38 +68,10 @@ fn ip(text: &str) -> Option<IpAddr> {
     }
 }
 
-fn cidr(text: &str) -> Option<(IpAddr, u8)> {
-    let (address, bits) = text.split_once('/')?;
-    let plain = !bits.is_empty() && bits.bytes().all(|b| b.is_ascii_digit());
-    let (ip, bits) = (ip(address)?, bits.parse::<u8>().ok().filter(|_| plain)?);
-    (bits <= width(ip)).then_some((ip, bits))
-}
-
-fn width(ip: IpAddr) -> u8 {
-    if ip.is_ipv4() { 32 } else { 128 }
-}
-
-/// The bits of an address, on the left.
-fn bits(ip: IpAddr) -> u128 {
-    match ip {
-        IpAddr::V4(v4) => u128::from(v4.to_bits()) << 96,
-        IpAddr::V6(v6) => v6.to_bits(),
-    }
-}
-
-fn masked(ip: IpAddr, length: u8) -> IpAddr {
-    let mask = u128::MAX.checked_shl(128 - u32::from(length)).unwrap_or(0);
-    let kept = bits(ip) & mask;
-    match ip {
-        IpAddr::V4(_) => IpAddr::V4(((kept >> 96) as u32).into()),
-        IpAddr::V6(_) => IpAddr::V6(kept.into()),
-    }
-}
-
-fn holds(outer: (IpAddr, u8), inner: (IpAddr, u8)) -> bool {
-    outer.0.is_ipv4() == inner.0.is_ipv4()
-        && inner.1 >= outer.1
-        && masked(outer.0, outer.1) == masked(inner.0, outer.1)
+fn cidr(text: &str) -> Option<IpNet> {
+    let range = IpNet::from(names::parse_cidr(text)?);
+    let mapped = matches!(range, IpNet::V6(v6) if v6.addr().to_ipv4_mapped().is_some());
+    (!mapped).then_some(range)
 }
 
 /// `1.2.3-pre`; `lenient` takes `v1.2` as well.
@@ -138,13 +111,11 @@ pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
             ))
         }),
         ("isIP", [Text(text)]) => is(ip(text).is_some()),
-        ("cidr", [Text(text)]) => cidr(text)
-            .map(|(ip, bits)| Value::Cidr(ip, bits))
-            .ok_or_else(|| {
-                Error::failed(format!(
-                    "network address parse error during conversion from string: {text:?}"
-                ))
-            }),
+        ("cidr", [Text(text)]) => cidr(text).map(Value::Cidr).ok_or_else(|| {
+            Error::failed(format!(
+                "network address parse error during conversion from string: {text:?}"
+            ))
+        }),
         ("isCIDR", [Text(text)]) => is(cidr(text).is_some()),
         ("url", [Text(text)]) => Url::parse(text)
             .map(|url| Value::Url(Arc::new(url)))
@@ -220,20 +191,18 @@ pub(super) fn method(name: &str, target: &Value, args: &[Value]) -> Option<Resul
             }),
             _ => return None,
         },
-        (Value::Cidr(address, length), name, args) => match (name, args) {
-            ("ip", []) => Ok(Value::Ip(*address)),
-            ("masked", []) => Ok(Value::Cidr(masked(*address, *length), *length)),
-            ("prefixLength", []) => Ok(Value::Int((*length).into())),
-            ("containsIP", [Value::Ip(ip)]) => is(holds((*address, *length), (*ip, width(*ip)))),
+        (Value::Cidr(range), name, args) => match (name, args) {
+            ("ip", []) => Ok(Value::Ip(range.addr())),
+            ("masked", []) => Ok(Value::Cidr(range.trunc())),
+            ("prefixLength", []) => Ok(Value::Int(range.prefix_len().into())),
+            ("containsIP", [Value::Ip(ip)]) => is(range.contains(ip)),
             ("containsIP", [Value::String(text)]) => match ip(text) {
-                Some(ip) => is(holds((*address, *length), (ip, width(ip)))),
+                Some(ip) => is(range.contains(&ip)),
                 None => Err(Error::failed(format!("IP Address {text:?} parse error"))),
             },
-            ("containsCIDR", [Value::Cidr(ip, bits)]) => {
-                is(holds((*address, *length), (*ip, *bits)))
-            }
+            ("containsCIDR", [Value::Cidr(inner)]) => is(range.contains(inner)),
             ("containsCIDR", [Value::String(text)]) => match cidr(text) {
-                Some(inner) => is(holds((*address, *length), inner)),
+                Some(inner) => is(range.contains(&inner)),
                 None => Err(Error::failed(format!(
                     "network address parse error: {text:?}"
                 ))),

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+
 use super::{Error, Evaluation, Result, Value, index};
 
 /// The longest text that one function makes, in bytes.
@@ -36,7 +39,7 @@ pub(in crate::cel) fn show(value: &Value) -> String {
         Value::Optional(None) => "optional.none()".to_owned(),
         Value::Quantity(quantity) => quantity.to_string(),
         Value::Ip(ip) => ip.to_string(),
-        Value::Cidr(ip, bits) => format!("{ip}/{bits}"),
+        Value::Cidr(range) => range.to_string(),
         Value::Url(url) => url.text.clone(),
         Value::Semver([major, minor, patch], pre) if pre.is_empty() => {
             format!("{major}.{minor}.{patch}")
@@ -278,7 +281,7 @@ fn format(text: &str, args: &[Value]) -> Result<Value> {
             ('o', Some(n), _) => Some(format!("{n:o}")),
             ('x', Some(n), _) => Some(format!("{n:x}")),
             ('X', Some(n), _) => Some(format!("{n:X}")),
-            ('x', None, _) => Some(hex(show(arg).as_bytes())),
+            ('x', None, _) => Some(hex::encode(show(arg))),
             _ => None,
         };
         out.push_str(&shown.ok_or_else(|| bad(&format!("%{verb} of a {}", arg.type_name())))?);
@@ -287,10 +290,6 @@ fn format(text: &str, args: &[Value]) -> Result<Value> {
         }
     }
     Ok(Value::text(out))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
 /// Functions of `strings` and `base64`.
@@ -309,40 +308,18 @@ pub(super) fn in_module(name: &str, args: &[Value]) -> Result<Value> {
     }
 }
 
-const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+/// Like CEL's `base64` extension: encodes with padding, and decodes with or without it.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true),
+);
 
 pub(in crate::cel) fn encode_base64(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let mut word = [0; 3];
-        word[..chunk.len()].copy_from_slice(chunk);
-        let bits = u32::from(word[0]) << 16 | u32::from(word[1]) << 8 | u32::from(word[2]);
-        for i in 0..4 {
-            let index = (bits >> (18 - 6 * i)) as usize & 63;
-            out.push(if i <= chunk.len() {
-                char::from(BASE64[index])
-            } else {
-                '='
-            });
-        }
-    }
-    out
+    BASE64.encode(bytes)
 }
 
-/// The bytes that base64 stands for; with or without padding.
 pub(in crate::cel) fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    let text = text.trim_end_matches('=');
-    let mut out = Vec::with_capacity(text.len() * 3 / 4);
-    let (mut bits, mut count) = (0u32, 0);
-    for byte in text.bytes() {
-        let value = BASE64.iter().position(|b| *b == byte)?;
-        bits = bits << 6 | value as u32;
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            out.push((bits >> count) as u8);
-            bits &= (1 << count) - 1;
-        }
-    }
-    Some(out)
+    BASE64.decode(text).ok()
 }

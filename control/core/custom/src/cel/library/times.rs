@@ -95,48 +95,6 @@ fn zone_named(name: &str) -> Option<TimeZone> {
 
 /// Go's durations: `1h30m`, `-1.5s`.
 pub(in crate::cel) fn parse_duration(text: &str) -> Option<SignedDuration> {
-    let (negative, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Some(SignedDuration::ZERO);
-    }
-    let mut nanos: i128 = 0;
-    if rest.is_empty() {
-        return None;
-    }
-    while !rest.is_empty() {
-        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, after) = rest.split_at(end);
-        let unit_end = after
-            .find(|c: char| c.is_ascii_digit() || c == '.')
-            .unwrap_or(after.len());
-        let (unit, after) = after.split_at(unit_end);
-        let scale: i128 = match unit {
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
-            _ => return None,
-        };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if whole.is_empty() && fraction.is_empty() {
-            return None;
-        }
-        let digits = |text: &str| match text {
-            "" => Some(0),
-            text => text.parse::<i128>().ok(),
-        };
-        nanos = nanos.checked_add(digits(whole)?.checked_mul(scale)?)?;
-        let fraction = &fraction[..fraction.len().min(18)];
-        let power = 10i128.pow(u32::try_from(fraction.len()).ok()?);
-        nanos = nanos.checked_add(digits(fraction)?.checked_mul(scale)? / power)?;
-        rest = after;
-    }
-    let nanos = if negative { -nanos } else { nanos };
-    let seconds = i64::try_from(nanos / 1_000_000_000).ok()?;
-    Some(SignedDuration::new(seconds, (nanos % 1_000_000_000) as i32))
+    let nanos = euston_api::duration::parse(text).ok()?;
+    Some(SignedDuration::from_nanos(nanos))
 }

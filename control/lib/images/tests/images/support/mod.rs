@@ -18,6 +18,8 @@ use euston_images::{
 use futures::{StreamExt, stream};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tower::ServiceExt;
@@ -28,21 +30,16 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Random numbers from a seed (SplitMix64).
 #[derive(Debug)]
-pub struct Dice(Mutex<u64>);
+pub struct Dice(Mutex<SplitMix64>);
 
 impl Dice {
     pub fn new(seed: u64) -> Self {
-        Self(Mutex::new(seed))
+        Self(Mutex::new(SplitMix64::seed_from_u64(seed)))
     }
 
     /// A number below `n`.
     pub fn below(&self, n: usize) -> usize {
-        let mut state = self.0.lock().unwrap();
-        *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = *state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % n as u64) as usize
+        (self.0.lock().unwrap().next_u64() % n as u64) as usize
     }
 }
 
