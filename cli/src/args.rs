@@ -39,40 +39,39 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// What every command understands.
+/// Global options.
 #[derive(Args, Debug, Clone)]
 pub(crate) struct Global {
-    /// How to print results
+    /// Output format
     #[arg(short, long, global = true, value_enum, default_value_t = Format::Text)]
     pub(crate) output: Format,
-    /// Kubeconfig of the cluster to talk to; otherwise KUBECONFIG, ~/.kube/config, or the one
-    /// `euston dev` that runs
+    /// Kubeconfig of the cluster [default: KUBECONFIG, ~/.kube/config, or the running `euston dev`]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,
-    /// Log more to stderr: -v what happens, -vv how, -vvv everything. RUST_LOG overrides it
+    /// Increase logging on stderr: -v for info, -vv for debug, -vvv for trace. RUST_LOG takes precedence
     #[arg(short, long, global = true, action = clap::ArgAction::Count)]
     pub(crate) verbose: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For people
+    /// Human-readable text
     Text,
-    /// For programs
+    /// JSON
     Json,
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Run a whole cluster in this process, until Ctrl-C
+    /// Run a development cluster in this process, until Ctrl-C
     Dev(Box<DevArgs>),
     /// Push a .wasm file or a built Spin project, run it and print its URL
     Deploy(Box<DeployArgs>),
-    /// Run a server of a cluster: API, store, controllers, scheduler, and a node
+    /// Run a server: API server, store, controllers, scheduler and a node
     Server(Box<ServerArgs>),
-    /// Run a node of a cluster
+    /// Run a worker node
     Agent(Box<AgentArgs>),
-    /// Make, list and delete the tokens that servers and agents join with
+    /// Create, list and delete join tokens
     #[command(subcommand)]
     Token(TokenCommand),
     /// List, promote and remove the servers of a cluster
@@ -86,21 +85,27 @@ pub(crate) enum Command {
     /// Save and restore the store alone, and recover from quorum loss
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
-    /// Run a member of a replicated key-value store that speaks etcd's API, until Ctrl-C
+    /// Run a member of a standalone key-value store with etcd's API, until Ctrl-C
     Store(Box<StoreArgs>),
     /// Push, list, inspect and delete images in the cluster's registry
     #[command(subcommand)]
     Image(ImageCommand),
     /// Print the kubeconfig of a running or stopped cluster
     Kubeconfig(KubeconfigArgs),
-    /// Look at and change what pods keep in buckets, through wasi:keyvalue
+    /// Read and write the buckets that pods use through wasi:keyvalue
     Kv(KvArgs),
-    /// Print the versions of this program and of the cluster
+    /// Print the client and server versions
     Version(VersionArgs),
     /// Print a completion script, as in: source <(euston completion bash)
     Completion {
-        /// Whose script
+        /// Shell to generate completions for
         shell: clap_complete::Shell,
+    },
+    /// Print the command reference as Markdown, or write man pages
+    Manual {
+        /// Write man pages into this directory, as in ~/.local/share/man/man1
+        #[arg(long, value_name = "DIR")]
+        man: Option<PathBuf>,
     },
 }
 
@@ -108,8 +113,8 @@ pub(crate) enum Command {
 pub(crate) struct DevArgs {
     #[command(flatten)]
     pub(crate) config: ConfigFile,
-    /// Apply this manifest, or every manifest in this folder, and wait until its Deployments are
-    /// available; may be repeated
+    /// Apply this manifest, or every manifest in this directory, and wait until its Deployments are available; may be
+    /// repeated
     #[arg(short, long = "filename", value_name = "FILE")]
     pub(crate) filename: Vec<PathBuf>,
     /// Push this .wasm file or Spin project to the cluster's registry first; may be repeated
@@ -118,14 +123,13 @@ pub(crate) struct DevArgs {
     /// Number of nodes: node-1 on 127.0.0.1, node-2 on 127.0.0.2, and so on
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
     pub(crate) nodes: u8,
-    /// Keep the cluster here, so that it comes back at the next start; otherwise it lives in a
-    /// temporary folder and ends with the command
+    /// Data directory, which keeps the cluster across restarts [default: a temporary directory, removed on exit]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Port of the Kubernetes API on 127.0.0.1
     #[arg(long, default_value_t = 6443, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) api_port: u16,
-    /// Port of every node's own API (logs, traffic between nodes), each on its node's address
+    /// Port of the node API (logs, traffic between nodes), on each node's address
     #[arg(long, default_value_t = 10250, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) agent_port: u16,
     #[command(flatten)]
@@ -156,26 +160,25 @@ Examples:
 pub(crate) struct ServerArgs {
     #[command(flatten)]
     pub(crate) config: ConfigFile,
-    /// This server's name, and its node's; otherwise the machine's host name
+    /// Name of this server and its node [default: the host name]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Where everything is kept. A server that was started before comes back from there, and --join
-    /// and --token are then not needed
+    /// Data directory. Once it is initialised, --join and --token are not needed
     #[arg(long, value_name = "DIR", default_value = "euston-data")]
     pub(crate) data_dir: PathBuf,
-    /// The address on which other machines reach this one; otherwise the one it uses for the world
+    /// IP address to advertise [default: source address of the default route]
     #[arg(long, value_name = "IP")]
     pub(crate) address: Option<IpAddr>,
     /// Port of the Kubernetes API
     #[arg(long, default_value_t = 6443, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) api_port: u16,
-    /// Port for the other servers
+    /// Port for Raft traffic between servers
     #[arg(long, default_value_t = 2380, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) peer_port: u16,
-    /// Port of the node's own API (logs, traffic between nodes)
+    /// Port of the node API (logs, traffic between nodes)
     #[arg(long, default_value_t = 10250, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) agent_port: u16,
-    /// Join the cluster of the server at this URL (several: any of them)
+    /// Join an existing cluster through any of these servers
     #[arg(
         long,
         value_name = "URL[,URL]",
@@ -183,13 +186,13 @@ pub(crate) struct ServerArgs {
         requires = "token"
     )]
     pub(crate) join: Vec<String>,
-    /// A token for servers, or the name of a file with one; see `euston token create`
+    /// Server join token, or the path of a file that contains it; see `euston token create`
     #[arg(long, env = "EUSTON_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
-    /// Further names and addresses under which clients reach this API; may be repeated
+    /// Additional name or IP address for the API server's certificate; may be repeated
     #[arg(long, value_name = "NAME|IP", value_delimiter = ',')]
     pub(crate) tls_san: Vec<String>,
-    /// Run no pods here
+    /// Run the control plane only, without a node
     #[arg(long)]
     pub(crate) no_agent: bool,
     #[command(flatten)]
@@ -213,19 +216,18 @@ pub(crate) struct ServerArgs {
 Examples:
   A node:
     euston agent --name w1 --data-dir /var/lib/euston --server https://10.0.0.1:6443 --token TOKEN
-  A thousand nodes that run nothing, as the administrator whom KUBECONFIG names:
+  A thousand simulated nodes, with an administrator's KUBECONFIG:
     euston agent --hollow 1000")]
 pub(crate) struct AgentArgs {
     #[command(flatten)]
     pub(crate) config: ConfigFile,
-    /// The node's name; otherwise the machine's host name
+    /// Node name [default: the host name]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Where everything is kept. A node that was started before comes back from there, and --token is
-    /// then not needed
+    /// Data directory. Once it is initialised, --token is not needed
     #[arg(long, value_name = "DIR", default_value = "euston-data")]
     pub(crate) data_dir: PathBuf,
-    /// The servers; one is enough to join, further ones are used when it is down
+    /// Server URLs. One is enough to join; the others are used for failover
     #[arg(
         long,
         value_name = "URL[,URL]",
@@ -233,18 +235,18 @@ pub(crate) struct AgentArgs {
         required_unless_present = "hollow"
     )]
     pub(crate) server: Vec<String>,
-    /// A token, or the name of a file with one; see `euston token create`
+    /// Join token, or the path of a file that contains it; see `euston token create`
     #[arg(long, env = "EUSTON_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
-    /// Pretend so many nodes, NAME-0 and so on, that run nothing and say that they do: to find out what servers a
-    /// large cluster needs. Takes an administrator's kubeconfig and no token
+    /// Simulate N nodes that report pods as running without running them, to load-test the control plane. Requires an
+    /// administrator's kubeconfig instead of a token
     #[arg(long, value_name = "N", conflicts_with = "server",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(HollowNodes::MAX)))]
     pub(crate) hollow: Option<u32>,
-    /// The address on which other machines reach this one; otherwise the one it uses for the world
+    /// IP address to advertise [default: source address of the default route]
     #[arg(long, value_name = "IP")]
     pub(crate) address: Option<IpAddr>,
-    /// Port of the node's own API (logs, traffic between nodes)
+    /// Port of the node API (logs, traffic between nodes)
     #[arg(long, default_value_t = 10250, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) agent_port: u16,
     #[command(flatten)]
@@ -260,36 +262,37 @@ pub(crate) struct AgentArgs {
 pub(crate) enum TokenRole {
     /// Join as a node
     Agent,
-    /// Join as a server, which can do everything
+    /// Join as a server, with full access to the cluster
     Server,
 }
 
 #[derive(Subcommand, Debug, Clone)]
 pub(crate) enum TokenCommand {
-    /// Make a token and print it; it is not shown again
+    /// Create a join token and print it. It cannot be shown again
     Create {
-        /// What it lets its holder do
+        /// Role of the machines that join with it
         #[arg(long, value_enum, default_value_t = TokenRole::Agent)]
         role: TokenRole,
-        /// How long it can be used, as in 1h or 7d; otherwise for ever
+        /// Time until it expires, as in 1h or 7d [default: no expiry]
         #[arg(long, value_name = "DURATION", value_parser = duration)]
         ttl: Option<Duration>,
-        /// What it is for
+        /// Description, shown by `euston token list`
         #[arg(long, default_value = "")]
         description: String,
     },
     /// List tokens, without their secrets
     List,
-    /// Delete a token; who joined with it stays
+    /// Delete a join token. Nodes that have already joined are not affected
     Delete {
-        /// As listed
+        /// Token ID, as shown by `euston token list`
         id: String,
     },
 }
 
 /// `90s`, `15m`, `1h`, `7d`
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is no duration: write a number and s, m, h or d, as in 1h");
+    let wrong =
+        || format!("invalid duration {text:?}: expected a number and s, m, h or d, as in 1h");
     let (number, seconds) = [("s", 1), ("m", 60), ("h", 3600), ("d", 86_400)]
         .into_iter()
         .find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, seconds)))
@@ -327,20 +330,20 @@ pub(crate) enum ImageCommand {
     Push {
         /// Wasm binary, spin.toml or its directory
         file: PathBuf,
-        /// What manifests will call it
+        /// Image reference to push to
         #[arg(value_name = "NAME:TAG")]
         name: String,
     },
-    /// List what was pushed
+    /// List the images
     List,
-    /// Show what an image is and what it can do: its world, imports and exports, sizes and digest
+    /// Show an image's type, capabilities, imports, exports, size and digest
     Inspect {
-        /// NAME:TAG or NAME@DIGEST, with a host for an image of another registry (read with what
-        /// `docker login` has stored); or a .wasm file or a Spin project
+        /// NAME:TAG or NAME@DIGEST, with a host for an external registry (uses the credentials of `docker login`); or a
+        /// .wasm file or a Spin project
         #[arg(value_name = "NAME:TAG|FILE")]
         name: String,
     },
-    /// Delete a tag, and its content when nothing else needs it
+    /// Delete a tag, and its blobs if no other image refers to them
     Delete {
         /// NAME:TAG or NAME@DIGEST
         #[arg(value_name = "NAME:TAG")]
@@ -350,8 +353,7 @@ pub(crate) enum ImageCommand {
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct KubeconfigArgs {
-    /// The folder that a server, or `euston dev --data-dir`, keeps its data in; otherwise that of the
-    /// one `euston dev` that runs
+    /// Data directory of a server or of `euston dev` [default: that of the running `euston dev`]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
 }
@@ -370,7 +372,7 @@ pub(crate) struct KvArgs {
 
 #[derive(Subcommand, Debug, Clone)]
 pub(crate) enum KvCommand {
-    /// Print the value of a key as it is
+    /// Print the raw value of a key
     Get {
         /// The key
         key: String,
@@ -379,12 +381,12 @@ pub(crate) enum KvCommand {
     Put {
         /// The key
         key: String,
-        /// The value; otherwise it is read from stdin
+        /// The value [default: read from stdin]
         value: Option<String>,
     },
     /// List keys; `kubectl get buckets` lists buckets
     List {
-        /// What they begin with
+        /// Key prefix
         #[arg(default_value = "")]
         prefix: String,
     },
@@ -398,7 +400,7 @@ pub(crate) enum KvCommand {
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct VersionArgs {
-    /// Do not ask a cluster for its version
+    /// Print only the client version
     #[arg(long)]
     pub(crate) client: bool,
 }

@@ -56,7 +56,7 @@ pub(crate) fn choose(around: Surroundings) -> anyhow::Result<Source> {
     }
     match around.sessions.as_slice() {
         [] => bail!(
-            "there is no cluster to talk to: --kubeconfig and KUBECONFIG are not set, there is no \
+            "no cluster found: --kubeconfig and KUBECONFIG are not set, there is no \
              ~/.kube/config, and no `euston dev` runs; start one with `euston dev`"
         ),
         [one] => Ok(Source::File(one.kubeconfig.clone())),
@@ -66,7 +66,7 @@ pub(crate) fn choose(around: Surroundings) -> anyhow::Result<Source> {
                 .map(|s| format!("  --kubeconfig {}", s.kubeconfig.display()))
                 .collect();
             bail!(
-                "several `euston dev` run; say which one is meant:\n{}",
+                "several `euston dev` clusters are running; select one:\n{}",
                 files.join("\n")
             )
         }
@@ -105,7 +105,7 @@ pub(crate) async fn ca_of_servers(client: &Client, url: &str) -> anyhow::Result<
     let request = http::Request::get(euston_join::CA_PATH).body(Vec::new())?;
     match client.request_text(request).await {
         Err(kube::Error::Api(status)) if status.code == 404 => bail!(
-            "{url} is no cluster of `euston server`, and only these have members, join tokens and snapshots"
+            "{url} was not started with `euston server`, so it has no members, join tokens or snapshots"
         ),
         answer => answer.with_context(|| format!("cannot read the CA of {url}")),
     }

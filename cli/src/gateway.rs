@@ -8,19 +8,17 @@ use euston_agent::{AgentConfig, PortWish};
 /// The ports of a node that are for the world outside.
 #[derive(Args, Debug, Clone)]
 pub(crate) struct GatewayArgs {
-    /// Port on each node's own address that serves Ingresses, or `off`. Unless given: 80 if this process may have it,
-    /// else the first free one from 8080 on
+    /// HTTP port for Ingresses on each node's address, or `off` [default: 80 if permitted, else the first free port
+    /// from 8080]
     #[arg(long, value_name = "PORT", value_parser = wish)]
     pub(crate) ingress_http: Option<PortWish>,
-    /// The same with TLS, or `off`. Unless given: 443, else the first free one from 8443 on
+    /// HTTPS port for Ingresses, or `off` [default: 443 if permitted, else the first free port from 8443]
     #[arg(long, value_name = "PORT", value_parser = wish)]
     pub(crate) ingress_https: Option<PortWish>,
-    /// Another address of this machine, such as its IPv6 one, at which node ports, Ingresses and names are served too;
-    /// may be given several times
+    /// Additional local address, such as an IPv6 one, for node ports, Ingresses and DNS; may be repeated
     #[arg(long, value_name = "IP")]
     pub(crate) also_at: Vec<IpAddr>,
-    /// Port on each node's own address that answers DNS questions about the cluster's names, for programs that are no
-    /// pods. None unless given
+    /// Port on each node's address that serves the cluster's DNS names to clients outside the cluster [default: off]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) dns_port: Option<u16>,
 }

@@ -72,7 +72,7 @@ pub(crate) async fn run(count: u32, args: AgentArgs, global: &Global) -> anyhow:
     tokio::select! {
         () = nodes.stop(STOP) => Ok(()),
         () = signals.next() => bail!(
-            "stopped at once, at the second signal; delete the nodes that are left with: kubectl delete nodes -l {HOLLOW_TAINT}"
+            "forced exit on a second signal; delete the remaining nodes with: kubectl delete nodes -l {HOLLOW_TAINT}"
         ),
     }
 }

@@ -86,7 +86,7 @@ pub(crate) fn print(args: &KubeconfigArgs, global: &Global) -> anyhow::Result<()
             };
             match choose(around)? {
                 Source::File(file) => file,
-                Source::Environment => bail!("the environment was not asked"),
+                Source::Environment => bail!("no kubeconfig file found"),
             }
         }
     };

@@ -73,8 +73,8 @@ pub(crate) async fn run(options: KvArgs, global: &Global) -> anyhow::Result<()> 
                 let query = [("prefix", &*prefix), ("after", &*after)];
                 let page = bucket.send(Method::GET, &query, Vec::new()).await;
                 let page = page.with_context(|| bucket.attempt("list", &prefix))?;
-                let page: Page = serde_json::from_slice(&page)
-                    .context("the cluster's answer is no list of keys")?;
+                let page: Page =
+                    serde_json::from_slice(&page).context("the response is not a list of keys")?;
                 after = page.keys.last().cloned().unwrap_or_default();
                 match format {
                     Format::Json => all.extend(page.keys),
@@ -147,7 +147,7 @@ impl Bucket {
             .method(method)
             .uri(format!("{path}?{query}"));
         let request = request.body(Body::from(body));
-        let request = request.context("this is no name of a namespace or bucket")?;
+        let request = request.context("invalid namespace or bucket name")?;
         let response = self.client.send(request).await?;
         let status = response.status();
         let body = response.into_body().collect().await?.to_bytes();

@@ -45,7 +45,7 @@ pub(crate) fn address(given: Option<IpAddr>) -> anyhow::Result<IpAddr> {
     let address = match given {
         Some(given) => given,
         None => outward().context(
-            "cannot find out this machine's address; give it with --address (127.0.0.1 for a cluster on one machine)",
+            "cannot detect this machine's address; set --address (127.0.0.1 for a cluster on one machine)",
         )?,
     };
     if address.is_unspecified() || address.is_multicast() {

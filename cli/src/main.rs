@@ -15,6 +15,7 @@ mod kubeconfig;
 mod kv;
 mod logging;
 mod machine;
+mod manual;
 mod member;
 mod node;
 mod node_images;
@@ -75,7 +76,7 @@ fn main() -> ExitCode {
     {
         Ok(runtime) => runtime,
         Err(e) => {
-            eprintln!("error: cannot start the threads that everything runs on: {e}");
+            eprintln!("error: cannot start the async runtime: {e}");
             return ExitCode::FAILURE;
         }
     };
@@ -120,6 +121,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Kubeconfig(options) => kubeconfig::print(&options, &global),
         Command::Kv(options) => kv::run(options, &global).await,
         Command::Version(options) => version::run(&options, &global).await,
+        Command::Manual { man } => manual::run(Cli::command(), man.as_deref()),
         Command::Completion { shell } => {
             clap_complete::generate(shell, &mut Cli::command(), "euston", &mut std::io::stdout());
             Ok(())

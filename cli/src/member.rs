@@ -13,17 +13,17 @@ use crate::{cluster, output};
 pub(crate) enum MemberCommand {
     /// List the servers with their health, lag and version; works without quorum
     List,
-    /// Give a server its vote at once; otherwise it gets it by itself when it has caught up
+    /// Promote a learner to a voting member now. Learners are promoted automatically once they have caught up
     Promote {
         /// Name or id
         member: String,
     },
-    /// Remove a server for good, for example one whose machine is lost
+    /// Remove a server permanently, for example one whose machine is lost
     Remove {
         /// Name or id
         member: String,
     },
-    /// Make a server the leader
+    /// Transfer leadership to a server
     Lead {
         /// Name or id
         member: String,

@@ -10,11 +10,11 @@ const DISK_MIN: i64 = 64 << 20;
 
 #[derive(Args, Debug, Clone, Default)]
 pub(crate) struct NodeImages {
-    /// Disk that a node gives to images and their compiled code, as in 20Gi; otherwise a tenth of its
-    /// disk. When they take more, those that no pod uses are removed
+    /// Disk space for a node's images and compiled code, as in 20Gi. Unused images are removed above it [default: 10%
+    /// of the disk]
     #[arg(long, value_name = "SIZE", value_parser = disk)]
     pub(crate) image_disk: Option<u64>,
-    /// Pull from this registry without TLS, as from those on this machine; may be repeated
+    /// Pull from this registry without TLS, as is the default for loopback addresses; may be repeated
     #[arg(long, value_name = "HOST[:PORT]", value_parser = registry)]
     pub(crate) insecure_registry: Vec<String>,
     /// Try this mirror before the registry, as in docker.io=https://mirror.example.com; `*` is every registry; may
@@ -45,11 +45,11 @@ fn authority(path: &str) -> Result<RegistryCa, String> {
 
 fn disk(text: &str) -> Result<u64, String> {
     let bytes = Quantity::parse(text)
-        .map_err(|_| format!("{text:?} is no size: write it as in 20Gi or 500Mi"))?
+        .map_err(|_| format!("invalid size {text:?}: expected a quantity, as in 20Gi or 500Mi"))?
         .value();
     match u64::try_from(bytes) {
         Ok(size) if bytes >= DISK_MIN => Ok(size),
-        _ => Err(format!("{text} is too little: at least 64Mi are needed")),
+        _ => Err(format!("{text} is too small: expected at least 64Mi")),
     }
 }
 
@@ -61,7 +61,7 @@ fn registry(text: &str) -> Result<String, String> {
             ..
         }) if name == "x" => Ok(host),
         _ => Err(format!(
-            "{text:?} is no registry: HOST[:PORT] is expected, as in registry.example.com:5000"
+            "invalid registry {text:?}: expected HOST[:PORT], as in registry.example.com:5000"
         )),
     }
 }

@@ -17,15 +17,14 @@ pub(crate) struct PodArgs {
     /// permission to create pods then has this process's access to files
     #[arg(long)]
     pub(crate) allow_host_path: bool,
-    /// The least that a node must have left; below it pods are evicted. Written as for the kubelet:
-    /// memory.available<100Mi,nodefs.available<10%. Empty: never
+    /// Eviction thresholds in the kubelet's syntax, as in memory.available<100Mi,nodefs.available<10%. An empty value
+    /// disables eviction
     #[arg(long, value_name = "SIGNAL<AMOUNT,...")]
     pub(crate) eviction_hard: Option<EvictionThresholds>,
-    /// When this command is stopped, end the node's pods for good and give them this long, as for a
-    /// machine that is switched off. Otherwise they run again when it is started again
+    /// On shutdown, terminate the node's pods permanently with this grace period [default: pods restart with the node]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) shutdown_grace_period: Option<Duration>,
-    /// The part of that time that is kept for critical pods, which end last
+    /// Part of the shutdown grace period reserved for critical pods, which terminate last
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "shutdown_grace_period")]
     pub(crate) shutdown_grace_period_critical_pods: Option<Duration>,
 }

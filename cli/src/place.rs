@@ -123,7 +123,7 @@ impl Place {
             && let Err(e) = temporary.close()
         {
             tracing::warn!(
-                "cannot remove the temporary folder {}: {e}",
+                "cannot remove the temporary directory {}: {e}",
                 self.path.display()
             );
         }

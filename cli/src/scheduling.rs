@@ -9,8 +9,8 @@ use euston_scheduler::Profile;
 /// How pods are placed.
 #[derive(Args, Debug, Clone, Default)]
 pub(crate) struct SchedulingArgs {
-    /// Schedulers that pods can ask for by spec.schedulerName: a KubeSchedulerConfiguration, in YAML. Give all servers
-    /// the same
+    /// KubeSchedulerConfiguration (YAML) with the profiles that spec.schedulerName selects. Use the same file on every
+    /// server
     #[arg(long, value_name = "FILE")]
     pub(crate) scheduler_config: Option<PathBuf>,
 }

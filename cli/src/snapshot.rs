@@ -20,28 +20,28 @@ use crate::{cluster, machine, output};
 
 #[derive(Subcommand, Debug, Clone)]
 pub(crate) enum SnapshotCommand {
-    /// Save everything that the cluster's store holds into a file
+    /// Save a snapshot of the cluster's store to a file
     Save {
         /// The new file
         file: PathBuf,
     },
-    /// Check a file and say what is in it
+    /// Verify a snapshot and print its revision, size and members
     Status {
         /// A file from `euston snapshot save`
         file: PathBuf,
     },
-    /// Begin a new cluster of one server from a file, in an empty data directory
+    /// Restore a snapshot into an empty data directory, as a new single-server cluster
     Restore {
         /// A file from `euston snapshot save`
         file: PathBuf,
         /// The new server's name
         #[arg(long)]
         name: String,
-        /// The new server's data directory; its `pki` may be there already, nothing else
+        /// The new server's data directory; it must be empty apart from `pki`
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
     },
-    /// Make the one server that is left of a cluster a new cluster, with all it has; it must not run
+    /// Recover from quorum loss by creating a single-member cluster from this server's data. Stop the server first
     ForceNew {
         /// The server's data directory
         #[arg(long, value_name = "DIR")]
@@ -104,7 +104,7 @@ async fn save(file: &Path, global: &Global) -> anyhow::Result<()> {
     loop {
         let frame = tokio::time::timeout(STALLED, body.frame())
             .await
-            .with_context(|| format!("{}: nothing came for {STALLED:?}", attempt()))?;
+            .with_context(|| format!("{}: no data received for {STALLED:?}", attempt()))?;
         let Some(frame) = frame else { break };
         if let Ok(data) = frame.with_context(attempt)?.into_data() {
             progress.inc(data.len() as u64);
@@ -178,10 +178,10 @@ fn show(file: &Path, found: &SnapshotStatus, format: Format) -> anyhow::Result<(
                 SnapshotFormat::Own(_) => {
                     format!("{:x} of {}", found.cluster_id, members.join(", "))
                 }
-                SnapshotFormat::Etcd => "not said, as the file is in etcd's format".to_owned(),
+                SnapshotFormat::Etcd => "not recorded in etcd's format".to_owned(),
             };
             output::text(&format!(
-                "{}: whole, {}\n  revision  {}, history since {}\n  keys      {}\n  cluster   {cluster}\n  hash      {hash}\n",
+                "{}: verified, {}\n  revision  {}, history since {}\n  keys      {}\n  cluster   {cluster}\n  hash      {hash}\n",
                 file.display(),
                 output::size(found.bytes),
                 found.revision,
@@ -226,12 +226,7 @@ async fn force_new(data_dir: &Path, format: Format) -> anyhow::Result<()> {
     };
     let group = tokio::task::spawn_blocking(move || raft_store::force_new_group(&store))
         .await?
-        .with_context(|| {
-            format!(
-                "cannot make a new cluster of what is in {}",
-                data_dir.display()
-            )
-        })?;
+        .with_context(|| format!("cannot create a new cluster from {}", data_dir.display()))?;
     let name = group.members.first().map(|m| m.name.clone());
     let command = if alone { "store" } else { "server" };
     begun(command, &name.unwrap_or_default(), data_dir, &group, format)

@@ -53,6 +53,6 @@ async fn ask(global: &Global) -> Result<(String, String), String> {
     match tokio::time::timeout(PATIENCE, ask).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(e)) => Err(output::sentence(&e)),
-        Err(_) => Err(format!("it did not answer within {PATIENCE:?}")),
+        Err(_) => Err(format!("it did not respond within {PATIENCE:?}")),
     }
 }

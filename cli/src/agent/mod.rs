@@ -54,7 +54,7 @@ pub(crate) async fn run(args: AgentArgs, format: Format) -> anyhow::Result<()> {
     };
     tokio::select! {
         () = Box::pin(stop) => {}
-        () = signals.next() => bail!("stopped at once, at the second signal; its pods were cut off"),
+        () = signals.next() => bail!("forced exit on a second signal; pods were not drained"),
     }
     shown
 }

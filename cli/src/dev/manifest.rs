@@ -64,7 +64,7 @@ fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
         }
     }
     if found.is_empty() {
-        bail!("there is no .yaml, .yml or .json file in the folder {shown}");
+        bail!("there is no .yaml, .yml or .json file in the directory {shown}");
     }
     found.sort();
     Ok(found)
@@ -93,7 +93,7 @@ fn parse(text: &str, file: &str) -> anyhow::Result<Vec<Document>> {
                 bail!("{place} is not a Kubernetes object: apiVersion and kind are needed");
             }
             if object.metadata.name.is_none() {
-                bail!("{place} has no metadata.name, so that it could not be found again");
+                bail!("{place} has no metadata.name, which applying requires");
             }
             documents.push(Document {
                 object,

@@ -46,7 +46,7 @@ pub(crate) async fn run(args: DevArgs, format: Format) -> anyhow::Result<()> {
     }
     tokio::select! {
         () = Box::pin(cluster.stop(parts)) => {}
-        () = signals.next() => bail!("stopped at once, at the second signal; unfinished work is lost, not damaged"),
+        () = signals.next() => bail!("forced exit on a second signal; unfinished requests are lost, stored data is intact"),
     }
     outcome
 }
@@ -123,7 +123,7 @@ fn record(cluster: &Cluster) -> Option<sessions::Recorded> {
         Ok(recorded) => Some(recorded),
         Err(e) => {
             tracing::warn!(
-                "other commands will not find this cluster by themselves, set KUBECONFIG for them: {}",
+                "other commands cannot discover this cluster; set KUBECONFIG: {}",
                 output::sentence(&e)
             );
             None

@@ -60,7 +60,7 @@ impl RolledOut {
         }
         let problems: String = self.problems.iter().map(|p| format!("  {p}\n")).collect();
         format!(
-            "Not available after {:.0} s: {}\n{problems}The cluster goes on trying; see `kubectl get pods` and `kubectl describe`.\n",
+            "Not available after {:.0} s: {}\n{problems}The cluster keeps retrying; see `kubectl get pods` and `kubectl describe`.\n",
             took.as_secs_f64(),
             states.join(", ")
         )

@@ -184,7 +184,7 @@ mod tests {
             "Size:      37 B\n",
             "Runnable:  no\nIt cannot run:\n",
             "It can:\n  <none>\n",
-            "It also needs, and WASI does not have:\n  env.f\n",
+            "Imports outside WASI:\n  env.f\n",
             "Exports:\n  _start\n",
         ] {
             assert!(text.contains(expect), "{text}");

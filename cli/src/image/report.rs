@@ -181,10 +181,7 @@ impl Report {
             text.field("Kind", kind);
             text.field(
                 "World",
-                binary
-                    .world
-                    .as_deref()
-                    .unwrap_or("none that nodes run by itself"),
+                binary.world.as_deref().unwrap_or("none that nodes can run"),
             );
         }
         text.field("Size", &output::size(*size));
@@ -213,7 +210,7 @@ impl Report {
         }) = binary
         {
             text.section("It can", &needs.capabilities);
-            text.optional_section("It also needs, and WASI does not have", &needs.others);
+            text.optional_section("Imports outside WASI", &needs.others);
             text.section("Imports", &contents.imports);
             text.section("Exports", &contents.exports);
         }

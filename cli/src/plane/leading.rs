@@ -40,7 +40,10 @@ pub(crate) async fn run(
             // The sender lives as long as the store, of which this holds a handle.
             leads = leadership.wait_for(|now| now.here) => leads.context("the store is gone")?.term,
         };
-        tracing::info!(term, "this server leads: controllers and scheduler start");
+        tracing::info!(
+            term,
+            "became the leader; starting the controllers and the scheduler"
+        );
         if let Some(desk) = &options.0.heartbeats {
             desk.lead();
         }
@@ -58,13 +61,13 @@ pub(crate) async fn run(
         }
         tracing::info!(
             term,
-            "this server leads no more: controllers and scheduler stop"
+            "lost leadership; stopping the controllers and the scheduler"
         );
         working.cancel();
         match tokio::time::timeout(HAND_OVER, work).await {
             Ok(ended) => ended?,
             Err(_) => tracing::warn!(
-                "controllers or scheduler did not end within {HAND_OVER:?} and are cut off"
+                "controllers or scheduler did not stop within {HAND_OVER:?} and were aborted"
             ),
         }
     }

@@ -175,7 +175,7 @@ pub(crate) async fn until_free(ports: &[SocketAddr]) {
         while is_taken(*port).await && Instant::now() < until {
             if !said {
                 tracing::warn!(
-                    "{port} is in use: waiting up to {PORTS_PATIENCE:?}, in case that is a process about to end"
+                    "{port} is in use: waiting up to {PORTS_PATIENCE:?}, in case its process is exiting"
                 );
                 said = true;
             }

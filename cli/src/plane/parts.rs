@@ -26,8 +26,8 @@ impl Parts {
         match self.tasks.join_next().await {
             Some(Ok((name, Err(e)))) => e.context(format!("the {name} failed")),
             Some(Ok((name, Ok(())))) => anyhow!("the {name} ended unexpectedly"),
-            Some(Err(e)) => anyhow!("a part of the cluster broke: {e}"),
-            None => anyhow!("no part of the cluster runs"),
+            Some(Err(e)) => anyhow!("a component failed: {e}"),
+            None => anyhow!("no component is running"),
         }
     }
 
@@ -35,7 +35,7 @@ impl Parts {
     pub(crate) async fn ended(&mut self, limit: std::time::Duration) {
         let ended = async { while self.tasks.join_next().await.is_some() {} };
         if tokio::time::timeout(limit, ended).await.is_err() {
-            tracing::warn!("a part of the cluster did not end within {limit:?} and is cut off");
+            tracing::warn!("a component did not stop within {limit:?} and was aborted");
             self.tasks.shutdown().await;
         }
     }

@@ -32,7 +32,7 @@ pub(crate) fn router(store: Store, source: Source) -> Router {
 }
 
 fn forbidden() -> Response {
-    let why = format!("only members of {MASTERS} may read everything that the cluster holds\n");
+    let why = format!("only members of {MASTERS} may read a snapshot\n");
     (StatusCode::FORBIDDEN, why).into_response()
 }
 

@@ -57,7 +57,7 @@ impl Member {
         peers.allow_for(&config);
         let network = PeerNetwork::listen(peers)
             .await
-            .context("cannot talk to other servers; choose another port with --peer-port")?;
+            .context("cannot listen for peers; choose another port with --peer-port")?;
         let store = Box::pin(Store::open_in_group(config, network.transport()))
             .await
             .with_context(|| format!("cannot open the store in {}", dir.display()))?;
@@ -86,7 +86,7 @@ impl Member {
                 .map(|member| format!("{} ({})", member.name, member.peer_urls.join(", ")))
                 .collect();
             tracing::warn!(
-                "waiting for a majority of servers to be up; the others are {}",
+                "waiting for quorum; the other servers are {}",
                 others.join(", ")
             );
         }
@@ -115,7 +115,7 @@ fn is_a_server(caller: &Caller<'_>) -> Result<(), String> {
             "the certificate of {:?} is not a server's",
             subject.common_name
         )),
-        None => Err("the certificate does not say who it is".to_owned()),
+        None => Err("the certificate has no identity".to_owned()),
     }
 }
 
@@ -136,7 +136,7 @@ pub(crate) async fn settle(
             Err(error @ (Error::Stopped { .. } | Error::MemberNotFound { .. })) => {
                 return Err(error).context("cannot become a member of the cluster");
             }
-            Err(error) => tracing::debug!(%error, "not a full member yet"),
+            Err(error) => tracing::debug!(%error, "still a learner"),
         }
         tokio::time::sleep(AGAIN).await;
     }

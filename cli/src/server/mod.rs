@@ -50,7 +50,7 @@ pub(crate) async fn run(args: ServerArgs, format: Format) -> anyhow::Result<()> 
     }
     tokio::select! {
         () = Box::pin(server.stop(parts)) => {}
-        () = signals.next() => bail!("stopped at once, at the second signal; unfinished work is lost, not damaged"),
+        () = signals.next() => bail!("forced exit on a second signal; unfinished requests are lost, stored data is intact"),
     }
     outcome
 }

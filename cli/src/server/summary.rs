@@ -94,7 +94,7 @@ fn text(summary: &Summary, server: &Server, ready: Duration) -> String {
     text += &format!("\n  export KUBECONFIG={}\n", summary.kubeconfig.display());
     if let (Some(servers), Some(agents)) = (&summary.server_token, &summary.agent_token) {
         text += &format!(
-            "\nOn other machines, with what these files hold:\n\n  \
+            "\nTo join other machines, use the tokens in these files:\n\n  \
              euston server --name NAME --join {api} --token \"$(cat {})\"\n  \
              euston agent --name NAME --server {api} --token \"$(cat {})\"\n",
             servers.display(),

@@ -108,7 +108,7 @@ fn tls(args: &StoreArgs) -> anyhow::Result<Option<MemberTls>> {
         (None, None, None) => return Ok(None),
         (Some(cert), Some(key), Some(ca)) => (cert, key, ca),
         _ => bail!(
-            "--cert, --key and --ca go together: members prove to each other who they are, so each needs a certificate and the CA that signed those of the others"
+            "--cert, --key and --ca go together: members authenticate each other with mutual TLS"
         ),
     };
     let identity = Identity {

@@ -52,7 +52,7 @@ const CONFLICT_RETRY: Duration = Duration::from_millis(100);
 pub(crate) fn unless_conflict(result: Result<Next, Error>) -> Result<Next, Error> {
     match result {
         Err(error) if error.api().is_some_and(errors::is_conflict) => {
-            tracing::debug!(%error, "planned on an outdated copy; planning anew");
+            tracing::debug!(%error, "the cached object was stale; reconciling again");
             Ok(Next::After(CONFLICT_RETRY))
         }
         result => result,

@@ -127,7 +127,7 @@ pub async fn run(
     while let Some(ended) = controllers.join_next().await {
         if let Err(failure) = ended {
             // The others go on: a cluster without one controller is better than one without any.
-            error!(%failure, "a controller ended unexpectedly; restart the server to get it back");
+            error!(%failure, "a controller ended unexpectedly; restart the server");
         }
     }
     Ok(())

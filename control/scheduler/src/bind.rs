@@ -58,7 +58,7 @@ pub(crate) async fn choose(
         Ok(Ok(Ok(seen))) => Outcome::Chosen(seen),
         // A claim or volume that is gone says nothing about the pod.
         Ok(Ok(Err(e))) => Outcome::Failed(e.to_string()),
-        Ok(Err(_)) => Outcome::Failed(format!("no answer within {TIMEOUT:?}")),
+        Ok(Err(_)) => Outcome::Failed(format!("no response within {TIMEOUT:?}")),
         Err(_) => Outcome::Failed("the client panicked".to_owned()),
     };
     Bound { pod, node, outcome }
@@ -108,7 +108,7 @@ pub(crate) async fn bind(client: Client, pod: Arc<PodInfo>, node: Arc<str>) -> B
     let outcome = match AssertUnwindSafe(posted).catch_unwind().await {
         Ok(Ok(Ok(()))) => Outcome::Bound,
         Ok(Ok(Err(e))) => judge(&e),
-        Ok(Err(_)) => Outcome::Failed(format!("no answer within {TIMEOUT:?}")),
+        Ok(Err(_)) => Outcome::Failed(format!("no response within {TIMEOUT:?}")),
         Err(_) => Outcome::Failed("the client panicked".to_owned()),
     };
     Bound { pod, node, outcome }

@@ -59,7 +59,7 @@ async fn patch_status(
     match tokio::time::timeout(TIMEOUT, write).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(e)) => Err(e.to_string()),
-        Err(_) => Err(format!("no answer within {TIMEOUT:?}")),
+        Err(_) => Err(format!("no response within {TIMEOUT:?}")),
     }
 }
 
@@ -78,7 +78,7 @@ async fn evict(client: Client, victim: Arc<PodInfo>) -> Result<(), String> {
         }]},
     });
     if let Err(error) = patch_status(&client, &victim.key, condition).await {
-        tracing::debug!(pod = %victim.key, %error, "cannot write that the pod is preempted");
+        tracing::debug!(pod = %victim.key, %error, "cannot mark the pod as preempted");
     }
     let pods: Api<Pod> = Api::namespaced(client, &victim.key.namespace);
     let only_it = DeleteParams {
@@ -95,7 +95,7 @@ async fn evict(client: Client, victim: Arc<PodInfo>) -> Result<(), String> {
         Ok(Err(e)) if errors::is_not_found(&e) || errors::is_conflict(&e) => Ok(()),
         Ok(Err(e)) => Err(format!("delete pod {}: {e}", victim.key)),
         Err(_) => Err(format!(
-            "delete pod {}: no answer within {TIMEOUT:?}",
+            "delete pod {}: no response within {TIMEOUT:?}",
             victim.key
         )),
     }

@@ -141,7 +141,10 @@ impl Profile {
             ..Self::default()
         };
         if profile.name.is_empty() {
-            errors.required(path.child("schedulerName"), "pods ask for it by this name");
+            errors.required(
+                path.child("schedulerName"),
+                "pods select a profile by this name",
+            );
         }
         let known = known_scores();
         let known: Vec<&str> = known.iter().map(String::as_str).collect();

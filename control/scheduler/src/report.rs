@@ -48,10 +48,10 @@ pub(crate) async fn write_condition(client: Client, pod: &PodInfo, message: Stri
     match tokio::time::timeout(TIMEOUT, write).await {
         Ok(Ok(_)) => {}
         Ok(Err(e)) => {
-            tracing::debug!(pod = %pod.key, error = %e, "cannot write that the pod is unschedulable");
+            tracing::debug!(pod = %pod.key, error = %e, "cannot mark the pod as unschedulable");
         }
         Err(_) => {
-            tracing::debug!(pod = %pod.key, "no answer to writing that the pod is unschedulable");
+            tracing::debug!(pod = %pod.key, "timed out marking the pod as unschedulable");
         }
     }
 }

@@ -71,7 +71,7 @@ impl Default for Options {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The watch of a kind ended.
-    #[error("the scheduler stops: it can no longer follow {0}")]
+    #[error("the scheduler stops: its watch of {0} has ended")]
     Lost(&'static str),
 }
 
@@ -320,7 +320,7 @@ impl Driver {
         let Some(why) = done.failed else {
             return;
         };
-        tracing::warn!(pod = %done.pod, %why, "cannot make room for a pod by evicting others; it is tried again");
+        tracing::warn!(pod = %done.pod, %why, "preemption failed; retrying");
         self.cache.release(&done.pod);
         self.queue.happened(Events::POD_GONE, Instant::now());
     }

@@ -240,7 +240,7 @@ fn validate_constraint(constraint: &TopologySpreadConstraint, path: &Path, error
         errors.not_supported(path.child("whenUnsatisfiable"), when, &supported);
     }
     if constraint.label_selector.is_some() {
-        let rule = "which pods are counted follows from each pod";
+        let rule = "the selector is derived from each pod";
         errors.forbidden(path.child("labelSelector"), rule);
     }
 }

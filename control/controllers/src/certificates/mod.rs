@@ -196,7 +196,7 @@ impl Certificates {
         let answer = Api::<SubjectAccessReview>::all(self.shared.client.clone())
             .create(&PostParams::default(), &review)
             .await
-            .attempting(|| "ask who may have a node's certificate".to_owned())?;
+            .attempting(|| "authorize a node's certificate request".to_owned())?;
         Ok(answer.status.is_some_and(|status| status.allowed))
     }
 }

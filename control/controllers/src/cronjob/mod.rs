@@ -145,8 +145,7 @@ impl Controller {
                 Err(error) if errors::is_namespace_terminating(&error) => return Ok(()),
                 Err(error) if errors::is_already_exists(&error) => {
                     let there = self.jobs(key).get_metadata_opt(name).await;
-                    let there =
-                        there.attempting(|| format!("read Job {name}, which is there already"))?;
+                    let there = there.attempting(|| format!("read the existing Job {name}"))?;
                     let uid = cron.metadata.uid.as_deref().unwrap_or_default();
                     if there.is_none_or(|there| owners::is_controlled_by(&there.metadata, uid)) {
                         // The cache is about to tell.

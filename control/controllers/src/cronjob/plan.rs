@@ -159,7 +159,7 @@ fn decide(
 ) {
     let Some(next) = schedule.next(now, zone) else {
         let message = format!(
-            "invalid schedule: {} : it names no moment",
+            "invalid schedule: {} : it never matches",
             cron.spec.schedule
         );
         return plan

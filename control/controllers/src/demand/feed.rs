@@ -169,7 +169,7 @@ impl Feed {
                 tracing::debug!(
                     node,
                     error,
-                    "a node's requests cannot be read; it is asked again"
+                    "cannot read a node's request metrics; retrying"
                 );
             }
             self.nodes.lock().remove(&node);

@@ -334,7 +334,7 @@ impl Controller {
                     Err(error) if errors::is_not_found(&error) => continue,
                     written => written
                         .map(drop)
-                        .attempting(|| format!("have the requests for Service {name} counted"))?,
+                        .attempting(|| format!("enable request counting for Service {name}"))?,
                 }
             }
             if marks.is_some() {

@@ -72,14 +72,14 @@ impl Wish {
             None => Ok(Duration::ZERO),
             Some(text) => read(text)
                 .filter(|time| *time <= IDLE_MAX)
-                .ok_or_else(|| format!("{name}: {text:?} is no time from 0s to 1h")),
+                .ok_or_else(|| format!("{name}: {text:?} is not a duration from 0s to 1h")),
         };
         let percentage = |name: &str, usual: f64, least: f64, most: f64| match text(name) {
             None => Ok(usual / 100.0),
             Some(text) => match text.parse::<f64>() {
                 Ok(number) if (least..=most).contains(&number) => Ok(number / 100.0),
                 _ => Err(format!(
-                    "{name}: {text:?} is no number from {least} to {most}"
+                    "{name}: {text:?} is not a number from {least} to {most}"
                 )),
             },
         };
@@ -95,13 +95,17 @@ impl Wish {
         let idle = read(idle)
             .filter(|idle| (IDLE_MIN..=IDLE_MAX).contains(idle))
             .ok_or_else(|| {
-                format!("{SCALE_TO_ZERO}: {idle:?} is no time from 2s to 1h; write 60s or 5m")
+                format!(
+                    "{SCALE_TO_ZERO}: {idle:?} is not a duration from 2s to 1h, such as 60s or 5m"
+                )
             })?;
         let number = |name: &str, least: u32| match text(name) {
             None => Ok(None),
             Some(text) => match text.parse::<u32>() {
                 Ok(number) if number >= least => Ok(Some(number)),
-                _ => Err(format!("{name}: {text:?} is no number from {least} on")),
+                _ => Err(format!(
+                    "{name}: {text:?} is not a number of at least {least}"
+                )),
             },
         };
         Ok(Some(Self {
@@ -178,11 +182,14 @@ mod tests {
             json!({(SCALE_TO_ZERO): "60s", (METRIC): "memory"}),
             Err("neither concurrency nor rps"),
         );
-        check(json!({(SCALE_TO_ZERO): "true"}), Err("\"true\" is no time"));
+        check(
+            json!({(SCALE_TO_ZERO): "true"}),
+            Err("\"true\" is not a duration"),
+        );
         check(json!({(SCALE_TO_ZERO): "1s"}), Err("from 2s to 1h"));
         check(
             json!({(SCALE_TO_ZERO): "60s", (REPLICAS_MAX): "0"}),
-            Err("replicas-max: \"0\" is no number"),
+            Err("replicas-max: \"0\" is not a number"),
         );
     }
 }

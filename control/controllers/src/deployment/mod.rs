@@ -214,7 +214,7 @@ impl Controller {
             wanted = api
                 .patch_status(&key.name, &PatchParams::default(), &Patch::Merge(patch))
                 .await
-                .attempting(|| format!("note the revision on Deployment {key}"))?;
+                .attempting(|| format!("record the revision of Deployment {key}"))?;
         }
         if deployment
             .status
@@ -287,7 +287,7 @@ impl Controller {
                     .await
                     .attempting(|| format!("count a hash collision of Deployment {key}"))?;
                 Err(Error::NotYet(format!(
-                    "ReplicaSet {}/{name} belongs to something else; another name is tried",
+                    "ReplicaSet {}/{name} has another owner; retrying with another name",
                     key.namespace
                 )))
             }
@@ -344,7 +344,7 @@ impl Controller {
             .replace_status(&key.name, &PostParams::default(), &wanted)
             .await
         {
-            tracing::debug!(deployment = %key, %error, "cannot note the failure on the deployment");
+            tracing::debug!(deployment = %key, %error, "cannot record the failure in the Deployment's status");
         }
     }
 }

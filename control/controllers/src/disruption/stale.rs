@@ -75,7 +75,7 @@ impl Reconcile for Controller {
             .patch_status(&key.name, &PatchParams::default(), &Patch::Strategic(patch))
             .await;
         unless_gone(patched)
-            .attempting(|| format!("note on pod {key} that it was not disrupted"))?;
+            .attempting(|| format!("clear the DisruptionTarget condition of pod {key}"))?;
         Ok(Next::Done)
     }
 }

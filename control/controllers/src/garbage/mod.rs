@@ -153,7 +153,7 @@ impl Collector {
             }
         }
         Err(Error::NotYet(format!(
-            "{} keeps changing while it is judged",
+            "{} keeps changing during garbage collection",
             node.describe()
         )))
     }
@@ -256,7 +256,7 @@ impl Collector {
             ..owner.clone()
         });
         let patch = json!({"ownerReferences": free.collect::<Vec<_>>()});
-        self.patch_metadata(uid, node, patch, "break the circle of owners of")
+        self.patch_metadata(uid, node, patch, "break the ownership cycle of")
             .await
     }
 

@@ -89,7 +89,7 @@ async fn follow(
             .is_err()
         {
             warn!(
-                "a kind could not be listed within 30 s; garbage collection goes on without waiting for it"
+                "a kind could not be listed within 30 s; garbage collection continues without it"
             );
         }
     }

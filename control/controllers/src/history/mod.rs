@@ -109,7 +109,7 @@ impl History {
         let counted = owner.with_collision_count(count.saturating_add(1));
         write_status(&self.client, &counted).await?;
         Err(Error::NotYet(format!(
-            "another template has the name of a revision of {} {key}; another name is tried",
+            "hash collision on a revision of {} {key}; retrying with another name",
             O::kind(&())
         )))
     }
@@ -147,7 +147,7 @@ impl History {
                     Err(error) if errors::is_already_exists(&error) => {
                         let Some(there) = api.get_opt(&name).await.attempting(attempt)? else {
                             return Err(Error::NotYet(format!(
-                                "ControllerRevision {}/{name} just went; it is made again",
+                                "ControllerRevision {}/{name} was deleted; recreating it",
                                 key.namespace
                             )));
                         };

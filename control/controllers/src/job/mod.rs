@@ -398,7 +398,7 @@ impl Controller {
         let outcome = writes::all(counted, |pod| async move {
             let name = pod.metadata.name.as_deref().unwrap_or_default();
             let gone = let_go(api, &pod, None).await;
-            gone.attempting(|| format!("take the finalizer off pod {name}, which is counted"))
+            gone.attempting(|| format!("remove the finalizer of the counted pod {name}"))
         })
         .await;
         outcome.failed.into_iter().next().map_or(Ok(()), Err)

@@ -73,7 +73,7 @@ impl Reconcile for Orphans {
         }
         let pods: Api<Pod> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let gone = let_go(&pods, &pod, None).await;
-        gone.attempting(|| format!("take the finalizer off pod {key}, which has no Job"))?;
+        gone.attempting(|| format!("remove the finalizer of the orphaned pod {key}"))?;
         Ok(Next::Done)
     }
 }

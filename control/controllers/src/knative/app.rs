@@ -67,7 +67,7 @@ fn said<S: Spec>(
     object: Option<&Object<S>>,
     conditions: impl Fn(&S::Status) -> (i64, Verdict),
 ) -> Verdict {
-    let unseen = || Verdict::not_yet("OutOfDate", "it is being worked on");
+    let unseen = || Verdict::not_yet("OutOfDate", "reconciliation is in progress");
     let Some((object, status)) = object.and_then(|one| Some((one, one.status.as_ref()?))) else {
         return unseen();
     };

@@ -137,11 +137,11 @@ fn revision_fields() -> Value {
     json!({
         "containerConcurrency": {
             "type": "integer", "format": "int64", "minimum": 0, "maximum": 1000, "default": 0,
-            "description": "Requests that a pod may work on at a time; 0 for any number.",
+            "description": "Maximum concurrent requests per pod; 0 for no limit.",
         },
         "timeoutSeconds": {
             "type": "integer", "format": "int64", "minimum": 1, "maximum": 86_400, "default": 300,
-            "description": "How long an answer may take.",
+            "description": "Request timeout in seconds.",
         },
         "containers": {"type": "array", "minItems": 1, "items": container},
     })
@@ -150,7 +150,7 @@ fn revision_fields() -> Value {
 fn template() -> Value {
     json!({
         "type": "object",
-        "description": "What the next revision is made of.",
+        "description": "Template of the next revision.",
         "required": ["spec"],
         "properties": {
             "metadata": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
@@ -168,7 +168,7 @@ fn domain() -> Value {
     json!({
         "ref": {
             "type": "object", "required": ["kind", "name"],
-            "description": "The application that the domain leads to.",
+            "description": "The application that the domain routes to.",
             "properties": {
                 "apiVersion": text, "group": text, "kind": text, "name": text, "namespace": text, "address": text,
             },
@@ -222,7 +222,7 @@ fn traffic(of_service: bool) -> Value {
     let whole = json!([{"latestRevision": true, "percent": 100}]);
     let mut traffic = json!({
         "type": "array", "maxItems": 100,
-        "description": "Which revisions get how much of the requests.",
+        "description": "How traffic is split between revisions.",
         "x-kubernetes-validations": [{
             "rule": "size(self) == 0 || self.map(one, has(one.percent) ? one.percent : 0).sum() == 100",
             "message": "the percentages have to sum up to 100",

@@ -121,11 +121,11 @@ fn target(mapping: &DomainMapping) -> Result<ObjectKey, Verdict> {
             Ok(ObjectKey::new(own, &target.name))
         }
         _ if !is_here => {
-            let why = "a domain leads to applications of its own namespace";
+            let why = "a domain can route only to applications in its own namespace";
             Err(Verdict::no("ResolveFailed", why))
         }
         (kind, group) => {
-            let why = format!("a {kind} of the group {group:?} takes no requests");
+            let why = format!("a {kind} of the group {group:?} is not routable");
             Err(Verdict::no("ResolveFailed", why))
         }
     }

@@ -276,7 +276,7 @@ impl World {
             Kept::There(object) => Ok(Some(object)),
             Kept::Foreign => {
                 let message = format!(
-                    "{} {name:?} is there already and belongs to something else; delete it or choose another name",
+                    "{} {name:?} already exists and has another owner; delete it or choose another name",
                     K::kind(&())
                 );
                 self.recorder
@@ -348,7 +348,7 @@ impl Configurations {
         {
             // A revision never changes. Another template needs another name.
             return Ok(Err(format!(
-                "Revision {:?} is there already, with another specification",
+                "Revision {:?} already exists with a different spec",
                 key.name
             )));
         }

@@ -78,5 +78,5 @@ pub(super) async fn keep_pods(
     api.patch(&key.name, &PatchParams::default(), &Patch::Merge(patch))
         .await
         .map(drop)
-        .attempting(|| format!("say how many pods Deployment {key} keeps"))
+        .attempting(|| format!("set the minimum replicas of Deployment {key}"))
 }

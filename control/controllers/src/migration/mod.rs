@@ -94,7 +94,7 @@ impl Reconcile for Migrations {
                 definitions
                     .patch_status(&name, &params, &Patch::Merge(patch))
                     .await
-                    .attempting(|| format!("note in which version {name} are stored"))?;
+                    .attempting(|| format!("record the storage version of {name}"))?;
             }
         }
         self.say(&key.name, &phase, None).await
@@ -112,13 +112,15 @@ impl Migrations {
         let client = &self.shared.client;
         let served = client.list_api_group_resources(&kind.resource.api_version);
         let served = served.await;
-        let served = served.attempting(|| format!("ask how {name} are served"))?;
+        let served = served.attempting(|| format!("discover {name}"))?;
         let mut served = served.resources.into_iter();
         let served = served.find(|resource| resource.name == kind.resource.plural);
         if served.and_then(|resource| resource.storage_version_hash) == stored_as(definition) {
             return Ok(());
         }
-        let why = format!("{name} are not yet stored as their definition says");
+        let why = format!(
+            "{name} are not yet stored in their CustomResourceDefinition's storage version"
+        );
         Err(Error::NotYet(why))
     }
 
@@ -176,7 +178,7 @@ impl Migrations {
         );
         let api = Api::<StorageVersionMigration>::all(self.shared.client.clone());
         unless_gone(api.patch_status(name, &options, &patch).await)
-            .attempting(|| format!("note where StorageVersionMigration {name} is"))?;
+            .attempting(|| format!("record the progress of StorageVersionMigration {name}"))?;
         Ok(Next::Done)
     }
 }

@@ -165,7 +165,9 @@ async fn write_conditions(
     {
         Ok(_) => Ok(()),
         Err(error) if errors::is_not_found(&error) => Ok(()),
-        Err(error) => Err(error).attempting(|| format!("note on Namespace {name} what holds it")),
+        Err(error) => {
+            Err(error).attempting(|| format!("update the deletion conditions of Namespace {name}"))
+        }
     }
 }
 

@@ -119,7 +119,7 @@ impl Reconcile for Controller {
             // It is gone, or has changed.
             return Ok(Next::After(ASK_AGAIN));
         }
-        let message = format!("Removed: its node {node} is lost, and has certainly stopped it");
+        let message = format!("Removed: its node {node} is lost and its fencing lease has expired");
         self.recorder
             .event(&reference(&*pod), EventType::Warning, "NodeLost", message);
         Ok(Next::Done)

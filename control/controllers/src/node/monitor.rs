@@ -157,7 +157,7 @@ pub(crate) async fn listen(nodes: Informer<Node>, desk: Desk, queue: WorkQueue<O
             }
         }
         for node in judged.fallen {
-            tracing::warn!(%node, "a node is silent");
+            tracing::warn!(%node, "a node stopped sending heartbeats");
             queue.add(ObjectKey::new("", &node));
         }
     }
@@ -281,7 +281,7 @@ impl Controller {
                 "metadata": {"uid": pod.metadata.uid, "resourceVersion": pod.metadata.resource_version},
                 "status": {"conditions": [{
                     "type": pods::READY, "status": "False", "reason": "NodeNotReady",
-                    "message": "The node of this pod does not answer.", "lastTransitionTime": whole_seconds(now),
+                    "message": "The node of this pod does not respond.", "lastTransitionTime": whole_seconds(now),
                 }]},
             });
             match api.patch_status(name, &PatchParams::default(), &Patch::Strategic(patch)).await {
@@ -290,7 +290,7 @@ impl Controller {
                     Ok(())
                 }
                 Err(error) if errors::is_not_found(&error) => Ok(()),
-                Err(error) => Err(error).attempting(|| format!("mark pod {namespace}/{name} on silent Node {node} as not ready")),
+                Err(error) => Err(error).attempting(|| format!("mark pod {namespace}/{name} on unresponsive Node {node} as not ready")),
             }
         })
         .await;

@@ -181,8 +181,8 @@ impl Controller {
         let noted = api
             .patch_status(&key.name, &PatchParams::default(), &about)
             .await;
-        let noted =
-            unless_gone(noted).attempting(|| format!("note on pod {key} why it is evicted"))?;
+        let noted = unless_gone(noted)
+            .attempting(|| format!("set the DisruptionTarget condition of pod {key}"))?;
         if noted.is_none() {
             return Ok(Next::After(LOOK_AGAIN));
         }

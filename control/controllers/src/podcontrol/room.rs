@@ -54,7 +54,7 @@ impl Crowded {
         let failure = Failure {
             reason: "TooManyPendingPods",
             message: format!(
-                "{WAITING_MAX} pods wait for a node; more are created when some of them have one"
+                "{WAITING_MAX} pods are pending; more are created as they are scheduled"
             ),
         };
         if self.0.lock().insert(key.clone()) {

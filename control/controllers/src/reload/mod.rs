@@ -211,7 +211,7 @@ impl<W: Workload> Controller<W> {
         let api: Api<W> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         api.patch(&key.name, &PatchParams::default(), &Patch::Merge(patch))
             .await
-            .attempting(|| format!("note the configuration that {} {key} uses", W::kind(&())))?;
+            .attempting(|| format!("record the configuration that {} {key} uses", W::kind(&())))?;
         Ok(())
     }
 }

@@ -67,7 +67,7 @@ impl Reconcile for Controller {
         let params = DeleteParams::default().preconditions(preconditions);
         let api: Api<Secret> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         unless_gone(api.delete(&key.name, &params).await)
-            .attempting(|| format!("delete the bootstrap token {key}, which has ended"))?;
+            .attempting(|| format!("delete the expired bootstrap token {key}"))?;
         Ok(Next::Done)
     }
 }

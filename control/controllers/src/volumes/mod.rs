@@ -178,7 +178,7 @@ impl Volumes {
                     // Made a moment ago: it is on its way here, and brings the claim's key back.
                     Err(error) if errors::is_already_exists(&error) => {
                         return Err(Error::NotYet(format!(
-                            "PersistentVolume {name} for the claim {key} was made before and is not seen yet"
+                            "PersistentVolume {name} for the claim {key} was created but is not in the cache yet"
                         )));
                     }
                     made => made.map(drop).attempting(|| {

@@ -169,7 +169,7 @@ fn a_claim_gets_what_is_there_or_is_made_for_it() {
         "too early",
         json!({}),
         with(OURS, "Immediate"),
-        "Pending; ProvisioningFailed: failed to provision volume with StorageClass \"fast\": the data would lie on one node, and it is not known yet which; the StorageClass \"fast\" needs volumeBindingMode: WaitForFirstConsumer",
+        "Pending; ProvisioningFailed: failed to provision volume with StorageClass \"fast\": volumes are local to one node, and no node is selected yet; the StorageClass \"fast\" needs volumeBindingMode: WaitForFirstConsumer",
     );
     let mut many = selected;
     merge(

@@ -35,17 +35,17 @@ pub(super) fn volume(
         .find(|mode| !matches!(mode.as_str(), "ReadWriteOnce" | "ReadWriteOncePod"));
     if let Some(mode) = shared {
         return Err(format!(
-            "the data would lie on one node, so {mode} cannot be had; use ReadWriteOnce or ReadWriteOncePod"
+            "volumes are local to one node, so {mode} is not supported; use ReadWriteOnce or ReadWriteOncePod"
         ));
     }
     if spec.volume_mode.as_deref() == Some("Block") {
-        return Err("volumeMode Block cannot be had; use Filesystem".to_owned());
+        return Err("volumeMode Block is not supported; use Filesystem".to_owned());
     }
     if spec.selector.is_some() {
         return Err("claim Selector is not supported".to_owned());
     }
     if spec.data_source.is_some() || spec.data_source_ref.is_some() {
-        return Err("a volume cannot be made from a data source here".to_owned());
+        return Err("data sources are not supported".to_owned());
     }
     if let Some(name) = class
         .parameters
@@ -65,7 +65,7 @@ pub(super) fn volume(
     }
     let Some(node) = node else {
         return Err(format!(
-            "the data would lie on one node, and it is not known yet which; the StorageClass {class_name:?} needs volumeBindingMode: WaitForFirstConsumer"
+            "volumes are local to one node, and no node is selected yet; the StorageClass {class_name:?} needs volumeBindingMode: WaitForFirstConsumer"
         ));
     };
     let name = name(claim);

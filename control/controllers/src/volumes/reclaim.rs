@@ -159,7 +159,7 @@ impl Plan {
         {
             hold(meta, FINALIZER_LOCAL_PATH, false);
             let message = format!(
-                "the node {node} is no longer a part of the cluster; what it has of this volume is left there"
+                "the node {node} has left the cluster; this volume's data remains on its disk"
             );
             self.notes.push(Note::warning("NodeGone", message));
         }

@@ -114,7 +114,7 @@ fn judge(
         });
     }
     if let Some(_other) = usages.iter().find(|u| *u != must && !known(u)) {
-        return Err("usages hold one that this signer does not sign for");
+        return Err("usages include one that this signer does not allow");
     }
     match signer_name {
         NODE_CLIENT => {
@@ -133,7 +133,7 @@ fn judge(
             }
         }
         _ if subject.organizations.iter().any(|o| o == MASTERS) => {
-            return Err("the group system:masters is not signed for");
+            return Err("certificates for the group system:masters are not issued");
         }
         _ if subject.common_name.is_empty() => return Err("the subject has no common name"),
         // One authority signs for all: whoever has this name is believed whatever they say of who asks.
@@ -216,7 +216,7 @@ mod tests {
             CLIENT,
             &ann,
             "client auth,server auth",
-            Some(Err("does not sign for")),
+            Some(Err("does not allow")),
         );
         check(
             CLIENT,

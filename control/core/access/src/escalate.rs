@@ -24,7 +24,7 @@ pub fn check(user: &User, held: &[&PolicyRule], granted: &[PolicyRule]) -> Resul
         if comparisons > COMPARISONS_MAX {
             return Err(format!(
                 "user {:?} (groups={}) is attempting to grant RBAC permissions too many to be checked; use fewer or \
-                 wider rules, or have somebody grant them who may \"escalate\"",
+                 wider rules, or grant them as a user with the \"escalate\" verb",
                 user.name,
                 rule::quoted(&user.groups)
             ));

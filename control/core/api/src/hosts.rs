@@ -23,7 +23,7 @@ pub struct HostRule {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadHost {
     /// One of its parts is no host.
-    #[error("{0:?} is no host: write api.example.com, *.example.com or api.example.com:443")]
+    #[error("{0:?} is not a host: expected api.example.com, *.example.com or api.example.com:443")]
     Host(String),
     /// There are too many.
     #[error("it has {0} hosts; at most {HOSTS_MAX} are possible")]

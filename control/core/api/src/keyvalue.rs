@@ -225,7 +225,7 @@ impl Verb {
         let sizes = self.sizes();
         if sizes.len() > CALL_KEYS_MAX {
             return Err(format!(
-                "{} keys in one call, at most {CALL_KEYS_MAX} are taken: make several calls of it",
+                "{} keys in one call, at most {CALL_KEYS_MAX} are allowed: split the call",
                 sizes.len()
             ));
         }
@@ -237,21 +237,20 @@ impl Verb {
             if key.len() > KEY_BYTES_MAX {
                 let begin: String = key.chars().take(32).collect();
                 return Err(format!(
-                    "the key {begin:?}... has {} bytes, at most {KEY_BYTES_MAX} are taken",
+                    "the key {begin:?}... has {} bytes, at most {KEY_BYTES_MAX} are allowed",
                     key.len()
                 ));
             }
             if *value > VALUE_BYTES_MAX {
                 return Err(format!(
-                    "the value of {key:?} has {value} bytes, at most {VALUE_BYTES_MAX} are taken: \
-                     put it into several keys, or on a volume"
+                    "the value of {key:?} has {value} bytes, at most {VALUE_BYTES_MAX} are allowed: split it across keys, or use a volume"
                 ));
             }
             sum += key.len() + value;
         }
         if sum > CALL_BYTES_MAX {
             return Err(format!(
-                "{sum} bytes in one call, at most {CALL_BYTES_MAX} are taken: make several calls of it"
+                "{sum} bytes in one call, at most {CALL_BYTES_MAX} are allowed: split the call"
             ));
         }
         Ok(())

@@ -11,13 +11,13 @@ const PARTS_MAX: usize = 100;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadSplit {
     /// One of its parts is no share.
-    #[error("{0:?} is no share: write NAME=NUMBER, with a number from 0 to 10000")]
+    #[error("invalid traffic weight {0:?}: expected NAME=NUMBER, with a number from 0 to 10000")]
     Part(String),
     /// Nobody would get anything.
-    #[error("no share is above 0")]
+    #[error("all weights are 0")]
     Nothing,
     /// There are too many.
-    #[error("it has {0} shares; at most {PARTS_MAX} are possible")]
+    #[error("it has {0} weights; the limit is {PARTS_MAX}")]
     TooMany(usize),
 }
 

@@ -297,7 +297,7 @@ impl<'a> Reader<'a> {
                 c => text.push(c),
             }
         }
-        Err("a text is not closed".to_owned())
+        Err("unterminated string".to_owned())
     }
 
     fn number(&mut self) -> Result<Option<i64>, String> {

@@ -339,7 +339,7 @@ impl<'de> Visitor<'de> for One<'_> {
             Form::String => put_bytes(self.out, number, text.as_bytes()),
             Form::Bytes => {
                 let bytes = STANDARD.decode(text);
-                let bytes = bytes.map_err(|e| E::custom(format!("this is no base64: {e}")))?;
+                let bytes = bytes.map_err(|e| E::custom(format!("invalid base64: {e}")))?;
                 put_bytes(self.out, number, &bytes);
             }
             Form::Quantity => put_delimited(self.out, number, |out| {

@@ -36,7 +36,7 @@ pub fn time_text(seconds: i64, nanos: i64, micro: bool) -> Result<String, String
         .and_then(|nanos| Timestamp::new(seconds, nanos).ok())
         .filter(|t| (1..=9999).contains(&t.to_zoned(jiff::tz::TimeZone::UTC).year()))
         .ok_or_else(|| {
-            format!("{seconds} s and {nanos} ns after 1970 is no time in the years 1 to 9999")
+            format!("{seconds} s and {nanos} ns after 1970 is not a time in the years 1 to 9999")
         })?;
     let precision = if micro { 6 } else { 0 };
     Ok(DateTimePrinter::new()
@@ -48,7 +48,7 @@ pub fn time_text(seconds: i64, nanos: i64, micro: bool) -> Result<String, String
 pub fn parse_time(text: &str, micro: bool) -> Result<(i64, i64), String> {
     let time: Timestamp = text
         .parse()
-        .map_err(|e| format!("{text:?} is no time in RFC 3339: {e}"))?;
+        .map_err(|e| format!("{text:?} is not an RFC 3339 time: {e}"))?;
     // Rounded down, so that the nanoseconds count forward.
     let nanos = i64::from(time.subsec_nanosecond());
     let seconds = time.as_second() - i64::from(nanos < 0);
@@ -102,7 +102,7 @@ pub fn duration_text(nanos: i64) -> String {
 pub fn parse_duration(text: &str) -> Result<i64, String> {
     let duration: jiff::SignedDuration = text
         .parse()
-        .map_err(|e| format!("{text:?} is no duration: {e}"))?;
+        .map_err(|e| format!("invalid duration {text:?}: {e}"))?;
     i64::try_from(duration.as_nanos()).map_err(|_| format!("{text:?} is too long a duration"))
 }
 

@@ -267,7 +267,7 @@ async fn send(client: Client, write: Write) {
                 return;
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_elapsed) => format!("no answer within {WRITE_MOST:?}"),
+            Err(_elapsed) => format!("no response within {WRITE_MOST:?}"),
         };
         debug!(
             event = name,

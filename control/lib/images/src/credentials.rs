@@ -98,7 +98,7 @@ impl Keyring {
         for (place, auth) in auths {
             let credential = auth
                 .credential()
-                .ok_or_else(|| format!("what it has for {place:?} is neither auth nor password"))?;
+                .ok_or_else(|| format!("its entry for {place:?} has neither auth nor password"))?;
             // An entry without anything is what Docker leaves where a helper keeps the secret.
             self.keys
                 .extend(credential.map(|credential| (plain_key(&place), credential)));

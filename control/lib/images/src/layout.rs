@@ -199,7 +199,7 @@ pub enum LayoutError {
     #[error("a layer of it has more than {0} files")]
     Files(usize),
     /// Larger than programs may be.
-    #[error("its program has more than the at most {0} bytes that are accepted")]
+    #[error("its program exceeds the limit of {0} bytes")]
     TooLarge(u64),
     /// An index without an entry that can run here.
     #[error("it is an index without an entry for WebAssembly; it has: {0}")]

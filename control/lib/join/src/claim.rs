@@ -45,7 +45,7 @@ pub(crate) async fn check(client: &Client, node: &str, secret: &Secret) -> Resul
     match owner(client, node).await? {
         Some(owner) => decide(node, &owner, secret),
         None => Err(Refusal::forbidden(format!(
-            "the node {node} was given up (its Secret {NAMESPACE}/{NAME_PREFIX}{node} is gone); remove its \
+            "the node {node} was deregistered (its Secret {NAMESPACE}/{NAME_PREFIX}{node} is gone); remove its \
              certificates and join again with a token"
         ))),
     }
@@ -66,7 +66,7 @@ async fn owner(client: &Client, node: &str) -> Result<Option<SecretHash>> {
     match hash {
         Some(hash) => Ok(Some(hash)),
         None => Err(Refusal::internal(format!(
-            "the Secret {NAMESPACE}/{name} does not say which machine is the node {node}; {}",
+            "the Secret {NAMESPACE}/{name} has no machine identity for the node {node}; {}",
             free(node)
         ))),
     }
@@ -82,7 +82,7 @@ fn decide(node: &str, owner: &SecretHash, secret: &Secret) -> Result<()> {
 
 fn taken(node: &str) -> Refusal {
     Refusal::forbidden(format!(
-        "there is a node {node} already, and it is another machine, or this one has lost its data folder; \
+        "the node name {node} is in use by another machine, or this machine has lost its data directory; \
          choose another name, or {}",
         free(node)
     ))
@@ -90,7 +90,7 @@ fn taken(node: &str) -> Refusal {
 
 fn free(node: &str) -> String {
     format!(
-        "if that machine is gone for good, free its name: kubectl delete node {node}; kubectl -n {NAMESPACE} \
+        "if that machine is permanently gone, free its name: kubectl delete node {node}; kubectl -n {NAMESPACE} \
          delete secret {NAME_PREFIX}{node}"
     )
 }

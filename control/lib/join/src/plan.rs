@@ -41,7 +41,7 @@ pub(crate) fn node_names(
         .find(|a| a.is_unspecified() || a.is_multicast())
     {
         return Err(Refusal::invalid(format!(
-            "{address} is no address of a machine; give the node {name} the one that others reach it at, with --address"
+            "{address} is not a unicast address; set --address of the node {name} to one that other machines can reach"
         )));
     }
     let of_servers: Vec<ServerAddress> = members
@@ -53,7 +53,7 @@ pub(crate) fn node_names(
     // 0: of the loopback addresses there is no need to know.
     if euston_tls::loopback_sans(0).iter().any(|n| n == name) || of_api(name) {
         return Err(Refusal::invalid(format!(
-            "{name:?} cannot be the name of a node, for it is a name of the API; choose another with --name"
+            "{name:?} cannot be the name of a node, because it is a name of the API server; choose another with --name"
         )));
     }
     if let Some(address) = addresses
@@ -110,8 +110,7 @@ pub(crate) fn place(name: &str, peer_url: &str, members: &[Member]) -> Result<Pl
         None => Ok(Place::New),
         Some(member) => Err(Refusal::conflict(format!(
             "the server {name} ({peer_url}) cannot join: the group has the member {id} with the name {:?} and peer URLs \
-             {:?}, which has run before. If it is this machine, start it with the data folder that it had. If \
-             that folder is lost, first `euston member remove {id}`, then join again",
+             {:?}, which has run before. If it is this machine, start it with its previous data directory. If that directory is lost, first `euston member remove {id}`, then join again",
             member.name,
             member.peer_urls,
             id = member.id,
@@ -139,7 +138,7 @@ pub(crate) fn find<'a>(which: &str, members: &'a [Member]) -> Result<&'a Member>
         [member] if !which.is_empty() => return Ok(member),
         [_, _, ..] if !which.is_empty() => {
             return Err(Refusal::conflict(format!(
-                "{} members are called {which:?}; say which by its id, see `euston member list`",
+                "{} members are called {which:?}; select one by its id, see `euston member list`",
                 named.len()
             )));
         }
@@ -249,8 +248,8 @@ mod tests {
             ),
             ("w1", &[], Role::Agent, "!0 addresses"),
             ("w1", &["10.0.0.7"; 17], Role::Agent, "!17 addresses"),
-            ("w1", &["0.0.0.0"], Role::Agent, "!no address of a machine"),
-            ("w1", &["ff02::1"], Role::Agent, "!no address of a machine"),
+            ("w1", &["0.0.0.0"], Role::Agent, "!not a unicast address"),
+            ("w1", &["ff02::1"], Role::Agent, "!not a unicast address"),
         ] {
             let addresses: Vec<IpAddr> = addresses.iter().map(|a| a.parse().unwrap()).collect();
             match (

@@ -39,7 +39,7 @@ impl FromStr for Role {
         match text {
             "agent" => Ok(Self::Agent),
             "server" => Ok(Self::Server),
-            _ => Err(format!("{text:?} is no role: it is agent or server")),
+            _ => Err(format!("invalid role {text:?}: expected agent or server")),
         }
     }
 }
@@ -128,8 +128,7 @@ const PREFIX: &str = "euston-";
 /// A text that is no join token. It does not repeat the text, which may be nearly one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this is not a join token: {why}; a token looks like euston-agent.ID.SECRET.CAFINGERPRINT, and on a \
-     machine of the cluster `euston token create --role agent` makes one"
+    "this is not a join token: {why}; a token looks like euston-agent.ID.SECRET.CAFINGERPRINT, and `euston token create --role agent` on a server creates one"
 )]
 pub struct ParseTokenError {
     why: String,
@@ -149,7 +148,7 @@ impl FromStr for JoinToken {
         let parts: Vec<&str> = rest.splitn(5, '.').collect();
         let [role, id, secret, ca] = parts.as_slice() else {
             return Err(wrong(&format!(
-                "it has {} parts between dots where there are 4; was it cut off when it was copied?",
+                "it has {} dot-separated parts instead of 4; it may be truncated",
                 parts.len()
             )));
         };

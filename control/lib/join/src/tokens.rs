@@ -73,7 +73,7 @@ pub enum TokenError {
     #[error("cannot create a token: {0}")]
     Wish(String),
     /// There is no such token.
-    #[error("there is no token {0}; `euston token list` shows those that there are")]
+    #[error("there is no token {0}; see `euston token list`")]
     NotFound(TokenId),
 }
 
@@ -109,7 +109,7 @@ pub async fn create(
         None => None,
         Some(ttl) if ttl.is_zero() || ttl > TTL_MAX => {
             return wish(format!(
-                "its time to live is {ttl:?}, and must be more than nothing and at most ten years"
+                "its time to live is {ttl:?}, and must be positive and at most ten years"
             ));
         }
         Some(ttl) => SignedDuration::try_from(ttl)
@@ -161,7 +161,7 @@ pub async fn list(client: &Client) -> Result<Vec<TokenInfo>, TokenError> {
             Ok((info, _)) => Some(info),
             Err(why) => {
                 let name = object.metadata.name.as_deref().unwrap_or_default();
-                tracing::warn!(%name, %why, "a Secret holds no token, though its type says so");
+                tracing::warn!(%name, %why, "a Secret of the join token type is malformed");
                 None
             }
         })
@@ -253,7 +253,7 @@ fn decode(object: &SecretObject) -> Result<(TokenInfo, SecretHash), String> {
             return Ok(None);
         };
         let text = std::str::from_utf8(&bytes.0)
-            .map_err(|_| format!("{key} of the Secret {name} is no text"))?;
+            .map_err(|_| format!("{key} of the Secret {name} is not UTF-8"))?;
         Ok(Some(text))
     };
     let needed = |key: &str| text(key)?.ok_or_else(|| format!("the Secret {name} has no {key}"));

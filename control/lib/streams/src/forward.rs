@@ -69,7 +69,7 @@ pub fn ports<'a>(values: impl IntoIterator<Item = &'a str>) -> Result<Vec<u16>, 
     }
     if ports.len() > PORTS_MAX {
         return Err(format!(
-            "{} ports are asked for, at most {PORTS_MAX} fit into one session",
+            "{} ports were requested, but a session allows at most {PORTS_MAX}",
             ports.len()
         ));
     }

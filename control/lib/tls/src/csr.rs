@@ -52,7 +52,9 @@ impl SigningRequest {
         let (_, certificate) =
             x509_parser::parse_x509_certificate(&chain[0]).map_err(|e| unusable(e.to_string()))?;
         if certificate.public_key().subject_public_key.data != self.key.public_key_raw() {
-            return Err(unusable("it is for another key than asked".to_owned()));
+            return Err(unusable(
+                "it is for a different key than requested".to_owned(),
+            ));
         }
         Ok(identity)
     }

@@ -25,7 +25,7 @@ impl Fingerprint {
             [certificate] => Ok(Self::of_der(certificate)),
             several => Err(TlsError::unusable(
                 what,
-                format!("there are {} certificates where one belongs", several.len()),
+                format!("there are {} certificates instead of one", several.len()),
             )),
         }
     }

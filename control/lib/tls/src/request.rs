@@ -53,7 +53,7 @@ pub fn read_request(csr_pem: &str) -> Result<RequestedSubject, TlsError> {
         value
             .map(str::to_owned)
             .map_err(|_: x509_parser::error::X509Error| {
-                unusable("a name in it is no text".to_owned())
+                unusable("a name in it is not valid text".to_owned())
             })
     };
     let mut found = RequestedSubject::default();
@@ -74,7 +74,7 @@ pub fn read_request(csr_pem: &str) -> Result<RequestedSubject, TlsError> {
                     <[u8; 4]>::try_from(*bytes)
                         .map(IpAddr::from)
                         .or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from))
-                        .map_err(|_| unusable("an IP address in it is none".to_owned()))?,
+                        .map_err(|_| unusable("an IP address in it is invalid".to_owned()))?,
                 ),
                 _ => found.other_names = true,
             }

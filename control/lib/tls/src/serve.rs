@@ -139,7 +139,7 @@ pub async fn serve(
         match accepted {
             Ok((stream, peer)) => {
                 let Some(place) = peers.enter(peer.ip()) else {
-                    tracing::debug!(%peer, "closing a connection: its address has too many");
+                    tracing::debug!(%peer, "closing a connection: too many connections from its address");
                     continue;
                 };
                 let connection = server.clone().connection(stream, peer, (slot, place));

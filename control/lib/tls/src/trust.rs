@@ -37,7 +37,7 @@ pub enum FetchCaError {
     /// It is not the cluster that was meant.
     #[error(
         "the CA certificate of {server} has the fingerprint {found} and the one to trust is {expected}: this is a \
-         server of another cluster, or somebody in between; nothing was sent to it"
+         server of another cluster, or the connection is intercepted; nothing was sent to it"
     )]
     WrongCa {
         /// The server that was asked.
@@ -70,7 +70,7 @@ pub async fn fetch_ca(
     };
     let pem = tokio::time::timeout(FETCH_TIMEOUT, fetch(&server, path))
         .await
-        .map_err(|_| failed(format!("it did not come within {FETCH_TIMEOUT:?}")))?
+        .map_err(|_| failed(format!("it did not arrive within {FETCH_TIMEOUT:?}")))?
         .map_err(|e| failed(chain(e.as_ref())))?;
     let found = Fingerprint::of_ca(&pem).map_err(|e| failed(e.to_string()))?;
     if found != expected {
@@ -134,7 +134,7 @@ async fn fetch(
             .await?
             .to_bytes();
         if !status.is_success() {
-            return Err(format!("it answered {status} to GET {path}").into());
+            return Err(format!("it responded with {status} to GET {path}").into());
         }
         Ok(String::from_utf8(body.to_vec())?)
     };

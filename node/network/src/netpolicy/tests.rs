@@ -409,7 +409,7 @@ fn hosts_are_allowed_by_name() {
     }
     policy.metadata.annotations = Some([(EGRESS_HOSTS.to_owned(), "http://x".to_owned())].into());
     let error = live.apply(&policy).unwrap_err().to_string();
-    assert!(error.contains("\"http://x\" is no host"), "{error}");
+    assert!(error.contains("\"http://x\" is not a host"), "{error}");
 }
 
 #[test]

@@ -240,7 +240,7 @@ mod tests {
             &NetworkPolicyStrategy,
             &annotated("https://x.org"),
             &[
-                "metadata.annotations[euston.dev/egress-hosts]: Invalid value: \"https://x.org\": \"https://x.org\" is no host",
+                "metadata.annotations[euston.dev/egress-hosts]: Invalid value: \"https://x.org\": \"https://x.org\" is not a host",
             ],
         );
     }

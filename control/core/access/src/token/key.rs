@@ -56,7 +56,7 @@ impl KeyError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// Not three parts of base64 and JSON, or far too long.
-    #[error("it is no signed token")]
+    #[error("it is not a signed token")]
     NoToken,
     /// Signed in another way, or with another key.
     #[error("its signature is not this cluster's")]

@@ -244,11 +244,11 @@ fn text(rest: &str) -> Result<Option<(Token, usize)>, String> {
             break;
         }
         let Some(c) = rest[at..].chars().next() else {
-            return Err("a text is not closed".to_owned());
+            return Err("unterminated string".to_owned());
         };
         at += c.len_utf8();
         if c == '\n' && end.len() == 1 {
-            return Err("a text is not closed on its line".to_owned());
+            return Err("unterminated string on this line".to_owned());
         }
         if c != '\\' || raw {
             out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
@@ -259,7 +259,7 @@ fn text(rest: &str) -> Result<Option<(Token, usize)>, String> {
     let token = if bytes {
         Value::Bytes(out.into())
     } else {
-        let text = String::from_utf8(out).map_err(|_| "a text is not UTF-8".to_owned())?;
+        let text = String::from_utf8(out).map_err(|_| "a string is not UTF-8".to_owned())?;
         Value::String(text.into())
     };
     Ok(Some((Token::Literal(token), at)))
@@ -692,7 +692,7 @@ mod tests {
             ("1 +", "1:4"),
             ("(1", "1:3"),
             ("a b", "extraneous input 'b'"),
-            ("'abc", "not closed"),
+            ("'abc", "unterminated"),
             ("#", "token recognition error at: '#'"),
             ("has(a)", "invalid argument to has()"),
             ("[1].all(x.y, true)", "argument must be a simple name"),

@@ -183,7 +183,7 @@ impl Value {
             Value::Map(entries) => {
                 let entries = entries.iter().map(|(key, value)| match key {
                     Key::String(key) => Ok((key.to_string(), value.to_json()?)),
-                    _ => Err("a field is called by what is no string".to_owned()),
+                    _ => Err("a field name is not a string".to_owned()),
                 });
                 Json::Object(entries.collect::<Result<_, _>>()?)
             }
@@ -191,7 +191,7 @@ impl Value {
             Value::Optional(_) | Value::Asking(_) | Value::Decision(..) | Value::Type(_) => {
                 let of = self.type_name();
                 return Err(format!(
-                    "a value of the type {of} cannot stand in an object"
+                    "a value of the type {of} cannot be stored in an object"
                 ));
             }
             _ => super::library::show(self).into(),

@@ -64,7 +64,7 @@ impl FromStr for ServerAddress {
         };
         let rest = match text.split_once("://") {
             Some(("https", rest)) => rest,
-            Some(_) => return Err(wrong("servers speak https and nothing else")),
+            Some(_) => return Err(wrong("the scheme must be https")),
             None => text,
         };
         let rest = rest.strip_suffix('/').unwrap_or(rest);
@@ -74,7 +74,7 @@ impl FromStr for ServerAddress {
                     .split_once(']')
                     .ok_or_else(|| wrong("a bracket is not closed"))?;
                 host.parse::<Ipv6Addr>()
-                    .map_err(|_| wrong("in brackets belongs an IPv6 address"))?;
+                    .map_err(|_| wrong("brackets must contain an IPv6 address"))?;
                 match port {
                     "" => (host, None),
                     _ => (host, port.strip_prefix(':').or(Some(""))),
@@ -82,7 +82,7 @@ impl FromStr for ServerAddress {
             }
             None => match rest.split_once(':') {
                 Some((_, port)) if port.contains(':') => {
-                    return Err(wrong("an IPv6 address goes into brackets"));
+                    return Err(wrong("an IPv6 address must be in brackets"));
                 }
                 Some((host, port)) => (host, Some(port)),
                 None => (rest, None),
@@ -119,7 +119,7 @@ mod tests {
             ("s1.example", Ok("s1.example:6443")),
             ("[fd00::1]:7443", Ok("[fd00::1]:7443")),
             ("https://[fd00::1]", Ok("[fd00::1]:6443")),
-            ("http://10.0.0.1", Err("https and nothing else")),
+            ("http://10.0.0.1", Err("must be https")),
             ("fd00::1", Err("brackets")),
             ("[fd00::1", Err("not closed")),
             ("[s1]:1", Err("IPv6")),

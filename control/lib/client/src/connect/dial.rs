@@ -132,7 +132,7 @@ impl Read for ServerStream {
     ) -> Poll<io::Result<()>> {
         if self.cut.as_mut().poll(cx).is_ready() {
             let why = format!(
-                "{} does not serve; going to another server",
+                "{} is unavailable; switching to another server",
                 self.via.server
             );
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, why)));
@@ -149,7 +149,7 @@ impl Read for ServerStream {
         match silence.poll(cx, this.servers.is_single()) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(()) => {
-                let why = format!("{} says nothing any more", this.via.server);
+                let why = format!("{} stopped responding", this.via.server);
                 Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)))
             }
         }

@@ -93,7 +93,7 @@ async fn send(
     let connection = capture_connection(&mut request);
     let response = tokio::time::timeout(RESPONSE_TIMEOUT, http.request(request))
         .await
-        .map_err(|_| format!("no answer within {RESPONSE_TIMEOUT:?}"))?
+        .map_err(|_| format!("no response within {RESPONSE_TIMEOUT:?}"))?
         .map_err(|e| euston_tls::chain(&e))?;
     // It is there, but without its group. The next request may have more luck elsewhere.
     if response.status() == StatusCode::SERVICE_UNAVAILABLE
@@ -103,7 +103,7 @@ async fn send(
         if let Some(connected) = connection.connection_metadata().as_ref() {
             connected.poison();
         }
-        tracing::debug!(server = %via.server, "a server cannot serve; going to another");
+        tracing::debug!(server = %via.server, "a server is unavailable; switching to another");
         cut_later(via);
     }
     Ok(response)

@@ -50,7 +50,7 @@ impl Arriving {
             self.next().map_err(|e| e.to_string())?;
         }
         if self.left > 0 {
-            return Err(format!("the answer ended {} bytes too early", self.left));
+            return Err(format!("the response ended {} bytes early", self.left));
         }
         Ok(Digest::from_hasher(self.hash))
     }
@@ -59,14 +59,14 @@ impl Arriving {
         let piece = match self.pieces.blocking_recv() {
             Some(Ok(piece)) => piece,
             Some(Err(why)) => return Err(io::Error::other(why)),
-            None => return Err(io::Error::other("the pull was given up")),
+            None => return Err(io::Error::other("the pull was cancelled")),
         };
         if piece.is_empty() {
             self.ended = true;
         }
         let left = self.left.checked_sub(piece.len() as u64);
         self.left =
-            left.ok_or_else(|| io::Error::other("more bytes came than its manifest says"))?;
+            left.ok_or_else(|| io::Error::other("the blob is larger than its manifest states"))?;
         self.hash.update(&piece);
         self.now = piece;
         Ok(())
@@ -92,9 +92,9 @@ pub(super) async fn feed(
 ) -> Result<(), String> {
     loop {
         let next = tokio::time::timeout(idle, body.frame()).await;
-        let broken = |why: &dyn Display| format!("the registry's answer broke off: {why}");
+        let broken = |why: &dyn Display| format!("the registry's response was interrupted: {why}");
         let piece = match next {
-            Err(_) => Err(broken(&format_args!("nothing came for {idle:?}"))),
+            Err(_) => Err(broken(&format_args!("no data received for {idle:?}"))),
             Ok(None) => Ok(Bytes::new()),
             Ok(Some(Err(e))) => Err(broken(&chain(&e))),
             Ok(Some(Ok(frame))) => match frame.into_data() {

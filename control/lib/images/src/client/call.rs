@@ -38,7 +38,7 @@ impl Call<'_> {
         let response = tokio::time::timeout(REQUEST_TIMEOUT, self.client.send(request))
             .await
             .map_err(|_| {
-                let why = format!("no answer within {REQUEST_TIMEOUT:?}");
+                let why = format!("no response within {REQUEST_TIMEOUT:?}");
                 self.about.damaged(why)
             })?
             .map_err(|e| self.about.transport(Box::new(e)))?;
@@ -55,10 +55,13 @@ impl Call<'_> {
         let body = tokio::time::timeout(REQUEST_TIMEOUT, body)
             .await
             .map_err(|_| {
-                let why = format!("the answer took over {REQUEST_TIMEOUT:?}");
+                let why = format!("the response took over {REQUEST_TIMEOUT:?}");
                 self.about.damaged(why)
             })?
-            .map_err(|e| self.about.damaged(format!("the answer broke off: {e}")))?;
+            .map_err(|e| {
+                self.about
+                    .damaged(format!("the response was interrupted: {e}"))
+            })?;
         Ok(body.to_bytes())
     }
 
@@ -83,7 +86,7 @@ impl Call<'_> {
             .and_then(|l| l.to_str().ok())
             .ok_or_else(|| {
                 self.about
-                    .damaged("the registry named no place to upload to")
+                    .damaged("the registry returned no upload location")
             })?;
         let separator = if location.contains('?') { '&' } else { '?' };
         let put = Request::put(format!("{location}{separator}digest={encoded}"))

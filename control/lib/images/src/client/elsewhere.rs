@@ -157,7 +157,7 @@ pub(super) fn client_builder(
         if before.len() > REDIRECTS_MAX {
             attempt.error(format!("it redirects more than {REDIRECTS_MAX} times"))
         } else if secret && attempt.url().scheme() != "https" {
-            attempt.error("it redirects from https to a place without TLS")
+            attempt.error("it redirects from https to a URL without TLS")
         } else {
             attempt.follow()
         }
@@ -249,14 +249,13 @@ impl Session {
             scope,
         } = challenge
         else {
-            return Err(about.damaged("the registry asks for no token"));
+            return Err(about.damaged("the registry sent no bearer challenge"));
         };
-        let mut url = Url::parse(&realm).map_err(|e| {
-            about.damaged(format!("the registry sends for a token to {realm:?}: {e}"))
-        })?;
+        let mut url = Url::parse(&realm)
+            .map_err(|e| about.damaged(format!("invalid token endpoint {realm:?}: {e}")))?;
         if url.scheme() != "https" && !self.plain {
             return Err(about.damaged(format!(
-                "the registry sends for a token to {realm:?}, where there is no TLS"
+                "the registry's token endpoint {realm:?} does not use TLS"
             )));
         }
         let scope = scope.unwrap_or_else(|| self.scope.clone());
@@ -300,7 +299,7 @@ impl Session {
         let answer = serde_json::from_slice::<Answer>(&body).ok();
         answer
             .and_then(|answer| answer.token.or(answer.access_token))
-            .ok_or_else(|| about.damaged(format!("{realm} answered without a token")))
+            .ok_or_else(|| about.damaged(format!("{realm} responded without a token")))
     }
 
     /// Sends a request, honouring `Retry-After`.

@@ -85,7 +85,7 @@ pub enum ImageError {
         source: NotWasm,
     },
     /// The registry answered with an error.
-    #[error("cannot {action} {reference}: the registry answered {status}: {message}")]
+    #[error("cannot {action} {reference}: the registry responded with {status}: {message}")]
     Refused {
         /// A verb.
         action: &'static str,

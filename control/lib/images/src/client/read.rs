@@ -73,7 +73,7 @@ impl Reader {
         let response = tokio::time::timeout(ANSWER_TIMEOUT, answer)
             .await
             .map_err(|_| {
-                let why = format!("the registry did not answer within {ANSWER_TIMEOUT:?}");
+                let why = format!("the registry did not respond within {ANSWER_TIMEOUT:?}");
                 self.about.damaged(why)
             })??;
         let status = response.status();
@@ -91,13 +91,13 @@ impl Reader {
         let body = tokio::time::timeout(ANSWER_TIMEOUT, body)
             .await
             .map_err(|_| {
-                let why = format!("the registry's answer took over {ANSWER_TIMEOUT:?}");
+                let why = format!("the registry's response took over {ANSWER_TIMEOUT:?}");
                 self.about.damaged(why)
             })?
             .map_err(|e| {
                 let why = super::error::chain(e.as_ref());
                 self.about
-                    .damaged(format!("the registry's answer broke off: {why}"))
+                    .damaged(format!("the registry's response was interrupted: {why}"))
             })?;
         Ok(body.to_bytes())
     }

@@ -141,7 +141,7 @@ pub(super) fn index_sentence(error: &IndexError) -> String {
             format!("the index of repository {name:?} cannot be understood: {e}")
         }
         IndexError::Full(max) => {
-            format!("it holds {max} manifests, which is the most")
+            format!("it holds {max} manifests, which is the limit")
         }
     }
 }
@@ -173,7 +173,7 @@ impl From<AppendError> for OciError {
             AppendError::Broken(e) => Self::new(
                 StatusCode::BAD_REQUEST,
                 "BLOB_UPLOAD_INVALID",
-                format!("the request body broke off: {e}"),
+                format!("the request body was interrupted: {e}"),
             ),
             AppendError::Io(e) => e.into(),
         }

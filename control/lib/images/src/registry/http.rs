@@ -196,7 +196,7 @@ impl Registry {
         body: Body,
     ) -> Result<Response, OciError> {
         let _place = self.inner.pushes.try_acquire().map_err(|_| {
-            OciError::too_many("too many pushes are under way; try again shortly".to_owned())
+            OciError::too_many("too many pushes are in progress; try again shortly".to_owned())
         })?;
         let bytes = self.manifest_bytes(body).await?;
         let digest = Digest::of(&bytes);
@@ -302,7 +302,7 @@ impl Registry {
             .begin(name)
             .await?
             .ok_or_else(|| {
-                OciError::too_many("too many uploads are under way; try again shortly".to_owned())
+                OciError::too_many("too many uploads are in progress; try again shortly".to_owned())
             })?;
         match expected {
             None => Ok(accepted(name, &id, 0)),

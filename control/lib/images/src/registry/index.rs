@@ -153,7 +153,7 @@ impl Index {
                 Swap::Moved if Instant::now() < deadline => {}
                 Swap::Moved => {
                     return Err(IndexError::Catalog(CatalogError::Unavailable(format!(
-                        "others changed the repository all the time for {CHANGE_MAX:?}"
+                        "concurrent changes to the repository kept conflicting for {CHANGE_MAX:?}"
                     ))));
                 }
             }
@@ -193,7 +193,7 @@ async fn answer<T>(
     asked: impl Future<Output = Result<T, CatalogError>>,
 ) -> Result<T, CatalogError> {
     timeout(ANSWER_MAX, asked).await.unwrap_or_else(|_| {
-        let why = format!("{what} was not answered within {ANSWER_MAX:?}");
+        let why = format!("{what} got no response within {ANSWER_MAX:?}");
         Err(CatalogError::Unavailable(why))
     })
 }

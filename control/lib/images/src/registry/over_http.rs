@@ -138,7 +138,7 @@ fn size(response: &Response<Body>) -> Result<u64, SiblingError> {
     let length = response.headers().get(CONTENT_LENGTH);
     length
         .and_then(|length| length.to_str().ok()?.parse().ok())
-        .ok_or_else(|| SiblingError::new("it did not say how large the blob is"))
+        .ok_or_else(|| SiblingError::new("it did not send the blob's size"))
 }
 
 async fn refusal(response: Response<Body>) -> SiblingError {

@@ -78,7 +78,7 @@ impl Upkeep {
                 }
                 Err(error) => {
                     if !complained {
-                        tracing::warn!(%error, "the image registry's upkeep cannot go on; trying again");
+                        tracing::warn!(%error, "image registry maintenance failed; retrying");
                     }
                     complained = true;
                     ROUND_AGAIN
@@ -151,7 +151,7 @@ pub(super) async fn take_over(
         }
         if let Some(blob) = gone {
             let name = &kept.name;
-            tracing::warn!(%name, manifest = %digest, %blob, "an image is dropped, as a blob of it is gone");
+            tracing::warn!(%name, manifest = %digest, %blob, "removing an image because one of its blobs is lost");
             continue;
         }
         let limit = copies.limits.push_max;

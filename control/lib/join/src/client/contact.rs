@@ -130,6 +130,6 @@ pub(super) async fn once<Q: Serialize, A: DeserializeOwned>(
             Some(status) => Failure::Final(status.message.clone()),
             None => Failure::Passing(e.to_string()),
         }),
-        Err(_) => Err(Failure::Passing(format!("no answer within {ATTEMPT:?}"))),
+        Err(_) => Err(Failure::Passing(format!("no response within {ATTEMPT:?}"))),
     }
 }

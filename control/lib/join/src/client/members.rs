@@ -53,7 +53,7 @@ pub async fn promote_member(client: &Client, which: &str) -> Result<MemberList, 
 /// # Errors
 /// As [`list_members`].
 pub async fn move_leader(client: &Client, which: &str) -> Result<MemberList, MembersError> {
-    let failed = failed(format!("make the member {which} lead"));
+    let failed = failed(format!("transfer leadership to the member {which}"));
     let path = path(which, "/lead");
     let answer = once(client, Method::POST, &path, NO_BODY).await;
     answer.map_err(failed)

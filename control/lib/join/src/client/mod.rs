@@ -25,7 +25,7 @@ pub use server::{JoinedServer, ServerJoin, join_server};
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// No server answered, or none that is the cluster of the token.
-    #[error("cannot join: no server let this machine learn its CA: {}", .0.join("; "))]
+    #[error("cannot join: cannot fetch the CA from any server: {}", .0.join("; "))]
     NoContact(Vec<String>),
     /// A server answered and refused.
     #[error("cannot join: the cluster refuses: {0}")]
@@ -40,7 +40,7 @@ pub enum JoinError {
     },
     /// What is stored cannot be used and there is no token to join anew.
     #[error(
-        "cannot start as {name}: {why}; give --token, which on a machine of the cluster `euston token create --role {role}` makes"
+        "cannot start as {name}: {why}; set --token; create one on a server with `euston token create --role {role}`"
     )]
     NeedsToken {
         /// Who is starting.
@@ -52,7 +52,7 @@ pub enum JoinError {
     },
     /// The data folder is somebody else's.
     #[error(
-        "cannot start as {name}: the folder {dir} {why}; use another folder, or remove this one to start afresh"
+        "cannot start as {name}: the directory {dir} {why}; use another directory, or remove this one to start from scratch"
     )]
     OtherData {
         /// Who is starting.

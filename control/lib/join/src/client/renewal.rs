@@ -112,7 +112,7 @@ async fn refresh(renewal: &Renewal, own: &Renewable, forced: &mut bool) -> bool 
         }
     }
     if let Err(why) = follow_servers(renewal).await {
-        tracing::debug!(%why, "cannot ask for the servers");
+        tracing::debug!(%why, "cannot list the servers");
     }
     followed.is_ok() && !*forced && !due()
 }

@@ -91,7 +91,7 @@ pub async fn join_server(join: &ServerJoin) -> Result<JoinedServer, JoinError> {
     let Some(token) = &join.token else {
         return Err(JoinError::NeedsToken {
             name: join.name.clone(),
-            why: "it has not joined a group of servers yet".to_owned(),
+            why: "it has not joined a cluster as a server yet".to_owned(),
             role: Role::Server,
         });
     };
@@ -103,7 +103,7 @@ pub async fn join_server(join: &ServerJoin) -> Result<JoinedServer, JoinError> {
             role: Role::Server,
         });
     }
-    tracing::info!(server = %join.name, "joining the group of servers");
+    tracing::info!(server = %join.name, "joining the cluster as a server");
     let ca_pem = learn_ca(&join.servers, token.ca, join.patience).await?;
     let (client, _) = connect(join.servers.clone(), &ca_pem, None)?;
     let request = ServerRequest {
@@ -114,7 +114,7 @@ pub async fn join_server(join: &ServerJoin) -> Result<JoinedServer, JoinError> {
     let answer: ServerResponse = ask(&client, JOIN_SERVER_PATH, &request, join.patience).await?;
     if answer.ca != ca_pem {
         return Err(JoinError::Answer(
-            "the server gave another CA certificate than it began with".to_owned(),
+            "the server's CA certificate changed during the join".to_owned(),
         ));
     }
     let authority =
@@ -157,7 +157,7 @@ fn load(join: &ServerJoin) -> Result<Option<Place>, JoinError> {
 
 fn save(dir: &Path, place: &Place) -> Result<(), JoinError> {
     let text = serde_json::to_string_pretty(place)
-        .map_err(|e| JoinError::Answer(format!("the place in the group cannot be stored: {e}")))?;
+        .map_err(|e| JoinError::Answer(format!("cannot store the membership: {e}")))?;
     Ok(files::write(
         &dir.join(PLACE_FILE),
         &text,

@@ -88,13 +88,13 @@ pub(super) async fn renew(
     let peer = peer(&request)?.clone();
     let Some(node) = node_name(&peer) else {
         return Err(Refusal::forbidden(format!(
-            "{:?} is no node, and only nodes' certificates are renewed here; servers sign their own",
+            "{:?} is not a node; only node certificates are renewed here, and servers sign their own",
             peer.common_name
         )));
     };
     let certificate = request.extensions().get::<PeerCertificate>();
     let names = certificate
-        .ok_or_else(|| Refusal::internal("the connection's certificate is not at hand"))?
+        .ok_or_else(|| Refusal::internal("the connection has no client certificate"))?
         .names()
         .map_err(|e| Refusal::internal(e.to_string()))?;
     let asked: RenewRequest = read(request).await?;

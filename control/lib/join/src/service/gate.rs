@@ -21,7 +21,7 @@ pub(super) async fn bound(
     match tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
         Ok(response) => response,
         Err(_) => Refusal::timeout(format!(
-            "the request did not end within {REQUEST_TIMEOUT:?}; asking again does no harm"
+            "the request did not end within {REQUEST_TIMEOUT:?}; it is safe to retry"
         ))
         .into_response(),
     }

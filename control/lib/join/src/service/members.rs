@@ -115,6 +115,6 @@ async fn meant(inner: &Inner, which: &str, by: Asker, what: &str) -> Result<Memb
     let members = inner.group.members().await?;
     let member = plan::find(which, &members)?.clone();
     let Asker { user, from } = by;
-    tracing::info!(%what, id = %member.id, name = %member.name, %user, %from, "a change of the group was asked for");
+    tracing::info!(%what, id = %member.id, name = %member.name, %user, %from, "a membership change was requested");
     Ok(member)
 }

@@ -125,12 +125,10 @@ impl Inner {
         match checked {
             Ok(role) => Ok((role, id)),
             Err(CheckError::Wrong) => Err(Refusal::unauthorized(format!(
-                "the token {id} is not known here: it was deleted, or is of another cluster; on a machine of \
-                 this cluster `euston token create` makes a new one"
+                "the token {id} is unknown: it was deleted or belongs to another cluster; create a new one on a server with `euston token create`"
             ))),
             Err(CheckError::Expired(end)) => Err(Refusal::unauthorized(format!(
-                "the token {id} ended at {end}; on a machine of this cluster `euston token create` makes a \
-                 new one"
+                "the token {id} expired at {end}; create a new one on a server with `euston token create`"
             ))),
             Err(CheckError::Damaged(why)) => Err(Refusal::internal(format!(
                 "the token {id} cannot be checked: {why}; `euston token delete {id}`, and create another"
@@ -153,7 +151,7 @@ async fn read<T: DeserializeOwned>(request: Request) -> Result<T> {
         .await
         .map_err(|_| {
             Refusal::bad_request(format!(
-                "the request's body did not come within {BODY_TIMEOUT:?}"
+                "the request body did not arrive within {BODY_TIMEOUT:?}"
             ))
         })?
         .map_err(|e| {
@@ -167,9 +165,8 @@ async fn read<T: DeserializeOwned>(request: Request) -> Result<T> {
                 Refusal::bad_request(format!("the request's body cannot be read: {e}"))
             }
         })?;
-    serde_json::from_slice(&bytes).map_err(|e| {
-        Refusal::bad_request(format!("the request's body is not what belongs here: {e}"))
-    })
+    serde_json::from_slice(&bytes)
+        .map_err(|e| Refusal::bad_request(format!("invalid request body: {e}")))
 }
 
 /// Where a request comes from, for the log.
@@ -182,11 +179,10 @@ fn from(request: &Request) -> String {
 
 /// Who asks, by their certificate.
 fn peer(request: &Request) -> Result<&PeerIdentity> {
-    request.extensions().get::<PeerIdentity>().ok_or_else(|| {
-        Refusal::unauthorized(
-            "this needs a certificate of the cluster, and the connection came without one",
-        )
-    })
+    request
+        .extensions()
+        .get::<PeerIdentity>()
+        .ok_or_else(|| Refusal::unauthorized("a client certificate of this cluster is required"))
 }
 
 /// Refuses everybody but administrators.
@@ -196,7 +192,7 @@ fn only_masters(request: &Request) -> Result<()> {
         Ok(())
     } else {
         Err(Refusal::forbidden(format!(
-            "{:?} may not look after the group of servers; that takes a certificate of the group {MASTERS}",
+            "{:?} may not manage members; that requires a certificate of the group {MASTERS}",
             peer.common_name
         )))
     }

@@ -36,8 +36,7 @@ async fn admit(inner: &Inner, asked: &ServerRequest) -> Result<ServerResponse> {
     let (role, token) = inner.check_token(&asked.token).await?;
     if role != Role::Server {
         return Err(Refusal::forbidden(format!(
-            "the token {token} is an {role}'s and does not let a server in; `euston token create --role server` makes \
-             one that does"
+            "the token {token} has the role {role} and cannot join a server; create one with `euston token create --role server`"
         )));
     }
     if inner.authority.rotation().is_some() {

@@ -117,7 +117,7 @@ async fn tokens_that_are_wrong_deleted_or_over_are_refused_with_what_to_do() {
         .await
         .unwrap();
     let why = refusal(join_agent(&cluster.agent("w1", Some(over.clone()))).await);
-    assert!(why.contains("ended at"), "{why}");
+    assert!(why.contains("expired at"), "{why}");
     // The next one that is made clears it away.
     cluster.token(Role::Agent).await;
     let listed = tokens::list(&cluster.client).await.unwrap();
@@ -125,7 +125,7 @@ async fn tokens_that_are_wrong_deleted_or_over_are_refused_with_what_to_do() {
 
     tokens::delete(&cluster.client, &good.id).await.unwrap();
     let why = refusal(join_agent(&cluster.agent("w1", Some(good.clone()))).await);
-    assert!(why.contains("is not known here"), "{why}");
+    assert!(why.contains("is unknown"), "{why}");
     let twice = tokens::delete(&cluster.client, &good.id).await.unwrap_err();
     assert!(twice.to_string().contains("there is no token"), "{twice}");
 
@@ -187,7 +187,7 @@ async fn a_folder_belongs_to_one_node_of_one_cluster() {
     for wrong in [renamed, elsewhere] {
         match join_agent(&wrong).await {
             Err(e @ JoinError::OtherData { .. }) => {
-                assert!(e.to_string().contains("use another folder"), "{e}");
+                assert!(e.to_string().contains("use another directory"), "{e}");
             }
             other => panic!("{other:?}"),
         }

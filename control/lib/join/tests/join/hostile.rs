@@ -66,10 +66,10 @@ async fn requests_that_make_no_sense_are_refused_as_a_status() {
     let client = anonymous(&cluster);
     let deep = "[".repeat(60_000).into_bytes();
     for (path, body, code, expect) in [
-        (to_agent, b"".to_vec(), 400, "not what belongs here"),
-        (to_agent, b"{".to_vec(), 400, "not what belongs here"),
-        (to_agent, deep, 400, "not what belongs here"),
-        (to_agent, vec![0xff; 100], 400, "not what belongs here"),
+        (to_agent, b"".to_vec(), 400, "invalid request body"),
+        (to_agent, b"{".to_vec(), 400, "invalid request body"),
+        (to_agent, deep, 400, "invalid request body"),
+        (to_agent, vec![0xff; 100], 400, "invalid request body"),
         (to_agent, vec![b' '; 64 * 1024 + 1], 413, "64 KiB"),
         (to_server, vec![b' '; 200 << 10], 413, "64 KiB"),
         (to_agent, agent(json!({"root": true})), 400, "root"),

@@ -63,7 +63,7 @@ enum End {
     Violation(#[from] Violation),
     #[error("a WINDOW_UPDATE or setting makes a window larger than 2^31 - 1")]
     Window,
-    #[error("nothing happened for {} h", IDLE_MAX.as_secs() / 3600)]
+    #[error("idle for {} h", IDLE_MAX.as_secs() / 3600)]
     Idle,
 }
 

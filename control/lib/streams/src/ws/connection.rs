@@ -32,7 +32,7 @@ enum End {
     Ws(#[from] WsError),
     #[error("{0}")]
     Message(#[from] BadMessage),
-    #[error("nothing happened for {} h", IDLE_MAX.as_secs() / 3600)]
+    #[error("idle for {} h", IDLE_MAX.as_secs() / 3600)]
     Idle,
 }
 

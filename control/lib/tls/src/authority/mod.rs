@@ -162,7 +162,7 @@ impl Authority {
         {
             return Err(TlsError::unusable(
                 cert_path.display().to_string(),
-                "it is the CA of another cluster; use another data folder, or remove this one",
+                "it is the CA of another cluster; use another data directory, or remove this one",
             ));
         }
         files::write(&key_path, key_pem, Access::Owner)?;

@@ -74,7 +74,7 @@ fn scalars(original: Vec<Value>, patch: Vec<Value>) -> Result<Vec<Value>, Fault>
     let key = |item: &Value| match item {
         Value::Array(_) => Err(Fault::list_of_lists()),
         Value::Object(_) => Err(Fault::malformed(format!(
-            "cannot merge lists without merge key: {} is no scalar",
+            "cannot merge lists without merge key: {} is not a scalar",
             super::go_format(item)
         ))),
         _ => order::scalar_key(item)

@@ -128,7 +128,7 @@ impl Copies {
         }
         let (state, arrival) = watch::channel(Arrival::Awaited);
         if arriving.len() >= ARRIVALS_MAX {
-            let why = format!("this server is looking for {ARRIVALS_MAX} other blobs already");
+            let why = format!("this server is already fetching {ARRIVALS_MAX} other blobs");
             state.send_replace(Arrival::Missing(Missing::Unreachable(why)));
             return arrival;
         }
@@ -216,7 +216,7 @@ impl Copies {
                 }
             };
             if written + chunk.len() as u64 > size {
-                let why = format!("it sent more than the {size} bytes that it said");
+                let why = format!("it sent more than the {size} bytes that it announced");
                 return Err(SiblingError::new(why));
             }
             upload.write(&chunk).await.map_err(disk)?;
@@ -245,7 +245,7 @@ impl Drop for Entry {
 }
 
 fn cut_off() -> Missing {
-    Missing::Unreachable("copying it was cut off".to_owned())
+    Missing::Unreachable("the copy was interrupted".to_owned())
 }
 
 /// Follows a file that grows.
@@ -278,7 +278,7 @@ impl Reader {
                 return Ok(Some((bytes, self)));
             }
             let changed = self.arrival.changed().await;
-            changed.map_err(|_| io::Error::other("copying it was cut off"))?;
+            changed.map_err(|_| io::Error::other("the copy was interrupted"))?;
         }
     }
 

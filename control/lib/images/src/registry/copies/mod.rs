@@ -103,7 +103,7 @@ impl Copies {
     ) -> Result<T, SiblingError> {
         tokio::time::timeout(limit, asked)
             .await
-            .unwrap_or_else(|_| Err(SiblingError::new(format!("no answer within {limit:?}"))))
+            .unwrap_or_else(|_| Err(SiblingError::new(format!("no response within {limit:?}"))))
     }
 
     /// For a whole blob to come or go: the time of slow answers, and a second for each MiB.

@@ -57,7 +57,9 @@ impl Copies {
         for digest in digests {
             let opened = self.blobs.open_blob(digest).await.map_err(disk)?;
             let Some((file, size)) = opened else {
-                return Err(SiblingError::new(format!("{digest} is gone from here")));
+                return Err(SiblingError::new(format!(
+                    "{digest} was removed from this server"
+                )));
             };
             let asked = self.siblings.has(sibling, *digest);
             if self.answer(self.limits.sibling_idle, asked).await? == Some(size) {

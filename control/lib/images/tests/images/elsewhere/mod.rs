@@ -304,8 +304,11 @@ async fn a_registry_that_misbehaves_is_described() {
     for (manner, expect) in [
         (Manner::Circles, "redirects more than 5 times"),
         (Manner::Lies, "arrived with the digest"),
-        (Manner::Vanishes, "broke off"),
-        (Manner::Babbles, "more bytes came than its manifest says"),
+        (Manner::Vanishes, "was interrupted"),
+        (
+            Manner::Babbles,
+            "the blob is larger than its manifest states",
+        ),
         (Manner::Floods, "broke off: length limit exceeded"),
     ] {
         let site = site(manner).await;
