@@ -1,19 +1,17 @@
 //! Address ranges as Kubernetes writes them: `10.128.0.0/18`.
 
+use ipnet::IpNet;
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
 /// A range of addresses: a base address and the number of leading bits that are fixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Cidr {
-    base: IpAddr,
-    prefix: u8,
-}
+pub struct Cidr(IpNet);
 
 /// A text that is not an address range.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not an address range: {why}")]
+#[error("{text:?} is not a valid CIDR: {why}")]
 pub struct CidrError {
     text: String,
     why: &'static str,
@@ -22,24 +20,23 @@ pub struct CidrError {
 impl Cidr {
     /// The first address of the range.
     pub fn base(&self) -> IpAddr {
-        self.base
+        self.0.addr()
     }
 
     /// How many leading bits are fixed.
     pub fn prefix(&self) -> u8 {
-        self.prefix
+        self.0.prefix_len()
     }
 
     /// Whether the address lies in the range. An address of the other family never does.
     pub fn contains(&self, ip: IpAddr) -> bool {
-        ip.is_ipv4() == self.base.is_ipv4() && mask(ip, self.prefix) == self.base
+        self.0.contains(&ip)
     }
 
     /// How many addresses there are; `u64::MAX` for ranges that have more than that.
     pub fn size(&self) -> u64 {
-        let width: u32 = if self.base.is_ipv4() { 32 } else { 128 };
-        1u64.checked_shl(width - u32::from(self.prefix))
-            .unwrap_or(u64::MAX)
+        let host_bits = self.0.max_prefix_len() - self.0.prefix_len();
+        1u64.checked_shl(host_bits.into()).unwrap_or(u64::MAX)
     }
 
     /// The address at this offset from the base, if the range has it.
@@ -47,7 +44,7 @@ impl Cidr {
         if offset >= self.size() {
             return None;
         }
-        Some(match self.base {
+        Some(match self.base() {
             IpAddr::V4(base) => IpAddr::from((u32::from(base) + offset as u32).to_be_bytes()),
             IpAddr::V6(base) => IpAddr::from((u128::from(base) + u128::from(offset)).to_be_bytes()),
         })
@@ -58,29 +55,12 @@ impl Cidr {
         if !self.contains(ip) {
             return None;
         }
-        match (ip, self.base) {
+        match (ip, self.base()) {
             (IpAddr::V4(ip), IpAddr::V4(base)) => Some(u64::from(u32::from(ip) - u32::from(base))),
             (IpAddr::V6(ip), IpAddr::V6(base)) => {
                 u64::try_from(u128::from(ip) - u128::from(base)).ok()
             }
             _ => None,
-        }
-    }
-}
-
-fn mask(ip: IpAddr, prefix: u8) -> IpAddr {
-    match ip {
-        IpAddr::V4(ip) => {
-            let mask = u32::MAX
-                .checked_shl(32 - u32::from(prefix.min(32)))
-                .unwrap_or(0);
-            IpAddr::from((u32::from(ip) & mask).to_be_bytes())
-        }
-        IpAddr::V6(ip) => {
-            let mask = u128::MAX
-                .checked_shl(128 - u32::from(prefix.min(128)))
-                .unwrap_or(0);
-            IpAddr::from((u128::from(ip) & mask).to_be_bytes())
         }
     }
 }
@@ -95,26 +75,22 @@ impl FromStr for Cidr {
         };
         let (ip, prefix) = text
             .split_once('/')
-            .ok_or_else(|| fail("it has no '/' and prefix length"))?;
+            .ok_or_else(|| fail("the '/' and prefix length are missing"))?;
         let ip: IpAddr = ip
             .parse()
-            .map_err(|_| fail("the part before '/' is no IP address"))?;
+            .map_err(|_| fail("the part before '/' is not an IP address"))?;
         let prefix: u8 = prefix
             .parse()
-            .map_err(|_| fail("the part after '/' is no number of bits"))?;
-        if prefix > if ip.is_ipv4() { 32 } else { 128 } {
-            return Err(fail("the prefix is longer than an address"));
-        }
-        Ok(Self {
-            base: mask(ip, prefix),
-            prefix,
-        })
+            .map_err(|_| fail("the part after '/' is not a prefix length"))?;
+        let net =
+            IpNet::new(ip, prefix).map_err(|_| fail("the prefix is longer than an address"))?;
+        Ok(Self(net.trunc()))
     }
 }
 
 impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.base, self.prefix)
+        write!(f, "{}", self.0)
     }
 }
 
@@ -130,9 +106,12 @@ mod tests {
             ("0.0.0.0/0", Ok("0.0.0.0/0")),
             ("10.0.0.1/32", Ok("10.0.0.1/32")),
             ("fd00::/64", Ok("fd00::/64")),
-            ("10.0.0.0", Err("it has no '/' and prefix length")),
-            ("10.0.0/8", Err("the part before '/' is no IP address")),
-            ("10.0.0.0/x", Err("the part after '/' is no number of bits")),
+            ("10.0.0.0", Err("the '/' and prefix length are missing")),
+            ("10.0.0/8", Err("the part before '/' is not an IP address")),
+            (
+                "10.0.0.0/x",
+                Err("the part after '/' is not a prefix length"),
+            ),
             ("10.0.0.0/33", Err("the prefix is longer than an address")),
         ] {
             match (text.parse::<Cidr>(), expect) {

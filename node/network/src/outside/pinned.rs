@@ -25,8 +25,8 @@ const MARK: &str = ".pinned";
 /// `HOST.ADDRESS.pinned:PORT`; an address becomes a label of hexadecimal digits.
 fn pin(host: &str, address: SocketAddr) -> String {
     let label: String = match address.ip() {
-        IpAddr::V4(ip) => ip.octets().iter().map(|b| format!("{b:02x}")).collect(),
-        IpAddr::V6(ip) => ip.octets().iter().map(|b| format!("{b:02x}")).collect(),
+        IpAddr::V4(ip) => hex::encode(ip.octets()),
+        IpAddr::V6(ip) => hex::encode(ip.octets()),
     };
     let host = host.trim_end_matches('.');
     format!("{host}.{label}{MARK}:{}", address.port())

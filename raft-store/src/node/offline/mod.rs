@@ -166,7 +166,7 @@ fn restore_in_steps(
             state.revision()
         ));
     }
-    let hash: String = loaded.hash.map(|byte| format!("{byte:02x}")).concat();
+    let hash = hex::encode(loaded.hash);
     let founded = found(config, &format!(" from {hash}+{skip_revisions}"))?;
     begin(&dir, founded, state, 0, steps)
 }
