@@ -27,7 +27,7 @@ const ARROWS: &[Arrow] = &[
     ),
     (
         "raft-store",
-        &["fuzz-support"],
+        &["euston-platform", "fuzz-support"],
         "the store knows keys, bytes and revisions, and nothing of this project",
     ),
     (
@@ -37,7 +37,12 @@ const ARROWS: &[Arrow] = &[
     ),
     (
         "raft-store-etcd",
-        &["raft-store", "raft-store-peer", "fuzz-support"],
+        &[
+            "euston-platform",
+            "raft-store",
+            "raft-store-peer",
+            "fuzz-support",
+        ],
         "the store is usable alone, by clients of etcd",
     ),
     (
@@ -131,7 +136,7 @@ const ARROWS: &[Arrow] = &[
     ),
     (
         "euston-heartbeat",
-        &["euston-api", "euston-tls"],
+        &["euston-api", "euston-platform", "euston-tls"],
         "whether nodes live is decided on times alone; the group of servers stands behind its own trait",
     ),
     (
@@ -152,7 +157,7 @@ const ARROWS: &[Arrow] = &[
     ),
     (
         "euston-databases",
-        &["fuzz-support"],
+        &["euston-platform", "fuzz-support"],
         "database clients get their network and limits through traits",
     ),
     (

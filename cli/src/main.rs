@@ -56,7 +56,7 @@ fn main() -> ExitCode {
     }
     // The allocator asks for huge pages, of which an idle cluster uses little: they cost it 30 MiB. Where the
     // kernel refuses, that is all that is lost.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    euston_platform::process::disable_huge_pages();
     // SAFETY: no thread has been started yet.
     #[allow(unsafe_code)]
     unsafe {

@@ -249,13 +249,8 @@ async fn blocking<T: Send + 'static>(
 /// Raises the number of files that this process may open to what the system allows: every
 /// connection is one, and shells start programs with a low limit.
 pub(crate) fn raise_file_limit() {
-    use rustix::process::{Resource, getrlimit, setrlimit};
-    let mut limit = getrlimit(Resource::Nofile);
-    if limit.current < limit.maximum || limit.maximum.is_none() {
-        limit.current = limit.maximum;
-        if let Err(e) = setrlimit(Resource::Nofile, limit) {
-            tracing::debug!(error = %e, "cannot raise the limit on open files");
-        }
+    if let Err(e) = euston_platform::descriptors::raise_limit() {
+        tracing::debug!(error = %e, "cannot raise the limit on open files");
     }
 }
 

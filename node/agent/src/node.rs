@@ -23,6 +23,7 @@ use euston_api::ingress::GATEWAY_PORTS;
 use euston_client::{EventRecorder, Informer, errors};
 use euston_heartbeat::HEARTBEAT_ANNOTATION;
 use euston_network::{IpPool, PodNet};
+use euston_platform::machine;
 use euston_sandbox::Runtime;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node as ApiNode;
@@ -355,12 +356,6 @@ pub(crate) fn describe(node: &Description<'_>) -> Value {
         "pods": node.capacity.pods.to_string(),
         (COMMANDS): node.commands.to_string(),
     });
-    let read = |path: &str| {
-        std::fs::read_to_string(path)
-            .unwrap_or_default()
-            .trim()
-            .to_owned()
-    };
     let more = node.more.iter().map(ToString::to_string);
     let ips = std::iter::once(node.host_ip.to_owned()).chain(more);
     let mut addresses: Vec<Value> = ips
@@ -377,10 +372,10 @@ pub(crate) fn describe(node: &Description<'_>) -> Value {
         "nodeInfo": {
             "architecture": architecture(),
             "operatingSystem": "linux",
-            "bootID": read("/proc/sys/kernel/random/boot_id"),
-            "machineID": read("/etc/machine-id"),
-            "systemUUID": read("/etc/machine-id"),
-            "kernelVersion": read("/proc/sys/kernel/osrelease"),
+            "bootID": machine::boot_id(),
+            "machineID": machine::machine_id(),
+            "systemUUID": machine::machine_id(),
+            "kernelVersion": machine::kernel_version(),
             "osImage": "Euston",
             "containerRuntimeVersion": RUNTIME_VERSION,
             "kubeletVersion": KUBELET_VERSION,

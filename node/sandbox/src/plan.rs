@@ -154,12 +154,9 @@ impl fmt::Display for PoolPlan {
 impl Machine {
     /// Looks at the machine this process runs on.
     pub(crate) fn detect() -> Self {
-        let read = |path: &str| std::fs::read_to_string(path).ok();
         Self {
             memory_bytes: euston_platform::resources::Memory::read().capacity,
-            max_maps: read("/proc/sys/vm/max_map_count")
-                .and_then(|text| text.trim().parse().ok())
-                .unwrap_or(65_530),
+            max_maps: euston_platform::machine::max_map_count().unwrap_or(65_530),
             cpus: std::thread::available_parallelism().map_or(1, usize::from),
         }
     }

@@ -32,9 +32,6 @@ use crate::txn::Txn;
 
 pub(crate) use super::snapshot::fuzz::{database, snapshot};
 
-/// Where the log of [`log_dir`] lies: in memory, if there is such a place.
-const MEMORY: &str = "/dev/shm";
-
 /// Frames of other members, and the headers of their snapshots. What is read must be written and read as the same.
 ///
 /// # Panics
@@ -156,9 +153,8 @@ fn file_of(data: &[u8]) -> (Vec<u8>, bool) {
 /// Where opening it panics, is refused without a name, or brings to light what was never written.
 pub(crate) fn log_dir(data: &[u8]) {
     static INTACT: OnceLock<Vec<u8>> = OnceLock::new();
-    let place = Path::new(MEMORY);
     let temporary = std::env::temp_dir();
-    let place = if place.is_dir() { place } else { &temporary };
+    let place = euston_platform::files::shared_memory().unwrap_or(&temporary);
     let dir = place.join(format!("euston-fuzz-{}", std::process::id()));
     let log = dir.join("log");
     let fresh = || {

@@ -5,15 +5,15 @@
 //! the file has its whole size again. With the reserve used up, a write waits for space.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use euston_platform::files::allocate;
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
-use rustix::io::Errno;
+use rustix::fs::statvfs;
 
 use crate::member::DiskSpace;
 
@@ -201,18 +201,5 @@ impl Reserve {
                 "the store's disk is full and its reserve is used up; this member accepts no more entries until at least {needed_mib} MiB are free"
             ),
         }
-    }
-}
-
-fn allocate(file: &mut File, offset: u64, bytes: u64) -> io::Result<()> {
-    if bytes == 0 {
-        return Ok(());
-    }
-    match fallocate(&*file, FallocateFlags::empty(), offset, bytes) {
-        Err(Errno::OPNOTSUPP) => {
-            file.seek(SeekFrom::Start(offset))?;
-            io::copy(&mut io::repeat(0).take(bytes), file).map(drop)
-        }
-        result => Ok(result?),
     }
 }

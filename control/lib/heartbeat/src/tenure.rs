@@ -11,10 +11,7 @@ pub struct Moment(u64);
 impl Moment {
     /// The present one.
     pub fn now() -> Self {
-        let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-        let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
-        let nanos = u64::try_from(time.tv_nsec).unwrap_or_default();
-        Self(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
+        Self::at(euston_platform::clock::since_boot())
     }
 
     /// For simulations.

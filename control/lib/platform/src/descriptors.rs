@@ -1,13 +1,22 @@
-//! Reserves file descriptors for the control plane.
+//! Lists and limits open files, and reserves file descriptors for the control plane.
 //!
 //! POSIX gives a new file the lowest free number. If applications keep no descriptor with one of the highest numbers,
 //! those remain for the store, its peers and the logs, however many connections and files applications open. This
 //! needs no count that a connection pool or a library could bypass.
 
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, RawFd};
+use std::path::Path;
 
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{Resource, getrlimit, setrlimit};
+
+use crate::LINUX;
+
+/// Has an entry for each open descriptor.
+pub(crate) const DIRECTORY: &str = if LINUX { "/proc/self/fd" } else { "/dev/fd" };
+
+/// `OPEN_MAX` of macOS. Its hard limit is infinite by default, but setrlimit(2) may reject a soft limit above this.
+const MACOS_OPEN_MAX: u64 = 10_240;
 
 /// The reserve is a quarter of the limit, and at most this.
 const RESERVE_MAX: usize = 4096;
@@ -27,6 +36,43 @@ pub fn limit() -> usize {
     limit.map_or(usize::MAX, |limit| {
         usize::try_from(limit).unwrap_or(usize::MAX)
     })
+}
+
+/// Raises the soft limit on open files to the hard limit; on macOS, to at most 10,240. It is never lowered.
+///
+/// # Errors
+/// The system's.
+pub fn raise_limit() -> io::Result<()> {
+    let mut limit = getrlimit(Resource::Nofile);
+    let highest = if LINUX { u64::MAX } else { MACOS_OPEN_MAX };
+    let target = limit.maximum.unwrap_or(u64::MAX).min(highest);
+    if limit.current.is_some_and(|current| current < target) {
+        limit.current = Some(target);
+        setrlimit(Resource::Nofile, limit)?;
+    }
+    Ok(())
+}
+
+/// How many files this process has open, including the one that is needed to count them. Zero if that fails.
+pub fn count() -> usize {
+    std::fs::read_dir(DIRECTORY).map_or(0, Iterator::count)
+}
+
+/// The open descriptors of this process.
+///
+/// # Errors
+/// The system's.
+pub fn list() -> io::Result<Vec<RawFd>> {
+    list_in(Path::new(DIRECTORY))
+}
+
+fn list_in(directory: &Path) -> io::Result<Vec<RawFd>> {
+    let mut numbers: Vec<RawFd> = std::fs::read_dir(directory)?
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+        .collect();
+    // The listing had a descriptor of its own, which is now closed.
+    numbers.retain(|n| directory.join(n.to_string()).symlink_metadata().is_ok());
+    Ok(numbers)
 }
 
 /// Checks a descriptor that was just opened. The caller closes one that is rejected.
@@ -56,6 +102,19 @@ fn ceiling(limit: usize, class: Class) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn open_descriptors_are_listed() {
+        let file = tempfile::tempfile().unwrap();
+        // Other tests take the lowest free numbers.
+        let high = rustix::io::fcntl_dupfd_cloexec(&file, 200).unwrap();
+        let number = high.as_raw_fd();
+        let listed =
+            || [DIRECTORY, "/dev/fd"].map(|dir| list_in(Path::new(dir)).unwrap().contains(&number));
+        assert_eq!(listed(), [true; 2]);
+        drop(high);
+        assert_eq!(listed(), [false; 2]);
+    }
 
     #[test]
     fn the_highest_numbers_are_reserved() {

@@ -1,4 +1,24 @@
-//! The limits that the operating system sets for this process.
+//! The operating system interface. Every Linux-only call and path of the product is in this crate.
+//!
+//! Each function has a fallback for macOS, and its documentation says where that is weaker. Fallbacks that need only
+//! POSIX are compiled and tested on Linux too.
+//!
+//! | Module | Subject |
+//! | --- | --- |
+//! | [`clock`] | Time since boot, and CPU time |
+//! | [`descriptors`] | The limit on open files, and the control plane's reserve |
+//! | [`files`] | Paths of open files, preallocation, the memory file system |
+//! | [`machine`] | Identity and CPU usage of the machine |
+//! | [`process`] | Settings and usage of this process and its threads |
+//! | [`resources`] | Memory and CPU capacity, within cgroup limits |
 
+pub mod clock;
 pub mod descriptors;
+pub mod files;
+pub mod machine;
+pub mod process;
+mod procfs;
 pub mod resources;
+
+/// Selects an implementation where both compile on every system.
+const LINUX: bool = cfg!(target_os = "linux");

@@ -6,7 +6,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-/// Assumed where neither `/proc/meminfo` nor a cgroup can be read.
+use crate::LINUX;
+use crate::procfs::{field, read};
+
+/// Assumed if the size of memory cannot be determined.
 const MEMORY_DEFAULT: u64 = 2 << 30;
 
 /// A process stays in its cgroup; the limits can change, and are read on each call.
@@ -22,9 +25,16 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Reads the current values.
+    /// Reads the current values. On macOS all physical memory is reported as available.
     pub fn read() -> Self {
-        Self::within(&read("/proc/meminfo"), &MEMORY)
+        if LINUX {
+            return Self::within(&read("/proc/meminfo"), &MEMORY);
+        }
+        let capacity = physical_memory().unwrap_or(MEMORY_DEFAULT);
+        Self {
+            capacity,
+            available: capacity,
+        }
     }
 
     fn within(meminfo: &str, cgroups: &[PathBuf]) -> Self {
@@ -67,6 +77,13 @@ impl Memory {
             available: capacity.saturating_sub(used),
         })
     }
+}
+
+#[allow(unsafe_code)] // see SAFETY
+fn physical_memory() -> Option<u64> {
+    // SAFETY: sysconf takes no pointer and has no precondition. It returns -1 on failure.
+    let value = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
+    value(libc::_SC_PHYS_PAGES)?.checked_mul(value(libc::_SC_PAGESIZE)?)
 }
 
 /// Thousandths of a CPU.
@@ -135,20 +152,6 @@ fn unescape(field: &str) -> String {
     escapes
         .iter()
         .fold(field.to_owned(), |text, (from, to)| text.replace(from, to))
-}
-
-/// The number after `name`, in a file with one name on each line.
-fn field(text: &str, name: &str) -> Option<u64> {
-    text.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        words.next().filter(|word| *word == name)?;
-        words.next()?.parse().ok()
-    })
-}
-
-/// Empty if the file cannot be read.
-fn read(path: impl AsRef<Path>) -> String {
-    std::fs::read_to_string(path).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -251,6 +254,11 @@ mod tests {
         ];
         check("", &[&version_1], 512, 422);
         check("MemTotal: x kB", &[], 2048, 2048);
+    }
+
+    #[test]
+    fn physical_memory_is_at_least_the_capacity() {
+        assert!(physical_memory().unwrap() >= Memory::read().capacity);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! `/metrics`: the agent and its sandboxes. Names are the kubelet's and Prometheus' where they have one.
 
 use super::PodFigures;
-use super::machine::ProcessFigures;
 use super::text::{Sample, Text};
 use crate::node::Node;
 use prometheus::core::Collector;
@@ -39,12 +38,12 @@ impl Counters {
 pub(super) fn text(node: &Node, pods: &[PodFigures]) -> prometheus::Result<String> {
     let one = |value: f64| [Sample::new(&[], value)];
     let mut text = Text::default();
-    let process = ProcessFigures::read();
+    let process = euston_platform::process::Usage::read();
     text.counter(
         "process_cpu_seconds_total",
         "Total user and system CPU time spent in seconds.",
         0,
-        one(process.cpu_seconds),
+        one(process.cpu_time.as_secs_f64()),
     )?;
     text.gauge(
         "process_resident_memory_bytes",
@@ -56,13 +55,13 @@ pub(super) fn text(node: &Node, pods: &[PodFigures]) -> prometheus::Result<Strin
         "process_open_fds",
         "Number of open file descriptors.",
         0,
-        one(process.open_files as f64),
+        one(euston_platform::descriptors::count() as f64),
     )?;
     text.gauge(
         "process_start_time_seconds",
         "Start time of the process since unix epoch in seconds.",
         0,
-        one(process.started),
+        one(process.started.as_secs_f64()),
     )?;
     let running = pods.iter().filter(|pod| !pod.containers.is_empty());
     text.gauge(

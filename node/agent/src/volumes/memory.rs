@@ -2,6 +2,7 @@
 //! takes root. Where the machine has none, the volume lies on disk like any other.
 
 use super::tree;
+use euston_platform::files::shared_memory;
 use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder};
@@ -9,14 +10,12 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-const SHARED: &str = "/dev/shm";
-
 /// Where volumes in memory of the pods in `pods` lie. Agents of one machine share the memory and not the place; it is
 /// the same for an agent that comes back.
 fn root(pods: &Path) -> io::Result<PathBuf> {
     let meta = fs::metadata(pods)?;
     let name = format!("euston-{:x}-{:x}", meta.dev(), meta.ino());
-    Ok(Path::new(SHARED).join(name))
+    Ok(shared_memory().ok_or(io::ErrorKind::NotFound)?.join(name))
 }
 
 fn of_pod(pod_dir: &Path) -> io::Result<PathBuf> {
@@ -37,7 +36,7 @@ fn is_ours(root: &Path) -> io::Result<()> {
 
 /// Makes the directory; `None` where there is no shared memory.
 pub(super) fn place(pod_dir: &Path, volume: &str) -> io::Result<Option<PathBuf>> {
-    if !Path::new(SHARED).is_dir() {
+    if shared_memory().is_none() {
         return Ok(None);
     }
     let dir = of_pod(pod_dir)?.join(volume);
@@ -49,7 +48,7 @@ pub(super) fn place(pod_dir: &Path, volume: &str) -> io::Result<Option<PathBuf>>
     match made {
         Ok(()) => Ok(Some(dir)),
         Err(error) => {
-            tracing::warn!(%error, "cannot use {SHARED}; a volume in memory lies on disk");
+            tracing::warn!(%error, "cannot use shared memory; storing a memory-backed volume on disk");
             Ok(None)
         }
     }
@@ -65,6 +64,9 @@ pub(super) fn remove(pod_dir: &Path) -> io::Result<()> {
 
 /// Removes what pods left that have no directory in `pods` any more.
 pub(crate) fn sweep(pods: &Path) -> io::Result<()> {
+    if shared_memory().is_none() {
+        return Ok(());
+    }
     let root = root(pods)?;
     let names = |dir: &Path| -> io::Result<HashSet<OsString>> {
         let entries = fs::read_dir(dir)?;

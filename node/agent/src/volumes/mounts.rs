@@ -16,7 +16,6 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::fd::AsRawFd;
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -209,7 +208,7 @@ fn mount_one(
     }
     if root.is_dir(&path) && !is_generated(volume) {
         let opened = root.open_dir(&path).map_err(|e| part(&e))?;
-        let path = format!("/proc/self/fd/{}", opened.as_raw_fd());
+        let path = euston_platform::files::directory_path(&opened).map_err(|e| part(&e))?;
         return Ok(Shown::Dir(Mount {
             host: HostDir::kept(path, opened),
             guest,

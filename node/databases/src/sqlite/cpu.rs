@@ -1,7 +1,7 @@
 //! Charges a connection's thread to the caller's CPU limit, and stops work that the caller has abandoned.
 
 use crate::{Charge, Limits};
-use rustix::time::{ClockId, clock_gettime};
+use euston_platform::{clock, process};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -37,12 +37,11 @@ impl Throttle {
 
     /// Charges the CPU time of the calling thread since the last charge.
     pub(super) fn charge(&mut self) {
-        let total =
-            Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or(self.charged);
+        let total = clock::thread_cpu_time();
         self.limits.charge_cpu(total.saturating_sub(self.charged));
         if (self.charged..total).contains(&LOW_PRIORITY_AFTER) {
-            // Per thread on Linux. The CPU limit applies even if this fails.
-            let _ = rustix::process::setpriority_process(None, NICENESS);
+            // The CPU limit applies even if this has no effect.
+            process::set_thread_niceness(NICENESS);
         }
         self.charged = total;
     }

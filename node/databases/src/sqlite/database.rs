@@ -10,7 +10,6 @@ use rusqlite::hooks::AuthContext;
 use rusqlite::types::ValueRef;
 use rusqlite::{Batch, Connection, ErrorCode, MAIN_DB, OpenFlags, Statement, params_from_iter};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Weak};
 
@@ -167,7 +166,7 @@ fn resolve(location: &Location) -> io::Result<(Dir, PathBuf)> {
         directory.create_dir_all(parent)?;
         directory = directory.open_dir(parent)?;
     }
-    let path = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name);
+    let path = euston_platform::files::directory_path(&directory)?.join(name);
     Ok((directory, path))
 }
 

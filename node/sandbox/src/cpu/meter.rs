@@ -7,6 +7,7 @@ use crate::cpu::scheduler::{Share, Ticket};
 use crate::cpu::threads::Lanes;
 use crate::cpu::ticker::Pulse;
 use crate::spec::Permission;
+use euston_platform::clock::thread_cpu_time;
 use parking_lot::RwLock;
 use std::cell::Cell;
 use std::future::Future;
@@ -259,13 +260,4 @@ impl Drop for Turn<'_> {
             turns.ran(&self.account.share, self.used, None);
         }
     }
-}
-/// CPU time of this thread: unlike a wall clock it leaves out the time in which the system ran
-/// something else in our place, which is not the guest's fault.
-fn thread_cpu_time() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    Duration::new(
-        u64::try_from(time.tv_sec).unwrap_or(0),
-        u32::try_from(time.tv_nsec).unwrap_or(0),
-    )
 }

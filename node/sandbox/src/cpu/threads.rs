@@ -58,8 +58,7 @@ impl Threads {
         };
         let prompt = start("wasm-guest", || {})?;
         let patient = start("wasm-patient", || {
-            // Of the calling thread, on Linux. Where it is refused, turns are taken all the same.
-            let _ = rustix::process::setpriority_process(None, NICENESS);
+            euston_platform::process::set_thread_niceness(NICENESS);
         })?;
         Ok(Self {
             lanes: Arc::new(Lanes {

@@ -44,7 +44,7 @@ pub trait Filler: Send + Sync {
     fn fill(&self) -> Option<BoxFuture<'_, Result<(), String>>>;
 }
 
-/// Where a directory is, and what has to stay for it to be there: an open handle if the path is one of `/proc/self/fd`,
+/// Where a directory is, and what has to stay for it to be there: an open handle if the path resolves through one,
 /// or whoever removes it in the end. Clones share that.
 #[derive(Clone)]
 pub struct HostDir {

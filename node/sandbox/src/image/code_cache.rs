@@ -267,9 +267,8 @@ impl Write for Hashed {
 /// Maps compiled code.
 #[allow(unsafe_code)] // see SAFETY
 fn deserialize(engine: &Engine, file: &File, component: bool) -> Result<Code, String> {
-    use std::os::fd::AsRawFd;
     // The open file and not its name, which could mean another file by now.
-    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    let path = euston_platform::files::file_path(file);
     // SAFETY: deserialising runs what the file says, so it must be what our compiler wrote. The
     // caller has just hashed this very open file with a key that only this user can read, over the
     // fingerprint of this very engine. Nothing changes it afterwards: the cache replaces files and

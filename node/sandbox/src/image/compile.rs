@@ -9,7 +9,7 @@
 use crate::error::{ImageError, wasmtime_chain};
 use crate::image::compiler::Compiler;
 use crate::image::cost::CompileCost;
-use rustix::process::setpriority_process;
+use euston_platform::process::set_thread_niceness;
 use std::io::{Cursor, Read};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use wasmtime::Engine;
@@ -128,8 +128,7 @@ fn apart<T: Send>(job: &Job<'_>, work: impl FnOnce() -> T + Send) -> T {
         .thread_name(|_| "wasm-compile".to_owned())
         .start_handler(move |_| {
             if gives_way {
-                // Of the calling thread, on Linux. Where it is refused, it is only less considerate.
-                let _ = setpriority_process(None, NICENESS);
+                set_thread_niceness(NICENESS);
             }
         });
     match threads.build() {

@@ -19,8 +19,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 fn main() -> Result<()> {
-    // The allocator asks for huge pages, of which a small store uses little. Where the kernel refuses, that is all that is lost.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    // The allocator requests huge pages, which waste memory in a small store.
+    euston_platform::process::disable_huge_pages();
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(run())
 }

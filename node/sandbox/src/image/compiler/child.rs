@@ -3,15 +3,11 @@
 use super::{Bounds, Request, write_numbers};
 use crate::engine;
 use crate::image::compile::{NICENESS, precompile};
-use rustix::process::{
-    Resource, Rlimit, Signal, getrlimit, set_parent_process_death_signal, setpriority_process,
-    setrlimit,
-};
-use std::fs;
+use euston_platform::{descriptors, process};
+use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 use std::io::{self, Read, Write};
-use std::os::fd::{AsFd, RawFd};
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
 use std::process::ExitCode;
 
 /// Compiles one image for the process that started this one as its [`Compiler`](super::Compiler). A program must do so before
@@ -28,7 +24,7 @@ pub fn compile_for_parent() -> ExitCode {
 }
 
 fn answer() -> io::Result<()> {
-    set_parent_process_death_signal(Some(Signal::KILL))?;
+    process::exit_with_parent()?;
     close_inherited()?;
     let mut parent = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let request = Request::read(&mut parent)?;
@@ -52,14 +48,15 @@ fn answer() -> io::Result<()> {
 
 /// Takes upon this process what it may not exceed, and lets others go first.
 fn confine(bounds: Bounds) -> io::Result<()> {
-    // Where one of these is refused, it is only less considerate.
-    let _ = rustix::thread::set_name(c"euston-compile");
+    process::set_name(c"euston-compile");
+    // Compilation can proceed at normal priority if this fails.
     let _ = setpriority_process(None, NICENESS);
-    // When the machine has no memory left, this is what it can do without.
-    let _ = fs::write("/proc/self/oom_score_adj", "1000");
+    process::maximize_oom_score();
     limit(Resource::Cpu, bounds.cpu_seconds)?;
-    // What can be written to; address space that is only reserved costs nothing.
-    limit(Resource::Data, bounds.memory_bytes)?;
+    if process::HAS_MEMORY_LIMIT {
+        // Counts writable memory, not address space that is only reserved.
+        limit(Resource::Data, bounds.memory_bytes)?;
+    }
     // It has no business with files.
     limit(Resource::Fsize, 0)?;
     limit(Resource::Core, 0)
@@ -79,16 +76,9 @@ fn limit(resource: Resource, to: u64) -> io::Result<()> {
 /// Closes what the parent had open and did not mark as its own: some libraries do not, that of the store's log among them.
 #[allow(unsafe_code)] // see SAFETY
 fn close_inherited() -> io::Result<()> {
-    let open = fs::read_dir("/proc/self/fd")?
-        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-        .filter(|number: &RawFd| *number > 2)
-        .collect::<Vec<_>>();
-    for number in open {
-        // The listing was among them, and is closed by now.
-        if Path::new(&format!("/proc/self/fd/{number}")).is_symlink() {
-            // SAFETY: nobody in this process uses it, as this is the first thing that it does.
-            unsafe { rustix::io::close(number) };
-        }
+    for number in descriptors::list()?.into_iter().filter(|n| *n > 2) {
+        // SAFETY: nothing in this process uses the descriptor, because it has not opened any file yet.
+        unsafe { rustix::io::close(number) };
     }
     Ok(())
 }

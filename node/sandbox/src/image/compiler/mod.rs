@@ -21,8 +21,6 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
-/// What the system says of a program that is running, also when its file was replaced.
-const THIS_PROGRAM: &str = "/proc/self/exe";
 /// An image may take this many times as long by the clock as by its CPU time: the machine is busy, and has more urgent things to do.
 const PATIENCE: u32 = 20;
 /// How a Rust program ends that has panicked.
@@ -52,7 +50,7 @@ impl Compiler {
     /// The running program, started again with these arguments.
     pub fn this_program<A: Into<OsString>>(args: impl IntoIterator<Item = A>) -> Self {
         Self {
-            program: PathBuf::from(THIS_PROGRAM),
+            program: euston_platform::process::executable(),
             args: args.into_iter().map(Into::into).collect(),
             env: Vec::new(),
             cpu_time: Duration::from_secs(30),
