@@ -106,7 +106,7 @@ impl Config {
     pub(crate) fn check(&self) -> Result<(), OpenError> {
         let refuse = |what: String| Err(OpenError::Config { what });
         if self.name.is_empty() {
-            return refuse("a store needs a name: give Config::name".to_owned());
+            return refuse("a store needs a name: set Config::name".to_owned());
         }
         // A log frame must stay well below the 2 GiB that raft-engine takes.
         if self.request_bytes_max == 0 || self.request_bytes_max > 256 << 20 {

@@ -40,7 +40,7 @@ pub enum Error {
         what: &'static str,
     },
     /// A request is larger than the store takes.
-    #[error("{what} is {size}, the store takes at most {max}")]
+    #[error("{what} is {size}; the limit is {max}")]
     TooLarge {
         /// What is too large, with its unit.
         what: &'static str,
@@ -50,7 +50,7 @@ pub enum Error {
         max: usize,
     },
     /// A transaction has more conditions or steps than the store takes.
-    #[error("{what} is {size}, the store takes at most {max}")]
+    #[error("{what} is {size}; the limit is {max}")]
     TooManySteps {
         /// What there is too much of.
         what: &'static str,
@@ -78,7 +78,7 @@ pub enum Error {
         id: i64,
     },
     /// A lease was to be granted for longer than the store takes.
-    #[error("a lease of {ttl} s is too long: the store takes at most {max} s")]
+    #[error("a lease of {ttl} s is too long: the limit is {max} s")]
     LeaseTtl {
         /// The seconds asked for.
         ttl: i64,
@@ -87,7 +87,7 @@ pub enum Error {
     },
     /// The store outgrew its quota; what needs room is refused until the alarm is turned off.
     #[error(
-        "the store outgrew its quota and takes nothing that needs room: delete keys, compact, then turn the alarm off"
+        "the store has exceeded its quota and rejects writes that need space: delete keys, compact, then disarm the alarm"
     )]
     NoSpace,
     /// Disks are full; nothing was written. Writes resume without intervention once there is free space.
@@ -97,16 +97,16 @@ pub enum Error {
         members: Vec<String>,
     },
     /// There is no such member in the group.
-    #[error("there is no member {id:016x} in the group")]
+    #[error("there is no member {id:016x} in the cluster")]
     MemberNotFound {
         /// The member's id.
         id: u64,
     },
     /// A member was to be added whose id or peer urls are taken.
-    #[error("a member with this id or one of these peer urls is or was in the group")]
+    #[error("a member with this id or one of these peer urls is or was in the cluster")]
     MemberExists,
     /// A member was to be promoted that votes already.
-    #[error("the member {id:016x} has a vote already")]
+    #[error("the member {id:016x} is already a voter")]
     NotLearner {
         /// The member's id.
         id: u64,
@@ -116,7 +116,7 @@ pub enum Error {
     LearnerNotReady,
     /// The group could not go on after this change, since too few of its members are working.
     #[error(
-        "after this change too few of the voting members would be working: start or remove those that are not, first"
+        "this change would leave too few healthy voters for a quorum: first start or remove the unavailable members"
     )]
     UnhealthyGroup,
     /// It cannot be done just now; nothing was changed.
@@ -127,7 +127,7 @@ pub enum Error {
     },
     /// Too many requests wait for the log; nothing was written. Retry with a pause.
     #[error(
-        "the store is overloaded: no place in its queue of {queue_bytes} bytes for {waited:?}; retry after a pause"
+        "the store is overloaded: its queue of {queue_bytes} bytes was full for {waited:?}; retry later"
     )]
     Overloaded {
         /// The queue's bound.
@@ -137,7 +137,7 @@ pub enum Error {
     },
     /// The store did not answer in time. A write may or may not have happened.
     #[error(
-        "{what} was not answered within {after:?}; a write may still take effect: read before retrying"
+        "{what} timed out after {after:?}; a write may still take effect: read before retrying"
     )]
     Timeout {
         /// What was attempted.
@@ -146,7 +146,7 @@ pub enum Error {
         after: Duration,
     },
     /// Another member leads, and this one could not find out what became of the write.
-    #[error("this member does not lead the group{}", leader.map_or_else(String::new, |id| format!(", member {id:016x} does")))]
+    #[error("this member is not the leader{}", leader.map_or_else(String::new, |id| format!("; the leader is member {id:016x}")))]
     NotLeader {
         /// The leader's id, if known.
         leader: Option<u64>,
@@ -190,11 +190,11 @@ pub enum StopCause {
         error: Arc<str>,
     },
     /// This member was removed from the group; its data are of no more use.
-    #[error("this member was removed from the group")]
+    #[error("this member was removed from the cluster")]
     Removed,
     /// The leader knows that this member once had more of the log than it has: its data directory was lost or replaced.
     #[error(
-        "this member had confirmed the log up to entry {confirmed}, but has only {last} entries: its data were lost or replaced; remove it from the group, empty its data directory, and add it as a new member"
+        "this member had acknowledged the log up to entry {confirmed}, but has only {last} entries: its data was lost or replaced; remove it from the cluster, empty its data directory, and add it as a new member"
     )]
     LostLog {
         /// The entry it had confirmed.
@@ -241,7 +241,7 @@ pub enum OpenError {
         what: String,
     },
     /// A file was written by a version of this program that this one does not know.
-    #[error("{} has the format version {found}, this program reads {supported}: use the program that wrote it, or a newer one", file.display())]
+    #[error("{} has format version {found}, but this version supports {supported}: use the version that wrote it, or a newer one", file.display())]
     UnknownFormat {
         /// The file.
         file: PathBuf,

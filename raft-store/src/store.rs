@@ -574,7 +574,7 @@ impl Store {
     /// As [`Store::lease_keep_alive`].
     pub async fn lease_time_to_live(&self, id: i64) -> Result<LeaseTtl, Error> {
         match self
-            .ask("asking about a lease", Question::TimeToLive(id))
+            .ask("querying a lease", Question::TimeToLive(id))
             .await?
         {
             Answer::Remaining(ttl) => Ok(ttl),
@@ -649,7 +649,7 @@ impl Store {
             tracing::error!(
                 bytes,
                 max,
-                "the store outgrew its quota; writes are refused until the alarm is turned off"
+                "the store has exceeded its quota; writes are rejected until the alarm is disarmed"
             );
             self.alarm(Alarm::NoSpace, self.inner.shared.member_id, true)
                 .await?;
@@ -791,7 +791,7 @@ pub struct Status {
 fn misanswered(outcome: &Outcome) -> Error {
     Error::Stopped {
         cause: StopCause::Broken {
-            what: format!("a command was answered with {outcome:?}").into(),
+            what: format!("a command had the unexpected outcome {outcome:?}").into(),
         },
     }
 }

@@ -69,7 +69,7 @@ pub enum InboxError {
         what: String,
     },
     /// Another snapshot is being taken in.
-    #[error("this member is taking in another snapshot")]
+    #[error("this member is receiving another snapshot")]
     Busy,
     /// Keeping a snapshot failed; the member itself goes on.
     #[error("{what}")]
@@ -188,7 +188,7 @@ impl std::fmt::Debug for Inbox {
 }
 
 /// A snapshot on its way in. Dropped unfinished, what came of it is discarded.
-#[must_use = "a snapshot that is not finished is discarded"]
+#[must_use = "discarding an incomplete snapshot"]
 pub struct SnapshotIn {
     sink: Box<dyn SnapshotSink>,
 }

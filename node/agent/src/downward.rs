@@ -97,7 +97,7 @@ impl<'a> Fields<'a> {
                 Ok(self.ip.map(|ip| ip.to_string()).unwrap_or_default())
             }
             _ => Err(format!(
-                "the field {path:?} of a pod is not offered to its containers"
+                "the pod field {path:?} is not available through the downward API"
             )),
         }
     }

@@ -130,7 +130,7 @@ fn from_source(
             secret.optional,
         )
     } else {
-        return Err("env.valueFrom names a source that this node does not know".into());
+        return Err("env.valueFrom names an unsupported source".into());
     };
     let object = ConfigKey::new(kind, fields.namespace(), name);
     let optional = optional == Some(true);

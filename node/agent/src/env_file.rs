@@ -51,7 +51,7 @@ fn read_all(pod_dir: &Path, wanted: Vec<(String, String)>) -> Result<EnvFiles, S
     for place in wanted {
         let (volume, path) = &place;
         let fail = |why: String| {
-            format!("cannot take variables from the file {path:?} of the volume {volume:?}: {why}")
+            format!("cannot read variables from the file {path:?} of the volume {volume:?}: {why}")
         };
         if files.0.contains_key(&place) {
             continue;
@@ -104,13 +104,13 @@ fn parse(text: &str) -> Result<Variables, String> {
             continue;
         }
         let Some((name, _)) = line.split_once('=') else {
-            return wrong("there is no '=' in it");
+            return wrong("'=' is missing");
         };
         if name.is_empty() || name.contains(char::is_whitespace) {
-            return wrong("a name must stand right before the '='");
+            return wrong("a name must directly precede the '='");
         }
         let Some(value) = rest[name.len() + 1..].strip_prefix('\'') else {
-            return wrong("the value must follow the '=' at once, in single quotes");
+            return wrong("the value must directly follow the '=', in single quotes");
         };
         let Some((value, after)) = value.split_once('\'') else {
             return wrong("the value's closing quote is missing");
@@ -139,26 +139,23 @@ mod tests {
             ("A='1\n#2\n3'\nB='$A \\n'\n", Ok("A=1\n#2\n3;B=$A \\n")),
             ("A='1'\nA='2'", Ok("A=2")),
             ("A='ä=b'", Ok("A=ä=b")),
-            ("A='1'\nB", Err("line 2: there is no '=' in it")),
-            (
-                "='1'",
-                Err("line 1: a name must stand right before the '='"),
-            ),
+            ("A='1'\nB", Err("line 2: '=' is missing")),
+            ("='1'", Err("line 1: a name must directly precede the '='")),
             (
                 "A ='1'",
-                Err("line 1: a name must stand right before the '='"),
+                Err("line 1: a name must directly precede the '='"),
             ),
             (
                 "\n\nA=1",
-                Err("line 3: the value must follow the '=' at once, in single quotes"),
+                Err("line 3: the value must directly follow the '=', in single quotes"),
             ),
             (
                 "A= '1'",
-                Err("line 1: the value must follow the '=' at once, in single quotes"),
+                Err("line 1: the value must directly follow the '=', in single quotes"),
             ),
             (
                 "A=\"1\"",
-                Err("line 1: the value must follow the '=' at once, in single quotes"),
+                Err("line 1: the value must directly follow the '=', in single quotes"),
             ),
             (
                 "A='1\n",

@@ -104,7 +104,7 @@ pub(crate) async fn report_listeners(node: Arc<Node>, mut news: mpsc::Receiver<N
             Some(NodePortEvent::Opened(port)) => tracing::debug!(port, "node port open"),
             Some(NodePortEvent::Closed(port)) => tracing::debug!(port, "node port closed"),
             Some(NodePortEvent::Failed { port, why }) => {
-                tracing::warn!(port, why, "cannot serve a node port; it is tried again");
+                tracing::warn!(port, why, "cannot serve a node port; retrying");
             }
         }
     }

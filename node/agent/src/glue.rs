@@ -146,7 +146,7 @@ impl HttpHandler for Listener {
         if self.draining.load(Ordering::SeqCst) {
             return Err(Undelivered::Refused {
                 request: Box::new(request),
-                why: "the pod is ending",
+                why: "the pod is terminating",
             });
         }
         if let Some(pass) = &self.pass
@@ -154,14 +154,14 @@ impl HttpHandler for Listener {
         {
             return Err(Undelivered::Refused {
                 request: Box::new(request),
-                why: "the pod stands still: its node has lost touch with the servers",
+                why: "the pod is suspended: its node has lost contact with the control plane",
             });
         }
         match self.ask(request).await {
             Ok(response) => Ok(response),
             Err(HandleError::Stopped) => Err(Undelivered::Failed(SendError::Refused {
                 to: "the container".into(),
-                why: "it has just ended".into(),
+                why: "it has just terminated".into(),
             })),
             Err(error) => {
                 if let (HandleError::NoMemory { .. }, Some(report)) = (&error, &self.on_no_memory) {
@@ -180,7 +180,7 @@ fn steady(body: Body, silence: Duration) -> Body {
         match tokio::time::timeout(silence, body.frame()).await {
             Ok(frame) => Some((frame?, Some(body))),
             Err(_) => {
-                let why = format!("the pod sent nothing more for {} s", silence.as_secs());
+                let why = format!("the pod sent no data for {} s", silence.as_secs());
                 Some((Err(why.into()), None))
             }
         }
@@ -213,11 +213,11 @@ fn told(error: &HandleError) -> String {
     let what = match error {
         HandleError::Trap(_) => "it failed",
         HandleError::OutOfMemory(_) => "it ran out of memory",
-        HandleError::Unprepared(_) => "its node could not make a sandbox for it",
-        HandleError::BadResponse(_) => "it gave no answer that can be passed on",
+        HandleError::Unprepared(_) => "its node could not create a sandbox for it",
+        HandleError::BadResponse(_) => "it returned no valid response",
         _ => return error.to_string(),
     };
-    format!("the pod could not answer this request: {what}, and its log says how")
+    format!("the pod could not handle this request: {what}; see its log")
 }
 
 /// A container's stdout and stderr: to its log, and to the clients that are attached.
@@ -269,7 +269,7 @@ mod tests {
                 HandleError::OutOfMemory(secret.clone()),
                 "ran out of memory",
             ),
-            (HandleError::BadResponse(secret), "no answer"),
+            (HandleError::BadResponse(secret), "no valid response"),
             (
                 HandleError::Timeout(Duration::from_millis(5)),
                 "within 5 ms",

@@ -113,7 +113,7 @@ impl Buckets {
         let end = Instant::now() + CALL_TIMEOUT;
         let late = || {
             KeyValueError::Other(format!(
-                "the cluster's store did not answer within {CALL_TIMEOUT:?}"
+                "the cluster's store did not respond within {CALL_TIMEOUT:?}"
             ))
         };
         let place = tokio::time::timeout_at(end, self.calls.places.acquire()).await;
@@ -130,7 +130,7 @@ impl Buckets {
                 Failed::NotBegun(_) if time_left => {}
                 Failed::Unknown(_) if time_left && reads => {}
                 Failed::Unknown(why) if !reads => {
-                    let why = format!("{why}; whether the write has happened is unknown");
+                    let why = format!("{why}; the write may or may not have been applied");
                     return Err(KeyValueError::Other(why));
                 }
                 Failed::NotBegun(why) | Failed::Unknown(why) | Failed::Refused(why) => {
@@ -147,21 +147,21 @@ impl Buckets {
         let request = Request::post(path)
             .header(CONTENT_TYPE, MEDIA_TYPE)
             .body(Body::from(body))
-            .map_err(|e| broken("the bucket cannot be asked for", &e))?;
+            .map_err(|e| broken("cannot build the request for the bucket", &e))?;
         let response = self.calls.client.send(request).await;
         let response = response.map_err(|e| broken("the API server cannot be reached", &e))?;
         let status = response.status();
         let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
             .collect()
             .await;
-        let body = body.map_err(|e| broken("the API server's answer broke off", &e))?;
+        let body = body.map_err(|e| broken("the API server's response was interrupted", &e))?;
         if status == StatusCode::OK {
             return Answer::decode(body.to_bytes())
-                .map_err(|e| broken("the API server's answer makes no sense", &e));
+                .map_err(|e| broken("the API server's response is invalid", &e));
         }
         let refusal: Refusal = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
         let why = match refusal.message.is_empty() {
-            true => format!("the API server says {status}"),
+            true => format!("the API server responded with {status}"),
             false => refusal.message,
         };
         Err(match status {

@@ -51,7 +51,7 @@ async fn in_thread<T: Default + Send + 'static>(
     match tokio::task::spawn_blocking(work).await {
         Ok(Ok(done)) => done,
         Ok(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(%error, "cannot remove what former pods left on disk");
+            tracing::warn!(%error, "cannot remove the files of deleted pods");
             T::default()
         }
         _ => T::default(),

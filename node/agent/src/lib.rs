@@ -340,7 +340,7 @@ impl Agent {
         if tokio::time::timeout(timeout, orderly).await.is_err() {
             tracing::warn!(
                 ?timeout,
-                "the agent was not done in time; the rest is dropped"
+                "the agent did not shut down in time; cancelling its remaining tasks"
             );
         }
         self.feeds.cancel();

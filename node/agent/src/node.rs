@@ -237,10 +237,10 @@ where
         let error = match tokio::time::timeout(REQUEST_TIMEOUT, attempt()).await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no answer within {REQUEST_TIMEOUT:?}"),
+            Err(_) => format!("no response within {REQUEST_TIMEOUT:?}"),
         };
         if !quiet {
-            tracing::warn!(%error, "cannot {what}; it is tried again until it works");
+            tracing::warn!(%error, "cannot {what}; retrying");
             quiet = true;
         }
         tokio::time::sleep(RETRY).await;

@@ -185,8 +185,8 @@ async fn link_in(
     tokio::spawn(shutdown.run_until_cancelled_owned(async move {
         match tokio::time::timeout(LINK_WAIT, upgrade).await {
             Ok(Ok(upgraded)) => net.serve_link(Box::new(TokioIo::new(upgraded))).await,
-            Ok(Err(error)) => tracing::debug!(%error, "a link of another node broke off"),
-            Err(_) => tracing::debug!("a link of another node was not taken up"),
+            Ok(Err(error)) => tracing::debug!(%error, "the connection upgrade for a link from another node failed"),
+            Err(_) => tracing::debug!("the connection upgrade for a link from another node timed out"),
         }
     }));
     let upgraded = [

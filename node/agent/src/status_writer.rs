@@ -142,9 +142,9 @@ impl Inner {
                     continue;
                 }
                 Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("no answer within {PATCH_TIMEOUT:?}"),
+                Err(_) => format!("no response within {PATCH_TIMEOUT:?}"),
             };
-            tracing::warn!(pod = %id.name, namespace = %id.namespace, %error, "cannot write a pod's status; it is tried again");
+            tracing::warn!(pod = %id.name, namespace = %id.namespace, %error, "cannot write a pod's status; retrying");
             euston_client::pause(retry).await;
             retry = (retry * 2).min(RETRY_MOST);
             if let Some(entry) = self.entries.lock().get_mut(&id.uid) {

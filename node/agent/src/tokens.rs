@@ -178,7 +178,7 @@ async fn request(
     made.status
         .and_then(|status| status.token)
         .map(Bytes::from)
-        .ok_or_else(|| format!("the API server gave no token of {namespace}/{account}"))
+        .ok_or_else(|| format!("the API server returned no token for {namespace}/{account}"))
 }
 
 #[cfg(test)]

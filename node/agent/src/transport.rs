@@ -106,7 +106,10 @@ impl RemoteTransport for Transport {
         let answer = self.client.upgrade(request).await;
         let answer = answer.map_err(|error| unreachable(error.to_string()))?;
         if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-            return Err(unreachable(format!("it answers {}", answer.status())));
+            return Err(unreachable(format!(
+                "it responded with {}",
+                answer.status()
+            )));
         }
         let upgraded = hyper::upgrade::on(answer).await;
         let upgraded = upgraded.map_err(|error| unreachable(error.to_string()))?;

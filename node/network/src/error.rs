@@ -27,7 +27,7 @@ pub enum SendError {
         service: String,
     },
     /// No pod is there yet, and more requests wait for one than may.
-    #[error("too many requests wait for the Service {service} to start; try again in a moment")]
+    #[error("too many requests are waiting for the Service {service} to start; retry later")]
     Overloaded {
         /// `namespace/name`.
         service: String,

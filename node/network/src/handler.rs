@@ -56,7 +56,7 @@ pub trait RemoteTransport: Send + Sync {
     /// # Errors
     /// `HostUnreachable`, or whatever keeps it away.
     async fn dial(&self, node: &str) -> io::Result<Box<dyn Wire>> {
-        let why = format!("there is no way to the node {node}");
+        let why = format!("there is no route to the node {node}");
         Err(io::Error::new(ErrorKind::HostUnreachable, why))
     }
 }

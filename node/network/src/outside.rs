@@ -192,7 +192,7 @@ async fn exchange(
     let after = limits.connect.saturating_add(limits.first_byte);
     match tokio::time::timeout(after, response).await {
         Err(_) => Err(SendError::Timeout {
-            what: "the response from outside",
+            what: "the response from an external host",
             after,
         }),
         Ok(Err(error)) => Err(classify(&error, to)),
@@ -222,7 +222,7 @@ fn classify(error: &hyper_util::client::legacy::Error, to: String) -> SendError 
             if io.kind() == std::io::ErrorKind::ConnectionRefused {
                 return SendError::Refused {
                     to,
-                    why: "nobody listens there".into(),
+                    why: "nothing is listening on that port".into(),
                 };
             }
             // An io::Error hides its payload from `source()`.

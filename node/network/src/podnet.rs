@@ -606,7 +606,7 @@ fn admit(service: &Service, client: IpAddr, at: SocketAddr) -> Result<(), SendEr
     }
     Err(SendError::Denied {
         to: at.to_string(),
-        why: "the Service's loadBalancerSourceRanges do not have this client".into(),
+        why: "the Service's loadBalancerSourceRanges do not include this client".into(),
     })
 }
 
@@ -621,7 +621,7 @@ fn deny_tls(tls: bool, to: SocketAddr) -> Result<(), SendError> {
     }
     Err(SendError::Denied {
         to: to.to_string(),
-        why: "pods are reached by http://; between nodes it travels encrypted anyway".into(),
+        why: "use http:// to reach pods; traffic between nodes is encrypted regardless".into(),
     })
 }
 

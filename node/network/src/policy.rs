@@ -44,9 +44,9 @@ pub fn outside(ip: IpAddr) -> Result<(), &'static str> {
 pub(crate) const LOOPBACK: &str = "it is the node's own loopback";
 pub(crate) const OWN_ADDRESS: &str =
     "it is an address of the node itself; reach programs there through a Service";
-const LINK_LOCAL: &str = "link-local addresses (cloud metadata among them) are off limits";
+const LINK_LOCAL: &str = "link-local addresses, including cloud metadata, are blocked";
 const CLOUD: &str = "it is a cloud's metadata address";
-const GROUP: &str = "multicast and broadcast are off limits";
+const GROUP: &str = "multicast and broadcast addresses are blocked";
 
 /// The ports of the node's gateway. They are for everybody, so that a pod may find an application by its public name, also
 /// where that leads back to its own node.

@@ -187,6 +187,6 @@ impl PodNet {
 fn nobody(request: Request<Body>) -> Undelivered {
     Undelivered::Refused {
         request: Box::new(request),
-        why: "there is no pod, and nobody stands in for it",
+        why: "there is no pod and no warm standby",
     }
 }

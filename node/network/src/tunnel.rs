@@ -92,12 +92,14 @@ where
     let wire =
         encode(to, Request::from_parts(head, body)).map_err(|error| failed(error.to_string()))?;
     let why = match send(wire).await {
-        Err(WireError::Broken(_)) if copy.method().is_safe() => "its node broke off",
+        Err(WireError::Broken(_)) if copy.method().is_safe() => {
+            "the connection to its node was interrupted"
+        }
         Err(WireError::Broken(why)) => return Err(failed(why)),
         Err(WireError::NotConnected(_)) => "the node cannot be reached",
         Ok(mut response) => match response.headers_mut().remove(&OUTCOME) {
             None => return Ok(response),
-            Some(outcome) if outcome == REFUSED => "nothing there takes requests now",
+            Some(outcome) if outcome == REFUSED => "the destination is not accepting requests",
             Some(outcome) if outcome == DENIED => {
                 return Err(Undelivered::Failed(SendError::Denied {
                     to: to.to_string(),

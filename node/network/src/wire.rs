@@ -120,7 +120,7 @@ pub(crate) fn authority(head: &request::Parts) -> Result<Option<Authority>, &'st
         .as_ref()
         .is_some_and(|one| one.as_str().contains('@'))
     {
-        return Err("the host has a user name before it");
+        return Err("the host must not include a user name");
     }
     Ok(authority)
 }

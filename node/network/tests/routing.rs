@@ -203,7 +203,7 @@ async fn requests_find_their_way() {
         (
             "http://169.254.169.254/",
             Err(
-                "sending to 169.254.169.254 is not allowed: link-local addresses (cloud metadata among them) are off limits",
+                "sending to 169.254.169.254 is not allowed: link-local addresses, including cloud metadata, are blocked",
             ),
         ),
     ] {

@@ -60,7 +60,7 @@ struct Owner(Arc<Shared>);
 impl Drop for Owner {
     fn drop(&mut self) {
         self.0
-            .end(Exit::stopped(CODE_KILLED, "its node let go of it"));
+            .end(Exit::stopped(CODE_KILLED, "its node released it"));
     }
 }
 
@@ -227,7 +227,7 @@ impl Container {
             Err(_) => None,
         }
         // The sender lives in `shared`, which we hold.
-        .unwrap_or_else(|| Exit::stopped(CODE_KILLED, "its node let go of it"))
+        .unwrap_or_else(|| Exit::stopped(CODE_KILLED, "its node released it"))
     }
 
     /// The end, if it has ended.
@@ -259,7 +259,7 @@ impl Container {
                     let cut = shared.guests.len();
                     shared.end(Exit::stopped(
                         CODE_KILLED,
-                        format!("{cut} requests were cut off when the grace period was over"),
+                        format!("{cut} requests were aborted at the end of the grace period"),
                     ));
                 }
             }
@@ -332,7 +332,7 @@ impl Container {
         if first.entry != Entry::Http {
             return Err(StartError::NoSuchEntry {
                 wanted: "an HTTP server",
-                offered: "a command that runs",
+                offered: "a running command",
             });
         }
         let files = Files::new(mounts)?;

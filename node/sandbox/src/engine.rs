@@ -47,8 +47,8 @@ pub(crate) fn build(mut plan: PoolPlan) -> Result<(Engine, PoolPlan), SandboxErr
                     next = smaller.slots,
                     pooled = smaller.pooled,
                     reason,
-                    "this machine refuses the planned pool of sandboxes; trying a smaller one. \
-                     Raise vm.max_map_count and the address space limit (ulimit -v) to avoid this"
+                    "cannot reserve the planned sandbox pool; trying a smaller one. Raise vm.max_map_count and the address space \
+                     limit (ulimit -v) to avoid this"
                 );
                 plan = smaller;
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 #[non_exhaustive]
 pub enum SandboxError {
     /// The directory for compiled code, or the key in it, cannot be used.
-    #[error("cannot use the code cache {}: {source}; give a directory this user may write to", path.display())]
+    #[error("cannot use the code cache {}: {source}; specify a directory that this user can write to", path.display())]
     Cache {
         /// What was touched.
         path: PathBuf,
@@ -55,7 +55,7 @@ pub enum ImageError {
         imports: Vec<String>,
     },
     /// An interface that the node provides is imported with other types than the standard gives it.
-    #[error("the imports do not fit the interfaces of this node: {reason}")]
+    #[error("the imports do not match the interfaces of this node: {reason}")]
     IncompatibleImports {
         /// wasmtime's words.
         reason: String,
@@ -115,9 +115,7 @@ pub enum StartError {
         reason: String,
     },
     /// Every sandbox that commands may use is in use.
-    #[error(
-        "all {limit} sandboxes for long-running commands of this node are in use; it is tried again"
-    )]
+    #[error("all {limit} sandboxes for long-running commands of this node are in use; retrying")]
     Full {
         /// How many there are.
         limit: usize,
@@ -165,7 +163,7 @@ pub enum HandleError {
     #[error("{0}")]
     Trap(String),
     /// The guest did not answer within the container's time per request.
-    #[error("the guest did not answer within {} ms", .0.as_millis())]
+    #[error("the guest did not respond within {} ms", .0.as_millis())]
     Timeout(Duration),
     /// The guest wanted more memory than it may have.
     #[error("{0}")]
@@ -174,10 +172,10 @@ pub enum HandleError {
     #[error("{0}")]
     BadResponse(String),
     /// A sandbox for it could not be made.
-    #[error("no sandbox could be made for this request: {0}")]
+    #[error("cannot create a sandbox for this request: {0}")]
     Unprepared(String),
     /// The request cannot be given to a guest.
-    #[error("the request cannot be handed to a guest: {0}")]
+    #[error("the request cannot be passed to a guest: {0}")]
     BadRequest(String),
 }
 

@@ -121,7 +121,7 @@ impl MemoryAccounts {
     fn take(&self, bytes: u64) -> Result<(), OutOfMemory> {
         if !self.container.take(bytes) {
             return Err(OutOfMemory(format!(
-                "out of memory: the guest holds {} and asked for {} more, its limit is {}",
+                "out of memory: the guest holds {} and requested {} more, its limit is {}",
                 mib(self.container.used()),
                 mib(bytes),
                 mib(self.container.limit()),
@@ -130,8 +130,7 @@ impl MemoryAccounts {
         if !self.node.take(bytes) {
             self.container.give_back(bytes);
             return Err(OutOfMemory(format!(
-                "out of memory: all guests of this node hold {} of {}, and this one asked for {} \
-                 more",
+                "out of memory: all guests of this node hold {} of {}, and this one requested {} more",
                 mib(self.node.used()),
                 mib(self.node.limit()),
                 mib(bytes),
@@ -241,7 +240,7 @@ impl Limits {
         let total = self.held.saturating_add(bytes);
         if total > self.own_limit {
             let message = format!(
-                "out of memory: the instance asked for {} in total, its limit is {}",
+                "out of memory: the instance requested {} in total, its limit is {}",
                 mib(total),
                 mib(self.own_limit)
             );

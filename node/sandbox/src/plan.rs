@@ -137,8 +137,8 @@ impl fmt::Display for PoolPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} sandboxes at once ({}{}), {} of them for commands; guest memory {} MiB in all, at \
-             most {} MiB each, {} KiB kept warm per sandbox; {} guest threads",
+            "{} concurrent sandboxes ({}{}), {} of them for commands; guest memory {} MiB in total, at most {} MiB each, {} \
+             KiB kept resident per sandbox; {} guest threads",
             self.slots,
             if self.pooled { "" } else { "not pooled: " },
             self.why,

@@ -30,7 +30,7 @@ impl Failure {
             return Self::OutOfMemory(oom.to_string());
         }
         if let Some(why) = limits.ended() {
-            return Self::Trap(format!("the sandbox ended the guest: {why}"));
+            return Self::Trap(format!("the sandbox terminated the guest: {why}"));
         }
         if error.is::<wasmtime::PoolConcurrencyLimitError>() {
             return Self::NoRoom(crate::error::wasmtime_chain(error));
@@ -44,7 +44,7 @@ impl Failure {
             Some(trap) => Self::Trap(format!("wasm trap: {}{place}", explain(trap))),
             // A host function refused the call: its message says why.
             None => Self::Trap(format!(
-                "the sandbox ended the guest: {}{place}",
+                "the sandbox terminated the guest: {}{place}",
                 host_error(error)
             )),
         }
@@ -63,7 +63,7 @@ impl Failure {
 fn explain(trap: &Trap) -> String {
     let plain = match trap {
         Trap::UnreachableCodeReached => {
-            "unreachable instruction executed (how a panic or abort looks from outside)"
+            "unreachable instruction executed (usually a panic or abort)"
         }
         Trap::StackOverflow => "call stack exhausted (infinite recursion?)",
         Trap::MemoryOutOfBounds => "memory access out of bounds",
@@ -82,7 +82,7 @@ fn explain(trap: &Trap) -> String {
 fn host_error(error: &wasmtime::Error) -> String {
     match error.downcast_ref() {
         Some(ResourceTableError::Full) => {
-            "it holds more open files, streams and the like than a sandbox may".to_owned()
+            "it exceeded the sandbox's limit on open files, streams and other resources".to_owned()
         }
         _ => error.root_cause().to_string(),
     }

@@ -58,7 +58,7 @@ impl<T: Message> Encoder for SizedEncoder<T> {
         buffer.reserve(message.encoded_len());
         message
             .encode(buffer)
-            .map_err(|error| Status::internal(format!("encoding an answer: {error}")))
+            .map_err(|error| Status::internal(format!("encoding a response: {error}")))
     }
 
     fn buffer_settings(&self) -> BufferSettings {

@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 pub enum EtcdError {
     /// Without TLS, the address would let everyone read and write the store.
     #[error(
-        "refusing to serve clients at {address} without TLS: give certificates (--cert, --key), or listen on a loopback address"
+        "refusing to serve clients at {address} without TLS: provide certificates (--cert, --key), or listen on a loopback address"
     )]
     PlainBeyondLoopback {
         /// The address.
         address: SocketAddr,
     },
     /// The listener does not say where it listens.
-    #[error("the listener for clients cannot be used: {0}")]
+    #[error("the client listener failed: {0}")]
     Listener(#[from] std::io::Error),
 }

@@ -84,7 +84,7 @@ impl maintenance_server::Maintenance for MaintenanceService {
             Ok(AlarmAction::Deactivate) => set(alarm, false).await,
             Err(_) => {
                 return Err(Status::invalid_argument(format!(
-                    "there is no action {} on alarms",
+                    "unknown alarm action {}",
                     request.action
                 )));
             }

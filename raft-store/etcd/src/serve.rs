@@ -76,7 +76,7 @@ impl Server {
         self.tasks.close();
         let limit = self.context.config.shutdown_timeout;
         if timeout(limit, self.tasks.wait()).await.is_err() {
-            tracing::warn!("calls of clients are not answered within {limit:?}: they are cut");
+            tracing::warn!("client requests did not finish within {limit:?}; aborting them");
             self.force.cancel();
             self.tasks.wait().await;
         }
@@ -101,7 +101,7 @@ impl Server {
                 }
                 Err(error) => {
                     // Says nothing about the next: the connection was gone already, or resources are short.
-                    tracing::debug!(%error, "a connection of a client could not be accepted");
+                    tracing::debug!(%error, "cannot accept a client connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -111,7 +111,7 @@ impl Server {
     async fn connection(&self, tcp: TcpStream, address: SocketAddr) {
         // Answers are small and waited for.
         if let Err(error) = tcp.set_nodelay(true) {
-            tracing::debug!(%address, %error, "a connection was gone at once");
+            tracing::debug!(%address, %error, "a client connection closed immediately");
             return;
         }
         let limit = self.context.config.handshake_timeout;
@@ -119,8 +119,10 @@ impl Server {
             None => match timeout(limit, is_http2(&tcp)).await {
                 Ok(Ok(true)) => self.http2(tcp, address).await,
                 Ok(Ok(false)) => self.http1(tcp, address).await,
-                Ok(Err(error)) => tracing::debug!(%address, %error, "a connection broke at once"),
-                Err(_) => tracing::debug!(%address, "a connection said nothing"),
+                Ok(Err(error)) => {
+                    tracing::debug!(%address, %error, "a client connection failed immediately")
+                }
+                Err(_) => tracing::debug!(%address, "a client connection sent no data"),
             },
             Some(acceptor) => match timeout(limit, acceptor.accept(tcp)).await {
                 Ok(Ok(tls)) if tls.get_ref().1.alpn_protocol() == Some(ALPN_H2) => {
@@ -128,9 +130,9 @@ impl Server {
                 }
                 Ok(Ok(tls)) => self.http1(tls, address).await,
                 Ok(Err(error)) => {
-                    tracing::debug!(%address, "refused a connection of a client: TLS: {error}");
+                    tracing::debug!(%address, "rejected a client connection: TLS: {error}");
                 }
-                Err(_) => tracing::debug!(%address, "a TLS handshake took too long"),
+                Err(_) => tracing::debug!(%address, "a TLS handshake timed out"),
             },
         }
     }
@@ -203,7 +205,7 @@ impl Server {
             }
         };
         if let Err(error) = result {
-            tracing::debug!(%address, %error, "a connection of a client broke");
+            tracing::debug!(%address, %error, "a client connection failed");
         }
     }
 }

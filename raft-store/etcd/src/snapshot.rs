@@ -59,10 +59,10 @@ impl Sending {
         let backup = self.context.store.backup_for_etcd();
         self.remaining = backup.bytes_about();
         if let Err(error) = self.send_all(backup) {
-            tracing::warn!(%error, "a snapshot was not sent to its end");
+            tracing::warn!(%error, "a snapshot transfer was incomplete");
             // Fails where the client has gone, which then is the reason.
             let _ = self.sender.try_send(Err(Status::unavailable(format!(
-                "the snapshot broke off: {error}"
+                "the snapshot transfer was interrupted: {error}"
             ))));
         }
     }
@@ -93,7 +93,7 @@ impl Sending {
             Ok(Err(_)) => Err(io::Error::from(io::ErrorKind::ConnectionAborted)),
             Err(_) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("the client took nothing for {STALL_MAX:?}"),
+                format!("the client read no data for {STALL_MAX:?}"),
             )),
         }
     }

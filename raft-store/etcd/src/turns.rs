@@ -144,7 +144,7 @@ impl Drop for Waiting {
             let (context, place) = (Arc::clone(&self.context), self.place.clone());
             runtime.spawn(async move {
                 if let Err(error) = place.leave(&context).await {
-                    tracing::debug!(%error, "a place in line is left to its lease");
+                    tracing::debug!(%error, "cannot remove a waiter's key; it will expire with its lease");
                 }
             });
         }

@@ -21,27 +21,27 @@ impl Address {
         let refuse = |why: &str| Err(format!("the peer url {url:?} {why}"));
         if url.len() > URL_BYTES_MAX {
             return Err(format!(
-                "a peer url has {} bytes, at most {URL_BYTES_MAX} are taken",
+                "a peer url has {} bytes; the limit is {URL_BYTES_MAX}",
                 url.len()
             ));
         }
         let Ok(uri) = url.parse::<http::Uri>() else {
-            return refuse("cannot be read: write it as https://host:port");
+            return refuse("is invalid: expected https://host:port");
         };
         match uri.scheme_str() {
             None => {}
             Some("https") if tls => {}
             Some("http") if !tls => {}
             Some("http") => {
-                return refuse("is without TLS, but this member was given certificates");
+                return refuse("does not use TLS, but this member has certificates");
             }
             Some("https") => {
-                return refuse("is for TLS, but this member was given no certificates");
+                return refuse("uses TLS, but this member has no certificates");
             }
             Some(_) => return refuse("has a scheme other than http and https"),
         }
         if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
-            return refuse("has a path: only https://host:port is taken");
+            return refuse("has a path: expected https://host:port");
         }
         let Some(port) = uri.port_u16().filter(|port| *port != 0) else {
             return refuse("has no port");
@@ -85,14 +85,14 @@ mod tests {
         check("https://a.example:1/", true, Ok("a.example:1"));
         check("127.0.0.1:2380", true, Ok("127.0.0.1:2380"));
         check("http://[::1]:2380", false, Ok("[::1]:2380"));
-        check("http://10.0.0.1:2380", true, Err("is without TLS"));
-        check("https://10.0.0.1:2380", false, Err("is for TLS"));
+        check("http://10.0.0.1:2380", true, Err("does not use TLS"));
+        check("https://10.0.0.1:2380", false, Err("uses TLS"));
         check("unix://a:1", false, Err("has a scheme other"));
         check("http://10.0.0.1", false, Err("has no port"));
         check("http://10.0.0.1:0", false, Err("has no port"));
         check("http://10.0.0.1:1/raft", false, Err("has a path"));
         check("http://a..b:1", false, Err("no usable host"));
-        check("", false, Err("cannot be read"));
+        check("", false, Err("is invalid"));
         check(&"a".repeat(1000), false, Err("has 1000 bytes"));
     }
 }

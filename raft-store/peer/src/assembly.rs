@@ -28,11 +28,11 @@ impl Assembly {
         match what {
             Some(What::Batch(Batch { frames })) => {
                 if self.partial.is_some() {
-                    return Err("a frame was begun in pieces and left unfinished".to_owned());
+                    return Err("a fragmented frame is incomplete".to_owned());
                 }
                 if frames.len() > FRAMES_MAX {
                     return Err(format!(
-                        "a message holds {} frames, at most {FRAMES_MAX} are taken",
+                        "a message holds {} frames; the limit is {FRAMES_MAX}",
                         frames.len()
                     ));
                 }
@@ -40,7 +40,7 @@ impl Assembly {
             }
             Some(What::Part(part)) => self.part(part),
             Some(What::Handshake(_)) => Err("a second handshake in one stream".to_owned()),
-            None => Err("a message of no known kind".to_owned()),
+            None => Err("unknown message type".to_owned()),
         }
     }
 
@@ -48,7 +48,7 @@ impl Assembly {
         let max = self.frame_bytes_max;
         let Some(whole) = usize::try_from(frame_bytes).ok().filter(|len| *len <= max) else {
             return Err(format!(
-                "a frame of {frame_bytes} bytes, at most {max} are taken"
+                "a frame has {frame_bytes} bytes; the limit is {max}"
             ));
         };
         let (begun, mut frame) = self
@@ -56,7 +56,7 @@ impl Assembly {
             .take()
             .unwrap_or_else(|| (whole, BytesMut::with_capacity(whole.min(2 * BATCH_BYTES))));
         if data.is_empty() || begun != whole || frame.len() + data.len() > whole {
-            return Err("the pieces of a frame do not fit together".to_owned());
+            return Err("the fragments of a frame are inconsistent".to_owned());
         }
         frame.extend_from_slice(&data);
         if frame.len() == whole {
@@ -105,14 +105,14 @@ mod tests {
             Ok(&["abcd", "e"]),
         );
         check(vec![part(2, "ab"), part(1, "c")], Ok(&["ab", "c"]));
-        check(vec![part(9, "ab")], Err("a frame of 9 bytes"));
-        check(vec![part(u64::MAX, "ab")], Err("at most 8"));
-        check(vec![part(4, "")], Err("do not fit"));
-        check(vec![part(0, "")], Err("do not fit"));
-        check(vec![part(4, "abcde")], Err("do not fit"));
-        check(vec![part(4, "abc"), part(4, "de")], Err("do not fit"));
-        check(vec![part(4, "abc"), part(5, "d")], Err("do not fit"));
-        check(vec![part(4, "abc"), batch(&["d"])], Err("left unfinished"));
+        check(vec![part(9, "ab")], Err("a frame has 9 bytes"));
+        check(vec![part(u64::MAX, "ab")], Err("the limit is 8"));
+        check(vec![part(4, "")], Err("inconsistent"));
+        check(vec![part(0, "")], Err("inconsistent"));
+        check(vec![part(4, "abcde")], Err("inconsistent"));
+        check(vec![part(4, "abc"), part(4, "de")], Err("inconsistent"));
+        check(vec![part(4, "abc"), part(5, "d")], Err("inconsistent"));
+        check(vec![part(4, "abc"), batch(&["d"])], Err("incomplete"));
         check(vec![What::Handshake(Default::default())], Err("second"));
         assert!(Assembly::new(8).take(None).is_err());
     }

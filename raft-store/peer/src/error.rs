@@ -15,7 +15,7 @@ pub enum PeerError {
     },
     /// Without TLS, the address would let everyone write to the store.
     #[error(
-        "refusing to listen for other members at {address} without TLS: give certificates, or a loopback address, or allow plain connections from everywhere"
+        "refusing to listen for other members at {address} without TLS: provide certificates, use a loopback address, or allow plaintext connections from any address"
     )]
     PlainBeyondLoopback {
         /// The address.
@@ -28,7 +28,7 @@ pub enum PeerError {
         what: String,
     },
     /// A member could not be asked who the members are.
-    #[error("could not ask the member at {url} who the members of its group are: {why}")]
+    #[error("cannot fetch the member list from {url}: {why}")]
     Ask {
         /// Where it was to be called.
         url: String,
@@ -36,7 +36,7 @@ pub enum PeerError {
         why: String,
     },
     /// Serving was begun before, or the network was shut down.
-    #[error("the network at {address} serves already or was shut down")]
+    #[error("the peer transport at {address} is already running or was shut down")]
     NotWaiting {
         /// Where it listens.
         address: SocketAddr,

@@ -91,8 +91,8 @@ impl Refusal {
             ..
         } = callee;
         let what = format!(
-            "member {:016x} of cluster {:016x} called member {:016x} and was answered by member {member_id:016x} of \
-             cluster {cluster_id:016x}, which refuses: {why}",
+            "member {:016x} of cluster {:016x} called member {:016x} and reached member {member_id:016x} of cluster \
+             {cluster_id:016x}, which rejected the call: {why}",
             call.from, call.cluster_id, call.to
         );
         Self { reason, what }
@@ -122,7 +122,7 @@ pub(crate) fn check(call: &Handshake, callee: &Callee<'_>) -> Result<(), Refusal
     let refuse = |reason, why: &str| Err(Refusal::new(reason, call, callee, why));
     if call.version != VERSION {
         let why = format!(
-            "the caller speaks version {} of the protocol between members, this member version {VERSION}",
+            "the caller uses peer protocol version {}, this member version {VERSION}",
             call.version
         );
         return refuse(Reason::Version, &why);
@@ -130,34 +130,34 @@ pub(crate) fn check(call: &Handshake, callee: &Callee<'_>) -> Result<(), Refusal
     if call.cluster_id != callee.cluster_id {
         return refuse(
             Reason::Cluster,
-            "they are of different clusters; check the peer urls",
+            "they belong to different clusters; check the peer urls",
         );
     }
     if call.to != callee.member_id {
         return refuse(
             Reason::Member,
-            "another member was meant; its address has moved, or two members share an address",
+            "the call was for another member; its address has changed, or two members share an address",
         );
     }
     if call.from == callee.member_id || call.from == 0 {
         return refuse(
             Reason::Own,
-            "the caller's id is its own; two members with one id, perhaps a copied data directory",
+            "the caller has this member's id; two members with one id, possibly from a copied data directory",
         );
     }
     if let Err(why) = (callee.identity)() {
-        let why = format!("the caller's certificate may not speak for that member: {why}");
+        let why = format!("the caller's certificate is not valid for that member: {why}");
         return refuse(Reason::Identity, &why);
     }
     if callee.removed {
         return refuse(
             Reason::Removed,
-            "the caller was removed from the cluster; to come back it must be added as a new member, with an empty data \
+            "the caller was removed from the cluster; to rejoin, it must be added as a new member with an empty data \
              directory",
         );
     }
     if !callee.welcome {
-        return refuse(Reason::Unknown, "the caller is not known to it as a member");
+        return refuse(Reason::Unknown, "the caller is not a known member");
     }
     Ok(())
 }
@@ -220,14 +220,24 @@ mod tests {
         let call = with(|call| call.cluster_id = 0xc2);
         check(call, false, true, Err((Reason::Cluster, "different")));
         let call = with(|call| call.to = 0xd);
-        check(call, false, true, Err((Reason::Member, "was meant")));
+        check(
+            call,
+            false,
+            true,
+            Err((Reason::Member, "for another member")),
+        );
         let call = with(|call| call.from = 0xb);
         check(call, false, true, Err((Reason::Own, "one id")));
         let call = with(|call| call.from = 0);
         check(call, false, true, Err((Reason::Own, "one id")));
         check(fitting(), true, false, Err((Reason::Removed, "removed")));
         check(fitting(), true, true, Err((Reason::Removed, "removed")));
-        check(fitting(), false, false, Err((Reason::Unknown, "not known")));
+        check(
+            fitting(),
+            false,
+            false,
+            Err((Reason::Unknown, "not a known member")),
+        );
     }
 
     #[test]

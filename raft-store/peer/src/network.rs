@@ -147,8 +147,7 @@ impl Network {
             let replaced = peer.is_some_and(|peer| peer.lane.is_past(call.run));
             handshake::check(call, &callee).and_then(|()| {
                 if replaced {
-                    let why = "another process speaks for the caller's id since; two members with one id, perhaps a \
-                               copied data directory";
+                    let why = "another process now uses the caller's id; two members with one id, possibly from a copied data directory";
                     return Err(Refusal::new(Reason::Replaced, call, &callee, why));
                 }
                 Ok(peer.map(Arc::clone))
@@ -174,7 +173,7 @@ impl Network {
                 if self.refusals_said.lock().is_news((from, refusal.reason)) {
                     tracing::warn!(
                         cause = refusal.reason.name(),
-                        "refused a call: {}",
+                        "rejected a peer call: {}",
                         refusal.what
                     );
                 }
@@ -230,7 +229,7 @@ impl Network {
         tracing::info!(
             member = format_args!("{:016x}", call.from),
             urls = ?call.peer_urls,
-            "a member that is not known here calls: taking its messages, in case this member has missed its joining"
+            "accepting messages from an unknown member, in case this member has missed a membership change"
         );
         let peer = self.add_peer(&mut table, call.from, false, call.peer_urls.clone());
         drop(table);

@@ -114,7 +114,7 @@ impl Sender {
         let moved = urls.wait_for(|urls| !urls.contains(&url));
         let result = tokio::select! {
             ended = frames => match ended {
-                Ok(_) => Err(Trouble::Away("it has ended the stream".to_owned())),
+                Ok(_) => Err(Trouble::Away("it closed the stream".to_owned())),
                 Err(status) => Err(Trouble::of_status(&status)),
             },
             Err(trouble) = self.watch_over(&link) => Err(trouble),
@@ -166,9 +166,9 @@ impl Sender {
         peer.sent.set_round_trip(round_trip);
         let member = format!("{:016x}", peer.id);
         if self.said.clear() {
-            tracing::info!(member, url, ?round_trip, "another member is reached again");
+            tracing::info!(member, url, ?round_trip, "reconnected to another member");
         } else {
-            tracing::debug!(member, url, ?round_trip, "another member is reached");
+            tracing::debug!(member, url, ?round_trip, "connected to another member");
         }
     }
 

@@ -118,7 +118,7 @@ impl Server {
                 }
                 Err(error) => {
                     // Says nothing about the next: the connection was gone already, or resources are short.
-                    tracing::debug!(%error, "a connection of another member could not be accepted");
+                    tracing::debug!(%error, "cannot accept a peer connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -127,7 +127,7 @@ impl Server {
 
     async fn connection(&self, tcp: TcpStream, address: SocketAddr) {
         if let Err(error) = tcp.set_nodelay(true) {
-            tracing::debug!(%address, %error, "a connection was gone at once");
+            tracing::debug!(%address, %error, "a peer connection closed immediately");
             return;
         }
         let Some(acceptor) = &self.acceptor else {
@@ -142,16 +142,16 @@ impl Server {
             Some(Ok(Ok(stream))) => stream,
             Some(Ok(Err(error))) if has_left(&error) => {
                 // Who only looks whether the port is open, as balancers do, or a member that waited too long while this one started.
-                tracing::debug!(%address, "a caller left before it had said who it is");
+                tracing::debug!(%address, "a peer disconnected before the handshake");
                 return;
             }
             Some(Ok(Err(error))) => return self.tls_failed(address, &error.to_string()),
-            Some(Err(_)) => return self.tls_failed(address, "it took too long"),
+            Some(Err(_)) => return self.tls_failed(address, "it timed out"),
             None => return,
         };
         let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
         if certificates.is_empty() {
-            return self.tls_failed(address, "the caller showed no certificate");
+            return self.tls_failed(address, "the caller presented no certificate");
         }
         let certificates: Vec<_> = certificates
             .iter()
@@ -164,7 +164,7 @@ impl Server {
     fn tls_failed(&self, address: SocketAddr, why: &str) {
         self.network.received.refused.add(1);
         if self.tls_said.lock().is_news(address.ip()) {
-            tracing::warn!(%address, "refused a connection to the peer port: TLS: {why}");
+            tracing::warn!(%address, "rejected a connection to the peer port: TLS: {why}");
         }
     }
 
@@ -197,7 +197,7 @@ impl Server {
             tokio::select! {
                 result = serving.as_mut() => {
                     if let Err(error) = result {
-                        tracing::debug!(%address, %error, "a connection of another member broke");
+                        tracing::debug!(%address, %error, "a peer connection failed");
                     }
                     return;
                 }
@@ -208,7 +208,7 @@ impl Server {
                 () = deadline.as_mut(), if !waited => {
                     waited = true;
                     if !connection.admitted.load(Relaxed) {
-                        tracing::debug!(%address, "a connection made no call that was taken in time");
+                        tracing::debug!(%address, "a peer connection made no valid call in time");
                         return;
                     }
                 }

@@ -48,7 +48,7 @@ impl PeerService {
     ) -> Result<Arc<Peer>, Status> {
         let (Some(call), Some(connection)) = (call, connection) else {
             return Err(Status::invalid_argument(
-                "a call between members begins with a handshake",
+                "a peer call must begin with a handshake",
             ));
         };
         let identity = || connection.may_speak_for(call.from, &self.network);
@@ -63,7 +63,7 @@ impl PeerService {
         match timeout(limit, stream.message()).await {
             Ok(first) => first,
             Err(_) => Err(Status::deadline_exceeded(format!(
-                "a call between members begins with a handshake, but none came within {limit:?}"
+                "a peer call must begin with a handshake, but none arrived within {limit:?}"
             ))),
         }
     }
@@ -105,9 +105,9 @@ impl PeerService {
     fn nonsense(&self, from: u64, why: &str) -> Status {
         if self.nonsense_said.lock().is_news(from) {
             let member = format!("{from:016x}");
-            tracing::warn!(member, "another member sent what cannot be read: {why}");
+            tracing::warn!(member, "another member sent an invalid message: {why}");
         }
-        Status::invalid_argument(format!("what was sent cannot be read: {why}"))
+        Status::invalid_argument(format!("invalid message: {why}"))
     }
 
     /// Why a stream is ended from here.
@@ -129,12 +129,9 @@ impl PeerService {
             return refuse(Reason::Removed, "the caller was removed from the cluster");
         }
         if peer.lane.is_past(call.run) {
-            return refuse(
-                Reason::Replaced,
-                "another process speaks for the caller's id now",
-            );
+            return refuse(Reason::Replaced, "another process now uses the caller's id");
         }
-        Status::aborted("a newer stream of the same member has taken its place")
+        Status::aborted("replaced by a newer stream from the same member")
     }
 }
 
@@ -158,7 +155,7 @@ impl peer_server::Peer for PeerService {
         let asked = request.into_inner().version;
         if asked != handshake::VERSION {
             return Err(Status::failed_precondition(format!(
-                "this member speaks version {} of the protocol between members, and was asked in version {asked}",
+                "this member uses peer protocol version {}, but the request has version {asked}",
                 handshake::VERSION
             )));
         }
@@ -219,11 +216,11 @@ impl peer_server::Peer for PeerService {
         match taken {
             Ok(bytes) => {
                 self.network.received.snapshots.add(1);
-                tracing::info!(member, bytes, "a snapshot was taken in");
+                tracing::info!(member, bytes, "received a snapshot");
                 Ok(Response::new(SnapshotResponse {}))
             }
             Err(snapshot_in::Failed::Inbox(error)) => {
-                tracing::warn!(member, "a snapshot was not taken in: {error}");
+                tracing::warn!(member, "failed to receive a snapshot: {error}");
                 Err(self.refused_by_inbox(peer.id, &error))
             }
             Err(snapshot_in::Failed::Stream(status)) => {

@@ -44,14 +44,14 @@ pub(crate) async fn take(
     let written = match writer.await {
         Ok(written) => written,
         Err(error) => Err(InboxError::Failed {
-            what: format!("taking in a snapshot broke off: {error}"),
+            what: format!("receiving a snapshot was interrupted: {error}"),
         }),
     };
     // Where the stream failed, the writer has seen no more than an early end.
     let bytes = passed.map_err(Failed::Stream)?;
     match written {
         Ok(true) => Ok(bytes),
-        Ok(false) => Err(Failed::Stream(Status::internal("it was left unfinished"))),
+        Ok(false) => Err(Failed::Stream(Status::internal("it is incomplete"))),
         Err(error) => Err(Failed::Inbox(error)),
     }
 }
@@ -68,7 +68,7 @@ async fn pass_on(
         let message = match timeout(stall_max, stream.message()).await {
             Ok(message) => message?,
             Err(_) => {
-                let what = format!("after {bytes} bytes nothing came for {stall_max:?}");
+                let what = format!("after {bytes} bytes no data arrived for {stall_max:?}");
                 return Err(Status::deadline_exceeded(what));
             }
         };
@@ -81,8 +81,8 @@ async fn pass_on(
             Some(What::End(end)) => {
                 return broken(format!("it has {bytes} bytes instead of {}", end.bytes));
             }
-            Some(What::Begin(_)) => return broken("it begins twice".to_owned()),
-            None => return broken(format!("it broke off after {bytes} bytes")),
+            Some(What::Begin(_)) => return broken("it has a second header".to_owned()),
+            None => return broken(format!("it was interrupted after {bytes} bytes")),
         };
         let is_last = matches!(step, Step::Finish);
         if steps.send(step).await.is_err() || is_last {

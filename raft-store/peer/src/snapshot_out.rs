@@ -61,11 +61,11 @@ async fn run(network: &Arc<Network>, peer: &Arc<Peer>, snapshot: SnapshotOut) ->
     match peer.stop.run_until_cancelled(sending).await {
         Some(Ok(())) => {
             peer.sent.snapshots.add(1);
-            tracing::info!(member, took = ?begun.elapsed(), "a snapshot was sent and taken");
+            tracing::info!(member, took = ?begun.elapsed(), "a snapshot was sent and accepted");
             return true;
         }
-        Some(Err(trouble)) => tracing::warn!(member, "a snapshot did not arrive: {trouble}"),
-        None => tracing::debug!(member, "a snapshot was given up"),
+        Some(Err(trouble)) => tracing::warn!(member, "failed to send a snapshot: {trouble}"),
+        None => tracing::debug!(member, "a snapshot transfer was cancelled"),
     }
     peer.sent.snapshots_failed.add(1);
     false
@@ -114,11 +114,11 @@ async fn send(
     let header_bytes = snapshot.header.len();
     if header_bytes > HEADER_BYTES_MAX {
         return Err(Trouble::Broken(format!(
-            "its header has {header_bytes} bytes, at most {HEADER_BYTES_MAX} are sent"
+            "its header has {header_bytes} bytes; the limit is {HEADER_BYTES_MAX}"
         )));
     }
     let Some(inbox) = network.inbox().await else {
-        return Err(Trouble::Away("the network has ended".to_owned()));
+        return Err(Trouble::Away("the peer transport has shut down".to_owned()));
     };
     let urls = peer.urls.borrow().clone();
     let link = connect_to_any(&urls, &network.config).await?;

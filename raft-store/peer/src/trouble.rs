@@ -15,11 +15,11 @@ pub(crate) enum Trouble {
     Connect(String),
     #[error("TLS: {0}")]
     Tls(String),
-    #[error("it does not answer within {0:?}")]
+    #[error("it did not respond within {0:?}")]
     Silent(Duration),
     #[error("{}", .0.what)]
     Refused(Refusal),
-    #[error("the connection broke: {0}")]
+    #[error("the connection failed: {0}")]
     Broken(String),
     /// The other side takes no calls just now.
     #[error("it is not serving: {0}")]

@@ -63,7 +63,7 @@ pub(crate) enum Command {
 pub(crate) enum DecodeError {
     #[error("a command of {0} bytes is shorter than its header")]
     Short(usize),
-    #[error("a command has format {0}, this program knows {FORMAT_FIRST} to {FORMAT_READ_MAX}")]
+    #[error("a command has format {0}; this version supports {FORMAT_FIRST} to {FORMAT_READ_MAX}")]
     Format(u8),
     #[error("a command's checksum does not match")]
     Checksum,

@@ -51,7 +51,7 @@ impl Restore {
     pub(crate) fn new(compacted: Revision) -> Result<Self, String> {
         if compacted > REVISION_MAX {
             return Err(format!(
-                "it is compacted at {compacted}, which no store reaches"
+                "it has the invalid compaction revision {compacted}"
             ));
         }
         let mut state = State::new();
@@ -79,7 +79,7 @@ impl Restore {
     pub(crate) fn lease(&mut self, id: i64, ttl_seconds: i64) -> Result<(), String> {
         self.state
             .lease_grant(id, ttl_seconds)
-            .map_err(|error| format!("a lease cannot be: {error}"))?;
+            .map_err(|error| format!("invalid lease: {error}"))?;
         Ok(())
     }
 
@@ -93,7 +93,7 @@ impl Restore {
             ));
         }
         if self.state.live.contains_key(&kv.key[..]) {
-            return Err("a key of the base is there twice".to_owned());
+            return Err("the base contains a duplicate key".to_owned());
         }
         self.state.add(Arc::new(Record::of(kv, None)), 0);
         Ok(())
@@ -158,7 +158,7 @@ fn check_numbers(kv: &KeyValue) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "the key {} says that it was created at revision {} and is in its version {} at revision {}",
+        "the key {} has the inconsistent create revision {} and version {} at revision {}",
         kv.key.escape_ascii(),
         kv.create_revision,
         kv.version,

@@ -72,7 +72,7 @@ pub(super) fn audit(dir: &Path) -> Result<(), OpenError> {
             Ok(Tail::Torn(offset)) => tracing::info!(
                 file = %path.display(),
                 offset,
-                "the log ends in a write that was never acknowledged; it is cut off"
+                "truncating an unacknowledged write at the end of the log"
             ),
             Err(Damage::Version(found)) => {
                 return Err(OpenError::UnknownFormat {
@@ -93,9 +93,7 @@ pub(super) fn check(bytes: &[u8], signature: u32) -> Result<Tail, Damage> {
     }
     let magic = &bytes[..bytes.len().min(MAGIC.len())];
     if !MAGIC.starts_with(magic) {
-        return Err(Damage::What(
-            "it does not begin as a log file does".to_owned(),
-        ));
+        return Err(Damage::What("it has no valid log file header".to_owned()));
     }
     let (Some(version), Some(alignment)) = (
         number(bytes, MAGIC.len()),
@@ -212,7 +210,7 @@ fn judge(bytes: &[u8], offset: usize, signature: u32) -> Result<Tail, Damage> {
     });
     if let Some(later) = later {
         return Err(Damage::What(format!(
-            "the record at offset {offset} is broken, and intact ones follow at {}",
+            "the record at offset {offset} is corrupt, and intact ones follow at {}",
             offset + later
         )));
     }

@@ -79,7 +79,7 @@ pub(super) fn apply(state: &mut State, change: &ConfChangeV2) -> Result<Result<(
         None
     } else {
         let added = Added::decode(&change.context[..])
-            .map_err(|error| format!("the member that joins cannot be read: {error}"))?;
+            .map_err(|error| format!("cannot decode the joining member: {error}"))?;
         Some(Member::from(added))
     };
     let members = state.members();

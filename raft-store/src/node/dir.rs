@@ -85,13 +85,13 @@ impl Identity {
         let corrupt = |what: &str| Unreadable::What(what.to_owned());
         let rest = bytes
             .strip_prefix(MEMBER_MAGIC)
-            .ok_or_else(|| corrupt("it does not begin as a MEMBER file does"))?;
+            .ok_or_else(|| corrupt("it has no valid MEMBER file header"))?;
         let (found, rest) = rest
             .split_first_chunk()
-            .ok_or_else(|| corrupt("it is cut off"))?;
+            .ok_or_else(|| corrupt("it is truncated"))?;
         let (checksum, body) = rest
             .split_first_chunk()
-            .ok_or_else(|| corrupt("it is cut off"))?;
+            .ok_or_else(|| corrupt("it is truncated"))?;
         let found = u32::from_le_bytes(*found);
         if crc32fast::hash(body) ^ found != u32::from_le_bytes(*checksum) {
             return Err(corrupt("its checksum does not match"));

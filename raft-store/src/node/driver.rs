@@ -170,11 +170,8 @@ impl Driver {
             // Fails where the member has ended.
             let _ = requests.send(Request::Written);
         };
-        log.write_aside(wake).map_err(|error| {
-            broken(format!(
-                "the thread that writes the log does not start: {error}"
-            ))
-        })
+        log.write_aside(wake)
+            .map_err(|error| broken(format!("cannot start the log writer thread: {error}")))
     }
 
     /// Takes up requests, waiting for the first one until there is something to do without. Returns whether to stop.
@@ -276,7 +273,7 @@ impl Driver {
         let log = self.parts.core.log();
         let group = log
             .initial_state()
-            .map_err(|error| broken(format!("the log cannot say who is in the group: {error}")))?;
+            .map_err(|error| broken(format!("cannot read the membership from the log: {error}")))?;
         let meta = Meta {
             cluster_id: self.parts.cluster_id,
             position: self.parts.core.applied(),
@@ -305,7 +302,7 @@ impl Driver {
                 self.purge_due = true;
             }
             chores::Outcome::SnapshotFailed(error) if reserve::is_full(&error) => {
-                tracing::error!(%error, "no room for a snapshot; the log grows until there is");
+                tracing::error!(%error, "no disk space for a snapshot; the log grows until space is available");
                 self.retry_snapshot();
             }
             // Anything else may be a failed sync, after which nothing the disk says can be relied on.
@@ -326,11 +323,11 @@ impl Driver {
                     });
                 }
                 if let Err(error) = result {
-                    tracing::error!(%error, "removing old log files failed; it is tried again after the next snapshot");
+                    tracing::error!(%error, "removing old log files failed; retrying after the next snapshot");
                 }
             }
             chores::Outcome::Lost(what) => {
-                tracing::error!(what, "work beside the log was lost; it is tried again");
+                tracing::error!(what, "a background task was lost; retrying");
                 self.retry_snapshot();
             }
         }

@@ -141,15 +141,15 @@ pub(super) enum Unreadable {
 pub(super) fn decode(bytes: &[u8]) -> Result<Newest, Unreadable> {
     let bytes: &[u8; BYTES] = bytes
         .try_into()
-        .map_err(|_| Unreadable::What("it is not as long as a LOGS file"))?;
+        .map_err(|_| Unreadable::What("it has the wrong length for a LOGS file"))?;
     let (body, checksum) = bytes.split_at(BYTES - 4);
     if crc32fast::hash(body).to_le_bytes() != *checksum {
         return Err(Unreadable::What("its checksum does not match"));
     }
     let rest = body
         .strip_prefix(MAGIC)
-        .ok_or(Unreadable::What("it does not begin as a LOGS file does"))?;
-    let cut = Unreadable::What("it is cut off");
+        .ok_or(Unreadable::What("it has no valid LOGS file header"))?;
+    let cut = Unreadable::What("it is truncated");
     let (format, numbers) = rest.split_first_chunk().ok_or(cut)?;
     let format = u32::from_le_bytes(*format);
     if format != FORMAT {

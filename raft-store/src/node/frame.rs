@@ -282,7 +282,7 @@ impl Frame {
             })
         };
         let sent = |id: u64| Duration::from_micros(id & !PROBE_BIT);
-        Ok(match frame.kind.ok_or("a frame is of no known kind")? {
+        Ok(match frame.kind.ok_or("unknown frame type")? {
             Kind::Question(probe) if probe.id & PROBE_BIT != 0 => Self::Probe {
                 sent: sent(probe.id),
                 report: frame.report.ok_or("a probe lacks its report")?.into(),
@@ -294,7 +294,7 @@ impl Frame {
             Kind::Raft(bytes) => {
                 // Copied: entries stay in memory for a while, and what was received is a part of a much larger buffer.
                 let message = Message::parse_from_bytes(&bytes)
-                    .map_err(|error| format!("a message of Raft's cannot be read: {error}"))?;
+                    .map_err(|error| format!("cannot decode a Raft message: {error}"))?;
                 Self::Raft(Box::new(message))
             }
             Kind::Forward(forward) => Self::Forward {
@@ -315,12 +315,12 @@ impl Frame {
                     2 => Refusal::ChangeUnderWay,
                     3 => Refusal::LearnerNotReady,
                     4 => Refusal::Unhealthy,
-                    other => return Err(format!("a refusal gives the unknown reason {other}")),
+                    other => return Err(format!("a rejection has the unknown reason {other}")),
                 },
             },
             Kind::Question(question) => Self::Question {
                 id: question.id,
-                question: match question.what.ok_or("a question of no known kind")? {
+                question: match question.what.ok_or("unknown request type")? {
                     proto::What::KeepAlive(lease) => Question::KeepAlive(lease),
                     proto::What::TimeToLive(lease) => Question::TimeToLive(lease),
                     proto::What::MoveLeader(member) => Question::MoveLeader(member),
@@ -339,7 +339,7 @@ impl Frame {
                     2 => Answer::NotFound,
                     3 => Answer::Done,
                     4 => Answer::NotLeader,
-                    other => return Err(format!("an answer is of the unknown kind {other}")),
+                    other => return Err(format!("unknown response type {other}")),
                 },
             },
         })
@@ -468,7 +468,7 @@ pub(super) mod tests {
         let start_of_group_100 = [0xa3, 0x06];
         let kind = Some(proto::Kind::Raft(start_of_group_100.repeat(1 << 20).into()));
         let bytes = proto::Frame { kind, report: None }.encode_to_vec().into();
-        assert!(Frame::decode(&bytes).is_err_and(|error| error.contains("cannot be read")));
+        assert!(Frame::decode(&bytes).is_err_and(|error| error.contains("cannot decode")));
     }
 
     pub(in crate::node) fn frames() -> Vec<Frame> {

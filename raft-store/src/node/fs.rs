@@ -52,7 +52,7 @@ impl DiskHealth {
     fn note(&self, result: io::Result<()>) {
         #[cfg(test)]
         let result = if self.fail_syncs.load(std::sync::atomic::Ordering::SeqCst) {
-            Err(io::Error::other("a failure planted by a test"))
+            Err(io::Error::other("a fault injected by a test"))
         } else {
             result
         };

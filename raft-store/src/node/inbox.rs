@@ -109,7 +109,7 @@ impl InboxSink for CoreInbox {
             || message.to != self.shared.member_id
         {
             return Err(undecodable(
-                "a snapshot's header is not from whom or not to whom it should be".to_owned(),
+                "a snapshot's header has the wrong sender or recipient".to_owned(),
             ));
         }
         if self.receiving.swap(true, Ordering::AcqRel) {
@@ -161,7 +161,7 @@ impl SnapshotSink for Incoming {
         let Loaded {
             meta, state, bytes, ..
         } = snapshot::read(&self.path).map_err(|error| InboxError::Failed {
-            what: format!("a snapshot that arrived cannot be used: {error}"),
+            what: format!("a received snapshot is unusable: {error}"),
         })?;
         let metadata = self.message.get_snapshot().get_metadata();
         if meta.cluster_id != self.shared.cluster_id
@@ -169,7 +169,7 @@ impl SnapshotSink for Incoming {
             || meta.position.term != metadata.term
         {
             return Err(InboxError::Undecodable {
-                what: "a snapshot is not what its header says".to_owned(),
+                what: "a snapshot does not match its header".to_owned(),
             });
         }
         let (path, position) = (self.path.clone(), meta.position);

@@ -41,15 +41,15 @@ pub(super) fn replace(
     let path = dir.path();
     let unfinished = path.join(UNFINISHED);
     let stage = || -> io::Result<()> {
-        steps("clearing away what was left unfinished")?;
+        steps("removing incomplete staged files")?;
         remove(&unfinished)?;
-        steps("creating the directory for what is to come")?;
+        steps("creating the staging directory")?;
         let snapshots = unfinished.join(SNAPSHOTS_DIR);
         fs::create_dir_all(&snapshots)?;
         sync_dir(path)?;
         steps("writing the snapshot")?;
         snapshot::write(&snapshots, meta, state, &false.into())?;
-        steps("writing who the member is")?;
+        steps("writing the member's identity")?;
         identity.write(&unfinished.join(MEMBER_FILE))?;
         sync_dir(&unfinished)?;
         steps("deciding")?;
@@ -77,7 +77,7 @@ pub(super) fn finish(path: &Path, steps: Steps<'_>) -> Result<(), OpenError> {
                 fs::rename(&snapshots, path.join(SNAPSHOTS_DIR))?;
                 sync_dir(path)?;
             }
-            steps("moving who the member is")?;
+            steps("moving the member's identity")?;
             fs::rename(stage.join(MEMBER_FILE), path.join(MEMBER_FILE))?;
             sync_dir(path)?;
         }

@@ -95,7 +95,7 @@ fn recover(
     let identity = match dir.identity()? {
         Some(identity) => {
             // What was to take the place of this member never became complete.
-            stage::abandon(dir.path()).map_err(OpenError::io("clearing up in", dir.path()))?;
+            stage::abandon(dir.path()).map_err(OpenError::io("cleaning up in", dir.path()))?;
             identity
         }
         None => begin(&dir, config)?,
@@ -120,7 +120,7 @@ fn recover(
     )
     .map_err(|error| {
         OpenError::Stopped(broken(format!(
-            "Raft does not accept what was recovered: {error}"
+            "Raft rejected the recovered state: {error}"
         )))
     })?;
     let shared = Arc::new(Shared::new(
@@ -259,7 +259,7 @@ fn check_identity(identity: &Identity, config: &Config) -> Result<(), OpenError>
     {
         return Err(OpenError::Config {
             what: format!(
-                "the data directory {dir} belongs to the member {:016x} of the group {:016x}, not to {member_id:016x} of {cluster_id:016x}",
+                "the data directory {dir} belongs to the member {:016x} of the cluster {:016x}, not to {member_id:016x} of {cluster_id:016x}",
                 identity.member_id, identity.cluster_id
             ),
         });
@@ -280,7 +280,7 @@ fn load(dir: &DataDir, identity: &Identity) -> Result<(Loaded, Opening), OpenErr
         }
         return Err(OpenError::Corrupt {
             file: snapshots,
-            what: "a member always has a snapshot, but there is none".to_owned(),
+            what: "the member's snapshot is missing".to_owned(),
         });
     };
     let loaded = snapshot::read(&path)?;
@@ -288,7 +288,7 @@ fn load(dir: &DataDir, identity: &Identity) -> Result<(Loaded, Opening), OpenErr
         return Err(OpenError::Corrupt {
             file: path,
             what: format!(
-                "the snapshot is of the group {:016x}, this member of {:016x}",
+                "the snapshot belongs to the cluster {:016x}, this member to {:016x}",
                 loaded.meta.cluster_id, identity.cluster_id
             ),
         });
@@ -348,7 +348,7 @@ pub(super) fn found(config: &Config, origin: &str) -> Result<Founded, OpenError>
     let me = members.iter().find(|member| member.name == config.name);
     let member_id = me.map(|me| me.id).ok_or_else(|| OpenError::Config {
         what: format!(
-            "the member {:?} is not among those that the group begins with: {}",
+            "the member {:?} is not among the initial members: {}",
             config.name,
             members
                 .iter()

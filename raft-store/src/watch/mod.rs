@@ -38,7 +38,7 @@ pub enum WatchError {
     /// The watcher fell so far behind that what it has not seen was compacted. Read the range anew and watch from
     /// the revision of that answer on.
     #[error(
-        "the watch wants revision {wanted}, but everything up to {compacted} has been compacted"
+        "the watch requested revision {wanted}, but everything up to {compacted} has been compacted"
     )]
     Compacted {
         /// The first revision it had not seen.

@@ -122,7 +122,7 @@ pub(super) fn text(node: &Node, pods: &[PodFigures]) -> prometheus::Result<Strin
     ];
     text.counter(
         "euston_image_code_total",
-        "Images whose code was made ready, by where it came from",
+        "Images prepared, by source of their compiled code",
         0,
         code.map(|(from, count)| Sample::new(&[("from", from)], count as f64)),
     )?;

@@ -84,7 +84,7 @@ async fn keep(
                     tracing::warn!(ingress = %key, secret = %secret.key, "a certificate's Secret does not exist");
                 }
                 Err(error) => {
-                    tracing::warn!(ingress = %key, %error, "a certificate cannot be had; it is tried again");
+                    tracing::warn!(ingress = %key, %error, "cannot fetch a certificate; retrying");
                     all = false;
                 }
             }

@@ -83,7 +83,7 @@ pub(super) async fn follow(node: Arc<Node>, informers: Informers) {
             return net.policies().remove(namespace, name);
         };
         if let Err(error) = net.policies().apply(policy) {
-            tracing::error!(%namespace, %name, %error, "a NetworkPolicy cannot be read; what it said before stays in force");
+            tracing::error!(%namespace, %name, %error, "cannot parse a NetworkPolicy; its previous version stays in force");
         }
     });
     if namespaces.populated().await && policies.populated().await {

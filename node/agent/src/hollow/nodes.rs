@@ -52,9 +52,9 @@ pub(super) async fn keep(shared: Arc<Shared>, stopping: CancellationToken) {
                     let node = shared.name_of(index);
                     // Mostly all fail for the same reason: once is enough.
                     if shared.complained.swap(true, Ordering::Relaxed) {
-                        tracing::debug!(node, %error, "cannot register a hollow node; it is tried again");
+                        tracing::debug!(node, %error, "cannot register a hollow node; retrying");
                     } else {
-                        tracing::warn!(node, %error, "cannot register a hollow node; it and others are tried again until it works");
+                        tracing::warn!(node, %error, "cannot register a hollow node; retrying it and any others that fail");
                     }
                     tokio::time::sleep(RETRY).await;
                 }
@@ -96,7 +96,7 @@ async fn in_turns<F>(
                 if shared.uid(index).is_some()
                     && let Err(error) = bounded(writing).await
                 {
-                    tracing::warn!(node = shared.name_of(index), %error, "cannot write a hollow node's {what}; it has its next turn");
+                    tracing::warn!(node = shared.name_of(index), %error, "cannot write a hollow node's {what}; retrying at the next interval");
                 }
             }
         });
@@ -156,7 +156,7 @@ fn trim(node: &mut ApiNode) {
 async fn bounded(write: impl Future<Output = Result<(), kube::Error>>) -> Result<(), String> {
     match timeout(REQUEST_TIMEOUT, write).await {
         Ok(done) => done.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {REQUEST_TIMEOUT:?}")),
+        Err(_) => Err(format!("no response within {REQUEST_TIMEOUT:?}")),
     }
 }
 

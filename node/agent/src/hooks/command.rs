@@ -57,7 +57,7 @@ pub(super) async fn exit_code(
             let text = String::from_utf8_lossy(&head.0.lock()).into_owned();
             Ok((exit.code, text))
         }
-        Ok(None) => Err(Bad::Errored("the container has ended".into())),
+        Ok(None) => Err(Bad::Errored("the container has terminated".into())),
         Err(_) => Err(Bad::Failed(format!(
             "command timed out: {:?} timed out after {timeout:?}",
             command.join(" ")

@@ -64,7 +64,7 @@ pub(super) async fn check(
         0 => "UNKNOWN",
         2 => "NOT_SERVING",
         3 => "SERVICE_UNKNOWN",
-        _ => "a status that nobody knows",
+        _ => "an unknown status",
     };
     Err(format!("service unhealthy (responded with {name:?})"))
 }

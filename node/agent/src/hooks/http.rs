@@ -36,18 +36,18 @@ pub(super) async fn get(
         .header("accept", "*/*")
         .header("host", authority)
         .body(empty())
-        .map_err(|error| format!("the request cannot be made: {error}"))?;
+        .map_err(|error| format!("cannot build the request: {error}"))?;
     for (name, value) in get.headers {
         let name: HeaderName = name
             .parse()
-            .map_err(|_| format!("{name:?} is not a header"))?;
+            .map_err(|_| format!("{name:?} is not a valid header name"))?;
         let value = HeaderValue::from_str(value)
-            .map_err(|_| format!("the header {name} has an unusable value"))?;
+            .map_err(|_| format!("the header {name} has an invalid value"))?;
         request.headers_mut().insert(name, value);
     }
     let url = format!("Get \"{}://{to}{path}\"", get.scheme);
     match tokio::time::timeout(timeout, ask(net, to, request)).await {
-        Err(_) => Err(format!("{url}: no answer within {timeout:?}")),
+        Err(_) => Err(format!("{url}: no response within {timeout:?}")),
         Ok(Err(why)) => Err(format!("{url}: {why}")),
         Ok(Ok(status)) if (200..400).contains(&status.as_u16()) => Ok(()),
         Ok(Ok(status)) => Err(format!(
@@ -73,7 +73,7 @@ async fn finish(answer: Response<Body>) -> Result<StatusCode, String> {
     while read < BODY_BYTES_MAX
         && let Some(frame) = body.frame().await
     {
-        let frame = frame.map_err(|error| format!("the answer broke off: {error}"))?;
+        let frame = frame.map_err(|error| format!("the response was interrupted: {error}"))?;
         read += frame.data_ref().map_or(0, Bytes::len);
     }
     Ok(status)
@@ -99,7 +99,7 @@ mod tests {
         let body = StreamBody::new(chunks.chain(end)).boxed_unsync();
         let answer = Response::builder().status(204).body(body).unwrap();
         let got = futures::executor::block_on(finish(answer)).map(|status| status.as_u16());
-        let expect = expect.map_err(|why| format!("the answer broke off: {why}"));
+        let expect = expect.map_err(|why| format!("the response was interrupted: {why}"));
         assert_eq!(got, expect, "{kilobytes} KiB, whole: {whole}");
         assert_eq!(counted.try_iter().count(), taken, "{kilobytes} KiB");
     }

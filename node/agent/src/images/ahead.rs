@@ -48,7 +48,7 @@ impl Shared {
             };
             if let Err(error) = self.runtime.compile_ahead(wasm).await {
                 // Whoever starts it is told the same.
-                tracing::debug!(images = ?stored.names, %error, "cannot compile ahead");
+                tracing::debug!(images = ?stored.names, %error, "cannot precompile an image");
             }
         }
     }
@@ -63,7 +63,7 @@ impl Shared {
             if let Ok(Ok(wasm)) = on_disk(move || program.read(&unpacked.bundle)).await
                 && let Err(error) = self.runtime.compile_ahead(wasm).await
             {
-                tracing::debug!(content, %error, "cannot compile ahead");
+                tracing::debug!(content, %error, "cannot precompile an image");
             }
         }
     }

@@ -150,7 +150,7 @@ impl Images {
         let linked = match linked {
             Ok(linked) => linked,
             Err(error) => {
-                tracing::warn!(error, "no unused image is removed");
+                tracing::warn!(error, "skipping image garbage collection");
                 return (0, 0);
             }
         };
@@ -226,7 +226,7 @@ impl Images {
                     tracing::warn!(
                         lacking_bytes = lacking,
                         budget_bytes = budget,
-                        "the disk is too full, or images take more than their part (--image-disk), and no unused image is left to remove"
+                        "the disk is too full or images exceed --image-disk, and no unused image is left to remove"
                     );
                 }
             }

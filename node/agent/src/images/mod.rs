@@ -290,7 +290,7 @@ impl Shared {
         let image = match self.runtime.prepare(self.store.read(content).await?).await {
             Ok(image) => image,
             Err(error) => {
-                tracing::warn!(content, %error, "an image on disk cannot be used; it is pulled again");
+                tracing::warn!(content, %error, "an image on disk is unusable; pulling it again");
                 return None;
             }
         };
@@ -325,7 +325,7 @@ impl Shared {
 
     async fn note(&self, name: &str, id: &str, content: &str, access: Access) {
         if let Err(error) = self.store.name(name, id, content, access).await {
-            tracing::warn!(%error, image = name, "cannot write the list of images; this one is pulled again after a restart");
+            tracing::warn!(%error, image = name, "cannot write the image index; this image will be pulled again after a restart");
         }
         self.store.touch(name);
         self.changes.send_modify(|count| *count += 1);

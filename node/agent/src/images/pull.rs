@@ -138,7 +138,7 @@ impl Shared {
         let image = prepared.map_err(|error| NoImage::cannot_run(name, error))?;
         let content = image.digest();
         if let Err(error) = self.store.keep(file, &content, size) {
-            tracing::warn!(%error, image = name, "cannot keep a pulled image on disk; it is pulled again after a restart");
+            tracing::warn!(%error, image = name, "cannot store a pulled image on disk; it will be pulled again after a restart");
         }
         Ok((content, Loaded::Program(image), downloaded))
     }

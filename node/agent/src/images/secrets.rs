@@ -80,7 +80,7 @@ pub(crate) async fn of_pod(
                 continue;
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no answer within {READ_TIMEOUT:?}"),
+            Err(_) => format!("no response within {READ_TIMEOUT:?}"),
         };
         secrets.unreadable = true;
         let problem = format!("cannot read {key} from the API server: {why}");

@@ -153,7 +153,7 @@ impl Store {
         // An index that cannot be read is as good as none: images are pulled again.
         let mut index: Index = match std::fs::read(dir.join(INDEX)) {
             Ok(text) => serde_json::from_slice(&text).unwrap_or_else(|error| {
-                tracing::warn!(%error, dir = %dir.display(), "the list of images is damaged; they are pulled again");
+                tracing::warn!(%error, dir = %dir.display(), "the image index is damaged; images will be pulled again");
                 Index::default()
             }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Index::default(),

@@ -163,7 +163,7 @@ impl Unpacked {
             .add_program(&self.content, image.digest())
             .await
         {
-            tracing::warn!(%error, "cannot write the list of images");
+            tracing::warn!(%error, "cannot write the image index");
         }
         images.changes.send_modify(|count| *count += 1);
         Ok(image)

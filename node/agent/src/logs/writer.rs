@@ -111,7 +111,7 @@ impl Inner {
         if self.dropped_bytes > 0 {
             let why = match std::mem::take(&mut self.disk_failed) {
                 true => "the node could not write them to its disk",
-                false => "the container prints faster than its log may grow",
+                false => "the container exceeded its log rate limit",
             };
             let note = format!(
                 "[euston: {} bytes of output were dropped here; {why}]",
@@ -247,9 +247,11 @@ impl Log {
         let dir = self.dir.display();
         match outcome {
             Err(error) if !was_failing => {
-                tracing::warn!(%dir, %error, "cannot write a container's log; its output is dropped until that works again");
+                tracing::warn!(%dir, %error, "cannot write a container's log; dropping its output until writes succeed");
             }
-            Ok(()) if was_failing => tracing::info!(%dir, "a container's log is written again"),
+            Ok(()) if was_failing => {
+                tracing::info!(%dir, "writes to a container's log have resumed")
+            }
             _ => {}
         }
         self.written.notify_waiters();

@@ -130,8 +130,9 @@ fn http_check(get: &core::HTTPGetAction, container: &core::Container) -> Result<
 
 fn port_number(port: &IntOrString, container: &core::Container) -> Result<u16, String> {
     match port {
-        IntOrString::Int(number) => u16::try_from(*number)
-            .map_err(|_| format!("asks for the port {number}, which is not a port")),
+        IntOrString::Int(number) => {
+            u16::try_from(*number).map_err(|_| format!("specifies the invalid port {number}"))
+        }
         IntOrString::String(name) => container
             .ports
             .iter()
@@ -139,7 +140,7 @@ fn port_number(port: &IntOrString, container: &core::Container) -> Result<u16, S
             .find(|port| port.name.as_deref() == Some(name))
             .and_then(|port| u16::try_from(port.container_port).ok())
             .ok_or_else(|| {
-                format!("asks for the port {name:?}, which the container does not name")
+                format!("specifies the port {name:?}, which the container does not declare")
             }),
     }
 }
@@ -219,11 +220,11 @@ mod tests {
         for (container, expect) in [
             (
                 json!({"livenessProbe": {"httpGet": {"port": "web"}}}),
-                "the liveness probe asks for the port \"web\", which the container does not name",
+                "the liveness probe specifies the port \"web\", which the container does not declare",
             ),
             (
                 json!({"startupProbe": {"grpc": {"port": 70000}}}),
-                "the startup probe asks for the port 70000, which is not a port",
+                "the startup probe specifies the invalid port 70000",
             ),
             (
                 json!({"lifecycle": {"preStop": {"tcpSocket": {"port": 1}}}}),

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// How containers are said to have ended that ended together with the agent.
 const LOST_CODE: i32 = 137;
 const LOST_REASON: &str = "ContainerStatusUnknown";
-const LOST_MESSAGE: &str = "the container ended together with the node's agent";
+const LOST_MESSAGE: &str = "the container was terminated when the node's agent stopped";
 
 /// The state to continue from. Containers that had terminated permanently stay so. Those that were running start again
 /// whatever their restart policy, since they did not fail; init containers run again first, since the pod's sandbox is

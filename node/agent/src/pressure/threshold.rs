@@ -96,7 +96,7 @@ impl Default for EvictionThresholds {
 
 /// A threshold that cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{term:?} is no threshold: {why}")]
+#[error("invalid threshold {term:?}: {why}")]
 pub struct BadThreshold {
     term: String,
     why: String,
@@ -113,9 +113,9 @@ impl FromStr for EvictionThresholds {
                 term: term.to_owned(),
                 why,
             };
-            let (name, limit) = term
-                .split_once('<')
-                .ok_or_else(|| bad("write SIGNAL<AMOUNT, as in memory.available<100Mi".into()))?;
+            let (name, limit) = term.split_once('<').ok_or_else(|| {
+                bad("expected SIGNAL<AMOUNT, as in memory.available<100Mi".into())
+            })?;
             let (_, signal) = Signal::ALL
                 .into_iter()
                 .find(|(known, _)| *known == name.trim())
@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn what_cannot_be_read_is_explained() {
         for (text, expect) in [
-            ("memory.available=1", "write SIGNAL<AMOUNT"),
+            ("memory.available=1", "expected SIGNAL<AMOUNT"),
             ("pid.available<1", "the signals are memory.available,"),
             ("memory.available<lots", "an amount is a quantity"),
             ("nodefs.available<110%", "from 0% to 100%"),

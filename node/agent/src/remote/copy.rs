@@ -293,7 +293,7 @@ impl<W: Write> Packer<'_, W> {
         if depth > DEPTH_MAX {
             return Err(about(
                 path,
-                io::Error::other("more than 64 directories within directories"),
+                io::Error::other("directories are nested more than 64 deep"),
             ));
         }
         let at_root = inner.as_os_str().is_empty();

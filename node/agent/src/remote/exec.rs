@@ -108,8 +108,8 @@ async fn end(command: &Container, container: &Container, gone: &CancellationToke
 fn explain(error: &StartError) -> String {
     match error {
         StartError::NoSuchEntry { .. } => format!(
-            "{error}. exec starts the image once more as a command, with the arguments given; one \
-             that exports no wasi:cli/run has none. Its volumes can be copied with kubectl cp"
+            "{error}. exec runs a new instance of the image with the given arguments, which requires the export \
+             wasi:cli/run. The container's volumes can be copied with kubectl cp"
         ),
         error => error.to_string(),
     }

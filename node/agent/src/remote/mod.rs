@@ -190,7 +190,7 @@ async fn forward_to(
                 Ok(session) => {
                     forward::run(session, net, ip, format!("{namespace}/{pod}")).await;
                 }
-                Err(error) => tracing::debug!(%error, "a port-forward did not begin"),
+                Err(error) => tracing::debug!(%error, "cannot start a port-forward session"),
             }
         });
         Ok(response)
@@ -262,8 +262,8 @@ impl Door {
         tokio::spawn(shutdown.run_until_cancelled_owned(async move {
             match tokio::time::timeout(UPGRADE_TIMEOUT, upgrade).await {
                 Ok(Ok(upgraded)) => session(TokioIo::new(upgraded), agreed).await,
-                Ok(Err(error)) => tracing::debug!(%error, "an upgrade broke off"),
-                Err(_) => tracing::debug!("an upgrade was not taken up"),
+                Ok(Err(error)) => tracing::debug!(%error, "a connection upgrade failed"),
+                Err(_) => tracing::debug!("a connection upgrade timed out"),
             }
             drop(permit);
         }));
@@ -278,7 +278,7 @@ impl Door {
         self.run(api, move |io, agreed| async move {
             match CommandSession::begin(io, agreed, asked).await {
                 Ok(session) => run(session).await,
-                Err(error) => tracing::debug!(%error, "a session did not begin"),
+                Err(error) => tracing::debug!(%error, "cannot start a session"),
             }
         });
     }

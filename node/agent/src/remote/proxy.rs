@@ -53,7 +53,7 @@ pub(super) async fn pass_on(
     let (ip, to) = match (address, port.parse()) {
         (Ok(ip), Ok(port)) => (ip, SocketAddr::new(ip, port)),
         (Err(why), _) => return undelivered(why.into_response()),
-        (_, Err(_)) => return bad_request(format!("{port:?} is no port")),
+        (_, Err(_)) => return bad_request(format!("invalid port {port:?}")),
     };
     // The API server is to policies what any other address is.
     let server = request.extensions().get::<ConnectInfo<SocketAddr>>();
@@ -66,7 +66,7 @@ pub(super) async fn pass_on(
             .unwrap_or_else(undelivered);
     }
     let Some(uri) = inner_uri(request.uri(), ip, to.port()) else {
-        return bad_request("the path cannot be passed on");
+        return bad_request("the path cannot be forwarded");
     };
     let mut request = request.map(|body| body.map_err(Into::into).boxed_unsync());
     *request.uri_mut() = uri;
@@ -121,7 +121,7 @@ async fn switch(
     let path = request.uri().path_and_query().map(PathAndQuery::as_str);
     let path = path.and_then(|path| Some(&path[path.match_indices('/').nth(SEGMENTS)?.0..]));
     let uri = path.and_then(|path| path.parse::<Uri>().ok());
-    *request.uri_mut() = uri.ok_or_else(|| bad_request("the path cannot be passed on"))?;
+    *request.uri_mut() = uri.ok_or_else(|| bad_request("the path cannot be forwarded"))?;
     let protocol = request.headers().get(UPGRADE).cloned();
     let headers = request.headers_mut();
     tunnel::strip_hop_by_hop(headers);
@@ -139,7 +139,7 @@ async fn switch(
     tokio::spawn(connection.with_upgrades());
     let answer = tokio::time::timeout(SWITCH_TIMEOUT, sender.send_request(request)).await;
     let answer = answer.map_err(|_| {
-        let why = format!("{what}: no answer within {} s", SWITCH_TIMEOUT.as_secs());
+        let why = format!("{what}: no response within {} s", SWITCH_TIMEOUT.as_secs());
         (StatusCode::GATEWAY_TIMEOUT, why).into_response()
     })?;
     let mut answer = answer.map_err(|error| broken(&error))?;

@@ -55,12 +55,12 @@ pub(crate) async fn keep(node: Arc<Node>, stop: CancellationToken) {
     };
     let work = stop.run_until_cancelled_owned(async move { run(&node, heartbeat).await });
     let Some(thread) = thread() else {
-        tracing::warn!("heartbeats have no thread of their own, and may come late");
+        tracing::warn!("cannot start a dedicated heartbeat thread; heartbeats may be delayed");
         work.await;
         return;
     };
     if let Err(error) = AbortOnDropHandle::new(thread.spawn(work)).await {
-        tracing::error!(%error, "the node sends no heartbeats any more");
+        tracing::error!(%error, "the node has stopped sending heartbeats");
     }
 }
 
@@ -86,7 +86,7 @@ async fn run(node: &Node, mut heartbeat: Heartbeat) {
             }
         };
         if node.touch.renew(grant.sent, grant.lease, hedger.latency()) {
-            tracing::debug!(server = %grant.server, "in touch with the servers");
+            tracing::debug!(server = %grant.server, "connected to the control plane");
             // They may have written that nothing is known of this node.
             node.health.send_modify(|_| {});
         }
@@ -205,7 +205,7 @@ async fn request(client: &HttpsClient, server: String) -> Option<Duration> {
             return None;
         }
         Err(error) => {
-            tracing::debug!(%error, "a heartbeat did not arrive");
+            tracing::debug!(%error, "a heartbeat failed");
             return None;
         }
     };

@@ -217,7 +217,7 @@ async fn keep_confirmed(client: kube::Client, id: PodId, pass: Arc<PodPass>) {
             "metadata": {"uid": &*id.uid},
             "status": {"conditions": [{
                 "type": IN_TOUCH, "status": "True", "reason": "NodeInTouch",
-                "message": format!("its node may run it since {}", Timestamp::now()),
+                "message": format!("confirmed by its node at {}", Timestamp::now()),
             }]},
         }));
         let write = patch_status::<Pod>(&client, namespace, name, &patch);
@@ -228,16 +228,16 @@ async fn keep_confirmed(client: kube::Client, id: PodId, pass: Arc<PodPass>) {
                 tracing::info!(
                     pod = name,
                     namespace,
-                    "a pod is gone and stays stopped here"
+                    "a suspended pod no longer exists and will not be resumed"
                 );
                 tokio::time::sleep(GONE_PAUSE).await;
             }
             failed => {
                 let why = match failed {
                     Ok(Err(error)) => error.to_string(),
-                    _ => format!("no answer within {CONFIRM_TIMEOUT:?}"),
+                    _ => format!("no response within {CONFIRM_TIMEOUT:?}"),
                 };
-                tracing::warn!(pod = name, namespace, %why, "a pod waits until the API has confirmed it; asking again");
+                tracing::warn!(pod = name, namespace, %why, "a pod stays suspended until the API server confirms it; retrying");
                 tokio::time::sleep(CONFIRM_AGAIN).await;
             }
         }

@@ -239,7 +239,7 @@ impl Keeper {
                 Claim::Yours => return write_kept(node, which).await,
                 Claim::Taken => tried.await,
                 Claim::Failed(why) => return Err(why.to_string()),
-                Claim::Gone => return Err("the pod has ended".to_owned()),
+                Claim::Gone => return Err("the pod has terminated".to_owned()),
             }
             waited = true;
         }
@@ -301,7 +301,7 @@ pub(crate) async fn run(node: Arc<Node>) {
                 if clock_now.abs_diff(clock) > CLOCK_SET {
                     tracing::warn!(
                         seconds = clock_now - clock,
-                        "this machine's clock was set; tokens of pods are renewed where they need to be"
+                        "the system clock changed; renewing pod tokens where needed"
                     );
                     clock = clock_now;
                     book.clock_was_set(now);
@@ -330,7 +330,7 @@ async fn write_kept(node: &Node, which: &Which) -> Result<(), String> {
         kept.map(|kept| (kept.pod.clone(), kept.ip, kept.missing.is_some()))
     };
     let Some((pod, ip, first)) = kept else {
-        return Err("the pod has ended".to_owned());
+        return Err("the pod has terminated".to_owned());
     };
     let pod = pod.whole();
     let text = |text: &Option<String>| text.clone().unwrap_or_default();
@@ -346,7 +346,7 @@ async fn write_kept(node: &Node, which: &Which) -> Result<(), String> {
     let late = |_| Err(format!("they were not written within {WRITE_MAX:?}"));
     let written = written.unwrap_or_else(late);
     if let Err(error) = &written {
-        tracing::debug!(%name, %namespace, %error, "cannot write a pod's volumes; what there is of them stays");
+        tracing::debug!(%name, %namespace, %error, "cannot write a pod's volumes; keeping their current contents");
         if first {
             let (about, message) = (reference(&pod), error.clone());
             node.events

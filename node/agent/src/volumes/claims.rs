@@ -75,7 +75,7 @@ async fn look_up(node: &Node, pod: &Pod, wanted: &PodClaim) -> Result<PathBuf, S
     if local_path_node(&volume).is_some() {
         tokio::fs::create_dir_all(&path)
             .await
-            .map_err(|error| format!("cannot make the directory {}: {error}", path.display()))?;
+            .map_err(|error| format!("cannot create the directory {}: {error}", path.display()))?;
     }
     Ok(path)
 }
@@ -109,11 +109,11 @@ fn place(node: &Node, name: &str, volume: &PersistentVolume) -> Result<PathBuf, 
     });
     match host {
         Some(_) if !node.config.allow_host_path => Err(format!(
-            "the PV {name} is a path of the host, and those are switched off on this node; its option --allow-host-path switches them on"
+            "the PV {name} is a host path, and host paths are disabled on this node; enable them with --allow-host-path"
         )),
         Some(host) => host_path(&host),
         None => Err(format!(
-            "this node has PersistentVolumes of {LOCAL_PATH}, and of local and hostPath; the PV {name} is another kind"
+            "this node supports only {LOCAL_PATH}, local and hostPath PersistentVolumes; the PV {name} is another kind"
         )),
     }
 }
@@ -127,7 +127,7 @@ pub(super) fn host_path(host: &HostPathVolumeSource) -> Result<PathBuf, String> 
     let type_ = host.type_.as_deref().unwrap_or_default();
     let shown = &host.path;
     let make = |done: std::io::Result<()>| {
-        done.map_err(|error| format!("hostPath type check failed: cannot make {shown}: {error}"))
+        done.map_err(|error| format!("hostPath type check failed: cannot create {shown}: {error}"))
     };
     if !path.exists() {
         match type_ {
@@ -143,7 +143,7 @@ pub(super) fn host_path(host: &HostPathVolumeSource) -> Result<PathBuf, String> 
         "File" | "FileOrCreate" => (path.is_file(), "a file"),
         _ => {
             return Err(format!(
-                "hostPath type {type_} cannot be had: Wasm containers see directories and files"
+                "hostPath type {type_} is not supported: Wasm containers can access only directories and regular files"
             ));
         }
     };
@@ -180,7 +180,7 @@ mod tests {
         check("made", "", Ok(()));
         check("made", "Directory", Ok(()));
         check("none", "Directory", Err("is not a directory"));
-        check("none", "Socket", Err("see directories and files"));
+        check("none", "Socket", Err("only directories and regular files"));
         check("new/dir", "DirectoryOrCreate", Ok(()));
         check("new/file", "FileOrCreate", Ok(()));
         check(

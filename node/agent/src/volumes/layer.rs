@@ -82,7 +82,7 @@ fn fill(fresh: &Path, contents: &Contents) -> io::Result<()> {
             .map_err(|error| {
                 io::Error::new(
                     error.kind(),
-                    format!("cannot make the workingDir {dir:?}: {error}"),
+                    format!("cannot create the workingDir {dir:?}: {error}"),
                 )
             })?;
     }
@@ -196,7 +196,7 @@ pub(crate) async fn remove(container_dir: &Path, attempt: i32) {
     let removal = on_disk(move || (image_files::remove(&layer), layer));
     if let Ok((Err(error), layer)) = removal.await {
         // It goes with the pod.
-        tracing::warn!(dir = %layer.display(), %error, "cannot remove the files of a container that has ended");
+        tracing::warn!(dir = %layer.display(), %error, "cannot remove the files of a terminated container");
     }
 }
 

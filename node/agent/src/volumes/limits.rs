@@ -155,7 +155,7 @@ impl Limits {
             match look.await {
                 Ok(Some(message)) => return message,
                 Ok(None) => {}
-                Err(error) => tracing::error!(%error, "cannot measure what a pod keeps"),
+                Err(error) => tracing::error!(%error, "cannot measure a pod's disk usage"),
             }
             tokio::time::sleep(EVERY).await;
         }

@@ -56,7 +56,7 @@ pub(super) fn place(data_dir: &Path, handle: &str) -> Result<PathBuf, String> {
             Ok(data_dir.join(VOLUMES).join(handle))
         }
         _ => Err(format!(
-            "the volumeHandle {handle:?} must be the name of a directory, without '/' and '.' at its beginning"
+            "the volumeHandle {handle:?} must be a directory name that contains no '/' and does not begin with '.'"
         )),
     }
 }
@@ -174,7 +174,7 @@ async fn look_at(
         // Somebody else let go of it too; the newer state is on its way.
         Err(error) if errors::is_not_found(&error) || errors::is_conflict(&error) => Ok(Next::Done),
         Err(error) => Err(format!(
-            "cannot let the PersistentVolume {name} go: {error}"
+            "cannot release the PersistentVolume {name}: {error}"
         )),
     }
 }

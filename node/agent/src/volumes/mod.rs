@@ -117,7 +117,7 @@ pub(crate) fn content(
     if let Some(host) = &volume.host_path {
         if !allow_host_path {
             return Err(fail(
-                "hostPath is switched off on this node; its option --allow-host-path switches it on".into(),
+                "hostPath is disabled on this node; enable it with --allow-host-path".into(),
             ));
         }
         let path = claims::host_path(host).map_err(fail)?;
@@ -197,8 +197,8 @@ pub(crate) fn content(
         }
     } else {
         return Err(fail(
-            "this node has emptyDir, configMap, secret, projected, downwardAPI, image, hostPath, \
-             persistentVolumeClaim and ephemeral volumes only"
+            "this node supports emptyDir, configMap, secret, projected, downwardAPI, image, hostPath, persistentVolumeClaim \
+             and ephemeral volumes only"
                 .into(),
         ));
     }
@@ -436,14 +436,12 @@ mod tests {
             ),
             (
                 json!({"name": "v", "hostPath": {"path": "/"}}),
-                Err(
-                    "hostPath is switched off on this node; its option --allow-host-path switches it on",
-                ),
+                Err("hostPath is disabled on this node; enable it with --allow-host-path"),
             ),
             (
                 json!({"name": "v", "nfs": {"path": "/", "server": "s"}}),
                 Err(
-                    "this node has emptyDir, configMap, secret, projected, downwardAPI, image, hostPath, persistentVolumeClaim and ephemeral volumes only",
+                    "this node supports emptyDir, configMap, secret, projected, downwardAPI, image, hostPath, persistentVolumeClaim and ephemeral volumes only",
                 ),
             ),
         ] {

@@ -278,7 +278,7 @@ fn add_files(pod_dir: &Path, singles: Vec<Single>, seen: &mut Seen) -> Result<()
                 file.path, file.volume
             )
         };
-        let fail_all = |error: io::Error| format!("cannot make a directory for {guest}: {error}");
+        let fail_all = |error: io::Error| format!("cannot create a directory for {guest}: {error}");
         let private = Private::new(pod_dir).map_err(fail_all)?;
         let to = Dir::open_ambient_dir(&private.0, ambient_authority()).map_err(fail_all)?;
         let read_only = files.iter().all(|file| file.read_only);

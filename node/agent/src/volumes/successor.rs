@@ -21,7 +21,7 @@ impl Drop for Place {
         let dir = std::mem::take(&mut self.0);
         let remove = move || {
             if let Err(error) = tree::remove(&dir) {
-                tracing::warn!(dir = %dir.display(), %error, "cannot remove the files of a server that stood in for a pod");
+                tracing::warn!(dir = %dir.display(), %error, "cannot remove the files of a warm standby");
             }
         };
         // Guests may have filled it.

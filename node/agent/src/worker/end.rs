@@ -65,7 +65,7 @@ impl Worker {
                 running.log.close(LOG_CLOSE).await;
             });
         futures::future::join_all(stops).await;
-        tracing::debug!(pod = %self.id.name, phase = phase(&self.desire, &self.observed), "left as it is");
+        tracing::debug!(pod = %self.id.name, phase = phase(&self.desire, &self.observed), "stopped the pod's containers and left the pod in the API");
     }
 }
 
@@ -111,7 +111,7 @@ pub(crate) async fn delete(node: &Node, id: &PodId) {
                 return;
             }
             Ok(Err(error)) => {
-                tracing::warn!(pod = %id.name, %error, "cannot delete a pod that has ended; it is tried again");
+                tracing::warn!(pod = %id.name, %error, "cannot delete a terminated pod; retrying");
             }
             Err(_) => {}
         }

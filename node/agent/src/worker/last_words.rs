@@ -84,7 +84,7 @@ fn make_file(
     let path = container.termination_message_path.as_deref();
     let path = path.filter(|path| !path.is_empty()).unwrap_or(PATH);
     let failed = |error: std::io::Error| {
-        format!("cannot make the file {path:?} for the termination message: {error}")
+        format!("cannot create the file {path:?} for the termination message: {error}")
     };
     let absolute = Path::new("/").join(path);
     let volume = mounts

@@ -55,7 +55,7 @@ impl Dns {
     /// When it cannot be had, with its address.
     pub async fn open(at: SocketAddr, net: Arc<PodNet>) -> io::Result<Self> {
         let failed = |error: io::Error| {
-            io::Error::new(error.kind(), format!("cannot answer DNS on {at}: {error}"))
+            io::Error::new(error.kind(), format!("cannot serve DNS on {at}: {error}"))
         };
         let tcp = TcpListener::bind(at).await.map_err(failed)?;
         // The same port, also where any would do.

@@ -145,7 +145,7 @@ impl http_body::Body for Arriving {
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let outcome = Pin::new(&mut self.body).poll_frame(cx);
         if outcome.is_pending() && self.patience.is_over(cx) {
-            let why = "the client sent nothing more of the request's body";
+            let why = "timed out reading the request body from the client";
             return Poll::Ready(Some(Err(why.into())));
         }
         let frame = ready!(outcome);
@@ -177,7 +177,7 @@ mod tests {
         let never = futures::stream::pending::<Result<Frame<Bytes>, BoxError>>();
         let body = arriving(StreamBody::new(never).boxed_unsync());
         let error = body.collect().await.unwrap_err();
-        assert!(error.to_string().contains("sent nothing more"), "{error}");
+        assert!(error.to_string().contains("timed out reading"), "{error}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -138,7 +138,7 @@ impl Connection {
                 self.net.send_ingress(to, self.client.ip, request).await
             }
             Some(Route { ingress, .. }) => {
-                let why = format!("the Ingress {ingress} leads to an object that is no Service");
+                let why = format!("the backend of the Ingress {ingress} is not a Service");
                 return Err(plain(StatusCode::SERVICE_UNAVAILABLE, &why));
             }
             // A Service of type LoadBalancer that has the gateway's port: the one that is really open, or the usual one.
@@ -187,7 +187,7 @@ impl Connection {
             headers.remove(name);
         }
         strip_hop_by_hop(headers);
-        let value = |text: String| HeaderValue::try_from(text).map_err(|_| "the host is odd");
+        let value = |text: String| HeaderValue::try_from(text).map_err(|_| "the host is invalid");
         let Client { text, node, .. } = &self.client;
         let proto = if self.tls { "https" } else { "http" };
         let named = headers.get(header::HOST).cloned();
@@ -220,7 +220,7 @@ impl Connection {
         let Some(client) = client else {
             return plain(
                 StatusCode::BAD_GATEWAY,
-                "the pod changed the protocol unasked",
+                "the pod switched protocols without an upgrade request",
             );
         };
         let (close, places, net) = (self.close.clone(), self.places.clone(), self.net.clone());

@@ -140,7 +140,7 @@ impl NetPolicies {
             if !matches!(wait.await, Ok(Ok(_))) {
                 return Err(SendError::Denied {
                     to: format!("{}:{}", flow.to, flow.port),
-                    why: "this node does not know the NetworkPolicies yet".into(),
+                    why: "this node has not loaded the NetworkPolicies yet".into(),
                 });
             }
         }

@@ -480,7 +480,7 @@ async fn changes_reach_who_has_a_connection_open() {
     live.remove("shop", "own");
     live.set_known(false);
     let late = live.admit(&flow("lab/odd")).await.unwrap_err();
-    assert!(late.to_string().contains("does not know"), "{late}");
+    assert!(late.to_string().contains("has not loaded"), "{late}");
     live.set_known(true);
     live.admit(&flow("lab/odd")).await.unwrap();
 }

@@ -161,7 +161,7 @@ impl PodNet {
         let published = SocketAddr::new(ip, to.port());
         if let Some((service, index)) = self.table().published(published, Use::Connections) {
             if !service.def.admits(caller.ip) {
-                let why = "the Service's loadBalancerSourceRanges do not have this pod";
+                let why = "the Service's loadBalancerSourceRanges do not include this pod";
                 return Err(io::Error::new(ErrorKind::PermissionDenied, why));
             }
             let found = self.through(&service, index, Scope::External, &client, false);
@@ -411,7 +411,7 @@ impl PodNet {
         {
             Ok(socket) => socket?,
             Err(_) => {
-                let why = format!("{to} did not answer within {OUTSIDE_WAIT:?}");
+                let why = format!("{to} did not respond within {OUTSIDE_WAIT:?}");
                 return Err(io::Error::new(ErrorKind::TimedOut, why));
             }
         };

@@ -85,7 +85,7 @@ impl PodNet {
         let after = options.first_byte_timeout;
         let response = timeout(after, sender.send_request(origin_form(request))).await;
         let response = response.map_err(|_| SendError::Timeout {
-            what: "the answer to a request for another protocol",
+            what: "the response to an upgrade request",
             after,
         })?;
         Ok(response

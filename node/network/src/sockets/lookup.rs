@@ -25,10 +25,10 @@ pub enum LookupError {
     #[error("no such host: {0}")]
     NoSuchName(String),
     /// The host's resolver did not answer, or the pod asks it too much at a time.
-    #[error("looking up {0} took too long")]
+    #[error("the lookup of {0} timed out")]
     TimedOut(String),
     /// All that it stands for is off limits.
-    #[error("{name} stands for what guests may not reach: {why}")]
+    #[error("{name} resolves to a blocked address: {why}")]
     Denied {
         /// The name.
         name: String,

@@ -178,7 +178,7 @@ impl Pipe {
             None | Some(End::Finished) => Ok(None),
             Some(End::Broken) => Err(io::Error::new(
                 ErrorKind::ConnectionReset,
-                "the other side broke off",
+                "the peer reset the connection",
             )),
         }
     }
@@ -241,7 +241,7 @@ impl State {
         match self.unread || self.end.is_some() {
             true => Err(io::Error::new(
                 ErrorKind::BrokenPipe,
-                "the other side reads no more",
+                "the peer has stopped reading",
             )),
             false => Ok(()),
         }

@@ -162,7 +162,7 @@ impl PodPorts {
             true => Ok(place),
             false => Err(io::Error::new(
                 ErrorKind::QuotaExceeded,
-                format!("{kind:?}: the pod has {before}, and at most {max} are for it now"),
+                format!("{kind:?}: the pod has {before}, and its current limit is {max}"),
             )),
         }
     }
@@ -263,7 +263,7 @@ impl Space {
         }
         Err(io::Error::new(
             ErrorKind::AddrInUse,
-            "all ports of the pod that are given to anybody are in use",
+            "all ephemeral ports of the pod are in use",
         ))
     }
 }
@@ -301,7 +301,7 @@ impl Door {
             Err(_) => {
                 return Err(io::Error::new(
                     ErrorKind::TimedOut,
-                    format!("{} accepts no connection", server.0),
+                    format!("{} is not accepting connections", server.0),
                 ));
             }
         };
@@ -324,7 +324,7 @@ impl Door {
 pub(super) fn refused(to: SocketAddr) -> io::Error {
     io::Error::new(
         ErrorKind::ConnectionRefused,
-        format!("nobody listens at {to}"),
+        format!("nothing is listening at {to}"),
     )
 }
 

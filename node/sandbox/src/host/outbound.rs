@@ -192,7 +192,7 @@ impl http_body::Body for TimedBody {
                 Poll::Ready(Some(Ok(frame)))
             }
             Poll::Ready(Some(Err(error))) => Poll::Ready(Some(Err(Error::InternalError(Some(
-                format!("the response broke off: {error}"),
+                format!("the response was interrupted: {error}"),
             ))))),
             Poll::Ready(None) => Poll::Ready(None),
             Poll::Pending => match self.sleep.as_mut().poll(cx) {

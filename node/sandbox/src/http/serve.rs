@@ -119,7 +119,7 @@ pub(crate) async fn handle(
             // It answered, if badly; what it still does after that is its own affair.
             let _ = caller.send(());
             let error =
-                HandleError::BadResponse(format!("the guest answered with an error: {code}"));
+                HandleError::BadResponse(format!("the guest responded with an error: {code}"));
             shared.note(&error.to_string());
             Err(error)
         }
@@ -268,7 +268,7 @@ pub(crate) fn refused(error: &wasmtime::Error, limits: &Limits) -> HandleError {
 
 /// What the guest reads of a request whose sender went away.
 pub(crate) fn broken_off(error: &BoxError) -> wasmtime_wasi_http::Error {
-    wasmtime_wasi_http::Error::InternalError(Some(format!("the request broke off: {error}")))
+    wasmtime_wasi_http::Error::InternalError(Some(format!("the request was interrupted: {error}")))
 }
 
 /// Keeps the reason, and tells it where the guest's output goes.

@@ -177,7 +177,7 @@ impl CodeCache {
             .map_err(|error| error.to_string())?;
         // blake3::Hash compares in constant time.
         if hasher.finalize() != blake3::Hash::from_bytes(expected) {
-            return Err("its keyed hash does not fit: it was changed, or cut short".to_owned());
+            return Err("its keyed hash does not match: it was modified or truncated".to_owned());
         }
         // Recently used, for `prune`. Not being able to say so is no reason not to run it.
         let _ = file.set_modified(SystemTime::now());
@@ -314,7 +314,7 @@ fn load_or_create_key(path: &Path) -> io::Result<[u8; KEY_BYTES]> {
             tracing::warn!(
                 file = %path.display(),
                 private,
-                "the code cache's key is damaged or was open to other users; making a new one"
+                "the code cache's key is damaged or was accessible to other users; generating a new one"
             );
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}

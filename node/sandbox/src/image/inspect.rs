@@ -114,7 +114,7 @@ pub fn inspect(wasm: &[u8]) -> Result<ImageInfo, ImageError> {
     imports.retain(|name: &String| seen.insert(name.clone()));
     Ok(ImageInfo {
         kind: kind.ok_or_else(|| ImageError::Malformed {
-            reason: "it ends before its header does".to_owned(),
+            reason: "its header is truncated".to_owned(),
         })?,
         imports,
         exports,

@@ -97,14 +97,14 @@ async fn commands_end_as_processes_do() {
                (func (export "_start") (call $hog))"#,
             137,
             ExitReason::OomKilled,
-            "out of memory: the guest holds 63.1 MiB and asked for 1 MiB more, its limit is 64 MiB",
+            "out of memory: the guest holds 63.1 MiB and requested 1 MiB more, its limit is 64 MiB",
         ),
         (
             "asks for all at once",
             r#"(func (export "_start") (drop (memory.grow (i32.const 60000))))"#,
             137,
             ExitReason::OomKilled,
-            "out of memory: the guest holds 64 KiB and asked for 3750 MiB more",
+            "out of memory: the guest holds 64 KiB and requested 3750 MiB more",
         ),
         (
             "starts too large",

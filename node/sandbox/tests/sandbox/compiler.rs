@@ -90,7 +90,7 @@ async fn a_bomb_is_cut_off_while_others_start() {
         others += 1;
         runs(&runtime, command(others, "", 0)).await;
     }
-    let expect = "cannot compile this image: that takes more than 2 s of CPU time, the bound for an image of its size";
+    let expect = "cannot compile this image: compilation needs more than 2 s of CPU time, the limit for an image of its size";
     let error = cut_off.await.expect("a reason");
     assert!(error.starts_with(expect), "{error}");
     assert!(others > 1, "they waited for it");
@@ -139,19 +139,19 @@ async fn a_compiler_that_dies_fails_its_own_image() {
         (
             "killed",
             shell("kill -KILL $$"),
-            "its compiler was killed",
+            "the compiler process was killed",
             false,
         ),
         (
             "crashed",
             shell("echo why >&2; kill -SEGV $$"),
-            "the compiler broke down on it: why",
+            "the compiler crashed: why",
             true,
         ),
         (
             "refuses",
             shell("exit 1"),
-            "its compiler could not work",
+            "the compiler process failed",
             false,
         ),
         (
@@ -160,7 +160,7 @@ async fn a_compiler_that_dies_fails_its_own_image() {
                 program: PathBuf::from("/none"),
                 ..shell("")
             },
-            "cannot start its compiler, a process of its own: No such file",
+            "cannot start the compiler process: No such file",
             false,
         ),
     ] {

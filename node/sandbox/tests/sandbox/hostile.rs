@@ -141,7 +141,7 @@ async fn a_trap_in_every_place_fails_one_request() {
                 more: "(func $init (loop (br 0))) (start $init)",
                 ..none
             },
-            "the guest did not answer within 300 ms",
+            "the guest did not respond within 300 ms",
         ),
     ] {
         let image = image(&server(text)).await;

@@ -63,7 +63,7 @@ async fn a_failing_handler_fails_its_request_and_nothing_else() {
             "never answers",
             "1",
             "(loop (br 0))",
-            "the guest did not answer within 200 ms",
+            "the guest did not respond within 200 ms",
         ),
     ] {
         let (container, output) = serve(memory, body, |spec| {
@@ -185,7 +185,7 @@ async fn a_drain_that_takes_too_long_is_cut_off() {
         (137, &ExitReason::Stopped),
         "{exit}"
     );
-    assert!(exit.message.contains("1 requests were cut off"), "{exit}");
+    assert!(exit.message.contains("1 requests were aborted"), "{exit}");
     let answer = request.await.expect("a task");
     assert!(matches!(answer, Err(HandleError::Stopped)), "{answer:?}");
 }

@@ -44,12 +44,12 @@ async fn what_cannot_run_is_refused_in_a_sentence() {
             wat(r#"(module
                 (import "wasi_snapshot_preview1" "fd_write" (func (param i64)))
                 (func (export "_start")))"#),
-            "the imports do not fit the interfaces of this node",
+            "the imports do not match the interfaces of this node",
         ),
         (
             "an export of another type",
             wat(r#"(component (instance $i) (export "wasi:cli/run@0.2.0" (instance $i)))"#),
-            "the imports do not fit the interfaces of this node",
+            "the imports do not match the interfaces of this node",
         ),
         (
             "a library",

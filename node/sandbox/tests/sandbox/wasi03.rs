@@ -256,7 +256,7 @@ async fn a_request_that_fails_is_told_why_and_the_next_one_works() {
     for (path, expect) in [
         ("/panic", "wasm trap: unreachable"),
         ("/alloc?mib=200", "out of memory: the guest holds"),
-        ("/refuse", "the guest answered with an error"),
+        ("/refuse", "the guest responded with an error"),
     ] {
         let error = ask(&patient, path).await;
         assert!(error.contains(expect), "{path}: {error:?}");
@@ -267,7 +267,7 @@ async fn a_request_that_fails_is_told_why_and_the_next_one_works() {
 
     let change = |spec: &mut ContainerSpec| spec.request_timeout = Duration::from_millis(300);
     let (hasty, output) = streams(change).await.expect("it was there before");
-    let expect = "the guest did not answer within 300 ms";
+    let expect = "the guest did not respond within 300 ms";
     // Where there is no more time than this, a busy machine may not answer well at once.
     let is_well = async || while ask(&hasty, "/healthz").await != "ok\n" {};
     for path in ["/spin", "/hang"] {

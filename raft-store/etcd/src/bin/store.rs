@@ -1,4 +1,4 @@
-//! One member of a group, as a process: `euston store` without the rest of Euston, and without TLS.
+//! Runs one store member as a process: `euston store` without the rest of Euston, and without TLS.
 //!
 //! ```text
 //! cargo run -p raft-store-etcd --bin store -- --name n1 --data-dir n1 --listen-client 127.0.0.1:2379 \
@@ -84,7 +84,11 @@ fn config(mut args: impl Iterator<Item = String>) -> Result<(MemberConfig, bool)
     config.state = match take("--initial-cluster-state").as_deref() {
         None | Some("new") => InitialState::New,
         Some("existing") => InitialState::Existing,
-        Some(other) => return Err(format!("{other} is neither new nor existing").into()),
+        Some(other) => {
+            return Err(
+                format!("invalid initial cluster state {other}: expected new or existing").into(),
+            );
+        }
     };
     config.snapshot = take("--from-snapshot").map(Into::into);
     if let Some(bytes) = take("--quota-backend-bytes") {
@@ -98,6 +102,6 @@ fn config(mut args: impl Iterator<Item = String>) -> Result<(MemberConfig, bool)
     }
     match given.keys().next() {
         None => Ok((config, with_parent)),
-        Some(flag) => Err(format!("there is no flag {flag}").into()),
+        Some(flag) => Err(format!("unknown flag {flag}").into()),
     }
 }

@@ -107,7 +107,7 @@ impl MemberConfig {
                 url(self.listen_peer, self.tls.is_some())
             )
         } else if self.snapshot.is_some() && self.state == InitialState::Existing {
-            "a snapshot begins a new group, so a member of a running one cannot be given any: it gets what the others have"
+            "restoring a snapshot creates a new cluster, so it cannot be combined with joining an existing one; a joining member receives its data from the leader"
                 .to_owned()
         } else if self.tls.is_none() && !self.listen_client.ip().is_loopback() {
             crate::EtcdError::PlainBeyondLoopback {

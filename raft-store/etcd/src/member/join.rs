@@ -63,7 +63,7 @@ pub(super) async fn ask(peer: &PeerConfig, config: &MemberConfig) -> Result<Star
                             members: group.members,
                         });
                     }
-                    None => last = format!("the member at {url} knows none"),
+                    None => last = format!("the member at {url} does not list this member"),
                 },
                 Err(error) => last = error.to_string(),
             }

@@ -50,7 +50,7 @@ pub enum MemberError {
     Peer(#[from] PeerError),
     /// No member of the group knows of this one.
     #[error(
-        "cannot join: no member of the group knows one with the peer url {own}; tell the group of it first (etcdctl member add), then start it ({last})"
+        "cannot join: the cluster has no member with the peer url {own}; add it first (etcdctl member add), then start it ({last})"
     )]
     NotAdded {
         /// This member's peer urls.
@@ -60,7 +60,7 @@ pub enum MemberError {
     },
     /// The group has seen this member before, and its data directory is new.
     #[error(
-        "the member at {by} has seen the one at {own} serve before, but its data directory is new: what it voted and confirmed is lost, so it cannot go on as who it was; remove it from the group (etcdctl member remove {id:x}), add it again, and start it with --initial-cluster-state existing"
+        "the member at {by} reports that the member at {own} has run before, but its data directory is new: its Raft state is lost, so it cannot rejoin with the same member ID; remove it from the cluster (etcdctl member remove {id:x}), add it again, and start it with --initial-cluster-state existing"
     )]
     Forgotten {
         /// Who this member was.
@@ -156,7 +156,7 @@ impl Member {
             cluster = format_args!("{:016x}", status.cluster_id),
             clients = %client_address,
             members = %network.local_addr(),
-            "the member serves"
+            "the member is serving clients"
         );
         Ok(Self {
             store,
@@ -210,7 +210,7 @@ impl Member {
         match served {
             Ok(served) => Ok(served?),
             Err(error) => Err(MemberError::Config {
-                what: format!("serving clients ended: {error}"),
+                what: format!("the client server failed: {error}"),
             }),
         }
     }
@@ -231,12 +231,12 @@ async fn restore(snapshot: PathBuf, config: raft_store::Config) -> Result<(), Me
         raft_store::restore(&snapshot, &config, SKIPPED_REVISIONS)
     });
     let group = restored.await.map_err(|error| MemberError::Config {
-        what: format!("reading the snapshot ended: {error}"),
+        what: format!("reading the snapshot failed: {error}"),
     })??;
     tracing::info!(
         cluster = format_args!("{:016x}", group.cluster_id),
         revision = group.revision,
-        "a new group begins with a snapshot"
+        "creating a new cluster from a snapshot"
     );
     Ok(())
 }
@@ -248,7 +248,7 @@ async fn publish(store: Store, client_urls: Vec<String>) {
             Ok(()) => return,
             Err(Error::Stopped { .. }) => return,
             Err(error) => {
-                tracing::debug!(%error, "the group does not know yet where this member serves")
+                tracing::debug!(%error, "this member's client urls are not published yet")
             }
         }
         sleep(PUBLISH_PAUSE).await;

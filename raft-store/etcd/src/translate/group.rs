@@ -48,7 +48,7 @@ pub(crate) fn alarm_of(alarm: i32) -> Result<Option<Alarm>, Status> {
         Ok(pb::AlarmType::Nospace) => Ok(Some(Alarm::NoSpace)),
         Ok(pb::AlarmType::Corrupt) => Ok(Some(Alarm::Corrupt)),
         Err(_) => Err(Status::invalid_argument(format!(
-            "there is no alarm of type {alarm}"
+            "unknown alarm type {alarm}"
         ))),
     }
 }

@@ -173,7 +173,7 @@ impl Watches {
         let max = self.context.config.watches_per_stream_max;
         if self.entries.len() >= max {
             return Err(format!(
-                "{}: a stream takes {max} watches",
+                "{}: the limit is {max} watches per stream",
                 Refused::TooManyRequests.text()
             ));
         }

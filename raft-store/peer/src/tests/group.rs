@@ -51,7 +51,7 @@ async fn a_member_that_cannot_be_asked_is_named_with_the_reason() {
     let free = SocketAddr::new(own().ip(), 1);
     for (url, expect) in [
         (format!("http://{free}"), "refused"),
-        (format!("https://{free}"), "is for TLS"),
+        (format!("https://{free}"), "uses TLS"),
         ("bogus".to_owned(), "no port"),
     ] {
         match ask_members(&url, PeerConfig::new(local())).await {

@@ -105,7 +105,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             }
             Proposal::Change(change) => {
                 let change = ConfChangeV2::parse_from_bytes(change).map_err(|error| {
-                    tracing::warn!(%error, "a change of the group cannot be read");
+                    tracing::warn!(%error, "cannot decode a membership change");
                     Refusal::Unhealthy
                 })?;
                 self.check_change(&change).map_err(|why| {
@@ -119,7 +119,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 self.shared.set_sole_voter(false);
                 let taken = self.raft.propose_conf_change(id.encode(), change);
                 taken.map_err(|error| {
-                    tracing::debug!(%error, "Raft did not take a change of the group");
+                    tracing::debug!(%error, "Raft rejected a membership change");
                     Refusal::Again
                 })
             }
@@ -139,7 +139,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         let Err(error) = self.raft.step(message) else {
             return;
         };
-        tracing::debug!(%error, "Raft did not take commands");
+        tracing::debug!(%error, "Raft rejected a proposal");
         let why = Refusal::Again;
         for (id, origin) in commands.origins {
             match origin {

@@ -36,7 +36,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         tracing::info!(
             index = position.index,
             revision = arrived.state.revision(),
-            "took over a snapshot from another member"
+            "installed a snapshot from another member"
         );
         let revision = arrived.state.revision();
         *self.shared.state.write() = arrived.state;
@@ -198,7 +198,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         };
         tracing::info!(
             revision = at,
-            "history has reached its bounds; compacting its older half"
+            "history has reached its size limit; compacting its older half"
         );
         // If it is dropped, leadership is lost, and the next leader finds the same.
         self.compacting_to = if self.propose_unasked(&Command::Compact(at)) {

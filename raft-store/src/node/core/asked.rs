@@ -97,7 +97,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             // With the next tick: whatever is in the way needs a moment.
             Refusal::Again => return self.proposals.unsent(id.sequence),
             Refusal::ChangeUnderWay => Error::Unavailable {
-                what: "another change of the group's members is still under way",
+                what: "another membership change is still in progress",
             },
             Refusal::LearnerNotReady => Error::LearnerNotReady,
             Refusal::Unhealthy => Error::UnhealthyGroup,

@@ -395,7 +395,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         if message.from != from || message.to != self.raft.raft.id {
             tracing::warn!(
                 from = format_args!("{from:016x}"),
-                "a message of Raft's is not from whom or not to whom it should be; dropped"
+                "dropped a Raft message with the wrong sender or recipient"
             );
             return Ok(());
         }
@@ -426,7 +426,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         }
         // Raft itself refuses what it cannot use: messages from those it does not know, or of terms gone by.
         if let Err(error) = self.raft.step(message) {
-            tracing::debug!(%error, "Raft did not take a message");
+            tracing::debug!(%error, "Raft rejected a message");
         }
         Ok(())
     }
@@ -559,7 +559,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 let conf_state = match log.initial_state() {
                     Ok(state) => state.conf_state,
                     Err(error) => {
-                        tracing::error!(%error, "the log cannot say who is in the group");
+                        tracing::error!(%error, "cannot read the membership from the log");
                         continue;
                     }
                 };
@@ -635,7 +635,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
     /// than this one did not answer, and Raft itself would ask again only after another silence.
     fn ask_again(&mut self) {
         if let Err(error) = self.raft.campaign() {
-            tracing::debug!(%error, "Raft did not ask for votes again");
+            tracing::debug!(%error, "failed to restart the election");
         }
     }
 

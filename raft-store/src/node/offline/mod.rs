@@ -145,7 +145,7 @@ fn restore_in_steps(
     config.check()?;
     if let Start::Join { .. } = config.start {
         return refuse(
-            "a snapshot begins a new group, so the member that is restored from it cannot join one"
+            "restoring a snapshot creates a new cluster, so the restored member cannot join an existing one"
                 .to_owned(),
         );
     }
@@ -190,7 +190,7 @@ pub fn force_new_group(data_dir: &Path) -> Result<NewGroup, OpenError> {
 fn force_in_steps(data_dir: &Path, steps: Steps<'_>) -> Result<NewGroup, OpenError> {
     let nobody = || OpenError::Config {
         what: format!(
-            "{} is no member's data directory, so no group can go on from it",
+            "{} is not a member's data directory, so no cluster can be recovered from it",
             data_dir.display()
         ),
     };
@@ -213,7 +213,7 @@ fn force_in_steps(data_dir: &Path, steps: Steps<'_>) -> Result<NewGroup, OpenErr
     if last == 0 {
         return Err(OpenError::Config {
             what: format!(
-                "the member {:?} in {} joined a group and has not received anything from it yet",
+                "the member {:?} in {} joined a cluster and has not received any data from it yet",
                 identity.name,
                 data_dir.display()
             ),
@@ -307,7 +307,7 @@ fn check_unused(data_dir: &Path) -> Result<(), OpenError> {
         None => Ok(()),
         Some(found) => Err(OpenError::Config {
             what: format!(
-                "the directory {} is not empty, it has {}: give an empty or a new one to restore into",
+                "the directory {} is not empty, it has {}: restore into an empty or new directory",
                 data_dir.display(),
                 found.display()
             ),

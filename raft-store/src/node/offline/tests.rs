@@ -296,7 +296,7 @@ async fn no_group_is_forced_from_nothing() {
     fs::create_dir(&empty).unwrap();
     for nobody in [&missing, &empty] {
         let refused = force_new_group(nobody).unwrap_err();
-        assert!(refused.to_string().contains("no member"), "{refused}");
+        assert!(refused.to_string().contains("not a member's"), "{refused}");
     }
     assert!(!missing.exists());
 

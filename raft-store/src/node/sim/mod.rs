@@ -124,8 +124,8 @@ fn every_planted_mistake_is_found_by_the_check_that_is_there_for_it() {
     let lost = "an acknowledged write is lost";
     let differ = "long after all was healed";
     let shown = "the watch of client";
-    check(Planted::SkippedSyncs, &[lost, "had confirmed"]);
-    check(Planted::EarlyAnswers, &[lost, "had confirmed"]);
+    check(Planted::SkippedSyncs, &[lost, "had acknowledged"]);
+    check(Planted::EarlyAnswers, &[lost, "had acknowledged"]);
     check(Planted::StaleReads, &["is stale"]);
     check(Planted::ForgottenVotes, &["both led", lost]);
     check(Planted::UncheckedVotes, &[lost, differ, shown]);

@@ -193,7 +193,7 @@ impl TryFrom<Change> for mvcc::Change {
         match change.kind {
             Some(ChangeKind::Put(kv)) => Ok(Self::Put(kv.into())),
             Some(ChangeKind::Delete(key)) => Ok(Self::Delete(key)),
-            None => Err("a change is of no known kind".to_owned()),
+            None => Err("unknown change type".to_owned()),
         }
     }
 }

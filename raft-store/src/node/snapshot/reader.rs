@@ -21,7 +21,7 @@ pub(super) enum Unreadable {
 impl From<io::Error> for Unreadable {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::UnexpectedEof {
-            Self::Corrupt("it is cut off".to_owned())
+            Self::Corrupt("it is truncated".to_owned())
         } else {
             Self::Io(error)
         }
@@ -62,7 +62,7 @@ impl<R: Read> Reader<R> {
     pub(super) fn read_state(&mut self) -> Result<Contents, Unreadable> {
         let corrupt = |what: &str| Err(Unreadable::Corrupt(what.to_owned()));
         if &self.array::<8>()? != MAGIC {
-            return corrupt("it does not begin as a snapshot does");
+            return corrupt("it has no valid snapshot header");
         }
         let format = self.array::<4>()?;
         if crc32fast::hash(&format) != u32::from_le_bytes(self.array()?) {
@@ -73,7 +73,7 @@ impl<R: Read> Reader<R> {
             return Err(Unreadable::Format(format));
         }
         let proto::Kind::Head(head) = self.block()? else {
-            return corrupt("its first block is not a head");
+            return corrupt("its first block is not a header");
         };
         let mut restore = Restore::new(head.compacted)?;
         let mut seen = proto::End {
@@ -119,21 +119,21 @@ impl<R: Read> Reader<R> {
                         seen.hash = hash.to_vec().into();
                     }
                     if end.hash != seen.hash {
-                        return corrupt("its hash is not that of its content");
+                        return corrupt("its hash does not match its content");
                     }
                     if end != seen || self.left > 0 {
-                        return corrupt("it does not end where it says");
+                        return corrupt("its length does not match its trailer");
                     }
                     break;
                 }
-                proto::Kind::Head(_) => return corrupt("it has a second head"),
+                proto::Kind::Head(_) => return corrupt("it has a second header"),
             }
             seen.blocks += 1;
         }
         let state = restore.finish()?;
         if state.revision() != head.revision {
             return Err(Unreadable::Corrupt(format!(
-                "its head says revision {}, its content comes to {}",
+                "its header has revision {}, but its content ends at {}",
                 head.revision,
                 state.revision()
             )));
@@ -168,7 +168,7 @@ impl<R: Read> Reader<R> {
         let bytes = u32::from_le_bytes(len);
         // Checked before memory is reserved for it.
         if u64::from(bytes) > self.left {
-            return Err(Unreadable::Corrupt("it is cut off".to_owned()));
+            return Err(Unreadable::Corrupt("it is truncated".to_owned()));
         }
         let mut message = vec![0; bytes as usize];
         self.input.read_exact(&mut message)?;
@@ -184,7 +184,7 @@ impl<R: Read> Reader<R> {
         proto::Block::decode(&message[..])
             .map_err(|error| error.to_string())?
             .kind
-            .ok_or_else(|| Unreadable::Corrupt("a block is of no known kind".to_owned()))
+            .ok_or_else(|| Unreadable::Corrupt("unknown block type".to_owned()))
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Unreadable> {

@@ -179,7 +179,7 @@ impl Frame {
             2 => {
                 let code = body.try_get_u8().map_err(|_| bad("it is too short"))?;
                 let answer = Answer::ALL.get(usize::from(code)).copied();
-                let answer = answer.ok_or_else(|| bad("an answer that nobody knows"))?;
+                let answer = answer.ok_or_else(|| bad("unknown response code"))?;
                 Self::Answered { id, answer }
             }
             3 => Self::Promise {
@@ -196,13 +196,13 @@ impl Frame {
                 who: get_text(&mut body)?,
                 bytes: body,
             },
-            _ => return Err(bad("a kind that nobody knows")),
+            _ => return Err(bad("unknown frame type")),
         }))
     }
 }
 
 fn bad(why: &str) -> io::Error {
-    let why = format!("another node sent a frame that cannot be read: {why}");
+    let why = format!("another node sent an invalid frame: {why}");
     io::Error::new(ErrorKind::InvalidData, why)
 }
 
@@ -240,7 +240,7 @@ fn get_text(body: &mut Bytes) -> io::Result<String> {
     if body.len() < length {
         return Err(bad("it is too short"));
     }
-    String::from_utf8(body.split_to(length).into()).map_err(|_| bad("it is no text"))
+    String::from_utf8(body.split_to(length).into()).map_err(|_| bad("it is not UTF-8 text"))
 }
 
 #[cfg(test)]

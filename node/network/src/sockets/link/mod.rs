@@ -122,7 +122,7 @@ impl Link {
         };
         if let Err(error) = ended {
             let connections = self.carried.lock().by_id.len();
-            tracing::debug!(%error, connections, "a link between two nodes broke");
+            tracing::debug!(%error, connections, "a link between two nodes failed");
         }
     }
 
@@ -187,7 +187,7 @@ impl Link {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return Err(error),
                 Err(_) => {
-                    let why = format!("the other node said nothing for {SILENCE_MAX:?}");
+                    let why = format!("the other node sent nothing for {SILENCE_MAX:?}");
                     return Err(io::Error::new(ErrorKind::TimedOut, why));
                 }
             }
@@ -245,7 +245,7 @@ impl Link {
                 if let Some(carried) = table.by_id.get(&id)
                     && !carried.stream.outward.arrive(bytes)
                 {
-                    let why = "another node sent more than it was promised room for";
+                    let why = "another node exceeded its flow control window";
                     return Err(io::Error::new(ErrorKind::InvalidData, why));
                 }
             }
@@ -277,7 +277,7 @@ impl Link {
     ) -> io::Result<(u32, Arc<Stream>, Arc<Semaphore>)> {
         let mut table = self.carried.lock();
         if table.closed || table.by_id.len() >= CARRIED_MAX {
-            let why = "the link to the other node takes no more connections";
+            let why = "the link to the other node accepts no more connections";
             return Err(io::Error::new(ErrorKind::ConnectionReset, why));
         }
         let id = id.unwrap_or_else(|| {
@@ -512,7 +512,7 @@ impl PodNet {
         match timeout(OPEN_WAIT, connecting).await {
             Ok(link) => link,
             Err(_) => {
-                let why = format!("the node {node} did not answer within {OPEN_WAIT:?}");
+                let why = format!("the node {node} did not respond within {OPEN_WAIT:?}");
                 Err(io::Error::new(ErrorKind::HostUnreachable, why))
             }
         }

@@ -318,7 +318,7 @@ async fn call(
         }
         Err(code) => {
             let error =
-                HandleError::BadResponse(format!("the guest answered with an error: {code:?}"));
+                HandleError::BadResponse(format!("the guest responded with an error: {code:?}"));
             shared.note(&error.to_string());
             Err(error)
         }

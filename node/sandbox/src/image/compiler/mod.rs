@@ -116,8 +116,9 @@ impl Bounds {
     fn explain(&self, error: &io::Error, status: Option<ExitStatus>, said: &str) -> ImageError {
         let too_much = |what: String| ImageError::Compile {
             reason: format!(
-                "that takes more than {what}, the bound for an image of its size on this machine. Functions with very many loops, branches and \
-                 variables take long: build it with smaller functions, or optimised for size"
+                "compilation needs more than {what}, the limit for an image of its size on this machine. Functions with very \
+                 many loops, branches and variables are expensive to compile: build it with smaller functions, or optimised for \
+                 size"
             ),
         };
         if matches!(
@@ -125,7 +126,7 @@ impl Bounds {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut
         ) {
             return ImageError::Io {
-                reason: "its compiler did not get on, as this machine is busy; it is tried again"
+                reason: "the compiler process timed out because this machine is busy; retrying"
                     .to_owned(),
             };
         }
@@ -139,16 +140,16 @@ impl Bounds {
             too_much(format!("{} MiB of memory", self.memory_bytes / MIB))
         } else if from_outside.contains(&signal) {
             ImageError::Io {
-                reason: "its compiler was killed, perhaps as this machine has no memory left; it is tried again"
+                reason: "the compiler process was killed, possibly because this machine is out of memory; retrying"
                     .to_owned(),
             }
         } else if signal.is_some() || code == Some(PANICKED) {
             ImageError::Compile {
-                reason: format!("the compiler broke down on it: {said}"),
+                reason: format!("the compiler crashed: {said}"),
             }
         } else {
             ImageError::Io {
-                reason: format!("its compiler could not work: {error}; it said {said:?}"),
+                reason: format!("the compiler process failed: {error}; its output was {said:?}"),
             }
         }
     }
@@ -156,7 +157,7 @@ impl Bounds {
 
 fn cannot_start(error: io::Error) -> ImageError {
     ImageError::Io {
-        reason: format!("cannot start its compiler, a process of its own: {error}"),
+        reason: format!("cannot start the compiler process: {error}"),
     }
 }
 

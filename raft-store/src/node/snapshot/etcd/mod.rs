@@ -108,7 +108,7 @@ impl Place {
                 _ => None,
             }
         };
-        read().ok_or_else(|| format!("{} is no revision", bytes.escape_ascii()))
+        read().ok_or_else(|| format!("{} is not a valid revision", bytes.escape_ascii()))
     }
 }
 

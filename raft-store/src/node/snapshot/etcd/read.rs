@@ -26,14 +26,14 @@ impl<R: Read + Seek> Database<R> {
     /// Opens one of so many bytes.
     pub(super) fn open(mut input: R, bytes: u64) -> Result<Self, Unreadable> {
         let first = meta_at(&mut input, 0)?
-            .ok_or_else(|| "it does not begin as a database of etcd's does".to_owned())?;
+            .ok_or_else(|| "it has no valid etcd database header".to_owned())?;
         let second = meta_at(&mut input, first.page_bytes.into())?;
         let meta = second
             .filter(|second| second.transaction > first.transaction)
             .unwrap_or(first);
         let page_bytes = u64::from(meta.page_bytes);
         if meta.pages > bytes / page_bytes {
-            return Err("it is cut off".to_owned().into());
+            return Err("it is truncated".to_owned().into());
         }
         let mut database = Self {
             input,
@@ -60,7 +60,7 @@ impl<R: Read + Seek> Database<R> {
             // A small one has its only page with it.
             Some(0) => Ok(leaf(bucket.get(BUCKET_BYTES..).unwrap_or_default(), visit)?),
             Some(root) => self.walk(root, visit),
-            None => Err("a bucket does not say where it is".to_owned().into()),
+            None => Err("a bucket has no root page".to_owned().into()),
         }
     }
 
@@ -76,7 +76,7 @@ impl<R: Read + Seek> Database<R> {
                         next.push(u64_at(&page, at + 8).ok_or_else(outside)?);
                     }
                 }
-                _ => return Err(format!("page {id} is no part of a bucket").into()),
+                _ => return Err(format!("page {id} is not a branch or leaf page").into()),
             }
         }
         Ok(())
@@ -84,7 +84,7 @@ impl<R: Read + Seek> Database<R> {
 
     /// A page, with those behind it that it takes up.
     fn page(&mut self, id: u64) -> Result<Vec<u8>, Unreadable> {
-        let missing = || Unreadable::from(format!("page {id} is not there"));
+        let missing = || Unreadable::from(format!("page {id} is missing"));
         if id >= self.pages {
             return Err(missing());
         }
@@ -98,7 +98,7 @@ impl<R: Read + Seek> Database<R> {
         self.unseen = self
             .unseen
             .checked_sub(pages)
-            .ok_or_else(|| "a page is in it twice".to_owned())?;
+            .ok_or_else(|| "a page is referenced twice".to_owned())?;
         let read = page.len();
         page.resize((pages * self.page_bytes) as usize, 0);
         self.input.read_exact(&mut page[read..])?;
@@ -137,5 +137,5 @@ fn entry(page: &[u8], at: usize) -> Option<(&[u8], &[u8])> {
 }
 
 fn outside() -> String {
-    "a page refers to what is not in it".to_owned()
+    "a page has an out-of-bounds offset".to_owned()
 }
