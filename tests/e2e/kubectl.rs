@@ -6,6 +6,7 @@ mod apps;
 mod batch;
 mod conformance;
 mod custom;
+mod deletion;
 mod deploy;
 mod drain;
 mod keyvalue;

@@ -2,6 +2,7 @@
 
 mod claims;
 mod identity;
+mod name_reuse;
 mod plan;
 
 #[cfg(test)]
@@ -19,7 +20,9 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
+use parking_lot::Mutex;
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::Shared;
 use crate::claim::{claims, concerned_by, selects, settle};
@@ -31,6 +34,7 @@ use crate::pods;
 use crate::run::{Reconcile, run_controller};
 use crate::setbacks::Setbacks;
 use crate::statuses::{leave_out_zeros, write_status};
+use name_reuse::NameReuse;
 use plan::View;
 
 /// StatefulSets reconciled at once.
@@ -49,6 +53,7 @@ struct Controller {
     history: History,
     /// Replicas that ended and were made again, so that one that always ends does not do so in a spin.
     setbacks: Setbacks,
+    name_reuse: Arc<Mutex<NameReuse>>,
 }
 
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -63,10 +68,13 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             }
         }
     });
+    let name_reuse = Arc::new(Mutex::new(NameReuse::default()));
     shared.informers.pods.on_change({
-        let queue = queue.clone();
+        let (queue, name_reuse) = (queue.clone(), name_reuse.clone());
         let sets = shared.informers.stateful_sets.clone();
         move |delta| {
+            let [old, new] = [delta.old, delta.new].map(|pod| pod.map(|pod| &**pod));
+            name_reuse.lock().observe(old, new, Instant::now());
             let candidates = |namespace: &str| sets.list_namespace(namespace);
             let would_take = |set: &StatefulSet, pod: &_| {
                 selects(&set.spec.selector, pod) && ordinal_of(set, pod).is_some()
@@ -99,6 +107,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         pods,
         history: History::new(&shared),
         setbacks: Setbacks::default(),
+        name_reuse,
         shared: shared.clone(),
     };
     run_controller("statefulset", queue, WORKERS, &shared, controller).await;
@@ -208,13 +217,17 @@ impl Controller {
         for pod in view.pods {
             self.keep_identity(set, pod).await?;
         }
-        let mut wait = None;
+        let mut waits = Vec::new();
         let mut ready = Vec::new();
         for ordinal in plan.create {
-            if self.claims_are_there(set, ordinal).await? {
+            let name = ObjectKey::new(&key.namespace, &identity::pod_name(set, ordinal));
+            let delay = self.name_reuse.lock().delay(&name, Instant::now());
+            if let Some(delay) = delay {
+                waits.push(delay);
+            } else if self.claims_are_there(set, ordinal).await? {
                 ready.push(ordinal);
             } else {
-                wait = Some(CLAIM_RETRY);
+                waits.push(CLAIM_RETRY);
             }
         }
         let mut bodies = Vec::with_capacity(ready.len());
@@ -245,13 +258,13 @@ impl Controller {
                 None
             };
             match delay {
-                Some(delay) => wait = Some(wait.map_or(delay, |wait| delay.min(wait))),
+                Some(delay) => waits.push(delay),
                 None => delete.push(pod),
             }
         }
         let deleted = self.pods.delete(&about, delete).await;
         created.and(deleted).map_err(|(_, error)| error)?;
-        Ok(wait)
+        Ok(waits.into_iter().min())
     }
 
     /// Gives a replica the labels that it lacks, and its claims the owners that they should have.

@@ -16,16 +16,12 @@ use std::time::{Duration, Instant};
 
 /// The last status has this long to arrive before the pod is deleted all the same.
 const LAST_STATUS: Duration = Duration::from_secs(10);
-/// A pod whose name its successor will have stays in the API for at least this long after its deletion was asked for.
+/// A deleted pod whose name will be reused stays in the API for at least this long.
 ///
-/// `kubectl delete` and `kubectl wait --for=delete` ask which pod there is, and then watch its name until that one is gone; a script
-/// may start one after the other. On Kubernetes the old pod is there for seconds yet. Sandboxes end and begin within milliseconds, and a
-/// successor that appears between two such requests is taken for the old pod, which is then waited for without an end.
-const FAREWELL: Duration = Duration::from_millis(500);
-/// Replicas that are deleted together leave so much after each other, in the order of their numbers, up to [`STEPS`]. `kubectl delete`
-/// asks for the second when the first has gone: it must not go just then, too.
-const STEP: Duration = Duration::from_millis(150);
-const STEPS: u32 = 5;
+/// `kubectl delete` and `kubectl wait --for=delete` get the pod and then watch its name. A sandbox stops and starts within
+/// milliseconds, so without a minimum they could watch the replacement instead, indefinitely. The StatefulSet controller
+/// covers the later pods of one command; see its `name_reuse` module.
+const TERMINATION_MIN: Duration = Duration::from_millis(500);
 
 impl Worker {
     /// The pod has ended and was deleted: tell the API, which then forgets it.
@@ -37,7 +33,7 @@ impl Worker {
                 && name_returns(&self.pod)
             {
                 let since = self.node.now().mono.saturating_sub(ending.since);
-                tokio::time::sleep(farewell(&self.id.name).saturating_sub(since)).await;
+                tokio::time::sleep(TERMINATION_MIN.saturating_sub(since)).await;
             }
             delete(&self.node, &self.id).await;
         }
@@ -67,12 +63,6 @@ impl Worker {
         futures::future::join_all(stops).await;
         tracing::debug!(pod = %self.id.name, phase = phase(&self.desire, &self.observed), "stopped the pod's containers and left the pod in the API");
     }
-}
-
-/// How long a pod of that name stays.
-fn farewell(name: &str) -> Duration {
-    let number = name.rsplit('-').next().and_then(|n| n.parse::<u32>().ok());
-    FAREWELL + STEP * (number.unwrap_or(0) % STEPS)
 }
 
 /// Whether another pod may follow under the same name: one that has a controller, and not a name that the API server made up.
@@ -124,13 +114,6 @@ pub(crate) async fn delete(node: &Node, id: &PodId) {
 mod tests {
     use super::*;
     use serde_json::json;
-
-    #[test]
-    fn replicas_leave_one_after_the_other() {
-        for (name, millis) in [("db-0", 500), ("db-2", 800), ("db-14", 1100), ("db", 500)] {
-            assert_eq!(farewell(name).as_millis(), millis, "{name}");
-        }
-    }
 
     #[test]
     fn names_return_where_a_controller_gives_them() {
