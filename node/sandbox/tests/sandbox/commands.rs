@@ -57,8 +57,8 @@ async fn commands_end_as_processes_do() {
                (func (export "_start") (call $knead))"#,
             134,
             ExitReason::Trap(String::new()),
-            "wasm trap: unreachable instruction executed (how a panic or abort looks from \
-             outside), in bake, called from knead",
+            "wasm trap: unreachable instruction executed (usually a panic or abort), \
+             in bake, called from knead",
         ),
         (
             "divides by zero",
