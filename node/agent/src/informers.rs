@@ -1,7 +1,7 @@
 //! The agent's copies of the objects that its pods and routes depend on. The checkpoint saves and restores all of them.
 
-use crate::bound::BoundPod;
 use crate::node::Node;
+use crate::pod::bound::BoundPod;
 use crate::volumes::local_path;
 use euston_client::{Informer, Selection, lean};
 use k8s_openapi::api::core::v1::{Namespace, Node as ApiNode, Service};

@@ -1,74 +1,52 @@
-//! The kubelet: makes pods bound to this node run.
+//! The kubelet: runs the pods that are bound to this node.
 //!
-//! - [`pod`] decides, as pure functions: what a spec asks, what is the case, what to do next, what
-//!   the status is. [`ledger`] knows what pods have asked for. [`bound`] is how pods are kept in memory.
-//! - [`worker`] does it, one task per pod; [`manager`] keeps a worker for each pod of this node.
-//! - [`setup`], [`env`], [`env_file`], [`links`], [`hosts`], [`downward`], [`volumes`], [`configs`] put together what a
-//!   container gets;
-//!   [`upkeep`] writes volumes and keeps them current;
-//!   [`images`] brings its code.
-//! - [`logs`] takes what it prints; [`server`] gives that to the API server, and takes requests from
-//!   pods of other nodes; [`transport`] sends such requests.
-//! - [`demand`] tells who scales workloads what is asked of them.
-//! - [`standin`] is what a pod leaves behind for the time without one.
-//! - [`front`] keeps the gateway's Ingresses and the network's policies.
-//! - [`keyvalue`] is what guests open through `wasi:keyvalue`.
-//! - [`figures`] is what pods and the node use, for `kubectl top` and monitoring.
-//! - [`remote`] is how clients reach into pods: exec, attach, port-forward, copying, proxying.
-//! - [`pressure`] evicts pods before the node runs out of something; [`shutdown`] ends them with it.
-//! - [`touch`] sends heartbeats, and stops what must not run twice while nobody answers them.
-//! - [`checkpoint`] saves the [`informers`] to disk, for a start while no server responds.
-//! - [`node`] keeps the Node object and its lease; [`status_writer`] brings statuses to the API.
-//! - [`hollow`] pretends nodes by the thousand, to try a control plane.
-//! - [`disk`] is where work on files waits for its turn.
-//! - [`glue`] joins `euston_sandbox` and `euston_network`, which do not know each other; [`sockets`] does for
-//!   what guests do with sockets.
+//! | Area | Module | Responsibility |
+//! | --- | --- | --- |
+//! | Pod lifecycle | [`pod`] | Desired state, observed state, next action and status, as pure functions |
+//! | | [`manager`], [`worker`] | One task per pod, which performs those actions |
+//! | | [`hooks`] | Probes and lifecycle hooks |
+//! | | [`status_writer`] | Writes pod statuses to the API server |
+//! | Containers | [`setup`] | Assembles a container's configuration from the modules below |
+//! | | [`env`] | Environment variables, the downward API, `/etc/hosts` |
+//! | | [`configs`] | ConfigMaps and Secrets |
+//! | | [`volumes`], [`disk`] | Volumes and their contents; the threads for file I/O |
+//! | | [`images`] | Pulls, stores and compiles images |
+//! | | [`host`] | Connects a sandbox's host interfaces to the cluster |
+//! | | [`spin`] | Spin applications |
+//! | | [`logs`] | Container logs |
+//! | Node | [`node`] | Shared state, the Node object and its lease, allocations, shutdown |
+//! | | [`network`] | Network configuration, transport between nodes, scaling from zero |
+//! | | [`heartbeat`] | Heartbeats and fencing |
+//! | | [`pressure`] | Node-pressure eviction |
+//! | | [`informers`], [`checkpoint`] | Cached API objects, saved to disk for a start without the control plane |
+//! | Node API | [`server`] | Routes, authorization and logs |
+//! | | [`remote`] | exec, attach, port-forward, copy and proxy |
+//! | | [`metrics`] | `/metrics`, `/metrics/resource` and `/stats/summary` |
+//! | Load tests | [`hollow`] | Simulated nodes |
 
-mod backends;
-mod bound;
 mod checkpoint;
 mod config;
 mod configs;
-mod demand;
 mod disk;
-mod downward;
 mod env;
-mod env_file;
-mod feeds;
-mod figures;
-mod front;
-mod glue;
-mod health;
+mod heartbeat;
 mod hollow;
 mod hooks;
-mod hosts;
+mod host;
 mod images;
 mod informers;
-mod keyvalue;
-mod ledger;
-mod leftovers;
-mod links;
 mod logs;
 mod manager;
+mod metrics;
+mod network;
 mod node;
-mod outbound;
 mod pod;
 mod pressure;
 mod remote;
-mod reuse;
 mod server;
-mod settings;
 mod setup;
-mod shutdown;
-mod sockets;
 mod spin;
-mod standin;
 mod status_writer;
-mod tokens;
-mod touch;
-mod transport;
-mod trust;
-mod upkeep;
 mod volumes;
 mod worker;
 
@@ -80,19 +58,23 @@ pub use pressure::threshold::{BadThreshold, EvictionThresholds};
 
 use crate::checkpoint::Checkpoint;
 use crate::configs::{Configs, Known};
-use crate::figures::Counters;
-use crate::figures::machine::Machine;
-use crate::front::Front;
+use crate::env::service_links::ServiceLinks;
+use crate::host::keyvalue;
 use crate::images::Images;
 use crate::informers::Informers;
-use crate::ledger::Ledger;
-use crate::links::ServiceLinks;
 use crate::logs::writer::LogDisk;
 use crate::manager::Manager;
+use crate::metrics::Counters;
+use crate::metrics::machine::Machine;
+use crate::network::sync::{self, NetworkSync};
+use crate::network::transport::Transport;
+use crate::network::warm_standby;
 use crate::node::Node;
+use crate::node::allocations::Allocations;
+use crate::node::shutdown;
 use crate::status_writer::StatusWriter;
-use crate::transport::Transport;
-use crate::upkeep::Keeper;
+use crate::volumes::populate;
+use crate::volumes::populate::VolumeManager;
 use euston_client::EventRecorder;
 use euston_images::Puller;
 use euston_network::{
@@ -120,7 +102,7 @@ pub struct Agent {
     node: Arc<Node>,
     manager: Manager,
     node_ports: NodePorts,
-    front: Front,
+    network_sync: NetworkSync,
     /// Of the parts that outlive the pods at shutdown.
     feeds: CancellationToken,
     tasks: JoinSet<()>,
@@ -187,9 +169,9 @@ impl Agent {
         ));
         // What comes from outside goes to guests, and is served where they run.
         let beside_guests = runtime.threads().clone();
-        let front = Front::open(&config, &net);
-        let front = TokioContext::new(front, beside_guests.clone()).await?;
-        let (http, https) = front.ports();
+        let network_sync = NetworkSync::open(&config, &net);
+        let network_sync = TokioContext::new(network_sync, beside_guests.clone()).await?;
+        let (http, https) = network_sync.ports();
         let addresses = config.addresses();
         let mut dns = Vec::new();
         if let Some(port) = config.dns_port {
@@ -212,7 +194,10 @@ impl Agent {
             .capacity
             .unwrap_or_else(|| Capacity::of_machine(&config.data_dir));
         let client = config.client.clone();
-        let (touch, checkpoint) = (touch::Touch::default(), Arc::new(Checkpoint::default()));
+        let (heartbeat, checkpoint) = (
+            heartbeat::HeartbeatClient::default(),
+            Arc::new(Checkpoint::default()),
+        );
         let known = Known::new(config.checkpoint.then(|| checkpoint.clone()));
         let node = Arc::new(Node {
             capacity,
@@ -220,21 +205,21 @@ impl Agent {
             runtime,
             net,
             images,
-            configs: Configs::new(client.clone(), known, touch.offline()),
-            keeper: Keeper::default(),
+            configs: Configs::new(client.clone(), known, heartbeat.offline()),
+            volume_manager: VolumeManager::default(),
             links: ServiceLinks::default(),
             key_value: keyvalue::Calls::new(client.clone()),
             disk: LogDisk::start().map_err(data_dir)?,
-            spoken: standin::Spoken::default(),
+            standby_logs: warm_standby::StandbyLogs::default(),
             events: EventRecorder::new(client.clone(), "kubelet", Some(config.node_name.clone())),
             statuses: StatusWriter::new(client.clone()),
             starts: Semaphore::new(Node::STARTS_MAX),
-            ledger: Ledger::new(&capacity),
+            allocations: Allocations::new(&capacity),
             addresses: watch::Sender::new(None),
             health: watch::Sender::default(),
             shutdown: CancellationToken::new(),
             began: Instant::now(),
-            touch,
+            heartbeat,
             checkpoint,
             machine: Machine::new(),
             counters: Counters::new()?,
@@ -248,15 +233,15 @@ impl Agent {
         let feeds = CancellationToken::new();
         let mut tasks = JoinSet::new();
         let informers = Informers::start(&node, &feeds);
-        feeds::start(&node, transport.clone(), &informers);
-        tasks.spawn(feeds::endpoints::follow(&node, transport, &informers));
-        front.follow(&node, &mut tasks, &informers);
+        sync::services::start(&node, transport.clone(), &informers);
+        tasks.spawn(sync::endpoints::follow(&node, transport, &informers));
+        network_sync.follow(&node, &mut tasks, &informers);
         for dns in dns {
             tasks.spawn(dns.serve(feeds.clone()));
         }
-        tasks.spawn(feeds::report_listeners(node.clone(), heard));
+        tasks.spawn(sync::services::report_listeners(node.clone(), heard));
         let pods = informers.pods.clone();
-        front::follow_pods(&node, &pods);
+        sync::follow_pods(&node, &pods);
         tasks.spawn(volumes::local_path::keep(node.clone(), pods.clone()));
         let changes = pods.subscribe();
         let images_dir = node.config.data_dir.join("images");
@@ -271,11 +256,11 @@ impl Agent {
         tasks.spawn(node.images.clone().compile_ahead(node.shutdown.clone()));
         let manager = Manager::new(node.clone(), pods.clone());
         tasks.spawn(node::keep_registered(node.clone(), pods));
-        tasks.spawn(touch::beat::keep(node.clone(), feeds.clone()));
+        tasks.spawn(heartbeat::beat::keep(node.clone(), feeds.clone()));
         tasks.spawn(checkpoint::run(node.clone(), informers, manager.clone()));
-        tasks.spawn(upkeep::run(node.clone()));
+        tasks.spawn(populate::run(node.clone()));
         tasks.spawn(manager.clone().run(changes));
-        tasks.spawn(figures::keep(node.clone(), manager.clone()));
+        tasks.spawn(metrics::keep(node.clone(), manager.clone()));
         tasks.spawn(pressure::watch(node.clone(), manager.clone()));
         let router = server::router(node.clone(), manager.clone());
         let stop_serving = feeds.clone();
@@ -290,7 +275,7 @@ impl Agent {
             node,
             manager,
             node_ports,
-            front,
+            network_sync,
             feeds,
             tasks,
             address,
@@ -304,7 +289,7 @@ impl Agent {
 
     /// The ports on which Ingresses are served: without TLS, and with it.
     pub fn ingress_ports(&self) -> (Option<u16>, Option<u16>) {
-        self.front.ports()
+        self.network_sync.ports()
     }
 
     /// Announces the stop, takes the pods out of the endpoints and waits until traffic has moved to other nodes. Call it
@@ -333,7 +318,7 @@ impl Agent {
             self.manager.tasks.close();
             self.manager.tasks.wait().await;
             self.feeds.cancel();
-            let gateway = self.front.gateway.shutdown(timeout);
+            let gateway = self.network_sync.gateway.shutdown(timeout);
             tokio::join!(gateway, self.node_ports.shutdown(timeout));
             while self.tasks.join_next().await.is_some() {}
         };

@@ -1,14 +1,14 @@
 //! Which pods run here: a worker for every pod that is bound to this node.
 
-use crate::bound::BoundPod;
-use crate::figures::PodFigures;
-use crate::leftovers;
 use crate::logs::writer::LogWriter;
+use crate::metrics::PodMetrics;
 use crate::node::Node;
+use crate::pod::bound::BoundPod;
 use crate::pod::state::EndCause;
 use crate::pressure::plan::refusal;
 use crate::remote::live::Live;
 use crate::status_writer::PodId;
+use crate::volumes::orphans;
 use crate::worker::{self, Input, Shown};
 use ahash::{AHashMap, AHashSet};
 use axum::http::StatusCode;
@@ -113,8 +113,8 @@ impl Manager {
             return;
         }
         // Listed before any worker adds to them.
-        let dirs = leftovers::list(&self.node).await;
-        let removal = leftovers::remove(self.node.clone(), self.pods.clone(), dirs);
+        let dirs = orphans::list(&self.node).await;
+        let removal = orphans::remove(self.node.clone(), self.pods.clone(), dirs);
         if self.pods.is_synced() {
             removal.await;
         } else {
@@ -375,13 +375,13 @@ impl Manager {
     }
 
     /// What the pods of this node use, those included in which nothing runs now.
-    pub(crate) fn figures(&self) -> Vec<PodFigures> {
+    pub(crate) fn metrics(&self) -> Vec<PodMetrics> {
         let workers = self.workers.lock();
-        let figures = workers.values().map(|handle| {
+        let metrics = workers.values().map(|handle| {
             let pod = handle.input.borrow().pod.clone();
             let shown = handle.shown.borrow();
             let usage = |(name, live): &(String, Live)| (name.clone(), live.container.usage());
-            PodFigures {
+            PodMetrics {
                 namespace: handle.key.namespace.to_string(),
                 name: handle.key.name.to_string(),
                 uid: pod.metadata.uid.clone().unwrap_or_default(),
@@ -389,7 +389,7 @@ impl Manager {
                 containers: shown.live.iter().map(usage).collect(),
             }
         });
-        figures.collect()
+        metrics.collect()
     }
 
     /// Marks the time in every container, for what is shown of the last seconds.

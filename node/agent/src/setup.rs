@@ -1,20 +1,20 @@
 //! What a pod has before its first container, and what a container is given: address, volumes,
 //! environment, arguments.
 
-use crate::bound::BoundPod;
 use crate::configs::{ConfigKey, Found};
 use crate::disk::on_disk;
-use crate::downward::Fields;
+use crate::env::downward::Fields;
+use crate::env::env_file;
 use crate::env::{self, Env, Sources};
-use crate::env_file;
-use crate::front;
+use crate::host::reuse;
+use crate::host::wasi_config;
 use crate::images::{For, Launch, secrets};
+use crate::network::sync;
 use crate::node::Node;
+use crate::pod::bound::BoundPod;
 use crate::pod::desire::{PullPolicy, as_container};
 use crate::pod::wishes::RequestLimits;
-use crate::reuse;
-use crate::settings;
-use crate::upkeep::{self, Part};
+use crate::volumes::populate::{self, Part};
 use crate::volumes::{self, Content};
 use euston_client::reference;
 use euston_sandbox::{Filler, HostDir, Mount, Reuse, SharedEnv};
@@ -41,7 +41,7 @@ pub(crate) struct Built {
     pub(crate) tty: bool,
     pub(crate) request_limits: RequestLimits,
     /// What it may read through `wasi:config`.
-    pub(crate) settings: Vec<settings::Source>,
+    pub(crate) settings: Vec<wasi_config::Source>,
     pub(crate) reuse: Reuse,
 }
 
@@ -71,11 +71,11 @@ pub(crate) async fn set_up(
 ) -> Result<IpAddr, String> {
     let ip = node.address(before).await?;
     let pod = bound.whole();
-    node.net.policies().enter(front::identity(&pod, ip));
-    front::host_ports::open(node, &pod, ip);
+    node.net.policies().enter(sync::identity(&pod, ip));
+    sync::host_ports::open(node, &pod, ip);
     // Boxed: few pods have volumes of images, and thousands may wait here.
     let written = match Box::pin(files_of_images(node, bound, &pod, dir)).await {
-        Ok(()) => upkeep::write(node, &pod, dir, ip, Part::Others).await,
+        Ok(()) => populate::write(node, &pod, dir, ip, Part::Others).await,
         Err(message) => Err(message),
     };
     written
@@ -202,7 +202,7 @@ pub(crate) async fn container(
         stdin: (container.stdin == Some(true)).then_some(container.stdin_once == Some(true)),
         tty: container.tty == Some(true),
         request_limits: RequestLimits::of(pod.metadata.annotations.as_ref())?,
-        settings: settings::sources(pod, &container)?,
+        settings: wasi_config::sources(pod, &container)?,
         reuse: reuse::of(pod)?,
         env,
         work_dir,

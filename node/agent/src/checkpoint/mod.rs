@@ -114,7 +114,7 @@ pub(crate) async fn run(node: Arc<Node>, informers: Informers, manager: Manager)
     let path = node.config.data_dir.join(FILE);
     let start = async {
         let body = read(&path).await;
-        let offline = node.touch.offline();
+        let offline = node.heartbeat.offline();
         if let Some(body) = body
             && offline.unless(informers.populated()).await.is_none()
             && let Err(error) = restore::restore(&node, &informers, body).await

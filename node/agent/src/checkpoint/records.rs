@@ -1,11 +1,11 @@
 //! What the checkpoint holds, and where each record comes from.
 
 use super::file::Record;
-use crate::bound::BoundPod;
 use crate::configs::{ConfigKey, ConfigKind};
 use crate::informers::Informers;
 use crate::manager::Manager;
 use crate::node::Node;
+use crate::pod::bound::BoundPod;
 use crate::pod::recover::essentials;
 use crate::setup::ROOT_CA;
 use crate::{env, volumes};

@@ -2,10 +2,10 @@
 
 use super::file::{self, Latest};
 use super::records::{Entries, Kind};
-use crate::bound::BoundPod;
 use crate::configs::{ConfigData, ConfigKey, ConfigKind};
 use crate::informers::Informers;
 use crate::node::Node;
+use crate::pod::bound::BoundPod;
 use crate::worker::restore_standby;
 use ahash::AHashSet;
 use euston_client::ObjectKey;

@@ -2,7 +2,7 @@
 
 use super::{ConfigKey, Found};
 use crate::checkpoint::{Checkpoint, Kind};
-use crate::touch::Offline;
+use crate::heartbeat::Offline;
 use euston_client::ObjectKey;
 use parking_lot::Mutex;
 use std::collections::HashMap;

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::health::Times;
+use crate::node::health::Times;
 use pods::Addresses;
 use seen::SeenPod;
 

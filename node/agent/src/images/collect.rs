@@ -4,8 +4,8 @@
 
 use super::Images;
 use super::store::{Stored, files_of, image_of, seconds};
-use crate::bound::BoundPod;
 use crate::disk::on_disk;
+use crate::pod::bound::BoundPod;
 use crate::volumes;
 use euston_client::Informer;
 use k8s_openapi::api::core::v1::ContainerImage;

@@ -1,9 +1,9 @@
 //! What a pod has to open private registries with: its `imagePullSecrets`, which are its service account's
 //! where it names none (admission puts those into the pod).
 
-use crate::bound::BoundPod;
 use crate::configs::{ConfigData, ConfigKey, ConfigKind};
 use crate::node::Node;
+use crate::pod::bound::BoundPod;
 use euston_client::EventType;
 use euston_images::Keyring;
 use k8s_openapi::api::core::v1::ObjectReference;

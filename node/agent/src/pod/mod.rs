@@ -3,6 +3,7 @@
 //! reads a clock, sends a request or starts a task.
 
 pub(crate) mod backoff;
+pub(crate) mod bound;
 pub(crate) mod conditions;
 pub(crate) mod desire;
 pub(crate) mod handlers;

@@ -4,9 +4,9 @@
 pub(crate) mod plan;
 pub(crate) mod threshold;
 
-use crate::bound::BoundPod;
 use crate::manager::Manager;
 use crate::node::Node;
+use crate::pod::bound::BoundPod;
 use crate::pod::state::EndCause;
 use crate::volumes::tree;
 use euston_client::{EventType, reference};

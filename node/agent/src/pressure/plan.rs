@@ -1,7 +1,7 @@
 //! Who goes when a node is short of something, and how long the node says that it was.
 
 use super::threshold::{Shortage, Signal, amount_of};
-use crate::health::Health;
+use crate::node::health::Health;
 use k8s_openapi::api::core::v1::Pod;
 use std::cmp::Reverse;
 use std::time::Duration;

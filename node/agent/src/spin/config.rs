@@ -1,8 +1,8 @@
 //! A Spin application with its pod's settings: the `SPIN_*` environment and the runtime configuration, as in SpinKube.
 
 use super::Result;
-use crate::backends::locate;
 use crate::disk::on_disk;
+use crate::host::backends::locate;
 use cap_std::fs::Dir;
 use euston_sandbox::{Image, Mount};
 use euston_spin::{

@@ -11,7 +11,7 @@ mod redis_trigger;
 mod stores;
 
 use self::http::Dispatcher;
-use crate::backends::Backends;
+use crate::host::backends::Backends;
 use crate::images::SpinImage;
 use config::Config;
 use euston_sandbox::databases::{DatabasePools, Databases};

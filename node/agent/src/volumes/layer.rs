@@ -6,7 +6,7 @@
 use super::Seen;
 use super::image_files::{self, ImageFiles};
 use crate::disk::on_disk;
-use crate::hosts::{self, Hosts};
+use crate::env::hosts::{self, Hosts};
 use cap_std::ambient_authority;
 use cap_std::fs::Dir;
 use euston_sandbox::{HostDir, Mount};

@@ -5,8 +5,8 @@
 //! the node comes to it.
 
 use super::tree;
-use crate::bound::BoundPod;
 use crate::node::Node;
+use crate::pod::bound::BoundPod;
 use euston_api::labels::HOSTNAME;
 use euston_api::volumes::{FINALIZER_LOCAL_PATH, FINALIZER_VOLUME, local_path_node, pod_claims};
 use euston_client::{Informer, Next, ObjectKey, Selection, WorkQueue, errors, run_workers};

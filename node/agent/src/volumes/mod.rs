@@ -5,6 +5,9 @@
 //! PersistentVolumeClaim; [`local_path`] keeps the volumes that are directories of this node; [`mounts`] is what a
 //! container sees of all that; [`layer`] is what it has beside them; [`successor`] keeps both for who stands in for a pod.
 //! [`limits`] ends pods that keep too much.
+//!
+//! [`populate`] writes the contents of volumes and keeps them current, including service account [`tokens`].
+//! [`orphans`] removes the directories of deleted pods.
 
 pub(crate) mod claims;
 mod files;
@@ -14,13 +17,16 @@ pub(crate) mod limits;
 pub(crate) mod local_path;
 mod memory;
 mod mounts;
+pub(crate) mod orphans;
+pub(crate) mod populate;
 mod successor;
+pub(crate) mod tokens;
 pub(crate) mod tree;
 
 use crate::configs::{ConfigKey, ConfigKind};
-use crate::downward::{Fields, resource};
 use crate::env::Sources;
-use crate::tokens::Tokens;
+use crate::env::downward::{Fields, resource};
+use crate::volumes::tokens::Tokens;
 use bytes::Bytes;
 use claims::Claimed;
 use files::{DATA, File, Files};

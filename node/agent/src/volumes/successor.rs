@@ -1,4 +1,4 @@
-//! The files of a server that goes on without its pod (`crate::standin`), as the pod had them at its start.
+//! The files of a server that goes on without its pod (`crate::network::warm_standby`), as the pod had them at its start.
 //!
 //! Its own root is a new one, as that of the next pod will be. What the node has written for it are links to the pod's files,
 //! which outlive the pod that way.

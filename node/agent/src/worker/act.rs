@@ -152,7 +152,7 @@ impl Worker {
         let (node, ip, about) = (self.node.clone(), self.observed.ip, self.about());
         let programs = running.live.programs.clone();
         let (container, turn) = (running.live.container.clone(), slot.turn);
-        if node.touch.holds_still(&self.id.uid) {
+        if node.heartbeat.holds_still(&self.id.uid) {
             // It cannot answer, and that is not its fault.
             let ok = None;
             return self.op(async move {

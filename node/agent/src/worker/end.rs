@@ -1,11 +1,11 @@
 //! How a pod's worker leaves: after its pod, or before it.
 
 use super::{LOG_CLOSE, Worker};
-use crate::bound::BoundPod;
 use crate::disk::on_disk;
 use crate::node::Node;
+use crate::node::shutdown::DRAIN_MAX;
+use crate::pod::bound::BoundPod;
 use crate::pod::status::phase;
-use crate::shutdown::DRAIN_MAX;
 use crate::status_writer::PodId;
 use crate::volumes;
 use euston_api::owners::controller_of;

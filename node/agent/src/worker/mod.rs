@@ -18,9 +18,11 @@ mod start;
 pub(crate) use end::delete;
 pub(crate) use standby::restore_standby;
 
-use crate::bound::BoundPod;
+use crate::heartbeat;
 use crate::logs::{self, writer::LogWriter};
+use crate::network::warm_standby::Address;
 use crate::node::Node;
+use crate::pod::bound::BoundPod;
 use crate::pod::conditions::Told;
 use crate::pod::desire::Desire;
 use crate::pod::plan::plan;
@@ -29,9 +31,7 @@ use crate::pod::resources::Requests;
 use crate::pod::state::{EndCause, Ending, News, Observed};
 use crate::pod::status::DEADLINE_MESSAGE;
 use crate::remote::live::Live;
-use crate::standin::Address;
 use crate::status_writer::PodId;
-use crate::touch;
 use euston_client::{EventType, reference};
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -186,7 +186,7 @@ impl Worker {
     /// Begins with a pod, or goes on with it where an earlier agent left it. Not a part of [`run`]: what is read here
     /// would stay there for as long as the pod lives.
     fn new(node: Arc<Node>, id: PodId, pod: Arc<BoundPod>, shown: watch::Sender<Shown>) -> Self {
-        node.ledger.enter(&id.uid, Requests::of(pod.spec()));
+        node.allocations.enter(&id.uid, Requests::of(pod.spec()));
         let desire = pod.desire();
         let now = node.now();
         let old = pod.take_status();
@@ -196,7 +196,7 @@ impl Worker {
         });
         let conditions = old.and_then(|old| old.conditions.as_ref());
         let before = old.and_then(|old| old.pod_ip.as_deref());
-        touch::follow(&node, &id, &pod);
+        heartbeat::follow(&node, &id, &pod);
         let worker = Self {
             node_stopping: false,
             dir: logs::pod_dir(&node.config.data_dir, &id.namespace, &id.name, &id.uid),
@@ -260,8 +260,8 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.node.ledger.leave(&self.id.uid);
-        self.node.touch.forget(&self.id.uid);
-        self.node.keeper.leave(&self.id.uid);
+        self.node.allocations.leave(&self.id.uid);
+        self.node.heartbeat.forget(&self.id.uid);
+        self.node.volume_manager.leave(&self.id.uid);
     }
 }

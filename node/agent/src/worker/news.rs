@@ -6,9 +6,9 @@ use super::{LOG_CLOSE, Worker};
 use crate::hooks::{self, Asked};
 use crate::pod::probe::ProbeKind;
 use crate::pod::state::{EndCause, HoldReason, News};
-use crate::upkeep::Part;
 use crate::volumes::layer;
 use crate::volumes::limits::Limits;
+use crate::volumes::populate::Part;
 use euston_client::EventType;
 use euston_sandbox::{Exit, ExitReason};
 use std::net::IpAddr;
@@ -247,7 +247,7 @@ impl Worker {
             self.op(async move { Done::Full(limits.passed(&dir).await) });
         }
         let (node, uid) = (&self.node, &self.id.uid);
-        node.keeper
+        node.volume_manager
             .keep(node, uid, &self.pod, ip, Part::Others, true);
     }
 }

@@ -1,10 +1,10 @@
 //! Pulls a container's image, and selects and compiles the program to run.
 
 use super::start::Failed;
-use crate::bound::BoundPod;
 use crate::env;
 use crate::images::{For, Launch, Loaded, NoImage, Present, Programs, Ready, Unpacked, secrets};
 use crate::node::Node;
+use crate::pod::bound::BoundPod;
 use crate::pod::desire::ContainerDesire;
 use crate::pod::state::HoldReason;
 use crate::setup;

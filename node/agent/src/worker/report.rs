@@ -1,14 +1,14 @@
 //! What a pod's worker tells others: its status, events, and where logs are.
 
 use super::{ShownLog, Worker};
-use crate::bound::json_hash;
 use crate::checkpoint::Kind;
+use crate::network::warm_standby;
 use crate::pod::Now;
+use crate::pod::bound::json_hash;
 use crate::pod::conditions::{READY, RESIZE_IN_PROGRESS, RESIZE_PENDING, Told};
 use crate::pod::recover::essentials;
 use crate::pod::state::{HoldReason, Stage};
 use crate::pod::status::{Surroundings, status, waits_for};
-use crate::standin;
 use euston_client::{EventType, ObjectKey};
 use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 use std::sync::Arc;
@@ -116,7 +116,7 @@ impl Worker {
 
     /// Has requests that wait on this node for such a pod come at once, and not when the API has told of it.
     fn serve_early(&self) {
-        let set = standin::replica_set(&self.id.namespace, self.pod.shared_metadata());
+        let set = warm_standby::replica_set(&self.id.namespace, self.pod.shared_metadata());
         let (Some(set), Some(ip)) = (set, self.observed.ip) else {
             return;
         };

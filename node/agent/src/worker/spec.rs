@@ -1,11 +1,11 @@
 //! New versions of a pod's spec: other images, more containers, other resources, a deadline.
 
 use super::{Slot, Worker};
-use crate::bound::BoundPod;
+use crate::heartbeat;
 use crate::pod::Now;
+use crate::pod::bound::BoundPod;
 use crate::pod::resources::Requests;
 use crate::pod::state::EndCause;
-use crate::touch;
 use euston_client::EventType;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
@@ -65,10 +65,12 @@ impl Worker {
         let changed = pod.metadata.generation != self.pod.metadata.generation;
         pod.drop_status();
         if !self.pod.is_alike(&pod) {
-            self.node.keeper.update(&self.node, &self.id.uid, &pod);
+            self.node
+                .volume_manager
+                .update(&self.node, &self.id.uid, &pod);
         }
         if !Arc::ptr_eq(&self.pod, &pod) {
-            touch::follow(&self.node, &self.id, &pod);
+            heartbeat::follow(&self.node, &self.id, &pod);
         }
         self.pod = pod;
         if self.is_overruled() {
@@ -108,7 +110,7 @@ impl Worker {
         if resized {
             match self
                 .node
-                .ledger
+                .allocations
                 .resize(&self.id.uid, Requests::of(self.pod.spec()))
             {
                 Ok(()) => {

@@ -1,13 +1,14 @@
-//! Turns a pod's server into a warm standby ([`crate::standin`]): when the pod ends, or from the checkpoint.
+//! Turns a pod's server into a warm standby ([`crate::network::warm_standby`]): when the pod ends, or from the checkpoint.
 
 use super::LOG_CLOSE;
 use super::start::{Running, start_container};
-use crate::bound::BoundPod;
 use crate::disk::on_disk;
+use crate::network::sync;
+use crate::network::warm_standby::{self, Address, Needs, Remaining};
 use crate::node::Node;
-use crate::standin::{self, Address, Needs, Remaining};
-use crate::upkeep::Part;
-use crate::{front, logs, setup, volumes};
+use crate::pod::bound::BoundPod;
+use crate::volumes::populate::Part;
+use crate::{logs, setup, volumes};
 use euston_network::StandIn;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ pub(super) fn keep(
     };
     let stand_ins = node.net.table().stand_ins();
     let namespace = pod.metadata.namespace.as_deref()?;
-    let set = standin::replica_set(namespace, pod.shared_metadata());
+    let set = warm_standby::replica_set(namespace, pod.shared_metadata());
     let set = set.filter(|set| stand_ins.wanted(set))?;
     let mounts = match running.opens_files {
         true => &running.live.mounts[..],
@@ -39,7 +40,7 @@ pub(super) fn keep(
             let again = running
                 .live
                 .container
-                .again(node.spoken.begin(&set), mounts);
+                .again(node.standby_logs.begin(&set), mounts);
             again.map_err(|error| error.to_string())
         });
     let container = again
@@ -52,7 +53,7 @@ pub(super) fn keep(
         })
     });
     let whole = pod.whole();
-    let identity = Arc::new(front::identity(&whole, ip));
+    let identity = Arc::new(sync::identity(&whole, ip));
     let remaining = Remaining {
         listener: listener.again(container),
         _address: address.clone(),
@@ -93,7 +94,11 @@ pub(crate) async fn restore_standby(
     let mut shared = None;
     if let Ok((running, _)) = &started {
         // The standby links these files. This fails for a pod that has none.
-        let _ = Box::pin(node.keeper.there(node, &(uid.clone(), Part::Tokens))).await;
+        let _ = Box::pin(
+            node.volume_manager
+                .there(node, &(uid.clone(), Part::Tokens)),
+        )
+        .await;
         shared = keep(node, &pod, running, ip);
         let ports = running.listener.iter().flat_map(|(ports, _)| ports.iter());
         ports.for_each(|port| node.net.unlisten(ip, *port));
@@ -103,7 +108,7 @@ pub(crate) async fn restore_standby(
     if shared.is_none() {
         node.release_address(ip);
     }
-    node.keeper.leave(&uid);
+    node.volume_manager.leave(&uid);
     // What cannot be removed now is removed when the agent starts again.
     let _ = on_disk(move || volumes::remove_pod(&dir)).await;
     started.map(drop).map_err(|(_, message)| message)

@@ -1,26 +1,26 @@
 //! Starting one container: its image, what it is given, where it listens.
 
 use super::last_words::LastWords;
-use crate::backends::{self, Backends};
-use crate::bound::BoundPod;
 use crate::disk::on_disk;
-use crate::glue::{Listener, Pace, ToLog};
-use crate::hosts;
-use crate::keyvalue;
+use crate::env::hosts;
+use crate::host::adapters::{Listener, Pace, ToLog};
+use crate::host::backends::{self, Backends};
+use crate::host::keyvalue;
+use crate::host::outbound::Outbound;
+use crate::host::trust::Trust;
+use crate::host::wasi_config::PodSettings;
 use crate::logs::{self, writer::LogWriter};
+use crate::network::warm_standby::{self, Needs};
 use crate::node::Node;
-use crate::outbound::Outbound;
+use crate::pod::bound::BoundPod;
 use crate::pod::desire::ContainerDesire;
 use crate::pod::state::HoldReason;
 use crate::remote::live::{Live, Stdin};
 use crate::remote::pipe::Taps;
-use crate::settings::PodSettings;
 use crate::setup;
 use crate::spin;
-use crate::standin::{self, Needs};
-use crate::trust::Trust;
-use crate::upkeep::{Awaited, Part};
 use crate::volumes::layer;
+use crate::volumes::populate::{Awaited, Part};
 use euston_client::{EventType, reference};
 use euston_interfaces::{Provider, uses};
 use euston_network::Caller;
@@ -81,13 +81,17 @@ pub(super) async fn start_container(
         Entry::Command
     };
     let mut filler: Option<Arc<dyn Filler>> = None;
-    if opens_files && node.keeper.keep(node, uid, bound, ip, Part::Tokens, false) {
+    if opens_files
+        && node
+            .volume_manager
+            .keep(node, uid, bound, ip, Part::Tokens, false)
+    {
         if entry == Entry::Http && setup::starts_without_tokens(bound.spec(), &desired.name) {
             filler = Some(Arc::new(Awaited::new(node, uid)));
         } else {
             let which = (uid.clone(), Part::Tokens);
             // Boxed, here and below: thousands that wait for an image or their turn must not hold room for all that is to come.
-            let there = Box::pin(node.keeper.there(node, &which));
+            let there = Box::pin(node.volume_manager.there(node, &which));
             there.await.map_err(config)?;
         }
     }
@@ -142,8 +146,8 @@ pub(super) async fn start_container(
     }
     let log = node.disk.open(log_dir, attempt);
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    if let Some(set) = standin::replica_set(namespace, &pod.metadata) {
-        node.spoken.hand_over(&set, &log);
+    if let Some(set) = warm_standby::replica_set(namespace, &pod.metadata) {
+        node.standby_logs.hand_over(&set, &log);
     }
     let (stdin, input) = match built.stdin {
         Some(once) => {
@@ -162,7 +166,7 @@ pub(super) async fn start_container(
         .spec
         .as_ref()
         .filter(|_| !is_spin)
-        .map_or(Needs::Pod, |spec| standin::needs(spec, imports));
+        .map_or(Needs::Pod, |spec| warm_standby::needs(spec, imports));
     // Watched only for a guest that reads them. A Spin component reads its variables instead.
     let sources = if !is_spin && uses(imports, Provider::Config) {
         built.settings
@@ -177,7 +181,7 @@ pub(super) async fn start_container(
     });
     let key_value = (is_spin || uses(imports, Provider::KeyValue))
         .then(|| keyvalue::of_pod(node, pod, output.clone()));
-    let pass = node.touch.pass(uid);
+    let pass = node.heartbeat.pass(uid);
     let trust = Trust::new(&node.net, mounts.clone(), &built.env.own, output.clone());
     let network = Arc::new(Outbound {
         net: node.net.clone(),

@@ -1,0 +1,245 @@
+//! Contact with the servers. The responses to the agent's heartbeats are a lease, and fenced pods are suspended whenever it
+//! has expired. `euston_heartbeat` explains why they then never run twice.
+//!
+//! - [`beat`] sends the heartbeats;
+//! - this file keeps a [`PodPass`] for each fenced pod, and has it confirmed by the API before the pod runs;
+//! - [`Offline`] tells the rest of the agent when to fall back on what it last knew.
+
+pub(crate) mod beat;
+
+use crate::node::Node;
+use crate::pod::bound::BoundPod;
+use crate::status_writer::PodId;
+use ahash::AHashMap;
+use euston_client::{errors, patch_status};
+use euston_heartbeat::{FencingDelay, Moment, Pass, Renewed, Tenure};
+use euston_sandbox::Permission;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::Patch;
+use parking_lot::Mutex;
+use serde_json::json;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio_util::task::AbortOnDropHandle;
+
+/// The condition that is written to a pod before it runs.
+const IN_TOUCH: &str = "euston.dev/InTouch";
+/// For that write, which takes seconds on slow disks. A late one is safe: it counts only for the lease in which it began.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(20);
+/// After it failed.
+const CONFIRM_AGAIN: Duration = Duration::from_millis(100);
+/// After it found the pod removed.
+const GONE_PAUSE: Duration = Duration::from_secs(2);
+/// How often a suspended guest's request checks whether it may proceed.
+const HELD_PAUSE: Duration = Duration::from_millis(10);
+
+/// Whether one pod may run now.
+#[derive(Debug)]
+pub(crate) struct PodPass {
+    /// The node's lease, extended by the pod's fencing delay.
+    tenure: Arc<Tenure>,
+    pass: Pass,
+    /// Its fencing delay is unlimited.
+    exempt: AtomicBool,
+    /// The lease has begun again, so the pod must be confirmed.
+    begun: Notify,
+}
+
+impl Permission for PodPass {
+    fn is_given(&self) -> bool {
+        self.exempt.load(Ordering::SeqCst) || self.pass.holds(Moment::now())
+    }
+}
+
+impl PodPass {
+    /// Waits until the pod may run: for what its guests do to the world outside.
+    pub(crate) async fn given(&self) {
+        while !self.is_given() {
+            tokio::time::sleep(HELD_PAUSE).await;
+        }
+    }
+}
+
+struct Fenced {
+    pass: Arc<PodPass>,
+    delay: FencingDelay,
+    _confirming: AbortOnDropHandle<()>,
+}
+
+impl Fenced {
+    fn renew(&self, (sent, lease): (Moment, Duration)) {
+        if let Some(delay) = self.delay.limit()
+            && self.pass.tenure.renew(sent, lease + delay, Moment::now()) == Renewed::Begins
+        {
+            self.pass.begun.notify_one();
+        }
+    }
+}
+
+#[derive(Default)]
+struct Leases {
+    /// When the last heartbeat that got a lease was sent, and the lease.
+    last: Option<(Moment, Duration)>,
+    latency: Duration,
+    /// By uid. As many as there are fenced pods on this node.
+    pods: AHashMap<Arc<str>, Fenced>,
+}
+
+/// The lease of this node, and the pods that run by it.
+#[derive(Default)]
+pub(crate) struct HeartbeatClient {
+    /// The lease with an allowance for latency. No pod runs by it.
+    contact: Tenure,
+    leases: Mutex<Leases>,
+    /// Whether a heartbeat was ever acknowledged.
+    heard: watch::Sender<bool>,
+    offline: watch::Sender<bool>,
+}
+
+/// Whether no server has acknowledged a heartbeat for some seconds: they are down, unreachable or without quorum.
+#[derive(Clone)]
+pub(crate) struct Offline(pub(crate) watch::Receiver<bool>);
+
+impl Offline {
+    pub(crate) fn now(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    /// Completes when the node is offline.
+    pub(crate) async fn wait(&self) {
+        if self.0.clone().wait_for(|offline| *offline).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Runs work that needs the control plane. `None` if the node is offline, or goes offline first.
+    pub(crate) async fn unless<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.wait() => None,
+            done = work => Some(done),
+        }
+    }
+}
+
+impl HeartbeatClient {
+    /// A heartbeat got a lease. Returns whether the node was out of touch before.
+    fn renew(&self, sent: Moment, lease: Duration, latency: Duration) -> bool {
+        let mut leases = self.leases.lock();
+        (leases.last, leases.latency) = (Some((sent, lease)), latency);
+        leases
+            .pods
+            .values()
+            .for_each(|pod| pod.renew((sent, lease)));
+        self.heard
+            .send_if_modified(|heard| !std::mem::replace(heard, true));
+        self.contact.renew(sent, lease + 3 * latency, Moment::now()) == Renewed::Begins
+    }
+
+    /// Whether the servers answer.
+    pub(crate) fn is_on(&self) -> bool {
+        self.contact.episode(Moment::now()).is_some()
+    }
+
+    /// Completes once the leader has received a heartbeat from this process.
+    pub(crate) async fn heard(&self) {
+        // The sender is in `self`.
+        let _ = self.heard.subscribe().wait_for(|heard| *heard).await;
+    }
+
+    pub(crate) fn offline(&self) -> Offline {
+        Offline(self.offline.subscribe())
+    }
+
+    /// The recent peak of the time that a heartbeat takes.
+    pub(crate) fn latency(&self) -> Duration {
+        self.leases.lock().latency
+    }
+
+    /// The pass of a fenced pod; `None` for others, and where there are no heartbeats.
+    pub(crate) fn pass(&self, uid: &str) -> Option<Arc<PodPass>> {
+        self.leases.lock().pods.get(uid).map(|pod| pod.pass.clone())
+    }
+
+    /// Whether a pod is suspended.
+    pub(crate) fn holds_still(&self, uid: &str) -> bool {
+        self.pass(uid).is_some_and(|pass| !pass.is_given())
+    }
+
+    /// A pod has ended here.
+    pub(crate) fn forget(&self, uid: &str) {
+        self.leases.lock().pods.remove(uid);
+    }
+}
+
+/// Takes the current version of a pod. If it must not run twice, it gets a pass with the delay that it records.
+pub(crate) fn follow(node: &Node, id: &PodId, pod: &BoundPod) {
+    if node.config.heartbeat.is_none() || !pod.runs_once() {
+        return;
+    }
+    let leases = &mut *node.heartbeat.leases.lock();
+    let fenced = leases.pods.entry(id.uid.clone()).or_insert_with(|| {
+        let tenure = Arc::new(Tenure::default());
+        let pass = Arc::new(PodPass {
+            pass: Pass::new(tenure.clone()),
+            tenure,
+            exempt: AtomicBool::new(false),
+            begun: Notify::new(),
+        });
+        let confirm = keep_confirmed(node.config.client.clone(), id.clone(), pass.clone());
+        Fenced {
+            pass,
+            delay: FencingDelay::Seconds(0),
+            _confirming: AbortOnDropHandle::new(tokio::spawn(confirm)),
+        }
+    });
+    fenced.delay = pod.fencing_delay();
+    let exempt = fenced.delay == FencingDelay::Unlimited;
+    fenced.pass.exempt.store(exempt, Ordering::SeqCst);
+    if let Some(last) = leases.last {
+        fenced.renew(last);
+    }
+}
+
+/// Has the pod confirmed whenever its lease begins.
+async fn keep_confirmed(client: kube::Client, id: PodId, pass: Arc<PodPass>) {
+    let (namespace, name) = (&*id.namespace, &*id.name);
+    loop {
+        let Some(episode) = pass.pass.wants(Moment::now()) else {
+            pass.begun.notified().await;
+            continue;
+        };
+        // The time makes every confirmation change the pod, so that a concurrent removal fails.
+        let patch = Patch::Strategic(json!({
+            "metadata": {"uid": &*id.uid},
+            "status": {"conditions": [{
+                "type": IN_TOUCH, "status": "True", "reason": "NodeInTouch",
+                "message": format!("confirmed by its node at {}", Timestamp::now()),
+            }]},
+        }));
+        let write = patch_status::<Pod>(&client, namespace, name, &patch);
+        match Box::pin(tokio::time::timeout(CONFIRM_TIMEOUT, write)).await {
+            Ok(Ok(())) => pass.pass.confirm(episode),
+            // It was removed, or replaced: its worker learns of it too, and ends it and this.
+            Ok(Err(error)) if errors::is_not_found(&error) || errors::is_conflict(&error) => {
+                tracing::info!(
+                    pod = name,
+                    namespace,
+                    "a suspended pod no longer exists and will not be resumed"
+                );
+                tokio::time::sleep(GONE_PAUSE).await;
+            }
+            failed => {
+                let why = match failed {
+                    Ok(Err(error)) => error.to_string(),
+                    _ => format!("no response within {CONFIRM_TIMEOUT:?}"),
+                };
+                tracing::warn!(pod = name, namespace, %why, "a pod stays suspended until the API server confirms it; retrying");
+                tokio::time::sleep(CONFIRM_AGAIN).await;
+            }
+        }
+    }
+}

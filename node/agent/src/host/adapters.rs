@@ -1,0 +1,281 @@
+//! Adapts a container to a listener of the pod network, and a log to the sandbox's output.
+
+use crate::heartbeat::PodPass;
+use crate::logs::format::Stream;
+use crate::logs::writer::LogWriter;
+use crate::remote::pipe::Taps;
+use crate::spin::Application;
+use async_trait::async_trait;
+use euston_network::{Body, HttpHandler, SendError, Undelivered, plain};
+use euston_sandbox::{Container, HandleError, Output, StdStream};
+use http::{HeaderValue, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt, StreamBody};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Requests for a pod that stands still wait for so long before they are refused: mostly the servers were only busy.
+const STILL_MAX: Duration = Duration::from_secs(2);
+
+/// How long answers may take, where that has bounds besides the whole time of a request.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Pace {
+    /// Until an answer begins.
+    pub(crate) start: Option<Duration>,
+    /// Between two parts of it.
+    pub(crate) silence: Option<Duration>,
+}
+
+/// An HTTP container behind a port.
+pub(crate) struct Listener {
+    container: Container,
+    /// Routes requests to the components of a Spin application.
+    application: Option<Box<Application>>,
+    /// Called for each request that is rejected for lack of memory.
+    on_no_memory: Option<Box<dyn Fn() + Send + Sync>>,
+    pass: Option<Arc<PodPass>>,
+    pace: Pace,
+    draining: AtomicBool,
+    in_flight: AtomicUsize,
+    idle: Notify,
+}
+
+impl Listener {
+    pub(crate) fn new(container: Container, pass: Option<Arc<PodPass>>, pace: Pace) -> Self {
+        Self {
+            container,
+            application: None,
+            on_no_memory: None,
+            pass,
+            pace,
+            draining: AtomicBool::new(false),
+            in_flight: AtomicUsize::new(0),
+            idle: Notify::new(),
+        }
+    }
+
+    pub(crate) fn routing(self, application: Option<Application>) -> Self {
+        Self {
+            application: application.map(Box::new),
+            ..self
+        }
+    }
+
+    pub(crate) fn on_no_memory(self, report: impl Fn() + Send + Sync + 'static) -> Self {
+        Self {
+            on_no_memory: Some(Box::new(report)),
+            ..self
+        }
+    }
+
+    /// The same for a container that answers in the place of this one.
+    pub(crate) fn again(&self, container: Container) -> Self {
+        Self::new(container, None, self.pace)
+    }
+
+    async fn ask(&self, request: Request<Body>) -> Result<Response<Body>, HandleError> {
+        let answering = async {
+            match &self.application {
+                // Boxed, so that other containers' requests do not carry its state.
+                Some(application) => Box::pin(application.dispatcher.handle(request)).await,
+                None => self.container.handle(request).await,
+            }
+        };
+        let answer = match self.pace.start {
+            // Who is not waited for any more is told so, and ends.
+            Some(after) => tokio::time::timeout(after, answering)
+                .await
+                .unwrap_or(Err(HandleError::Timeout(after)))?,
+            None => answering.await?,
+        };
+        Ok(match self.pace.silence {
+            Some(silence) => answer.map(|body| steady(body, silence)),
+            None => answer,
+        })
+    }
+
+    /// Refuses new requests from now on, so that their senders go elsewhere, and waits at most this
+    /// long until those that were taken have their response's head. Bodies are the container's own
+    /// business when it stops.
+    pub(crate) async fn drain(&self, at_most: Duration) {
+        self.draining.store(true, Ordering::SeqCst);
+        let wait = async {
+            loop {
+                let idle = self.idle.notified();
+                tokio::pin!(idle);
+                idle.as_mut().enable();
+                if self.in_flight.load(Ordering::SeqCst) == 0 {
+                    return;
+                }
+                idle.await;
+            }
+        };
+        // What is not answered in time is ended by the container's own stop.
+        let _ = tokio::time::timeout(at_most, wait).await;
+    }
+}
+
+/// Counts a request; also when its future is dropped.
+struct Counted<'a>(&'a Listener);
+
+impl<'a> Counted<'a> {
+    fn new(listener: &'a Listener) -> Self {
+        listener.in_flight.fetch_add(1, Ordering::SeqCst);
+        Self(listener)
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        if self.0.in_flight.fetch_sub(1, Ordering::SeqCst) == 1
+            && self.0.draining.load(Ordering::SeqCst)
+        {
+            self.0.idle.notify_waiters();
+        }
+    }
+}
+
+#[async_trait]
+impl HttpHandler for Listener {
+    async fn handle(&self, request: Request<Body>) -> Result<Response<Body>, Undelivered> {
+        // Counted before looking: `drain` sets the mark and then reads the count, so that either
+        // the mark is seen here or this request is seen there.
+        let _counted = Counted::new(self);
+        if self.draining.load(Ordering::SeqCst) {
+            return Err(Undelivered::Refused {
+                request: Box::new(request),
+                why: "the pod is terminating",
+            });
+        }
+        if let Some(pass) = &self.pass
+            && tokio::time::timeout(STILL_MAX, pass.given()).await.is_err()
+        {
+            return Err(Undelivered::Refused {
+                request: Box::new(request),
+                why: "the pod is suspended: its node has lost contact with the control plane",
+            });
+        }
+        match self.ask(request).await {
+            Ok(response) => Ok(response),
+            Err(HandleError::Stopped) => Err(Undelivered::Failed(SendError::Refused {
+                to: "the container".into(),
+                why: "it has just terminated".into(),
+            })),
+            Err(error) => {
+                if let (HandleError::NoMemory { .. }, Some(report)) = (&error, &self.on_no_memory) {
+                    report();
+                }
+                Ok(answer(&error))
+            }
+        }
+    }
+}
+
+/// A body that breaks off when nothing comes for too long.
+fn steady(body: Body, silence: Duration) -> Body {
+    let parts = futures::stream::unfold(Some(body), move |body| async move {
+        let mut body = body?;
+        match tokio::time::timeout(silence, body.frame()).await {
+            Ok(frame) => Some((frame?, Some(body))),
+            Err(_) => {
+                let why = format!("the pod sent no data for {} s", silence.as_secs());
+                Some((Err(why.into()), None))
+            }
+        }
+    });
+    StreamBody::new(parts).boxed_unsync()
+}
+
+/// What a client sees of a guest that did not answer.
+fn answer(error: &HandleError) -> Response<Body> {
+    let status = match error {
+        HandleError::Busy { .. } | HandleError::NoMemory { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        HandleError::Timeout(_) => StatusCode::GATEWAY_TIMEOUT,
+        HandleError::BadResponse(_) => StatusCode::BAD_GATEWAY,
+        HandleError::BadRequest(_) => StatusCode::BAD_REQUEST,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    let mut response = plain(status, &told(error));
+    if let HandleError::Busy { retry_after } | HandleError::NoMemory { retry_after } = error {
+        let seconds = retry_after.as_secs().max(1);
+        response
+            .headers_mut()
+            .insert(header::RETRY_AFTER, HeaderValue::from(seconds));
+    }
+    response
+}
+
+/// The reason as the client may know it. What a guest says of itself, and the names of its functions, are for those who may read
+/// its log, where they stand.
+fn told(error: &HandleError) -> String {
+    let what = match error {
+        HandleError::Trap(_) => "it failed",
+        HandleError::OutOfMemory(_) => "it ran out of memory",
+        HandleError::Unprepared(_) => "its node could not create a sandbox for it",
+        HandleError::BadResponse(_) => "it returned no valid response",
+        _ => return error.to_string(),
+    };
+    format!("the pod could not handle this request: {what}; see its log")
+}
+
+/// A container's stdout and stderr: to its log, and to the clients that are attached.
+pub(crate) struct ToLog {
+    pub(crate) log: Arc<LogWriter>,
+    pub(crate) taps: Taps,
+    /// Its spec says `tty: true`.
+    pub(crate) tty: bool,
+}
+
+impl Output for ToLog {
+    fn is_terminal(&self) -> bool {
+        self.tty
+    }
+
+    fn write(&self, stream: StdStream, bytes: &[u8]) {
+        self.taps.offer(stream, bytes);
+        let stream = match stream {
+            StdStream::Stdout => Stream::Stdout,
+            StdStream::Stderr => Stream::Stderr,
+        };
+        self.log.write(stream, bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use euston_network::{empty, full};
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_that_stalls_breaks_off() {
+        let silence = Duration::from_secs(5);
+        let whole = steady(full("all"), silence).collect().await.unwrap();
+        assert_eq!(whole.to_bytes(), "all");
+        type Part = Result<hyper::body::Frame<bytes::Bytes>, euston_network::BoxError>;
+        let never = StreamBody::new(futures::stream::pending::<Part>()).boxed_unsync();
+        let error = steady(never, silence).collect().await.unwrap_err();
+        assert!(error.to_string().contains("for 5 s"), "{error}");
+        assert!(steady(empty(), silence).frame().await.is_none());
+    }
+
+    #[test]
+    fn clients_learn_nothing_of_what_a_guest_is_made_of() {
+        let secret = "called from shop::pay_with".to_owned();
+        for (error, expect) in [
+            (HandleError::Trap(secret.clone()), "it failed"),
+            (
+                HandleError::OutOfMemory(secret.clone()),
+                "ran out of memory",
+            ),
+            (HandleError::BadResponse(secret), "no valid response"),
+            (
+                HandleError::Timeout(Duration::from_millis(5)),
+                "within 5 ms",
+            ),
+        ] {
+            let told = told(&error);
+            assert!(told.contains(expect) && !told.contains("shop"), "{told}");
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! `/metrics`: the agent and its sandboxes. Names are the kubelet's and Prometheus' where they have one.
+
+use super::PodMetrics;
+use super::text::{Sample, Text};
+use crate::node::Node;
+use prometheus::core::Collector;
+use prometheus::{Histogram, HistogramOpts};
+use std::time::Duration;
+
+/// Bounds in seconds: a pod whose code is cached starts in milliseconds, one that is pulled or compiled in seconds.
+const START_BUCKETS: [f64; 14] = [
+    0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 60.0,
+];
+
+/// What an agent counts itself.
+pub(crate) struct Counters {
+    pod_starts: Histogram,
+}
+
+impl Counters {
+    /// # Errors
+    /// None: the names are fixed.
+    pub(crate) fn new() -> prometheus::Result<Self> {
+        let opts = HistogramOpts::new(
+            "kubelet_pod_start_duration_seconds",
+            "Duration in seconds from kubelet seeing a pod for the first time to the pod starting to run",
+        );
+        let pod_starts = Histogram::with_opts(opts.buckets(START_BUCKETS.to_vec()))?;
+        Ok(Self { pod_starts })
+    }
+
+    /// All containers of a pod run, so long after the agent first saw it.
+    pub(crate) fn pod_started(&self, after: Duration) {
+        self.pod_starts.observe(after.as_secs_f64());
+    }
+}
+
+pub(super) fn text(node: &Node, pods: &[PodMetrics]) -> prometheus::Result<String> {
+    let one = |value: f64| [Sample::new(&[], value)];
+    let mut text = Text::default();
+    let process = euston_platform::process::Usage::read();
+    text.counter(
+        "process_cpu_seconds_total",
+        "Total user and system CPU time spent in seconds.",
+        0,
+        one(process.cpu_time.as_secs_f64()),
+    )?;
+    text.gauge(
+        "process_resident_memory_bytes",
+        "Resident memory size in bytes.",
+        0,
+        one(process.resident_bytes as f64),
+    )?;
+    text.gauge(
+        "process_open_fds",
+        "Number of open file descriptors.",
+        0,
+        one(euston_platform::descriptors::count() as f64),
+    )?;
+    text.gauge(
+        "process_start_time_seconds",
+        "Start time of the process since unix epoch in seconds.",
+        0,
+        one(process.started.as_secs_f64()),
+    )?;
+    let running = pods.iter().filter(|pod| !pod.containers.is_empty());
+    text.gauge(
+        "kubelet_running_pods",
+        "Number of pods that have a running container",
+        0,
+        one(running.count() as f64),
+    )?;
+    let containers: usize = pods.iter().map(|pod| pod.containers.len()).sum();
+    text.gauge(
+        "kubelet_running_containers",
+        "Number of containers currently running",
+        0,
+        [Sample::new(
+            &[("container_state", "running")],
+            containers as f64,
+        )],
+    )?;
+    text.families(&node.counters.pod_starts.collect())?;
+
+    let (usage, plan) = (node.runtime.usage(), node.runtime.plan());
+    text.counter(
+        "euston_http_requests_total",
+        "Requests to HTTP containers of this node, by how they ended",
+        0,
+        usage
+            .requests
+            .iter()
+            .map(|(outcome, count)| Sample::new(&[("outcome", outcome.name())], *count as f64)),
+    )?;
+    text.gauge(
+        "euston_sandboxes",
+        "Sandboxes that are alive",
+        0,
+        one(usage.sandboxes as f64),
+    )?;
+    text.gauge(
+        "euston_sandboxes_limit",
+        "Sandboxes that can be alive at once",
+        0,
+        one(f64::from(plan.slots)),
+    )?;
+    text.gauge(
+        "euston_guest_memory_bytes",
+        "Memory that all guests hold",
+        0,
+        one(usage.memory_bytes as f64),
+    )?;
+    text.gauge(
+        "euston_guest_memory_limit_bytes",
+        "Memory that all guests together may hold",
+        0,
+        one(plan.memory_budget_bytes as f64),
+    )?;
+    let code = [
+        ("cache", usage.code_loaded),
+        ("compiler", usage.code_compiled),
+    ];
+    text.counter(
+        "euston_image_code_total",
+        "Images prepared, by source of their compiled code",
+        0,
+        code.map(|(from, count)| Sample::new(&[("from", from)], count as f64)),
+    )?;
+    Ok(text.done())
+}

@@ -1,0 +1,74 @@
+//! Configures the pod network and the gateway from API objects.
+//!
+//! - [`services`]: Services and nodes. [`endpoints`]: EndpointSlices.
+//! - [`policies`]: NetworkPolicies, namespaces and the identities of local pods.
+//! - [`host_ports`]: the `hostPort`s of local pods.
+//! - [`ingresses`]: Ingresses of the gateway's class. [`certificates`]: their Secrets.
+
+mod certificates;
+pub(crate) mod endpoints;
+pub(crate) mod host_ports;
+mod ingresses;
+mod policies;
+pub(crate) mod services;
+
+pub(crate) use policies::{follow_pods, identity};
+
+use crate::config::{AgentConfig, AgentError};
+use crate::informers::Informers;
+use crate::node::Node;
+use euston_network::{Certificates, Gateway, GatewayConfig, PodNet, Routes};
+use std::sync::Arc;
+use tokio::task::JoinSet;
+
+/// Connections to the gateway at one time: with those to node ports, half of the descriptors that processes commonly may
+/// open.
+const CONNECTIONS_MAX: usize = 16_384;
+
+/// The gateway, with the routes and certificates that it serves.
+pub(crate) struct NetworkSync {
+    pub(crate) gateway: Gateway,
+    routes: Arc<Routes>,
+    certificates: Arc<Certificates>,
+}
+
+impl NetworkSync {
+    /// Opens the gateway's ports. It responds with 503 until it has its routes, and no request reaches a pod before the policies are known.
+    pub(crate) async fn open(config: &AgentConfig, net: &Arc<PodNet>) -> Result<Self, AgentError> {
+        net.policies().set_known(false);
+        let routes = Arc::new(Routes::default());
+        routes.set_loading(true);
+        let shown = euston_tls::throwaway("Euston, without a certificate for this name")?;
+        let certificates = Certificates::new(&shown.cert_pem, &shown.key_pem)?;
+        let certificates = Arc::new(certificates);
+        let wished = GatewayConfig {
+            addresses: config.addresses(),
+            http: config.ingress_http,
+            https: config.ingress_https,
+            connections_max: CONNECTIONS_MAX,
+        };
+        let gateway = Gateway::start(wished, net.clone(), routes.clone(), certificates.clone());
+        Ok(Self {
+            gateway: gateway.await.map_err(AgentError::Gateway)?,
+            routes,
+            certificates,
+        })
+    }
+
+    /// Its ports, for those that are not to take them, and for people.
+    pub(crate) fn ports(&self) -> (Option<u16>, Option<u16>) {
+        (self.gateway.http(), self.gateway.https())
+    }
+
+    /// Begins to follow the API.
+    pub(crate) fn follow(&self, node: &Arc<Node>, tasks: &mut JoinSet<()>, informers: &Informers) {
+        tasks.spawn(policies::follow(node.clone(), informers.clone()));
+        let (routes, certificates) = (self.routes.clone(), self.certificates.clone());
+        tasks.spawn(ingresses::follow(
+            node.clone(),
+            routes,
+            certificates,
+            informers.clone(),
+        ));
+    }
+}

@@ -1,0 +1,109 @@
+//! Applies changes of Services and nodes to the pod network.
+
+use crate::informers::Informers;
+use crate::network::transport::Transport;
+use crate::node::Node;
+use euston_api::labels::TOPOLOGY_ZONE;
+use euston_heartbeat::{Knock, agent_address, announced_stop, knock};
+use euston_network::NodePortEvent;
+use k8s_openapi::api::core::v1::Node as ApiNode;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+/// The handlers run on the informers' tasks and only touch tables in memory.
+pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Informers) {
+    let table = node.net.table().clone();
+    informers
+        .services
+        .on_change(move |delta| match (delta.new, delta.old) {
+            (Some(service), _) => table.apply_service(service),
+            (None, Some(old)) => {
+                if let (Some(namespace), Some(name)) = (&old.metadata.namespace, &old.metadata.name)
+                {
+                    table.remove_service(namespace, name);
+                }
+            }
+            (None, None) => {}
+        });
+    let me = node.clone();
+    informers.nodes.on_change(move |delta| {
+        let Some(name) = delta
+            .latest()
+            .and_then(|node| node.metadata.name.as_deref())
+        else {
+            return;
+        };
+        match delta.new {
+            Some(node) => {
+                if name == me.config.node_name {
+                    me.take_range(node);
+                    let labels = node.metadata.labels.as_ref();
+                    let zone = labels.and_then(|labels| labels.get(TOPOLOGY_ZONE));
+                    me.net.table().set_zone(zone.map(String::as_str));
+                    if me.heartbeat.is_on() && is_given_up(node) {
+                        me.health.send_modify(|_| {});
+                    }
+                }
+                me.net.set_lost(name, is_down(node));
+                let range = node.spec.as_ref().and_then(|spec| spec.pod_cidr.as_deref());
+                if let Some(Ok(range)) = range.map(str::parse) {
+                    me.net.set_node(name, range);
+                }
+                let agent = agent_address(node);
+                let before = delta.old.and_then(|old| agent_address(old));
+                if before != agent {
+                    transport.set(name, agent.map(|agent| agent.to_string()));
+                }
+                // Lost to the servers is not lost to everybody.
+                if let Some(agent) = agent
+                    && is_given_up(node)
+                    && !delta.old.is_some_and(|old| is_given_up(old))
+                {
+                    let (transport, net) = (transport.clone(), me.net.clone());
+                    let name = name.to_owned();
+                    tokio::spawn(async move {
+                        if knock(agent).await != Knock::Opened {
+                            transport.lost(&name);
+                            net.cut_off(&name);
+                        }
+                    });
+                }
+            }
+            None => {
+                me.net.remove_node(name);
+                me.net.set_lost(name, false);
+                transport.set(name, None);
+            }
+        }
+    });
+}
+
+/// Whether the servers took the node for lost. It is not, and says so by writing its status.
+fn is_given_up(node: &ApiNode) -> bool {
+    let conditions = node.status.as_ref().and_then(|s| s.conditions.as_ref());
+    let mut conditions = conditions.into_iter().flatten();
+    conditions.any(|c| c.type_ == "Ready" && c.status == "Unknown")
+}
+
+/// Whether the node was lost or had stopped, as far as the API knows.
+pub(super) fn is_down(node: &ApiNode) -> bool {
+    is_given_up(node) || announced_stop(node)
+}
+
+/// Tells people about node ports that cannot be opened.
+pub(crate) async fn report_listeners(node: Arc<Node>, mut news: mpsc::Receiver<NodePortEvent>) {
+    loop {
+        let event = tokio::select! {
+            event = news.recv() => event,
+            () = node.shutdown.cancelled() => return,
+        };
+        match event {
+            None => return,
+            Some(NodePortEvent::Opened(port)) => tracing::debug!(port, "node port open"),
+            Some(NodePortEvent::Closed(port)) => tracing::debug!(port, "node port closed"),
+            Some(NodePortEvent::Failed { port, why }) => {
+                tracing::warn!(port, why, "cannot serve a node port; retrying");
+            }
+        }
+    }
+}

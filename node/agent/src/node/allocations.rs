@@ -1,0 +1,143 @@
+//! The resource requests of this node's pods, which decide whether a resize fits.
+
+use crate::config::Capacity;
+use crate::pod::resources::Requests;
+use ahash::AHashMap;
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+/// The requests of the pods that run here. What the scheduler has sent is let in always; it has
+/// counted.
+pub(crate) struct Allocations {
+    room: Requests,
+    book: Mutex<Book>,
+}
+
+#[derive(Default)]
+struct Book {
+    given: AHashMap<Arc<str>, Requests>,
+    sum: Requests,
+}
+
+/// Why a pod cannot have more now, in the words of the condition `PodResizePending`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    /// `Deferred` or `Infeasible`.
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
+    /// Other pods may make room.
+    pub(crate) may_change: bool,
+}
+
+impl Allocations {
+    pub(crate) fn new(capacity: &Capacity) -> Self {
+        Self {
+            room: Requests {
+                cpu_millis: capacity.cpu_millis,
+                memory_bytes: capacity.memory_bytes,
+            },
+            book: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn enter(&self, uid: &Arc<str>, requests: Requests) {
+        self.book.lock().put(uid, Some(requests));
+    }
+
+    pub(crate) fn leave(&self, uid: &Arc<str>) {
+        self.book.lock().put(uid, None);
+    }
+
+    /// Gives a pod other requests than it had, if the node has them.
+    pub(crate) fn resize(&self, uid: &Arc<str>, requests: Requests) -> Result<(), Refusal> {
+        let of = |name: &str, requests: Requests| match name {
+            "cpu" => requests.cpu_millis,
+            _ => requests.memory_bytes,
+        };
+        if let Some(name) = requests.beyond(self.room) {
+            return Err(Refusal {
+                reason: "Infeasible",
+                message: format!(
+                    "Node didn't have enough capacity: {name}, requested: {}, capacity: {}",
+                    of(name, requests),
+                    of(name, self.room)
+                ),
+                may_change: false,
+            });
+        }
+        let mut book = self.book.lock();
+        let had = book.given.get(uid).copied().unwrap_or_default();
+        let others = book.sum.minus(had);
+        // Less of one thing is never refused, however full the node is of it.
+        let wants = others.plus(requests);
+        let room = Requests {
+            cpu_millis: self.room.cpu_millis.max(book.sum.cpu_millis),
+            memory_bytes: self.room.memory_bytes.max(book.sum.memory_bytes),
+        };
+        if let Some(name) = wants.beyond(room) {
+            return Err(Refusal {
+                reason: "Deferred",
+                message: format!(
+                    "Node didn't have enough resource: {name}, requested: {}, used: {}, capacity: {}",
+                    of(name, requests),
+                    of(name, others),
+                    of(name, self.room)
+                ),
+                may_change: true,
+            });
+        }
+        book.put(uid, Some(requests));
+        Ok(())
+    }
+}
+
+impl Book {
+    fn put(&mut self, uid: &Arc<str>, requests: Option<Requests>) {
+        let had = match requests {
+            Some(requests) => self.given.insert(uid.clone(), requests),
+            None => self.given.remove(uid),
+        };
+        self.sum = self
+            .sum
+            .minus(had.unwrap_or_default())
+            .plus(requests.unwrap_or_default());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_gets_more_if_the_others_leave_room() {
+        let allocations = Allocations::new(&Capacity {
+            cpu_millis: 1000,
+            memory_bytes: 100,
+            storage_bytes: 0,
+            pods: 10,
+        });
+        let asks = |cpu_millis, memory_bytes| Requests {
+            cpu_millis,
+            memory_bytes,
+        };
+        let (a, b): (Arc<str>, Arc<str>) = ("a".into(), "b".into());
+        allocations.enter(&a, asks(500, 50));
+        allocations.enter(&b, asks(400, 40));
+        for (requests, expect) in [
+            (asks(600, 50), Ok(())),
+            (asks(601, 50), Err("Deferred")),
+            (asks(600, 61), Err("Deferred")),
+            (asks(1001, 50), Err("Infeasible")),
+            (asks(100, 60), Ok(())),
+        ] {
+            let got = allocations.resize(&a, requests).map_err(|why| why.reason);
+            assert_eq!(got, expect, "{requests:?}");
+        }
+        allocations.leave(&b);
+        assert_eq!(allocations.resize(&a, asks(1000, 100)), Ok(()));
+        // Scheduled in spite of that: whoever is there may still have less.
+        allocations.enter(&b, asks(400, 40));
+        assert_eq!(allocations.resize(&a, asks(900, 100)), Ok(()));
+        assert!(allocations.resize(&a, asks(901, 100)).is_err());
+    }
+}

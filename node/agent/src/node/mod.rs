@@ -1,0 +1,423 @@
+//! State that the pods of a node share, and the Node object and its lease.
+//!
+//! [`health`] has the node's conditions, [`allocations`] its pods' resource requests, and [`shutdown`] the graceful stop.
+
+pub(crate) mod allocations;
+pub(crate) mod health;
+pub(crate) mod shutdown;
+
+use crate::checkpoint::Checkpoint;
+use crate::config::{AgentConfig, Capacity};
+use crate::configs::Configs;
+use crate::env::service_links::ServiceLinks;
+use crate::heartbeat::HeartbeatClient;
+use crate::host::keyvalue;
+use crate::images::Images;
+use crate::logs::writer::LogDisk;
+use crate::metrics::Counters;
+use crate::metrics::machine::Machine;
+use crate::network::warm_standby::StandbyLogs;
+use crate::node::allocations::Allocations;
+use crate::node::health::{Health, Times};
+use crate::pod::Now;
+use crate::pod::bound::BoundPod;
+use crate::pod::desire::PullPolicy;
+use crate::status_writer::StatusWriter;
+use crate::volumes::populate::VolumeManager;
+use euston_api::ingress::GATEWAY_PORTS;
+use euston_client::{EventRecorder, Informer, errors};
+use euston_heartbeat::HEARTBEAT_ANNOTATION;
+use euston_network::{IpPool, PodNet};
+use euston_platform::machine;
+use euston_sandbox::Runtime;
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::Node as ApiNode;
+use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use kube::api::{Patch, PatchParams, PostParams};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+
+/// What the version of a node says; the API's version and ours.
+const KUBELET_VERSION: &str = concat!("v1.37.0+euston-", env!("CARGO_PKG_VERSION"));
+const RUNTIME_VERSION: &str = "wasmtime://48.0.8";
+/// Leases are renewed this often and are good for four times that, as a kubelet's.
+pub(crate) const LEASE_EVERY: Duration = Duration::from_secs(10);
+pub(crate) const LEASE_SECONDS: i32 = 40;
+pub(crate) const LEASE_NAMESPACE: &str = "kube-node-lease";
+/// The status is written again this often although nothing changed.
+pub(crate) const STATUS_EVERY: Duration = Duration::from_secs(300);
+/// Between a pulled image and the status that lists it: others mostly follow.
+const IMAGES_PAUSE: Duration = Duration::from_secs(1);
+/// The resource that a command uses one of for as long as it runs: a sandbox. Pods that ask for it are placed by what is
+/// left.
+const COMMANDS: &str = "euston.dev/commands";
+/// After a request to the API server failed.
+pub(crate) const RETRY: Duration = Duration::from_millis(500);
+/// A request to the API server without an answer.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Containers that are being started at one time. Starting is mostly waiting for the image; this
+/// bounds what a burst of thousands of pods holds in memory, and nothing waits long for its turn.
+const STARTS_MAX: usize = 256;
+
+/// Other nodes may learn a little later than this one that a pod gets no more requests.
+const WITHDRAW_MARGIN: Duration = Duration::from_millis(250);
+
+/// The shared parts of an agent.
+pub(crate) struct Node {
+    pub(crate) config: AgentConfig,
+    pub(crate) capacity: Capacity,
+    pub(crate) host_ip: String,
+    pub(crate) runtime: Runtime,
+    pub(crate) net: Arc<PodNet>,
+    pub(crate) images: Images,
+    pub(crate) configs: Configs,
+    pub(crate) volume_manager: VolumeManager,
+    pub(crate) links: ServiceLinks,
+    pub(crate) key_value: Arc<keyvalue::Calls>,
+    pub(crate) disk: LogDisk,
+    pub(crate) standby_logs: StandbyLogs,
+    pub(crate) events: EventRecorder,
+    pub(crate) statuses: StatusWriter,
+    pub(crate) starts: Semaphore,
+    pub(crate) allocations: Allocations,
+    /// The addresses for pods; `None` until the node has its range.
+    pub(crate) addresses: watch::Sender<Option<Arc<Mutex<IpPool>>>>,
+    pub(crate) health: watch::Sender<Health>,
+    pub(crate) shutdown: CancellationToken,
+    pub(crate) began: Instant,
+    pub(crate) heartbeat: HeartbeatClient,
+    pub(crate) checkpoint: Arc<Checkpoint>,
+    pub(crate) machine: Machine,
+    pub(crate) counters: Counters,
+    /// The ports of its gateway, as the Node object tells them.
+    pub(crate) gateway: String,
+}
+
+impl Node {
+    pub(crate) const STARTS_MAX: usize = STARTS_MAX;
+
+    pub(crate) fn now(&self) -> Now {
+        Now {
+            mono: self.began.elapsed(),
+            wall: Timestamp::now(),
+        }
+    }
+
+    /// How long a pod keeps serving after it has left this node's service table.
+    pub(crate) fn withdraw_margin(&self) -> Duration {
+        WITHDRAW_MARGIN + self.heartbeat.latency()
+    }
+
+    /// The policy to pull by. While the node is offline, an image on disk is better than no container.
+    pub(crate) fn pull_policy(&self, wanted: PullPolicy) -> PullPolicy {
+        match wanted {
+            PullPolicy::Always if self.heartbeat.offline().now() => PullPolicy::IfNotPresent,
+            wanted => wanted,
+        }
+    }
+
+    /// An address for a pod: the one it had, if that is still free. Waits for the node's range.
+    pub(crate) async fn address(&self, before: Option<IpAddr>) -> Result<IpAddr, String> {
+        let mut addresses = self.addresses.subscribe();
+        let pool = addresses
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|pool| pool.clone())
+            .ok_or("the agent is shutting down")?;
+        let take = || {
+            let mut pool = pool.lock();
+            match before {
+                Some(ip) if pool.reserve(ip) => Ok(ip),
+                _ => pool.allocate(),
+            }
+        };
+        let taken = take().or_else(|_| {
+            // Pods go before what others have left behind.
+            self.net.table().stand_ins().clear();
+            take()
+        });
+        taken.map_err(|error| error.to_string())
+    }
+
+    pub(crate) fn release_address(&self, ip: IpAddr) {
+        self.net.policies().leave(ip);
+        self.net.table().close_host_ports(ip);
+        if let Some(pool) = self.addresses.borrow().as_ref() {
+            pool.lock().release(ip);
+        }
+    }
+
+    /// Takes the node's range from its object; the first one stays until the agent restarts.
+    pub(crate) fn take_range(&self, node: &ApiNode) {
+        let Some(range) = node.spec.as_ref().and_then(|spec| spec.pod_cidr.as_deref()) else {
+            return;
+        };
+        match range.parse() {
+            Ok(range) => {
+                let new = self.addresses.send_if_modified(|pool| {
+                    let new = pool.is_none();
+                    if new {
+                        *pool = Some(Arc::new(Mutex::new(IpPool::new(range))));
+                    }
+                    new
+                });
+                if new {
+                    self.health.send_modify(|health| health.has_range = true);
+                }
+            }
+            Err(error) => tracing::error!(%error, "the node's podCIDR cannot be used"),
+        }
+    }
+}
+
+/// Keeps the Node object and its lease until shutdown.
+pub(crate) async fn keep_registered(node: Arc<Node>, pods: Informer<BoundPod>) {
+    let api: Api<ApiNode> = Api::all(node.config.client.clone());
+    let work = async {
+        let times = Mutex::new(Times::default());
+        let registered = retry("register the node", || register(&node, &api, &times));
+        tokio::join!(registered, shutdown::resumed(&pods));
+        if node.config.heartbeat.is_some() {
+            // A node that is Ready before the leader has heard it again would be found lost.
+            let _ = tokio::time::timeout(REQUEST_TIMEOUT, node.heartbeat.heard()).await;
+        }
+        // Ready means that pods can run, and they need addresses.
+        let mut images = node.images.changes();
+        let mut health = node.health.subscribe();
+        tokio::join!(renew_lease(&node), async {
+            loop {
+                let now = *health.borrow_and_update();
+                retry("write the node's status", || {
+                    write_status(&node, &api, now, &times)
+                })
+                .await;
+                tokio::select! {
+                    changed = health.changed() => if changed.is_err() { return },
+                    // Its sender lives as long as the node.
+                    _ = images.changed() => tokio::time::sleep(IMAGES_PAUSE).await,
+                    () = tokio::time::sleep(STATUS_EVERY) => {}
+                }
+            }
+        });
+    };
+    tokio::select! {
+        () = work => {}
+        () = node.shutdown.cancelled() => {}
+    }
+}
+
+/// Writes that the node is not Ready because it stops; retries until that succeeds.
+pub(crate) async fn say_stopping(node: &Node) {
+    let api: Api<ApiNode> = Api::all(node.config.client.clone());
+    let mut health = *node.health.borrow();
+    health.stopping = true;
+    let patch =
+        json!({"status": {"conditions": [health.ready(&mut Times::default(), Timestamp::now())]}});
+    let (name, params) = (&node.config.node_name, PatchParams::default());
+    let patch = Patch::Strategic(patch);
+    retry("announce the shutdown", || async {
+        match api.patch_status(name, &params, &patch).await {
+            Err(error) if !errors::is_not_found(&error) => Err(error),
+            _ => Ok(()),
+        }
+    })
+    .await;
+}
+
+/// Tries until it works: without it the node is of no use, and the API server may just be starting.
+async fn retry<F>(what: &'static str, mut attempt: impl FnMut() -> F)
+where
+    F: Future<Output = Result<(), kube::Error>>,
+{
+    let mut quiet = false;
+    loop {
+        let error = match tokio::time::timeout(REQUEST_TIMEOUT, attempt()).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no response within {REQUEST_TIMEOUT:?}"),
+        };
+        if !quiet {
+            tracing::warn!(%error, "cannot {what}; retrying");
+            quiet = true;
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+async fn register(
+    node: &Node,
+    api: &Api<ApiNode>,
+    times: &Mutex<Times>,
+) -> Result<(), kube::Error> {
+    let name = &node.config.node_name;
+    let mut labels = node.config.labels.clone();
+    labels.insert("kubernetes.io/hostname".into(), name.clone());
+    // Many charts still select nodes by the names that these had first.
+    for domain in ["kubernetes.io", "beta.kubernetes.io"] {
+        labels.insert(format!("{domain}/arch"), architecture().into());
+        labels.insert(format!("{domain}/os"), "linux".into());
+    }
+    // Null takes away what an agent with heartbeats has left.
+    let beats = node.config.heartbeat.is_some().then_some("true");
+    let annotations = json!({(GATEWAY_PORTS): node.gateway, (HEARTBEAT_ANNOTATION): beats});
+    let known: BTreeMap<&str, &str> = [
+        (GATEWAY_PORTS, Some(node.gateway.as_str())),
+        (HEARTBEAT_ANNOTATION, beats),
+    ]
+    .into_iter()
+    .filter_map(|(name, value)| Some((name, value?)))
+    .collect();
+    let object: ApiNode = serde_json::from_value(json!({
+        "metadata": {"name": name, "labels": labels, "annotations": known},
+        "spec": {"taints": node.config.taints},
+        "status": status(node, Health::default(), &mut Times::default()),
+    }))
+    .map_err(kube::Error::SerdeError)?;
+    let stored = match api.create(&PostParams::default(), &object).await {
+        Ok(stored) => stored,
+        Err(error) if errors::is_already_exists(&error) => {
+            let patch =
+                Patch::Merge(json!({"metadata": {"labels": labels, "annotations": annotations}}));
+            api.patch(name, &PatchParams::default(), &patch).await?
+        }
+        Err(error) => return Err(error),
+    };
+    *times.lock() = Times::of(&stored);
+    node.take_range(&stored);
+    Ok(())
+}
+
+async fn write_status(
+    node: &Node,
+    api: &Api<ApiNode>,
+    health: Health,
+    times: &Mutex<Times>,
+) -> Result<(), kube::Error> {
+    let mut patch = status(node, health, &mut times.lock());
+    // Merged by their type, of which there may be two. The kubelet does the same.
+    if let Some(addresses) = patch["addresses"].as_array_mut() {
+        addresses.push(json!({"$patch": "replace"}));
+    }
+    let patch = Patch::Strategic(json!({"status": patch}));
+    let name = &node.config.node_name;
+    match api
+        .patch_status(name, &PatchParams::default(), &patch)
+        .await
+    {
+        // Someone deleted it while it was in use: it is made again, as a kubelet would.
+        Err(error) if errors::is_not_found(&error) => register(node, api, times).await,
+        other => other.map(|_| ()),
+    }
+}
+
+pub(crate) fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}
+
+fn status(node: &Node, health: Health, times: &mut Times) -> Value {
+    describe(&Description {
+        name: &node.config.node_name,
+        host_ip: &node.host_ip,
+        more: &node.config.addresses()[1..],
+        port: node.config.port,
+        capacity: &node.capacity,
+        commands: node.runtime.plan().command_slots,
+        conditions: health.conditions(times, Timestamp::now()),
+        images: json!(node.images.shown()),
+    })
+}
+
+/// What a node's status is made from, besides what is so of every node of this program.
+pub(crate) struct Description<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) host_ip: &'a str,
+    pub(crate) port: u16,
+    pub(crate) capacity: &'a Capacity,
+    /// Further addresses of the node.
+    pub(crate) more: &'a [IpAddr],
+    /// Sandboxes that commands may hold.
+    pub(crate) commands: u32,
+    pub(crate) conditions: Vec<Value>,
+    pub(crate) images: Value,
+}
+
+pub(crate) fn describe(node: &Description<'_>) -> Value {
+    let capacity = json!({
+        "cpu": format!("{}m", node.capacity.cpu_millis),
+        "memory": format!("{}Ki", node.capacity.memory_bytes / 1024),
+        "ephemeral-storage": format!("{}Ki", node.capacity.storage_bytes / 1024),
+        "pods": node.capacity.pods.to_string(),
+        (COMMANDS): node.commands.to_string(),
+    });
+    let more = node.more.iter().map(ToString::to_string);
+    let ips = std::iter::once(node.host_ip.to_owned()).chain(more);
+    let mut addresses: Vec<Value> = ips
+        .map(|ip| json!({"type": "InternalIP", "address": ip}))
+        .collect();
+    addresses.push(json!({"type": "Hostname", "address": node.name}));
+    json!({
+        "addresses": addresses,
+        "capacity": capacity,
+        "allocatable": capacity,
+        "conditions": node.conditions,
+        "images": node.images,
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": node.port}},
+        "nodeInfo": {
+            "architecture": architecture(),
+            "operatingSystem": "linux",
+            "bootID": machine::boot_id(),
+            "machineID": machine::machine_id(),
+            "systemUUID": machine::machine_id(),
+            "kernelVersion": machine::kernel_version(),
+            "osImage": "Euston",
+            "containerRuntimeVersion": RUNTIME_VERSION,
+            "kubeletVersion": KUBELET_VERSION,
+            "kubeProxyVersion": "",
+        },
+    })
+}
+
+/// The present, as leases have it.
+pub(crate) fn renew_time() -> String {
+    Timestamp::now()
+        .strftime("%Y-%m-%dT%H:%M:%S.%6fZ")
+        .to_string()
+}
+
+/// Renews the node's lease; other tools read from it that the node lives.
+async fn renew_lease(node: &Node) {
+    let api: Api<Lease> = Api::namespaced(node.config.client.clone(), LEASE_NAMESPACE);
+    let name = &node.config.node_name;
+    loop {
+        retry("renew the node's lease", || async {
+            let spec = json!({"holderIdentity": name, "leaseDurationSeconds": LEASE_SECONDS, "renewTime": renew_time()});
+            let patch = Patch::Merge(json!({"spec": spec}));
+            let renewed = api.patch(name, &PatchParams::default(), &patch).await;
+            // Heartbeats still succeed when the store is full, so only a write shows it.
+            let full = matches!(&renewed, Err(kube::Error::Api(status)) if status.code == http::StatusCode::INSUFFICIENT_STORAGE);
+            node.net.table().set_read_only(full);
+            match renewed {
+                Err(error) if errors::is_not_found(&error) => {
+                    let lease = serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec}))
+                        .map_err(kube::Error::SerdeError)?;
+                    api.create(&PostParams::default(), &lease).await.map(|_| ())
+                }
+                other => other.map(|_| ()),
+            }
+        })
+        .await;
+        tokio::time::sleep(LEASE_EVERY).await;
+    }
+}

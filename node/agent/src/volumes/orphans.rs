@@ -1,0 +1,59 @@
+//! Removes the directories of pods that were deleted while the agent was not running.
+
+use crate::node::Node;
+use crate::pod::bound::BoundPod;
+use crate::volumes;
+use ahash::AHashSet;
+use euston_client::Informer;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The directories that an earlier agent has left.
+pub(crate) async fn list(node: &Node) -> Vec<PathBuf> {
+    let dir = node.config.data_dir.join("pods");
+    let listed = in_thread(move || {
+        volumes::sweep_memory(&dir)?;
+        let entries = std::fs::read_dir(&dir)?;
+        entries.map(|entry| Ok(entry?.path())).collect()
+    });
+    listed.await
+}
+
+/// Removes those of `dirs` whose pods are not bound to this node. Waits for a server's list of pods: the checkpoint may
+/// lack the latest ones.
+pub(crate) async fn remove(node: Arc<Node>, pods: Informer<BoundPod>, dirs: Vec<PathBuf>) {
+    if node.shutdown.run_until_cancelled(pods.synced()).await != Some(true) {
+        return;
+    }
+    let pods = pods.list();
+    let known: AHashSet<String> = pods
+        .iter()
+        .filter_map(|pod| pod.metadata.uid.clone())
+        .collect();
+    in_thread(move || {
+        for dir in dirs {
+            let name = dir.file_name().and_then(|name| name.to_str());
+            let uid = name.and_then(|name| name.rsplit('_').next());
+            if uid.is_some_and(|uid| !known.contains(uid)) && dir.exists() {
+                volumes::remove_pod(&dir)?;
+            }
+        }
+        Ok(())
+    })
+    .await;
+}
+
+/// A failure costs only disk space, and is logged.
+async fn in_thread<T: Default + Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(Ok(done)) => done,
+        Ok(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
+            tracing::warn!(%error, "cannot remove the files of deleted pods");
+            T::default()
+        }
+        _ => T::default(),
+    }
+}

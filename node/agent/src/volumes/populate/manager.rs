@@ -1,0 +1,525 @@
+//! Keeps volumes current, and writes those that were deferred at a container's start.
+//!
+//! One task serves all pods: a task per pod, with its subscriptions and timer, would dominate an idle pod's memory.
+
+use super::{Part, write, write_now};
+use crate::configs::Watched;
+use crate::disk::on_disk;
+use crate::logs;
+use crate::node::Node;
+use crate::pod::Now;
+use crate::pod::bound::BoundPod;
+use crate::volumes;
+use crate::volumes::tokens;
+use ahash::AHashMap;
+use euston_client::{EventType, reference};
+use euston_sandbox::Filler;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+
+/// Changed files are written this long after the change: a burst of changes is one.
+const REFRESH_PAUSE: Duration = Duration::from_millis(500);
+/// Volumes that have just been written are looked at again within this time, should something have changed in that very moment. A
+/// thousand pods that begin together do not all look at once.
+const SECOND_LOOK: Duration = Duration::from_secs(60);
+/// Volumes that a container has started without are written so long after that: a thousand pods that start together have other
+/// things to do until then. A few at a time, since nobody waits for them.
+const AFTER_START: Duration = Duration::from_secs(1);
+const AFTER_START_AT_ONCE: usize = 2;
+/// What is due is looked for this often; between that, only when something changes.
+const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// A clock that moved by more seconds than this was set. What is less is made good for by those who look at tokens.
+const CLOCK_SET: u64 = 20;
+/// Pods whose volumes are written at one time.
+const AT_ONCE: usize = 8;
+/// A request waits so long for files that its server may look at. While no API server answers, or the disk is full, requests
+/// go on without them, or with those of an earlier agent; one is asked to wait again after [`tokens::RETRY`].
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Without an answer for so long, an attempt to get a token has failed.
+const WRITE_MAX: Duration = Duration::from_secs(30);
+
+/// Something that volumes are made from.
+trait Source {
+    /// Another number after every change.
+    fn version(&self) -> u64;
+}
+
+impl Source for Arc<Watched> {
+    fn version(&self) -> u64 {
+        self.version.load(Ordering::Relaxed)
+    }
+}
+
+/// Volumes of a pod: its uid, and which.
+type Which = (Arc<str>, Part);
+
+struct Kept<S> {
+    pod: Arc<BoundPod>,
+    ip: IpAddr,
+    sources: Box<[S]>,
+    /// What the sources' versions came to when they were last looked at.
+    seen: u64,
+    /// When they are to be written; `None` while they are.
+    due: Option<Instant>,
+    /// Why they are not there, if they have not been written yet: empty before the first attempt.
+    missing: Option<Arc<str>>,
+}
+
+/// What becomes of volumes that somebody needs now.
+#[derive(Debug, PartialEq, Eq)]
+enum Claim {
+    There,
+    /// Whoever asks writes them.
+    Yours,
+    /// Somebody does already.
+    Taken,
+    /// Somebody did, and could not.
+    Failed(Arc<str>),
+    /// Their pod has ended.
+    Gone,
+}
+
+impl<S: Source> Kept<S> {
+    fn version(&self) -> u64 {
+        let versions = self.sources.iter().map(Source::version);
+        versions.fold(0, u64::wrapping_add)
+    }
+}
+
+struct Book<S>(AHashMap<Which, Kept<S>>);
+
+impl<S: Source> Book<S> {
+    /// The volumes to write now, and when to look again.
+    fn look(&mut self, now: Instant) -> (Vec<Which>, Instant) {
+        let (mut work, mut next) = (Vec::new(), now + LOOK_EVERY);
+        for (which, kept) in &mut self.0 {
+            let version = kept.version();
+            let Some(due) = &mut kept.due else { continue };
+            if version != kept.seen {
+                kept.seen = version;
+                *due = (now + REFRESH_PAUSE).min(*due);
+            }
+            if *due <= now {
+                kept.due = None;
+                work.push(which.clone());
+            } else {
+                next = next.min(*due);
+            }
+        }
+        (work, next)
+    }
+
+    /// Tokens are good or not by what the clock says now.
+    fn clock_was_set(&mut self, now: Instant) {
+        let tokens = self
+            .0
+            .iter_mut()
+            .filter(|(which, _)| which.1 == Part::Tokens);
+        for due in tokens.filter_map(|(_, kept)| kept.due.as_mut()) {
+            *due = now;
+        }
+    }
+
+    /// Somebody needs them now, and may have `waited` for somebody else's attempt to write them.
+    fn claim(&mut self, which: &Which, waited: bool) -> Claim {
+        let Some(kept) = self.0.get_mut(which) else {
+            return Claim::Gone;
+        };
+        match (&kept.missing, kept.due) {
+            (None, _) => Claim::There,
+            (Some(_), None) => Claim::Taken,
+            (Some(why), Some(_)) if waited && !why.is_empty() => Claim::Failed(why.clone()),
+            (Some(_), Some(_)) => {
+                kept.due = None;
+                Claim::Yours
+            }
+        }
+    }
+
+    /// They have been written, or not, and are to be again at that time. Returns whether something has changed meanwhile; `None`
+    /// if they are no longer kept.
+    fn written(
+        &mut self,
+        which: &Which,
+        outcome: Result<(), &str>,
+        again: Instant,
+    ) -> Option<bool> {
+        let kept = self.0.get_mut(which)?;
+        kept.due = Some(again);
+        match outcome {
+            Ok(()) => kept.missing = None,
+            // What is there stays good for a while.
+            Err(why) => kept.missing = kept.missing.take().map(|_| why.into()),
+        }
+        Some(kept.version() != kept.seen)
+    }
+}
+
+/// The volumes of a node that are kept current.
+pub(crate) struct VolumeManager {
+    book: Mutex<Book<Arc<Watched>>>,
+    /// Some were written, or could not be.
+    tried: Notify,
+    /// Those that containers have started without, each once.
+    later: Mutex<Vec<Which>>,
+    begun: Notify,
+}
+
+impl Default for VolumeManager {
+    fn default() -> Self {
+        Self {
+            book: Mutex::new(Book(AHashMap::new())),
+            tried: Notify::new(),
+            later: Mutex::default(),
+            begun: Notify::new(),
+        }
+    }
+}
+
+impl VolumeManager {
+    /// Keeps volumes, if they can change. `there` says whether they have just been written; somebody has to need the others
+    /// ([`VolumeManager::there`]). Those that are kept already stay as they are. Returns whether there are any.
+    pub(crate) fn keep(
+        &self,
+        node: &Node,
+        uid: &Arc<str>,
+        pod: &Arc<BoundPod>,
+        ip: IpAddr,
+        part: Part,
+        there: bool,
+    ) -> bool {
+        let which = (uid.clone(), part);
+        if self.book.lock().0.contains_key(&which) {
+            return true;
+        }
+        let generated = part.of(pod.spec()).into_iter().filter(|volume| {
+            volume.config_map.is_some()
+                || volume.secret.is_some()
+                || volume.projected.is_some()
+                || volume.downward_api.is_some()
+        });
+        let generated: Vec<_> = generated.collect();
+        if generated.is_empty() {
+            return false;
+        }
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        let keys = volumes::needs(namespace, generated).into_iter();
+        let mut kept = Kept {
+            pod: pod.clone(),
+            ip,
+            sources: keys.map(|key| node.configs.watch(&key)).collect(),
+            seen: 0,
+            due: Some(Instant::now() + SECOND_LOOK.mul_f64(rand::random())),
+            missing: (!there).then(Arc::default),
+        };
+        kept.seen = kept.version();
+        self.book.lock().0.entry(which).or_insert(kept);
+        true
+    }
+
+    /// Waits until volumes that are kept are there, and writes them if nobody does. Must not be dropped before it ends.
+    ///
+    /// # Errors
+    /// A sentence about what is missing.
+    pub(crate) async fn there(&self, node: &Node, which: &Which) -> Result<(), String> {
+        let mut waited = false;
+        loop {
+            let mut tried = pin!(self.tried.notified());
+            tried.as_mut().enable();
+            let claim = self.book.lock().claim(which, waited);
+            match claim {
+                Claim::There => return Ok(()),
+                Claim::Yours => return write_kept(node, which).await,
+                Claim::Taken => tried.await,
+                Claim::Failed(why) => return Err(why.to_string()),
+                Claim::Gone => return Err("the pod has terminated".to_owned()),
+            }
+            waited = true;
+        }
+    }
+
+    /// Takes a pod as it is now: files may say what has changed.
+    pub(crate) fn update(&self, node: &Node, uid: &Arc<str>, pod: &Arc<BoundPod>) {
+        let mut book = self.book.lock();
+        for part in Part::ALL {
+            if let Some(kept) = book.0.get_mut(&(uid.clone(), part))
+                && !kept.pod.is_alike(pod)
+            {
+                kept.pod = pod.clone();
+                // As if one of its sources had changed.
+                kept.seen = kept.seen.wrapping_sub(1);
+                node.configs.changed.notify_one();
+            }
+        }
+    }
+
+    /// Forgets a pod.
+    pub(crate) fn leave(&self, uid: &Arc<str>) {
+        let mut book = self.book.lock();
+        for part in Part::ALL {
+            book.0.remove(&(uid.clone(), part));
+        }
+        drop(book);
+        // Whoever waits for its volumes waits for nothing.
+        self.tried.notify_waiters();
+    }
+}
+
+/// How far the machine's clock is ahead of the time since the agent started, in seconds: always as far, unless somebody sets it.
+fn lead(now: Now) -> i64 {
+    let since = i64::try_from(now.mono.as_secs()).unwrap_or(i64::MAX);
+    now.wall.as_second().saturating_sub(since)
+}
+
+/// Keeps them until the agent shuts down.
+pub(crate) async fn run(node: Arc<Node>) {
+    let after_starts = async {
+        loop {
+            node.volume_manager.begun.notified().await;
+            tokio::time::sleep(AFTER_START).await;
+            let later = std::mem::take(&mut *node.volume_manager.later.lock());
+            let node = &node;
+            // What does not work now does when it is due, or when a request comes; an event tells of it.
+            let write = |which| async move { drop(node.volume_manager.there(node, &which).await) };
+            let writes = futures::stream::iter(later);
+            writes.for_each_concurrent(AFTER_START_AT_ONCE, write).await;
+        }
+    };
+    let upkeep = async {
+        let mut clock = lead(node.now());
+        loop {
+            let (work, next) = {
+                let (mut book, now) = (node.volume_manager.book.lock(), Instant::now());
+                let clock_now = lead(node.now());
+                if clock_now.abs_diff(clock) > CLOCK_SET {
+                    tracing::warn!(
+                        seconds = clock_now - clock,
+                        "the system clock changed; renewing pod tokens where needed"
+                    );
+                    clock = clock_now;
+                    book.clock_was_set(now);
+                }
+                book.look(now)
+            };
+            let writes = futures::stream::iter(work);
+            let node = &node;
+            let write = |which| async move { drop(write_kept(node, &which).await) };
+            writes.for_each_concurrent(AT_ONCE, write).await;
+            tokio::select! {
+                () = node.configs.changed.notified() => {}
+                () = tokio::time::sleep_until(next.into()) => {}
+            }
+        }
+    };
+    let work = async { tokio::join!(after_starts, upkeep) };
+    node.shutdown.run_until_cancelled(work).await;
+}
+
+/// Writes volumes for the first time, or again. An object that is gone leaves the files as they are, as the kubelet does.
+async fn write_kept(node: &Node, which: &Which) -> Result<(), String> {
+    let kept = {
+        let book = node.volume_manager.book.lock();
+        let kept = book.0.get(which);
+        kept.map(|kept| (kept.pod.clone(), kept.ip, kept.missing.is_some()))
+    };
+    let Some((pod, ip, first)) = kept else {
+        return Err("the pod has terminated".to_owned());
+    };
+    let pod = pod.whole();
+    let text = |text: &Option<String>| text.clone().unwrap_or_default();
+    let (namespace, name) = (text(&pod.metadata.namespace), text(&pod.metadata.name));
+    let dir = logs::pod_dir(&node.config.data_dir, &namespace, &name, &which.0);
+    let write = async {
+        if first {
+            return write(node, &pod, &dir, ip, which.1).await;
+        }
+        write_now(node, &pod, &dir, Some(ip), which.1, &mut None).await
+    };
+    let written = tokio::time::timeout(WRITE_MAX, write).await;
+    let late = |_| Err(format!("they were not written within {WRITE_MAX:?}"));
+    let written = written.unwrap_or_else(late);
+    if let Err(error) = &written {
+        tracing::debug!(%name, %namespace, %error, "cannot write a pod's volumes; keeping their current contents");
+        if first {
+            let (about, message) = (reference(&pod), error.clone());
+            node.events
+                .event(&about, EventType::Warning, "FailedMount", message);
+        }
+    }
+    // Those without a token are looked at for good measure.
+    let due = match &written {
+        Ok(due) => due.unwrap_or(tokens::AGE_MAX),
+        Err(_) => tokens::RETRY,
+    };
+    let outcome = written.as_ref().map(|_| ()).map_err(String::as_str);
+    let again = Instant::now() + due;
+    let changed = node
+        .volume_manager
+        .book
+        .lock()
+        .written(which, outcome, again);
+    node.volume_manager.tried.notify_waiters();
+    match changed {
+        Some(true) => node.configs.changed.notify_one(),
+        Some(false) => {}
+        // Its directory is to go, and may have gone before this was written. Nothing goes with the agent.
+        None if node.shutdown.is_cancelled() => {}
+        None => drop(on_disk(move || volumes::remove_pod(&dir)).await),
+    }
+    written.map(|_| ())
+}
+
+/// Volumes with tokens of a pod whose container starts without them.
+pub(crate) struct Awaited {
+    /// It holds whoever holds this.
+    node: Weak<Node>,
+    uid: Arc<str>,
+    /// Of the node's own threads: guests wait on theirs.
+    runtime: Handle,
+    there: AtomicBool,
+    /// When somebody last waited in vain.
+    missed: Mutex<Option<Instant>>,
+}
+
+impl Awaited {
+    /// Those volumes must be kept. Must be called on the node's runtime.
+    pub(crate) fn new(node: &Arc<Node>, uid: &Arc<str>) -> Self {
+        node.volume_manager
+            .later
+            .lock()
+            .push((uid.clone(), Part::Tokens));
+        node.volume_manager.begun.notify_one();
+        Self {
+            node: Arc::downgrade(node),
+            uid: uid.clone(),
+            runtime: Handle::current(),
+            there: AtomicBool::new(false),
+            missed: Mutex::default(),
+        }
+    }
+}
+
+impl Filler for Awaited {
+    fn fill(&self) -> Option<BoxFuture<'_, Result<(), String>>> {
+        let missed = *self.missed.lock();
+        let lately = missed.is_some_and(|at| at.elapsed() < tokens::RETRY);
+        if self.there.load(Ordering::Relaxed) || lately {
+            return None;
+        }
+        let (node, which) = (self.node.clone(), (self.uid.clone(), Part::Tokens));
+        // A task of its own: others wait for it, whatever becomes of the request that came first.
+        let written = self.runtime.spawn(async move {
+            let node = node.upgrade().ok_or("the node's agent is shutting down")?;
+            node.volume_manager.there(&node, &which).await
+        });
+        Some(Box::pin(async move {
+            let outcome = match tokio::time::timeout(PATIENCE, written).await {
+                Ok(Ok(outcome)) => outcome,
+                Ok(Err(error)) => Err(error.to_string()),
+                Err(_) => Err(format!("not written within {PATIENCE:?}")),
+            };
+            match &outcome {
+                Ok(()) => self.there.store(true, Ordering::Relaxed),
+                Err(_) => *self.missed.lock() = Some(Instant::now()),
+            }
+            outcome
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use std::sync::atomic::AtomicU64;
+
+    impl Source for Arc<AtomicU64> {
+        fn version(&self) -> u64 {
+            self.load(Ordering::Relaxed)
+        }
+    }
+
+    #[test]
+    fn volumes_are_written_when_they_are_due_and_soon_after_a_change() {
+        let source = Arc::new(AtomicU64::new(7));
+        let pod: BoundPod = serde_json::from_value(json!({"metadata": {}})).unwrap();
+        let began = Instant::now();
+        let at = |ms: u64| began + Duration::from_millis(ms);
+        let kept = Kept {
+            pod: Arc::new(pod),
+            ip: [10, 0, 0, 1].into(),
+            sources: [source.clone()].into(),
+            seen: 7,
+            due: Some(at(10_000)),
+            missing: None,
+        };
+        let which: Which = ("u1".into(), Part::Others);
+        let mut book = Book([(which.clone(), kept)].into_iter().collect());
+        let change = || source.fetch_add(1, Ordering::Relaxed);
+        let check = |book: &mut Book<Arc<AtomicU64>>, now: u64, works: bool, next: u64| {
+            let (work, then) = book.look(at(now));
+            assert_eq!((!work.is_empty(), then), (works, at(next)), "at {now} ms");
+        };
+        check(&mut book, 0, false, 10_000);
+        change();
+        check(&mut book, 1_000, false, 1_500);
+        // More of a burst does not put it off.
+        change();
+        check(&mut book, 1_400, false, 1_500);
+        check(&mut book, 1_500, true, 61_500);
+        // Not twice at a time; what changes meanwhile is not forgotten.
+        change();
+        check(&mut book, 1_600, false, 61_600);
+        assert_eq!(book.written(&which, Ok(()), at(90_000)), Some(true));
+        check(&mut book, 2_000, false, 2_500);
+        check(&mut book, 2_500, true, 62_500);
+        assert_eq!(book.written(&which, Ok(()), at(90_000)), Some(false));
+        check(&mut book, 3_000, false, 63_000);
+        check(&mut book, 63_000, false, 90_000);
+        check(&mut book, 90_000, true, 150_000);
+        book.0.clear();
+        assert_eq!(book.written(&which, Ok(()), at(99_000)), None);
+    }
+
+    #[test]
+    fn one_writes_volumes_for_all_who_wait_for_them() {
+        let pod: BoundPod = serde_json::from_value(json!({"metadata": {}})).unwrap();
+        let now = Instant::now();
+        let kept = Kept::<Arc<AtomicU64>> {
+            pod: Arc::new(pod),
+            ip: [10, 0, 0, 1].into(),
+            sources: Box::default(),
+            seen: 0,
+            due: Some(now),
+            missing: Some(Arc::default()),
+        };
+        let which: Which = ("u1".into(), Part::Tokens);
+        let mut book = Book([(which.clone(), kept)].into_iter().collect());
+        assert_eq!(book.claim(&which, false), Claim::Yours);
+        assert_eq!(book.claim(&which, false), Claim::Taken);
+        assert!(book.look(now).0.is_empty(), "somebody writes them");
+        book.written(&which, Err("no server"), now);
+        // Who comes later tries again.
+        assert_eq!(book.claim(&which, true), Claim::Failed("no server".into()));
+        assert_eq!(book.claim(&which, false), Claim::Yours);
+        book.written(&which, Ok(()), now);
+        assert_eq!(book.claim(&which, true), Claim::There);
+        // They are old now, and still there.
+        book.written(&which, Err("no server"), now + 2 * LOOK_EVERY);
+        assert_eq!(book.claim(&which, false), Claim::There);
+        // Their token may have ended by a clock that was set.
+        assert!(book.look(now + LOOK_EVERY).0.is_empty());
+        book.clock_was_set(now);
+        assert_eq!(book.look(now).0, std::slice::from_ref(&which));
+        book.0.clear();
+        assert_eq!(book.claim(&which, false), Claim::Gone);
+    }
+}

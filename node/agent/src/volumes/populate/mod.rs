@@ -1,0 +1,194 @@
+//! Writes the contents of volumes and keeps them current.
+//!
+//! Nearly every pod has a service account token volume, but most HTTP containers open no files. That volume costs an API
+//! request, a signature and a dozen files, again for each renewal. So it is written only for containers that can read it,
+//! and for HTTP containers shortly after the start or on the first request.
+
+mod manager;
+
+pub(crate) use manager::{Awaited, VolumeManager, run};
+
+use crate::disk::on_disk;
+use crate::env::Sources;
+use crate::node::Node;
+use crate::setup::{fields, namespace, spec_of};
+use crate::volumes;
+use crate::volumes::tokens;
+use futures::future::try_join_all;
+use k8s_openapi::api::core::v1::{Pod, PodSpec, Volume};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// What a pod refers to may come a moment later than the pod: a manifest has an order, and a new namespace gets its
+/// service account and CA from a controller. Only what is not there after this long is reported.
+const ARRIVAL: Duration = Duration::from_secs(3);
+const ARRIVAL_PAUSE: Duration = Duration::from_millis(100);
+
+/// Volumes of a pod that are written together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Part {
+    /// Those with a token, for a container that opens files.
+    Tokens,
+    /// All others, before the pod's first container. Those with the files of an image never change, and are not among them.
+    Others,
+}
+
+impl Part {
+    const ALL: [Part; 2] = [Part::Tokens, Part::Others];
+
+    /// Whether a volume is one of these.
+    pub(crate) fn has(self, volume: &Volume) -> bool {
+        let sources = volume
+            .projected
+            .iter()
+            .flat_map(|p| p.sources.iter().flatten());
+        let mut tokens = sources.filter_map(|source| source.service_account_token.as_ref());
+        tokens.next().is_some() == (self == Self::Tokens)
+    }
+
+    fn of(self, spec: &PodSpec) -> Vec<&Volume> {
+        let volumes = spec.volumes.iter().flatten();
+        let volumes = volumes.filter(|volume| volume.image.is_none());
+        volumes.filter(|volume| self.has(volume)).collect()
+    }
+}
+
+/// The pod's tokens, and how long until one is due.
+type Issued = (tokens::Tokens, Option<Duration>);
+
+/// Writes volumes; waits a moment for what they are made from. Returns how long until a token is due.
+///
+/// # Errors
+/// What is missing, in a sentence.
+pub(crate) async fn write(
+    node: &Node,
+    pod: &Pod,
+    dir: &Path,
+    ip: IpAddr,
+    part: Part,
+) -> Result<Option<Duration>, String> {
+    let began = Instant::now();
+    // Asked for once, however often the rest has to be tried.
+    let mut issued = None;
+    loop {
+        match write_now(node, pod, dir, Some(ip), part, &mut issued).await {
+            Ok(due) => return Ok(due),
+            Err(_) if began.elapsed() < ARRIVAL => tokio::time::sleep(ARRIVAL_PAUSE).await,
+            Err(message) => return Err(message),
+        }
+    }
+}
+
+/// The tokens as they are on disk, for a node that is offline. A missing one is empty until a server issues it: there
+/// is no API server to present it to, and the pod should run.
+async fn tokens_on_disk(
+    wanted: Vec<tokens::Wanted>,
+    file: impl Fn(&tokens::Wanted) -> PathBuf,
+) -> Issued {
+    let mut found = tokens::Tokens::new();
+    for want in wanted {
+        let token = tokio::fs::read(file(&want)).await.unwrap_or_default();
+        found.insert((want.volume, want.path), token.into());
+    }
+    let due = (!found.is_empty()).then_some(tokens::RETRY);
+    (found, due)
+}
+
+/// Writes what is not there or has changed. Returns how long until a token is due. `issued` keeps the tokens for a
+/// caller that tries again.
+async fn write_now(
+    node: &Node,
+    pod: &Pod,
+    dir: &Path,
+    ip: Option<IpAddr>,
+    part: Part,
+    issued: &mut Option<Issued>,
+) -> Result<Option<Duration>, String> {
+    let spec = spec_of(pod);
+    let list = part.of(spec);
+    if list.is_empty() {
+        return Ok(None);
+    }
+    let keys = volumes::needs(namespace(pod), list.iter().copied());
+    let found = try_join_all(keys.into_iter().map(|key| async move {
+        let watched = node.configs.watch(&key);
+        Ok::<_, String>((key, watched.get().await?))
+    }))
+    .await?;
+    let sources: Sources = found.into_iter().collect();
+    let file = |want: &tokens::Wanted| volumes::file(dir, &want.volume, &want.path);
+    if issued.is_none() {
+        let wanted = tokens::wanted(list.iter().copied());
+        let fresh = tokens::get(&node.config.client, pod, spec, wanted.clone(), file);
+        *issued = Some(
+            match node.heartbeat.offline().unless(Box::pin(fresh)).await {
+                Some(fresh) => fresh?,
+                None => tokens_on_disk(wanted, file).await,
+            },
+        );
+    }
+    let (tokens, due) = issued.get_or_insert_default();
+    let due = *due;
+    let claimed = match part {
+        Part::Others => volumes::claims::find(node, pod, spec, dir).await?,
+        Part::Tokens => volumes::claims::Claimed::new(),
+    };
+    let fields = fields(node, pod, ip);
+    let allow_host_path = node.config.allow_host_path;
+    let contents = list
+        .iter()
+        .map(|volume| {
+            let content =
+                volumes::content(volume, &fields, &sources, tokens, &claimed, allow_host_path)?;
+            Ok((volume.name.clone(), content))
+        })
+        .collect::<Result<Vec<_>, String>>()?;
+    let dir = dir.to_owned();
+    on_disk(move || {
+        for (name, content) in contents {
+            volumes::write(&dir, &name, &content)
+                .map_err(|error| format!("cannot write the volume {name:?}: {error}"))?;
+        }
+        Ok(due)
+    })
+    .await
+    .map_err(|error| error.to_string())?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn every_volume_is_written_once() {
+        let token = json!({"serviceAccountToken": {"path": "token"}});
+        let map = json!({"configMap": {"name": "menu"}});
+        let check = |volumes: Value, tokens: &[&str], others: &[&str]| {
+            let spec = json!({"containers": [], "volumes": volumes});
+            let spec: PodSpec = serde_json::from_value(spec).unwrap();
+            let names = |part: Part| -> Vec<String> {
+                let volumes = part.of(&spec).into_iter();
+                volumes.map(|volume| volume.name.clone()).collect()
+            };
+            assert_eq!(names(Part::Tokens), tokens, "{volumes}");
+            assert_eq!(names(Part::Others), others, "{volumes}");
+        };
+        check(json!([]), &[], &[]);
+        check(
+            json!([
+                {"name": "access", "projected": {"sources": [map, token]}},
+                {"name": "work", "emptyDir": {}},
+                {"name": "site", "image": {"reference": "site:v1"}},
+            ]),
+            &["access"],
+            &["work"],
+        );
+        check(
+            json!([{"name": "menu", "projected": {"sources": [map]}}]),
+            &[],
+            &["menu"],
+        );
+    }
+}
