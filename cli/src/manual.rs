@@ -45,9 +45,9 @@ fn section(page: &mut String, command: &mut Command, inherited: &[clap::Id]) {
     table(page, "Command", subcommands.collect());
 
     let listed = |arg: &&Arg| {
-        !arg.is_hide_set()
-            && !matches!(arg.get_id().as_str(), "help" | "version")
-            && !(arg.is_global_set() && inherited.contains(arg.get_id()))
+        let is_inherited = arg.is_global_set() && inherited.contains(arg.get_id());
+        let is_built_in = matches!(arg.get_id().as_str(), "help" | "version");
+        !(is_inherited || is_built_in || arg.is_hide_set())
     };
     let arguments = command.get_arguments().filter(listed);
     let rows = arguments.map(|arg| (syntax(arg), description(arg)));

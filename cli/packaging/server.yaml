@@ -1,0 +1,9 @@
+# Flags of `euston server` by their long names; see euston-server(1).
+data-dir: /var/lib/euston
+
+# The address at which other machines reach this one.
+#address: 10.0.0.2
+
+# To join an existing cluster. The token is /var/lib/euston/tokens/server on its first server.
+#join: https://10.0.0.1:6443
+#token: /etc/euston/token
