@@ -8,17 +8,16 @@ mod roles;
 use std::collections::BTreeMap;
 
 use euston_access::defaults;
+use euston_model::error::Result;
+use euston_model::object::{AnyObject, BoxObject};
+use euston_model::options::WriteOptions;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-
 use serde_json::json;
 
 use crate::aggregate::{FrontProxy, USER_HEADERS};
-use crate::error::Result;
 use crate::registry::Registry;
-use crate::registry::object::{AnyObject, BoxObject};
-use crate::registry::options::WriteOptions;
 use crate::storage::ObjectKey;
 
 const NAMESPACES: &[&str] = &["default", "kube-system", "kube-public", "kube-node-lease"];

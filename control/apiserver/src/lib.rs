@@ -1,18 +1,21 @@
 //! The Kubernetes API over the replicated store.
 //!
+//! A module imports only modules on lower lines; `tests/layering.rs` checks this.
+//!
 //! ```text
-//! endpoints   HTTP: a file per verb, none knows a kind
-//!   -> registry    one generic store x a small Strategy per kind
-//!        -> admission   namespaces, service addresses
-//!        -> storage     bytes with preconditions; caches that serve reads and watches
-//! reach       nodes' agents, and what stands behind Services
-//! aggregate   API servers of others, which serve groups beside this one
-//! custom      kinds that are defined while the server serves
-//! kinds       the strategies: defaults, validation, columns
-//! openapi     what is told of the types
+//! server                       assembles the parts
+//! maintenance                  compaction, event expiry, repair
+//! endpoints, bootstrap         HTTP handlers; the objects that every cluster starts with
+//! custom, aggregate, servers   custom resources; aggregated API servers; the endpoints of the `kubernetes` Service
+//! registry                     create, update, delete and apply, once for all kinds
+//! admission                    built-in plugins, quotas, policies and webhooks
+//! access, outbound             authentication and authorization; clients of nodes, Services and webhooks
+//! resources                    the table of served kinds
+//! storage, openapi             transactions and watch caches; OpenAPI documents
 //! ```
 //!
-//! What is known of Kubernetes' types, decoding and patches are the crate `euston-types`.
+//! Below them are the crates `euston-kinds` (the built-in kinds), `euston-model` (what a kind is) and `euston-types`
+//! (decoding and patches).
 
 mod access;
 mod admission;
@@ -20,21 +23,18 @@ mod aggregate;
 mod bootstrap;
 mod custom;
 mod endpoints;
-mod error;
-mod kinds;
+mod maintenance;
 pub mod openapi;
-mod reach;
+mod outbound;
 mod registry;
+mod resources;
 mod server;
 mod servers;
 mod storage;
-mod upkeep;
-
-use euston_types::{patch, schema};
 
 pub use aggregate::FrontProxy;
 pub use endpoints::GIT_VERSION;
-pub use error::ApiError;
 pub use euston_access::user::MASTERS;
+pub use euston_model::error::ApiError;
 pub use server::{ApiServer, Config};
 pub use storage::ImageCatalog;

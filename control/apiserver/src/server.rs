@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use euston_access::User;
+use euston_model::error::{ApiError, Result};
 use euston_tls::HttpsClient;
 use http::HeaderValue;
 use http::header::USER_AGENT;
@@ -14,17 +15,17 @@ use tower::ServiceExt;
 
 use crate::access::Access;
 use crate::admission::{
-    self, Admission, Guests, Mutations, Policies, Quotas, ServiceAddresses, Webhooks,
+    self, Admission, DynamicAdmission, Mutations, Policies, Quotas, ServiceAddresses, Webhooks,
 };
 use crate::aggregate::{self, Aggregated, FrontProxy};
-use crate::bootstrap::Basics;
+use crate::bootstrap::{self, Basics};
 use crate::endpoints::{Api, MetricSources};
-use crate::error::{ApiError, Result};
-use crate::reach::callee::Caller;
+use crate::outbound::webhook::Caller;
 use crate::registry::Registry;
-use crate::registry::table::{Table, builtin};
+use crate::resources::builtin;
+use crate::resources::table::Table;
 use crate::storage::Storage;
-use crate::{bootstrap, custom, servers, upkeep};
+use crate::{custom, maintenance, servers};
 
 /// What an API server is made of.
 pub struct Config {
@@ -38,7 +39,7 @@ pub struct Config {
     pub front_proxy: Option<FrontProxy>,
     /// Where this server is reached, for the Service `default/kubernetes`.
     pub advertise: Option<(IpAddr, u16)>,
-    /// Ends watches and upkeep.
+    /// Ends watches and maintenance.
     pub shutdown: CancellationToken,
 }
 
@@ -51,7 +52,7 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    /// Loads the caches, creates what every cluster has, starts upkeep.
+    /// Loads the caches, creates what every cluster has, starts maintenance.
     ///
     /// # Errors
     /// If the store cannot be read or written.
@@ -112,7 +113,7 @@ impl ApiServer {
             addresses,
             plugins,
             quotas,
-            Guests {
+            DynamicAdmission {
                 policies,
                 mutations,
                 webhooks,
@@ -167,7 +168,7 @@ impl ApiServer {
             let (registry, shutdown) = (registry.clone(), config.shutdown.clone());
             tokio::spawn(servers::run(registry, address.into(), shutdown));
         }
-        tokio::spawn(upkeep::run(
+        tokio::spawn(maintenance::run(
             registry,
             access,
             api.published().clone(),

@@ -9,16 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::labels::{NAMESPACE_DEFAULT, SERVICE_NAME};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Part;
+use euston_model::object::BoxObject;
+use euston_model::options::{Deletion, WriteOptions};
 use k8s_openapi::api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints};
-use k8s_openapi::api::discovery::v1::{self as discovery, Endpoint, EndpointSlice};
+use k8s_openapi::api::discovery::v1 as discovery;
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use tokio_util::sync::CancellationToken;
 
-use crate::error::{ApiError, Result};
-use crate::registry::object::BoxObject;
-use crate::registry::options::{Deletion, WriteOptions};
-use crate::registry::table::Row;
-use crate::registry::{Part, Precondition, Registry};
+use crate::registry::{Precondition, Registry};
+use crate::resources::table::ServedResource;
 use crate::storage::{ObjectKey, ServerChanges};
 
 /// The Service, and all that belongs to it.
@@ -111,7 +113,7 @@ async fn settle(registry: &Registry) -> Result<()> {
     Ok(())
 }
 
-fn row(registry: &Registry, (group, version, plural): Kind) -> Result<Row> {
+fn row(registry: &Registry, (group, version, plural): Kind) -> Result<ServedResource> {
     let row = registry.resource(group, version, plural);
     row.ok_or_else(|| ApiError::internal(format!("the kind {plural} is not registered")))
 }

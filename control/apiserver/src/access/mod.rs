@@ -3,31 +3,28 @@
 //! A decision is made from what this server's caches hold: no I/O, and no copy of a rule. Whoever takes a right away
 //! is answered when this server knows it; other servers follow with their caches.
 
+mod impersonation;
 mod index;
 mod ingress;
-mod masquerade;
 mod nodes;
 mod review;
 mod tokens;
 
 use std::sync::Arc;
 
-use euston_access::user::MASTERS;
 use euston_access::{Asked, Policy, User};
+use euston_model::error::{ApiError, Result};
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
-use k8s_openapi::api::rbac::v1::PolicyRule;
 use parking_lot::MappedRwLockReadGuard;
 
-use crate::error::{ApiError, Result};
-use crate::registry::table::Table;
+use crate::resources::table::Table;
 use crate::storage::{Derived, ResourceCache, Storage};
 use index::PolicyIndex;
 use ingress::CertificateIndex;
 use nodes::NodeIndex;
 
-pub use review::user_info;
 pub use tokens::Tokens;
 
 /// The kinds that decisions are made from, by group and plural. A write to one of them is answered when this
@@ -47,15 +44,6 @@ pub struct Access {
     /// PersistentVolumes, where that kind is served.
     volumes: Option<Arc<ResourceCache>>,
     tokens: Tokens,
-}
-
-/// Whether something is allowed, and by what.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Decision {
-    /// If not, nobody forbids it: nobody allows it.
-    pub allowed: bool,
-    /// By which binding, or why not; may be empty.
-    pub reason: String,
 }
 
 impl Access {
@@ -113,24 +101,6 @@ impl Access {
         }
     }
 
-    /// As [`may`](Self::may), with the reason.
-    pub fn decide(&self, user: &User, asked: &Asked<'_>) -> Decision {
-        let decision = |allowed: bool, reason: String| Decision { allowed, reason };
-        if let Some(found) = self.policy().allows(user, asked) {
-            return decision(true, found.to_string());
-        }
-        if user.is_master() {
-            return decision(true, format!("the group {MASTERS} may do everything"));
-        }
-        match asked {
-            Asked::Resource(action) => match self.node_may(user, action) {
-                Ok(()) => decision(true, String::new()),
-                Err(why) => decision(false, why),
-            },
-            Asked::Path { .. } => decision(false, String::new()),
-        }
-    }
-
     /// Refuses what `user` may not.
     ///
     /// # Errors
@@ -153,16 +123,6 @@ impl Access {
             }
             Asked::Path { .. } => ApiError::forbidden_path(&why),
         })
-    }
-
-    /// Every rule that holds for `user` in `namespace`.
-    pub fn rules_of(&self, user: &User, namespace: &str) -> Vec<PolicyRule> {
-        let policy = self.policy();
-        policy
-            .rules_of(user, namespace)
-            .into_iter()
-            .cloned()
-            .collect()
     }
 }
 

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use euston_access::node::{self, Graph, References, Referred, Verdict};
 use euston_access::{Action, User};
+use euston_model::error::{ApiError, Result};
 use k8s_openapi::api::authentication::v1::TokenRequestSpec;
 use serde::Deserialize;
 
 use super::Access;
-use crate::error::{ApiError, Result};
 use crate::storage::{Derive, Entry, ObjectKey, ResourceCache};
 
 /// Follows the pods.

@@ -1,18 +1,46 @@
-//! Users as the API shows them.
+//! The queries of the review kinds.
 
-use euston_access::User;
-use k8s_openapi::api::authentication::v1::UserInfo;
+use std::sync::Arc;
 
-fn given<T: Default + PartialEq>(value: T) -> Option<T> {
-    (value != T::default()).then_some(value)
-}
+use euston_access::user::MASTERS;
+use euston_access::{Asked, User};
+use euston_model::review::{Decision, Reviewer};
+use k8s_openapi::api::rbac::v1::PolicyRule;
 
-/// A user as reviews show one.
-pub fn user_info(user: &User) -> UserInfo {
-    UserInfo {
-        username: given(user.name.clone()),
-        uid: given(user.uid.clone()),
-        groups: given(user.groups.clone()),
-        extra: given(user.extra.clone()),
+use super::Access;
+
+impl Reviewer for Access {
+    fn decide(&self, user: &User, asked: &Asked<'_>) -> Decision {
+        let decision = |allowed: bool, reason: String| Decision { allowed, reason };
+        if let Some(found) = self.policy().allows(user, asked) {
+            return decision(true, found.to_string());
+        }
+        if user.is_master() {
+            return decision(true, format!("the group {MASTERS} may do everything"));
+        }
+        match asked {
+            Asked::Resource(action) => match self.node_may(user, action) {
+                Ok(()) => decision(true, String::new()),
+                Err(why) => decision(false, why),
+            },
+            Asked::Path { .. } => decision(false, String::new()),
+        }
+    }
+
+    fn rules_of(&self, user: &User, namespace: &str) -> Vec<PolicyRule> {
+        let policy = self.policy();
+        policy
+            .rules_of(user, namespace)
+            .into_iter()
+            .cloned()
+            .collect()
+    }
+
+    fn authenticate_token(
+        &self,
+        token: &str,
+        audiences: Option<&[String]>,
+    ) -> Result<(Arc<User>, Vec<String>), String> {
+        self.tokens.review(token, audiences)
     }
 }

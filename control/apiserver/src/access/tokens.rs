@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use euston_access::User;
 use euston_access::token::{Claims, ISSUER, KeyRing, Named, SigningKey, bootstrap, key, request};
+use euston_model::error::{ApiError, Result};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
 use k8s_openapi::api::core::v1::Pod;
@@ -19,8 +20,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::error::{ApiError, Result};
-use crate::registry::table::Table;
+use crate::resources::table::Table;
 use crate::storage::{Entry, ObjectKey, ResourceCache, Storage};
 
 /// Verified tokens that are remembered, at about 1 KiB each: those of 8,000 pods that talk to the API. When it is
@@ -36,7 +36,7 @@ const EXTRA: &str = "authentication.kubernetes.io/";
 const KEYS: &str = "serviceaccounts";
 
 /// How long a new key is only shown, in seconds: every server must know it before one signs with it. They look every
-/// [`KEYS_EVERY`](crate::upkeep::KEYS_EVERY).
+/// [`KEYS_EVERY`](crate::maintenance::KEYS_EVERY).
 const SHOWN: i64 = 10;
 
 /// Verifies and makes tokens.

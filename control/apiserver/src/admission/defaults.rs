@@ -2,14 +2,15 @@
 //! <https://kubernetes.io/docs/concepts/storage/storage-classes/#default-storageclass> and
 //! <https://kubernetes.io/docs/concepts/services-networking/ingress/#default-ingress-class>.
 
+use euston_kinds::core::volumes;
+use euston_kinds::{networking, storage};
+use euston_model::error::Result;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use k8s_openapi::api::storage::v1::StorageClass;
 
 use super::plugin::{Lookup, Plugin, Request, newest_default};
-use crate::error::Result;
-use crate::kinds::{networking, storage};
-use crate::registry::object::AnyObject;
 
 /// The storage class of claims that name none.
 pub struct DefaultStorageClass {
@@ -21,7 +22,7 @@ impl Plugin for DefaultStorageClass {
     fn mutate(&self, request: &Request<'_>, object: &mut dyn AnyObject) -> Result<()> {
         if let Some(claim) = object.as_any_mut().downcast_mut::<PersistentVolumeClaim>()
             && request.creates()
-            && !storage::names_a_class(claim)
+            && !volumes::names_a_class(claim)
             && let Some(class) = newest_default(self.classes.all(), storage::is_default_class)
         {
             let spec = claim.spec.get_or_insert_default();

@@ -4,15 +4,16 @@
 use std::sync::Arc;
 
 use euston_access::{Action, Asked, Scope, User, defaults, escalate};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Part;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::rbac::v1::{
     ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject,
 };
 
 use super::plugin::{Plugin, Request};
 use crate::access::Access;
-use crate::error::{ApiError, Result};
-use crate::registry::object::AnyObject;
-use crate::registry::{Part, Resource};
+use crate::resources::Resource;
 
 /// Refuses new or changed roles and bindings that give more than who writes them holds.
 pub struct Escalation {

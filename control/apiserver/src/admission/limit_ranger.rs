@@ -4,17 +4,17 @@
 use std::collections::BTreeMap;
 
 use euston_api::quantity::Quantity;
+use euston_kinds::common::pod_totals::{Amounts, Side, of_container, of_pod, parsed};
+use euston_kinds::core::limits::{CONTAINER, PERSISTENT_VOLUME_CLAIM, POD};
+use euston_model::error::Result;
+use euston_model::kind::Part;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::core::v1::{
     Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 
 use super::plugin::{Lookup, Plugin, Request};
-use crate::error::Result;
-use crate::kinds::limits::{CONTAINER, PERSISTENT_VOLUME_CLAIM, POD};
-use crate::kinds::pod_totals::{Amounts, Side, of_container, of_pod, parsed};
-use crate::registry::Part;
-use crate::registry::object::AnyObject;
 
 /// Where a pod says what it got unasked.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";

@@ -1,9 +1,9 @@
 //! Between decoding and validation: what a request meets besides its kind's own
 //! rules. Each admission is a file; [`Admission`] is their chain.
 
-mod ask;
-mod asker;
+mod attributes;
 mod bound;
+mod cel_authorizer;
 mod defaults;
 mod escalation;
 mod limit_ranger;
@@ -35,26 +35,27 @@ use k8s_openapi::Metadata;
 use k8s_openapi::api::core::v1::Service;
 use serde::Serialize;
 
-pub use ask::{Ask, Connection};
+pub use attributes::{AdmissionAttributes, Connection};
 pub use mutations::Mutations;
 pub use plugin::{Plugin, Request};
 pub use policies::Policies;
 pub use quota::{Charged, Quotas};
-pub use service_addresses::{Reservation, ServiceAddresses, mend};
+pub use service_addresses::{AddressDrift, Reservation, ServiceAddresses, address_drift};
 pub use webhooks::Webhooks;
 
-use crate::access::Access;
-use crate::error::{ApiError, Result};
-use crate::registry::kind::{Kind, Subresource};
-use crate::registry::object::{AnyObject, BoxObject};
-use crate::registry::{Part, Resource, name_of, namespace_of};
-use crate::storage::{Claims, Limits, ObjectKey, ResourceCache};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::{Kind, Part, Subresource};
+use euston_model::object::{AnyObject, BoxObject};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use crate::access::Access;
+use crate::resources::{Resource, name_of, namespace_of};
+use crate::storage::{Claims, Limits, ObjectKey, ResourceCache};
 use plugin::Lookup;
 
 /// The kinds that the chain looks things up in, by group and plural, and those that say who may do what. Who writes one
-/// of them says so to those who decide at the same moment ([`Grounds`](crate::storage::Grounds)).
-const GROUNDS: &[(&str, &str)] = &[
+/// of them says so to those who decide at the same moment ([`AdmissionPrecondition`](crate::storage::AdmissionPrecondition)).
+const ADMISSION_INPUTS: &[(&str, &str)] = &[
     ("", "limitranges"),
     ("", "namespaces"),
     ("", "resourcequotas"),
@@ -93,25 +94,25 @@ const GROUNDS: &[(&str, &str)] = &[
 
 /// True if the objects of this kind decide what becomes of others.
 pub fn decides_by(kind: &Kind) -> bool {
-    GROUNDS.contains(&kind.stored_as())
+    ADMISSION_INPUTS.contains(&kind.stored_as())
 }
 
 /// The chain.
 ///
 /// A created object meets [`namespace`](Self::namespace), [`mutate`](Self::mutate), [`permit`](Self::permit),
-/// [`reserve`](Self::reserve), its kind's own validation, [`validate`](Self::validate), [`judge`](Self::judge), and
+/// [`reserve`](Self::reserve), its kind's own validation, [`validate`](Self::validate), [`validate_dynamic`](Self::validate_dynamic), and
 /// with each try to write it [`charge`](Self::charge). An updated one the same without the first.
-/// What calls out of this process is asked in `mutate` and `judge`, which may wait therefore.
+/// What calls out of this process is asked in `mutate` and `validate_dynamic`, which may wait therefore.
 pub struct Admission {
     namespaces: Arc<ResourceCache>,
     addresses: Arc<ServiceAddresses>,
     plugins: Vec<Box<dyn Plugin>>,
     quotas: Quotas,
-    guests: Guests,
+    dynamic: DynamicAdmission,
 }
 
-/// What those who run the cluster have a say by.
-pub struct Guests {
+/// Admission policies and webhooks.
+pub struct DynamicAdmission {
     /// What must be so.
     pub policies: Policies,
     /// What becomes of objects.
@@ -132,8 +133,8 @@ pub fn plugins(
     let cache = |group: &str, plural: &str| {
         // Where there are several servers, a decision by anything else could be one by stale data.
         debug_assert!(
-            GROUNDS.contains(&(group, plural)),
-            "{plural} are looked up, and not in GROUNDS"
+            ADMISSION_INPUTS.contains(&(group, plural)),
+            "{plural} are looked up, and not in ADMISSION_INPUTS"
         );
         cache(group, plural)
     };
@@ -172,29 +173,29 @@ pub fn plugins(
 
 impl Admission {
     /// A chain that looks namespaces up in `namespaces`, gives out `addresses`, asks each of
-    /// `plugins` in their order, and holds namespaces to their `quotas` and everything to what the `guests` say.
+    /// `plugins` in their order, and holds namespaces to their `quotas` and everything to what the `dynamic` say.
     pub fn new(
         namespaces: Arc<ResourceCache>,
         addresses: Arc<ServiceAddresses>,
         plugins: Vec<Box<dyn Plugin>>,
         quotas: Quotas,
-        guests: Guests,
+        dynamic: DynamicAdmission,
     ) -> Self {
         Admission {
             namespaces,
             addresses,
             plugins,
             quotas,
-            guests,
+            dynamic,
         }
     }
 
     /// True if policies or webhooks are in force. They may look at anything, here and elsewhere.
-    pub fn has_guests(&self) -> bool {
-        let guests = &self.guests;
-        guests.policies.are_in_force()
-            || guests.mutations.are_in_force()
-            || guests.webhooks.are_in_force()
+    pub fn has_dynamic(&self) -> bool {
+        let dynamic = &self.dynamic;
+        dynamic.policies.are_in_force()
+            || dynamic.mutations.are_in_force()
+            || dynamic.webhooks.are_in_force()
     }
 
     /// Refuses what the cluster's own policies deny, or one of its webhooks, once all else is settled. Returns what the
@@ -202,10 +203,10 @@ impl Admission {
     ///
     /// # Errors
     /// 422, or what the policy or the webhook says; 500 if a webhook cannot be asked.
-    pub async fn judge(&self, ask: &Ask<'_>) -> Result<Vec<String>> {
-        let mut warnings = Box::pin(self.guests.policies.judge(ask)).await?;
-        if self.guests.webhooks.may_care(ask) {
-            warnings.extend(Box::pin(self.guests.webhooks.judge(ask)).await?);
+    pub async fn validate_dynamic(&self, ask: &AdmissionAttributes<'_>) -> Result<Vec<String>> {
+        let mut warnings = Box::pin(self.dynamic.policies.validate_dynamic(ask)).await?;
+        if self.dynamic.webhooks.may_care(ask) {
+            warnings.extend(Box::pin(self.dynamic.webhooks.validate_dynamic(ask)).await?);
         }
         Ok(warnings)
     }
@@ -213,8 +214,8 @@ impl Admission {
     /// The same about what is made below an object and not kept: an eviction, a binding, a token.
     ///
     /// # Errors
-    /// As [`judge`](Self::judge).
-    pub async fn judge_made<T>(
+    /// As [`validate_dynamic`](Self::validate_dynamic).
+    pub async fn validate_dynamic_subresource<T>(
         &self,
         (resource, key): (Resource<'_>, &ObjectKey),
         through: Subresource,
@@ -224,7 +225,7 @@ impl Admission {
     where
         T: Metadata<Ty = ObjectMeta> + Serialize + Sync,
     {
-        if resource.by.is_none() || !self.has_guests() {
+        if resource.by.is_none() || !self.has_dynamic() {
             return Ok(Vec::new());
         }
         let wanted = Connection {
@@ -235,7 +236,7 @@ impl Admission {
             options: serde_json::to_value(made).map_err(ApiError::internal)?,
             labels: made.metadata().labels.as_ref(),
         };
-        let ask = Ask {
+        let ask = AdmissionAttributes {
             resource,
             subresource: through.name(),
             old: None,
@@ -243,7 +244,7 @@ impl Admission {
             connection: Some(&wanted),
             dry_run,
         };
-        self.judge(&ask).await
+        self.validate_dynamic(&ask).await
     }
 
     /// Fills in what the client left out, and lets policies and webhooks change the object; `ask` is about it. Returns what the
@@ -254,15 +255,15 @@ impl Admission {
     pub async fn mutate(
         &self,
         request: &Request<'_>,
-        ask: &Ask<'_>,
+        ask: &AdmissionAttributes<'_>,
         object: &mut BoxObject,
     ) -> Result<Vec<String>> {
         self.fill(request, object.as_mut())?;
-        let Guests {
+        let DynamicAdmission {
             mutations,
             webhooks,
             ..
-        } = &self.guests;
+        } = &self.dynamic;
         if mutations.are_in_force() && Box::pin(mutations.change(ask, object, false)).await? {
             // What they made of it may leave out something again.
             self.fill(request, object.as_mut())?;
@@ -401,19 +402,19 @@ impl Admission {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::registry::table::builtin;
+    use crate::resources::builtin;
 
     #[test]
     fn grounds_are_kinds_that_are_stored() {
         let kinds = builtin();
-        for known in GROUNDS {
+        for known in ADMISSION_INPUTS {
             assert!(
                 kinds.iter().any(|kind| kind.stored_as() == *known),
                 "{known:?}"
             );
         }
         for known in crate::access::DECIDING {
-            assert!(GROUNDS.contains(known), "{known:?}");
+            assert!(ADMISSION_INPUTS.contains(known), "{known:?}");
         }
     }
 }

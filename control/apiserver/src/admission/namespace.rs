@@ -1,9 +1,9 @@
 //! NamespaceLifecycle: nothing new in a namespace that is missing or going away, and some never go.
 
+use euston_model::error::{ApiError, Result};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, StatusCause};
 
-use crate::error::{ApiError, Result};
-use crate::registry::Resource;
+use crate::resources::Resource;
 use crate::storage::{ObjectKey, ResourceCache, prefix};
 
 /// What every cluster has, and would not be one without.

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 
 use euston_access::User;
 use euston_api::volumes::{FINALIZER_LOCAL_PATH, local_path_node};
+use euston_model::error::Result;
+use euston_model::kind::Part;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 
 use super::plugin::{Plugin, Request};
-use crate::error::Result;
-use crate::registry::object::AnyObject;
-use crate::registry::{Part, Resource};
+use crate::resources::Resource;
 
 /// Refuses agents what is not their own affair.
 pub struct NodeRestriction;

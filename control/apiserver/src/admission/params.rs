@@ -6,7 +6,7 @@ use euston_api::selector::LabelSelector;
 use k8s_openapi::api::admissionregistration::v1::{ParamKind, ParamRef};
 use serde_json::Value;
 
-use crate::registry::table::{Row, Table};
+use crate::resources::table::{ServedResource, Table};
 use crate::storage::{Entry, ObjectKey};
 
 /// The parameters that a binding means, for an object in `namespace`. One that has none, or is bound without them, is asked once,
@@ -66,7 +66,7 @@ pub fn params(
         .collect()
 }
 
-fn row_of(table: &Table, kind: &ParamKind) -> Option<Row> {
+fn row_of(table: &Table, kind: &ParamKind) -> Option<ServedResource> {
     let wanted = (kind.api_version.as_deref()?, kind.kind.as_deref()?);
     let rows = table.now();
     let mut found = rows.iter().filter(|row| {

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use euston_access::User;
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Part;
+use euston_model::object::AnyObject;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::de::DeserializeOwned;
 
-use crate::error::{ApiError, Result};
-use crate::registry::object::AnyObject;
-use crate::registry::{Part, Resource};
+use crate::resources::Resource;
 use crate::storage::{Entry, ObjectKey, ResourceCache};
 
 /// A write, as the chain sees it.

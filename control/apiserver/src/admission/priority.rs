@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
+use euston_kinds::scheduling::{PREEMPT, SYSTEM};
+use euston_model::error::Result;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 
 use super::plugin::{Lookup, Plugin, Request};
-use crate::error::Result;
-use crate::kinds::priority_class::{PREEMPT, SYSTEM};
-use crate::registry::Resource;
-use crate::registry::object::AnyObject;
+use crate::resources::Resource;
 
 /// Gives pods their priority, and sees to it that there is one default at most.
 pub struct Priority {

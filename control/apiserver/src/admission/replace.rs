@@ -1,13 +1,13 @@
 //! An object that somebody else changed on its way into the store.
 
 use bytes::Bytes;
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Kind;
+use euston_model::object::BoxObject;
 use serde_json::Value;
 
-use super::ask::Ask;
-use crate::error::{ApiError, Result};
-use crate::registry::carry_over;
-use crate::registry::kind::Kind;
-use crate::registry::object::BoxObject;
+use super::attributes::AdmissionAttributes;
+use crate::resources::metadata::carry_over;
 
 /// Puts what `whom` made of an object in its place; that may be in another version of the kind than the request's.
 ///
@@ -15,7 +15,7 @@ use crate::registry::object::BoxObject;
 /// 500 if that cannot be one.
 pub(super) async fn put(
     whom: &str,
-    ask: &Ask<'_>,
+    ask: &AdmissionAttributes<'_>,
     object: &mut BoxObject,
     (patched, version): (&Value, Option<&Kind>),
 ) -> Result<()> {

@@ -1,12 +1,12 @@
 //! RuntimeClass: what a class of pods costs besides, and where it runs. Follows
 //! <https://kubernetes.io/docs/concepts/containers/runtime-class/> and the plugin of that name.
 
+use euston_model::error::Result;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::api::node::v1::{RuntimeClass, Scheduling};
 
 use super::plugin::{Lookup, Plugin, Request};
-use crate::error::Result;
-use crate::registry::object::AnyObject;
 
 /// The classes that manifests for runwasi and SpinKube refer to. They are not stored objects: `handler` is immutable, so
 /// a stored one would conflict with a user's own class of the same name.

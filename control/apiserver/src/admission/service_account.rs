@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use euston_access::token::request::SECONDS_OF_PODS;
 use euston_api::labels::SERVICE_ACCOUNT_DEFAULT;
+use euston_model::error::Result;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::core::v1::{
     ConfigMapProjection, Container, DownwardAPIProjection, DownwardAPIVolumeFile, KeyToPath,
     ObjectFieldSelector, Pod, PodSpec, ProjectedVolumeSource, ServiceAccount,
@@ -12,9 +14,7 @@ use k8s_openapi::api::core::v1::{
 };
 
 use super::plugin::{Lookup, Plugin, Request};
-use crate::error::Result;
-use crate::registry::generated_name;
-use crate::registry::object::AnyObject;
+use crate::resources::metadata::generated_name;
 
 /// Where a program finds token, CA and namespace.
 const MOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use euston_access::user::MASTERS;
 use euston_access::{Action, Asked, User, csr};
+use euston_model::error::Result;
+use euston_model::kind::{Part, Subresource};
+use euston_model::object::AnyObject;
 use k8s_openapi::api::certificates::v1::{CertificateSigningRequest, ClusterTrustBundle};
 
 use super::plugin::{Plugin, Request};
 use crate::access::Access;
-use crate::error::Result;
-use crate::registry::Part;
-use crate::registry::kind::Subresource;
-use crate::registry::object::AnyObject;
 
 /// Says who asks, and who may approve, sign and attest.
 pub struct Signing {

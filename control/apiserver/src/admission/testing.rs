@@ -2,23 +2,24 @@
 
 use std::sync::Arc;
 
+use euston_model::error::Result;
+use euston_model::kind::Kind;
+use euston_model::object::AnyObject;
+use euston_model::strategy::Object;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::plugin::{Lookup, Plugin, Request};
-use crate::error::Result;
-use crate::registry::object::AnyObject;
-use crate::registry::strategy::Object;
-use crate::registry::{Resource, kind::Kind, table};
+use crate::resources::{Resource, builtin};
 use crate::storage::{Entry, ObjectKey, ResourceCache};
 
 /// A built-in kind and a cache of its objects.
-pub(super) struct Row {
+pub(super) struct ServedResource {
     kind: Arc<Kind>,
     pub(super) cache: Arc<ResourceCache>,
 }
 
-impl Row {
+impl ServedResource {
     pub(super) fn resource(&self) -> Resource<'_> {
         Resource {
             by: None,
@@ -40,13 +41,13 @@ impl Row {
     }
 }
 
-pub(super) fn row(group: &str, plural: &str) -> Row {
-    let kind = table::builtin()
+pub(super) fn row(group: &str, plural: &str) -> ServedResource {
+    let kind = builtin()
         .into_iter()
         .find(|kind| kind.names.group == group && kind.names.plural == plural)
         .unwrap();
     let kind = Arc::new(kind);
-    Row {
+    ServedResource {
         cache: Arc::new(ResourceCache::new(kind.clone())),
         kind,
     }

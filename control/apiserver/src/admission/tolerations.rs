@@ -3,12 +3,12 @@
 
 use euston_api::labels::{TAINT_NOT_READY, TAINT_UNREACHABLE};
 use euston_api::owners::controller_of;
+use euston_model::error::Result;
+use euston_model::kind::Part;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::core::v1::{Pod, PodSpec, Toleration};
 
 use super::plugin::{Plugin, Request};
-use crate::error::Result;
-use crate::registry::Part;
-use crate::registry::object::AnyObject;
 
 /// Kubernetes' default for both taints.
 const SECONDS: i64 = 300;

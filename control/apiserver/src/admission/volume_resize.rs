@@ -2,13 +2,13 @@
 //! <https://kubernetes.io/docs/concepts/storage/persistent-volumes/#expanding-persistent-volumes-claims>.
 
 use euston_api::volumes::{claim_class, claim_size};
+use euston_model::error::Result;
+use euston_model::kind::Part;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
 
 use super::plugin::{Lookup, Plugin, Request};
-use crate::error::Result;
-use crate::registry::Part;
-use crate::registry::object::AnyObject;
 
 /// Refuses claims more than their class can give.
 pub struct VolumeResize {

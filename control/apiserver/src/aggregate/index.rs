@@ -7,7 +7,7 @@ use euston_tls::Identity;
 use k8s_openapi::api::admissionregistration::v1::ServiceReference;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::{APIService, APIServiceSpec};
 
-use crate::reach::callee::Callee;
+use crate::outbound::webhook::WebhookClient;
 use crate::storage::{Derive, Entry, ObjectKey};
 
 /// Who serves a version of a group.
@@ -23,7 +23,7 @@ pub struct Remote {
     /// As it was registered.
     spec: APIServiceSpec,
     /// Made when it is first asked.
-    callee: OnceLock<Callee>,
+    callee: OnceLock<WebhookClient>,
 }
 
 impl Remote {
@@ -47,9 +47,9 @@ impl Remote {
     }
 
     /// The way to it; it is shown `identity`, which is always the same.
-    pub fn callee(&self, identity: Option<&Identity>) -> &Callee {
+    pub fn callee(&self, identity: Option<&Identity>) -> &WebhookClient {
         self.callee.get_or_init(|| {
-            Callee::api_server(
+            WebhookClient::api_server(
                 self.service.clone(),
                 self.spec.ca_bundle.as_ref(),
                 self.spec.insecure_skip_tls_verify != Some(true),

@@ -1,17 +1,17 @@
-//! API servers of others: an APIService with a Service says who serves a version of a group. Follows
+//! Aggregated API servers: an APIService delegates a version of a group to a Service. Follows
 //! <https://kubernetes.io/docs/concepts/extend-kubernetes/api-extension/apiserver-aggregation/>.
 //!
 //! ```text
-//! index      APIServices, as the cache has them
-//! look       on every server: what they serve, for discovery; on the one that leads, whether they answer
-//! user       how they are told who asks
+//! index          the cached APIServices
+//! availability   their discovery documents (on every server) and Available condition (on the leader)
+//! user           the headers that identify the requesting user
 //! ```
 //!
 //! Requests are passed on by `endpoints/aggregated.rs`. What this server was built with it serves itself, whatever an APIService
 //! says: so nobody loses `kubectl top` by installing a metrics server that is made for Linux.
 
+mod availability;
 mod index;
-mod look;
 mod user;
 
 use std::sync::Arc;
@@ -23,13 +23,13 @@ use http::{Request, Response};
 use hyper::body::Incoming;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResourceList;
 
-use crate::reach::callee::Caller;
-use crate::registry::table::Table;
+use crate::outbound::webhook::Caller;
+use crate::resources::table::Table;
 use crate::storage::{Derived, ResourceCache};
 use index::Index;
 
+pub use availability::run;
 pub use index::Remote;
-pub use look::run;
 pub use user::{USER_HEADERS, show_user};
 
 /// Group, version and plural of the objects that say who serves what.

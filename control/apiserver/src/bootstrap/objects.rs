@@ -4,6 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use euston_api::ingress;
+use euston_api::volumes::{LOCAL_PATH, WAIT_FOR_FIRST_CONSUMER};
+use euston_kinds::networking::{SERVICE_NETWORK, SERVICE_NETWORK_NAME};
+use euston_kinds::scheduling::SYSTEM;
+use euston_model::error::{ApiError, Result};
+use euston_model::object::AnyObject;
 use k8s_openapi::api::flowcontrol::v1::{FlowSchema, PriorityLevelConfiguration};
 use k8s_openapi::api::networking::v1::{
     IngressClass, IngressClassSpec, ServiceCIDR, ServiceCIDRSpec,
@@ -14,15 +20,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::{APIService, APIServiceSpec};
 use serde_json::{Value, json};
 
-use euston_api::ingress;
-use euston_api::volumes::{LOCAL_PATH, WAIT_FOR_FIRST_CONSUMER};
-
 use super::ensure;
-use crate::error::{ApiError, Result};
-use crate::kinds::networking::{SERVICE_NETWORK, SERVICE_NETWORK_NAME};
-use crate::kinds::priority_class::SYSTEM;
 use crate::registry::Registry;
-use crate::registry::object::AnyObject;
 
 /// Says which API groups are this server's own, and follow what it serves (Kubernetes' label).
 const AUTO_REGISTERED: (&str, &str) = ("kube-aggregator.kubernetes.io/automanaged", "onstart");

@@ -1,16 +1,18 @@
 //! The default roles and bindings: created, and at each start given back what they lost.
 
 use euston_access::defaults::{self, Restored};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Part;
+use euston_model::object::BoxObject;
+use euston_model::options::{Deletion, WriteOptions};
 use futures::{TryStreamExt, stream};
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding};
 use serde::de::DeserializeOwned;
 
 use super::ensure;
-use crate::error::{ApiError, Result};
-use crate::registry::object::BoxObject;
-use crate::registry::options::{Deletion, WriteOptions};
-use crate::registry::table::Row;
-use crate::registry::{Part, Precondition, Registry, Resource};
+use crate::registry::{Precondition, Registry};
+use crate::resources::Resource;
+use crate::resources::table::ServedResource;
 use crate::storage::ObjectKey;
 
 const ROLES: (&str, &str, &str) = (defaults::GROUP, "v1", "clusterroles");
@@ -81,7 +83,7 @@ fn find(
     registry: &Registry,
     (group, version, plural): (&str, &str, &str),
     name: Option<&str>,
-) -> Option<(Row, ObjectKey)> {
+) -> Option<(ServedResource, ObjectKey)> {
     let row = registry.resource(group, version, plural)?;
     Some((row, ObjectKey::new(None, name?)))
 }

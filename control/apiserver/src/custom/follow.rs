@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_custom::definition::{ESTABLISHED, is_true};
+use euston_model::error::Result;
+use euston_model::kind::Kind;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 
 use super::kind;
-use crate::error::Result;
-use crate::reach::callee::Caller;
-use crate::registry::kind::Kind;
-use crate::registry::{Registry, table::Row};
+use crate::outbound::webhook::Caller;
+use crate::registry::Registry;
+use crate::resources::table::ServedResource;
 use crate::storage::{ObjectKey, ResourceCache, prefix};
 
 /// How long before a definition whose objects could not be read is tried again.
@@ -33,7 +34,7 @@ pub struct Follower {
     registry: Arc<Registry>,
     /// Asks their webhooks.
     caller: Arc<Caller>,
-    definitions: Row,
+    definitions: ServedResource,
     served: HashMap<String, Served>,
     /// The revisions of definitions that were looked at: most never change, and they are large.
     looked_at: HashMap<String, u64>,
@@ -41,7 +42,7 @@ pub struct Follower {
 
 impl Follower {
     /// A follower of `definitions`, whose webhooks `caller` asks; nothing is served yet.
-    pub fn new(registry: Arc<Registry>, definitions: Row, caller: Arc<Caller>) -> Self {
+    pub fn new(registry: Arc<Registry>, definitions: ServedResource, caller: Arc<Caller>) -> Self {
         Follower {
             registry,
             caller,

@@ -9,15 +9,16 @@ use std::time::Duration;
 
 use euston_api::time::whole_seconds;
 use euston_custom::definition::{self, FINALIZER, TERMINATING, Taken};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Part;
+use euston_model::options::{Deletion, Propagation, WriteOptions};
 use futures::StreamExt;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use tokio_util::sync::CancellationToken;
 
-use crate::error::{ApiError, Result};
-use crate::registry::options::{Deletion, Propagation, WriteOptions};
-use crate::registry::table::Row;
-use crate::registry::{Part, Precondition, Registry};
+use crate::registry::{Precondition, Registry};
+use crate::resources::table::ServedResource;
 use crate::storage::{Entry, ObjectKey};
 
 /// How often a server looks without a change: after it came to lead, and after a failure.
@@ -34,7 +35,11 @@ const DELETIONS_AT_ONCE: usize = 64;
 type Known = HashMap<String, (u64, CustomResourceDefinition)>;
 
 /// Looks at the definitions until `shutdown`, and acts where this server leads.
-pub async fn run(registry: Arc<Registry>, definitions: Row, shutdown: CancellationToken) {
+pub async fn run(
+    registry: Arc<Registry>,
+    definitions: ServedResource,
+    shutdown: CancellationToken,
+) {
     let mut changed = definitions.cache.subscribe();
     let mut pause = LOOK_EVERY;
     let mut while_ending = LOOK_WHILE_ENDING;
@@ -75,7 +80,11 @@ pub async fn run(registry: Arc<Registry>, definitions: Row, shutdown: Cancellati
 }
 
 /// One look at all definitions. True if there is nothing to come back for.
-async fn look(registry: &Registry, definitions: &Row, known: &mut Known) -> Result<bool> {
+async fn look(
+    registry: &Registry,
+    definitions: &ServedResource,
+    known: &mut Known,
+) -> Result<bool> {
     let snapshot = definitions.cache.snapshot();
     known.retain(|name, _| snapshot.contains_key(&ObjectKey::new(None, name)));
     for entry in snapshot.values() {
@@ -139,7 +148,7 @@ fn taken<'d>(
 /// Writes what `change` makes of a definition; if `entry` is not the newest, the next look sees why.
 async fn write(
     registry: &Registry,
-    definitions: &Row,
+    definitions: &ServedResource,
     entry: &Entry,
     part: Part,
     change: impl Fn(&CustomResourceDefinition) -> CustomResourceDefinition + Send + Sync,
@@ -166,7 +175,7 @@ async fn write(
 /// Deletes a definition's objects, and lets it go when there are none. True once that is done.
 async fn end(
     registry: &Registry,
-    definitions: &Row,
+    definitions: &ServedResource,
     entry: &Entry,
     definition: &CustomResourceDefinition,
     now: &Time,

@@ -6,6 +6,10 @@ use euston_custom::columns::PrinterColumn;
 use euston_custom::definition::{self, TERMINATING};
 use euston_custom::{JsonPath, Schema};
 use euston_fields::{Beginnings, OpenApi};
+use euston_model::convert::Convert;
+use euston_model::kind::{Dependents, Documentation, Kind, Names, Subresource, VERBS};
+use euston_model::request_metrics::RequestMetrics;
+use euston_types::schema::ownership::object_meta;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, CustomResourceDefinitionVersion, CustomResourceSubresourceScale,
     JSONSchemaProps,
@@ -15,11 +19,7 @@ use serde_json::{Map, Value, json};
 
 use super::convert::Webhook;
 use super::rules::{Custom, ScalePaths};
-use crate::reach::callee::Caller;
-use crate::registry::convert::Conversion;
-use crate::registry::kind::{Dependents, Documentation, Kind, Names, Subresource, VERBS};
-use crate::registry::tally::Tally;
-use crate::schema::ownership::object_meta;
+use crate::outbound::webhook::Caller;
 
 /// The kinds of a definition, the most preferred version first. `guard` is the definition's key in the store, `caller` asks its
 /// webhook.
@@ -108,13 +108,13 @@ fn kind(
         decides: false,
         create_on_update: false,
         update_needs_version: true,
-        answers_deleted: false,
-        unkept: None,
+        return_deleted_object: false,
+        virtual_source: None,
         dependents: Dependents::Deleted,
         schema: documentation(props),
         rules: Box::new(rules),
         creates: None,
-        tally: Tally::default(),
+        metrics: RequestMetrics::default(),
         deprecated,
         closed,
         guard: Some(guard.to_owned()),
@@ -133,7 +133,7 @@ fn conversion(
     served: &str,
     stored: &str,
     caller: &Arc<Caller>,
-) -> Option<Conversion> {
+) -> Option<Box<dyn Convert>> {
     let spec = &definition.spec;
     let asked = spec.conversion.as_ref()?;
     let webhook = asked.webhook.as_ref()?;
@@ -142,7 +142,7 @@ fn conversion(
     let versions = [served, stored].map(|version| format!("{}/{version}", spec.group));
     let schema = Arc::new(Schema::new(props));
     let webhook = Webhook::new(caller.clone(), webhook, versions.into(), schema);
-    (asked.strategy != definition::NO_CONVERSION).then(|| Conversion::new(webhook))
+    (asked.strategy != definition::NO_CONVERSION).then(|| Box::new(webhook) as _)
 }
 
 fn scale_paths(scale: &CustomResourceSubresourceScale) -> Option<ScalePaths> {

@@ -16,7 +16,6 @@ mod kind;
 mod object;
 mod rules;
 
-pub use convert::service_reference;
 pub use follow::Follower;
 pub use keep::run as keep;
 

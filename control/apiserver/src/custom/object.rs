@@ -2,12 +2,11 @@
 
 use std::any::Any;
 
+use euston_model::object::{AnyObject, BoxObject, encode};
+use euston_types::decode::{Findings, decode};
+use euston_types::schema::types;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Map, Value};
-
-use crate::registry::decode::{Findings, decode};
-use crate::registry::object::{AnyObject, BoxObject, encode};
-use crate::schema::types;
 
 /// A custom object.
 #[derive(Debug, Clone)]

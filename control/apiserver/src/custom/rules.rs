@@ -10,15 +10,15 @@ use euston_api::names::NameRule;
 use euston_custom::columns::PrinterColumn;
 use euston_custom::{JsonPath, Pruned, Schema};
 use euston_fields::OpenApi;
+use euston_model::kind::{FieldValues, Rules};
+use euston_model::managed_fields::{join, split};
+use euston_model::object::{AnyObject, BoxObject, encode};
+use euston_model::strategy::{ColumnOf, NAME, Scale};
+use euston_types::decode::{Findings, duplicates};
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::object::CustomObject;
-use crate::registry::decode::{Findings, duplicates};
-use crate::registry::kind::{FieldValues, Rules};
-use crate::registry::object::{AnyObject, BoxObject, encode};
-use crate::registry::strategy::{ColumnOf, NAME, Scale};
-use crate::storage::{join, split};
 
 const STATUS: &str = "status";
 
@@ -336,10 +336,10 @@ impl Rules for Custom {
 
 #[cfg(test)]
 mod tests {
+    use euston_types::schema::ownership::object_meta;
     use serde_json::json;
 
     use super::*;
-    use crate::schema::ownership::object_meta;
 
     fn custom() -> Custom {
         let schema = json!({ "type": "object", "properties": {

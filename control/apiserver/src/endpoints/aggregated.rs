@@ -5,15 +5,15 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::Response;
 use euston_access::User;
+use euston_model::error::{ApiError, Result};
 use http::Request;
 use http::request::Parts;
 use http_body_util::BodyExt;
 
-use super::agent::Pipe;
-use super::proxy::without_credentials;
+use super::subresources::agent::Pipe;
+use super::subresources::proxy::without_credentials;
 use crate::aggregate::{Aggregated, Remote, show_user};
-use crate::error::{ApiError, Result};
-use crate::reach::agent::unreachable;
+use crate::outbound::agent::unreachable;
 
 /// How long one may take to begin its answer, as any request may.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,20 +2,20 @@
 
 use axum::body::Body;
 use axum::response::Response;
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::{Kind, Part, Subresource};
+use euston_model::options::parse_resource_version;
 use http::{HeaderMap, Method, StatusCode};
 
-use super::negotiate::Form;
+use super::codec::negotiate::{self, Form};
+use super::codec::respond;
+use super::codec::table::IncludeObject;
 use super::request::{Query, ResourcePath};
-use super::selection::Selection;
-use super::table::IncludeObject;
-use super::{
-    Api, apply, binding, eviction, keyvalue, list, negotiate, patch, respond, review, scale, token,
-    usage, write,
-};
-use crate::error::{ApiError, Result};
-use crate::registry::kind::{Kind, Subresource};
-use crate::registry::options::parse_resource_version;
-use crate::registry::{Part, Resource};
+use super::subresources::{binding, eviction, keyvalue, scale, token};
+use super::verbs::selection::Selection;
+use super::verbs::{apply, list, patch, review, write};
+use super::{Api, usage};
+use crate::resources::Resource;
 use crate::storage::ObjectKey;
 
 /// One request that is no stream, past authorization.
@@ -74,7 +74,7 @@ impl Call<'_> {
                 let page = list::page(registry, resource, &selection, &options).await?;
                 // Metadata are the same in all versions.
                 if accepted.form != Form::Metadata {
-                    resource.kind.show(&page.entries).await?;
+                    resource.cache.convert(&page.entries).await?;
                 }
                 list::respond(resource, page, accepted, include, &api.budget).await
             }
@@ -96,7 +96,7 @@ impl Call<'_> {
             ("create", None) if target.name.is_none() => {
                 write::create(registry, resource, namespace, headers, query, body).await
             }
-            ("delete" | "deletecollection", None) if resource.kind.is_looked_at() => {
+            ("delete" | "deletecollection", None) if resource.kind.is_from_server() => {
                 let name = target.name.as_deref();
                 let asked = (headers, query);
                 keyvalue::remove(registry, resource, namespace, name, asked, body).await

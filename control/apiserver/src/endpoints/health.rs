@@ -4,8 +4,8 @@
 use axum::response::Response;
 use http::StatusCode;
 
+use super::codec::respond;
 use super::request::Query;
-use super::respond;
 
 /// The paths that stand for all checks.
 pub const PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];

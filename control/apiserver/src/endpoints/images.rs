@@ -13,17 +13,18 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use euston_access::user::ANONYMOUS;
+use euston_model::error::ApiError;
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, Request};
 
-use super::{Api, negotiate, respond};
-use crate::error::ApiError;
+use super::Api;
+use super::codec::{negotiate, respond};
 
 /// Without it, clients of registries do not show what they know.
 const CHALLENGE: HeaderValue = HeaderValue::from_static(r#"Basic realm="euston""#);
 
 /// Images are paths to the rules: a node pulls, whoever may push does.
-pub(super) async fn at_the_door(
+pub(super) async fn authorize(
     State(api): State<Arc<Api>>,
     request: Request<Body>,
     next: Next,

@@ -2,12 +2,12 @@
 //! `DELETE /openid/v1/jwks/ID` takes one away, with all that it signed.
 
 use axum::response::Response;
+use euston_model::error::Result;
 use http::{Method, StatusCode};
 use serde_json::json;
 
-use super::respond;
+use super::codec::respond;
 use crate::access::Tokens;
-use crate::error::Result;
 use crate::storage::Storage;
 
 /// Where the public halves are.

@@ -5,13 +5,15 @@ use std::fmt::Write;
 use std::time::SystemTime;
 
 use axum::response::Response;
+use euston_model::kind::Kind;
+use euston_model::request_metrics::{BOUNDS, RequestLabels, Series};
 use http::StatusCode;
 
+use super::codec::respond;
 use super::discovery::{GIT_VERSION, VERSION};
 use super::request::ResourcePath;
-use super::{Api, READS_MAX, STREAMS_MAX, WRITES_MAX, apply, respond};
-use crate::registry::kind::Kind;
-use crate::registry::tally::{BOUNDS, Question, Series};
+use super::verbs::apply;
+use super::{Api, READS_MAX, STREAMS_MAX, WRITES_MAX};
 
 const MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -21,11 +23,11 @@ pub fn question(
     target: &ResourcePath,
     verb: &str,
     headers: &http::HeaderMap,
-) -> Question {
+) -> RequestLabels {
     let below = target.subresource.as_deref();
     let subresource = below.and_then(|name| kind.subresources.iter().find(|s| s.name() == name));
     let subresource = subresource.map_or("", |s| s.name());
-    Question {
+    RequestLabels {
         verb: match verb {
             _ if matches!(subresource, "exec" | "attach" | "portforward" | "proxy") => "CONNECT",
             "get" => "GET",
@@ -49,7 +51,7 @@ pub fn question(
 }
 
 /// True for what goes on for as long as the client likes.
-pub fn is_long(question: &Question) -> bool {
+pub fn is_long(question: &RequestLabels) -> bool {
     matches!(question.verb, "WATCH" | "CONNECT") || question.subresource == "log"
 }
 
@@ -76,7 +78,7 @@ pub fn answer(api: &Api, started: SystemTime) -> Response {
     let rows = api.registry.table().now();
     let asked: Vec<(&Kind, Vec<Series>)> = rows
         .kinds()
-        .map(|kind| (kind.as_ref(), kind.tally.read()))
+        .map(|kind| (kind.as_ref(), kind.metrics.read()))
         .filter(|(_, series)| !series.is_empty())
         .collect();
     requests(&mut out, &asked);
@@ -109,7 +111,7 @@ pub fn answer(api: &Api, started: SystemTime) -> Response {
         let names = &row.kind.names;
         // Objects that two rows show are of the one that stores them.
         if row.kind.stored_as.is_none() {
-            let resource = crate::error::qualified(&names.plural, &names.group);
+            let resource = euston_model::error::qualified(&names.plural, &names.group);
             let count = row.cache.snapshot().len();
             let _ = writeln!(
                 out,
@@ -130,9 +132,9 @@ pub fn answer(api: &Api, started: SystemTime) -> Response {
 }
 
 /// The labels that tell one question about a kind from another.
-fn labels(kind: &Kind, question: &Question) -> String {
+fn labels(kind: &Kind, question: &RequestLabels) -> String {
     let names = &kind.names;
-    let Question {
+    let RequestLabels {
         verb,
         subresource,
         scope,

@@ -1,42 +1,28 @@
-//! HTTP: a request comes in, a verb of the registry is called, a response goes out.
-//! A file per verb; none of them knows a kind.
+//! The HTTP layer: routes a request, calls the registry and encodes the response.
+//!
+//! ```text
+//! serve, call    authorization, concurrency limits and dispatch of resource requests
+//! verbs          list, watch, create, update, patch, apply, delete
+//! subresources   scale, binding, eviction, log, exec, proxy, token, bucket data
+//! codec          content negotiation, request bodies and response formats
+//! discovery      discovery and OpenAPI documents
+//! ```
+//!
+//! The other modules each serve one family of paths. The verbs are generic over kinds.
 
-mod agent;
 mod aggregated;
-mod apply;
-mod binding;
-mod body;
 mod call;
-mod connect;
-mod delivery;
+mod codec;
 mod discovery;
-mod documents;
-mod dress;
-mod eviction;
 mod health;
 mod images;
 mod keys;
-mod keyvalue;
-mod list;
-mod log;
 mod metrics;
-mod negotiate;
-mod partial;
-mod patch;
-mod protobuf;
-mod proxy;
-mod published;
 mod request;
-mod respond;
-mod review;
-mod scale;
-mod selection;
 mod serve;
-mod table;
-mod token;
+mod subresources;
 mod usage;
-mod watch;
-mod write;
+mod verbs;
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -45,6 +31,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::Response;
 use euston_access::{Asked, User};
+use euston_model::error::{ApiError, Result};
 use euston_tls::HttpsClient;
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
@@ -53,16 +40,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::Access;
 use crate::aggregate::{Aggregated, Remote};
-use crate::error::{ApiError, Result};
 use crate::registry::Registry;
-use delivery::Budget;
-use dress::Dress;
+use codec::delivery::Budget;
+use codec::response_format::ResponseFormat;
+use codec::{negotiate, respond};
+use discovery::documents;
 use request::{Query, ResourcePath};
 use serve::{READS_MAX, STREAMS_MAX, WRITES_MAX};
+use subresources::keyvalue;
 use usage::NodeFigures;
 
-pub use discovery::GIT_VERSION;
-pub use published::Published;
+pub use discovery::{DiscoveryCache, GIT_VERSION};
 
 /// Metric families from outside the API server, in the Prometheus text format.
 pub(crate) type MetricSources = Arc<parking_lot::Mutex<Vec<Box<dyn Fn() -> String + Send>>>>;
@@ -71,7 +59,7 @@ pub(crate) type MetricSources = Arc<parking_lot::Mutex<Vec<Box<dyn Fn() -> Strin
 pub struct Api {
     registry: Arc<Registry>,
     access: Arc<Access>,
-    published: Arc<Published>,
+    published: Arc<DiscoveryCache>,
     aggregated: Arc<Aggregated>,
     node_client: Option<HttpsClient>,
     figures: NodeFigures,
@@ -95,7 +83,10 @@ impl Api {
         shutdown: CancellationToken,
     ) -> Arc<Self> {
         Arc::new(Api {
-            published: Arc::new(Published::new(registry.table().clone(), aggregated.clone())),
+            published: Arc::new(DiscoveryCache::new(
+                registry.table().clone(),
+                aggregated.clone(),
+            )),
             aggregated,
             registry,
             access,
@@ -112,15 +103,15 @@ impl Api {
         })
     }
 
-    /// What is told of the kinds, for upkeep to trim.
-    pub fn published(&self) -> &Arc<Published> {
+    /// What is told of the kinds, for maintenance to trim.
+    pub fn published(&self) -> &Arc<DiscoveryCache> {
         &self.published
     }
 
     /// The routes. Images are served beside it, on paths that roles name.
     pub fn router(self: Arc<Self>, images: Router) -> Router {
-        let door = axum::middleware::from_fn_with_state(self.clone(), images::at_the_door);
-        let images = images.layer(door);
+        let guard = axum::middleware::from_fn_with_state(self.clone(), images::authorize);
+        let images = images.layer(guard);
         let api = self;
         images.fallback_service(tower::service_fn(move |request: Request<Body>| {
             let api = api.clone();
@@ -130,12 +121,12 @@ impl Api {
 
     async fn answer(&self, request: Request<Body>) -> Response {
         let encoding = negotiate::plain(request.headers());
-        let dress = Dress::of(request.method(), request.uri(), request.headers());
+        let format = ResponseFormat::of(request.method(), request.uri(), request.headers());
         let response = match self.route(request).await {
             Ok(response) => response,
             Err(error) => respond::error(&error, encoding),
         };
-        dress.on(response).await
+        format.apply(response).await
     }
 
     async fn route(&self, request: Request<Body>) -> Result<Response> {
@@ -186,8 +177,8 @@ impl Api {
         if path == "/" {
             return Ok(self.published.now().discovery.index());
         }
-        let edition = self.published.now();
-        edition
+        let snapshot = self.published.now();
+        snapshot
             .discovery
             .respond(path, &parts.headers)
             .ok_or_else(ApiError::no_such_path)
@@ -216,8 +207,8 @@ impl Api {
     /// Why a path that is no resource cannot be written.
     fn unwritable(&self, path: &str, parts: &Parts) -> ApiError {
         let known = ["/metrics", "/version"].contains(&path) || health::PATHS.contains(&path);
-        let edition = self.published.now();
-        if known || edition.discovery.respond(path, &parts.headers).is_some() {
+        let snapshot = self.published.now();
+        if known || snapshot.discovery.respond(path, &parts.headers).is_some() {
             read_only(path, &parts.method)
         } else {
             ApiError::no_such_path()
@@ -227,7 +218,7 @@ impl Api {
     /// Who asks, and whom they ask to be.
     fn who(&self, parts: &Parts) -> Result<Arc<User>> {
         let user = self.access.authenticate(parts)?;
-        self.access.masquerade(user, &parts.headers)
+        self.access.impersonate(user, &parts.headers)
     }
 
     /// Refuses a path that is no resource to those who may not.

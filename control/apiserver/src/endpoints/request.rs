@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use euston_access::Action;
-
-use crate::error::{ApiError, Result};
+use euston_model::error::{ApiError, Result};
 
 /// Subresources that give what reading alone must not: a shell, a connection.
 const CONNECTING: &[&str] = &["exec", "attach", "portforward"];

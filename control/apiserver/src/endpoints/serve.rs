@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::response::Response;
 use euston_access::{Asked, User};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Subresource;
 use futures::future::BoxFuture;
 use http::Method;
 use http::request::Parts;
@@ -12,16 +14,17 @@ use hyper::upgrade::OnUpgrade;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::call::{Call, not_allowed};
+use super::codec::table::IncludeObject;
+use super::codec::{negotiate, respond, response_format};
 use super::request::{Query, ResourcePath};
-use super::selection::Selection;
-use super::table::IncludeObject;
-use super::watch::{self, WatchOptions};
-use super::{Api, agent, apply, connect, dress, keyvalue, log, metrics, negotiate, proxy, respond};
-use crate::admission::{Ask, Connection};
-use crate::error::{ApiError, Result};
-use crate::registry::Resource;
-use crate::registry::kind::Subresource;
-use crate::registry::table::Row;
+use super::subresources::{agent, connect, keyvalue, log, proxy};
+use super::verbs::apply;
+use super::verbs::selection::Selection;
+use super::verbs::watch::{self, WatchOptions};
+use super::{Api, metrics};
+use crate::admission::{AdmissionAttributes, Connection};
+use crate::resources::Resource;
+use crate::resources::table::ServedResource;
 use crate::storage::ObjectKey;
 
 /// Reads under way at a time (kube-apiserver's `max-requests-inflight`); more are told
@@ -74,8 +77,8 @@ impl Api {
             .registry
             .resource(&target.group, &target.version, &target.resource)
             .ok_or_else(ApiError::no_such_path)?;
-        let row = if row.kind.is_looked_at() && target.subresource.is_none() {
-            Box::pin(self.registry.look(row)).await?
+        let row = if row.kind.is_from_server() && target.subresource.is_none() {
+            Box::pin(self.registry.list_virtual(row)).await?
         } else {
             row
         };
@@ -91,7 +94,7 @@ impl Api {
             Err(error) => error.code,
         };
         let took = (!metrics::is_long(&asked)).then(|| begun.elapsed());
-        row.kind.tally.add(asked, code, took);
+        row.kind.metrics.add(asked, code, took);
         answer
     }
 
@@ -103,7 +106,7 @@ impl Api {
         target: &ResourcePath,
         query: &Query,
         body: Body,
-        (row, verb): (&Row, Option<&'static str>),
+        (row, verb): (&ServedResource, Option<&'static str>),
     ) -> Result<Response> {
         let (method, headers) = (&parts.method, &parts.headers);
         let resource = row.resource().asked_by(user);
@@ -202,7 +205,7 @@ impl Api {
         let work: BoxFuture<'_, Result<Response>> = Box::pin(call.answer(target, body));
         match tokio::time::timeout(limit, work).await {
             Ok(Ok(response)) if negotiate::yaml(headers, resource.kind) => {
-                Box::pin(dress::in_yaml(response, &self.budget)).await
+                Box::pin(response_format::in_yaml(response, &self.budget)).await
             }
             Ok(result) => result,
             Err(_) => Err(ApiError::timeout(format!(
@@ -253,7 +256,7 @@ impl Api {
             options: connect::options(sub, query, &target.rest),
             labels: None,
         };
-        let ask = Ask {
+        let ask = AdmissionAttributes {
             resource,
             subresource: sub.name(),
             old: None,
@@ -262,7 +265,7 @@ impl Api {
             dry_run: false,
         };
         // Warnings have no place: the answer is not this server's.
-        registry.admission().judge(&ask).await?;
+        registry.admission().validate_dynamic(&ask).await?;
         match sub {
             Subresource::Proxy(to) => {
                 let call = proxy::Call {

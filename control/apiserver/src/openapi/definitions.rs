@@ -1,12 +1,13 @@
 //! Schemas of types: prose from k8s-openapi, rules from the table of facts.
 
+use euston_model::enum_values;
+use euston_types::schema::{FieldRef, ListType, PatchStrategy, TypeRef, types};
 use k8s_openapi::api::{authentication, autoscaling, core, policy};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use super::{ResourceDoc, values};
-use crate::schema::{FieldRef, ListType, PatchStrategy, TypeRef, types};
+use super::ResourceDoc;
 
 /// Where references point before a renderer rewrites them.
 const PREFIX: &str = "#/$defs/";
@@ -92,7 +93,7 @@ pub(super) fn collect(resources: &[&ResourceDoc]) -> Definitions {
             add_rules(types().get(id), schema);
         }
     }
-    values::add(&mut schemas);
+    enum_values::add(&mut schemas);
     for (resource, (name, list)) in resources.iter().zip(&names) {
         for (name, kind) in [
             (name, resource.kind.clone()),

@@ -1,7 +1,7 @@
 //! The documents at `/openapi/v3` and `/openapi/v2`, made from the registered kinds.
 //!
 //! Names and descriptions come from the types of k8s-openapi (feature `schemars`), rules
-//! such as merge keys from [`crate::schema`], allowed values from `values.txt`, paths from the kinds' verbs. What clients do
+//! such as merge keys from [`euston_types::schema`], allowed values from [`euston_model::enum_values`], paths from the kinds' verbs. What clients do
 //! with them: `kubectl explain` prints the schemas; `kubectl create` and `apply` look for a
 //! PATCH operation of the kind with the parameter `fieldValidation` and then leave
 //! validation to the server; `apply` and `diff` compute patches by the merge keys.
@@ -17,7 +17,6 @@ mod operations;
 mod tests;
 mod v2;
 mod v3;
-pub(crate) mod values;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

@@ -1,10 +1,10 @@
 //! Paths and operations of the registered kinds, before they become v2 or v3.
 
+use euston_types::schema;
 use serde_json::{Map, Value};
 
 use super::definitions::{self, Definitions};
 use super::{ResourceDoc, SubresourceDoc};
-use crate::schema;
 
 /// A path of the API and what can be done there.
 pub(super) struct PathDoc {

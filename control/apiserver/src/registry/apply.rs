@@ -4,18 +4,18 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use euston_fields::{ApplyError, Config, Managed, Manager, Misfit, Operation, Tree};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::{Kind, Part};
+use euston_model::managed_fields::split;
+use euston_model::options::{FieldValidation, WriteOptions};
 
-use super::kind::Kind;
-use super::options::{FieldValidation, WriteOptions};
 use super::update::Change;
-use super::{
-    ATTEMPTS_MAX, Part, Precondition, Registry, Resource, Saved, name_of, namespace_of, ownership,
-};
-use crate::error::{ApiError, Result};
-use crate::storage::{Entry, ObjectKey, split};
+use super::{ATTEMPTS_MAX, Precondition, Registry, Saved, ownership};
+use crate::resources::{Resource, name_of, namespace_of};
+use crate::storage::{Entry, ObjectKey};
 
-/// What a client applies.
-pub struct Application {
+/// The body of a server-side apply.
+pub struct ApplyConfiguration {
     /// The fields that it wants, as JSON: an incomplete object with `apiVersion` and `kind`.
     pub config: Bytes,
     /// What it believes the object to be.
@@ -42,7 +42,7 @@ impl Registry {
         key: &ObjectKey,
         part: Part,
         options: &WriteOptions,
-        application: &Application,
+        application: &ApplyConfiguration,
     ) -> Result<Saved> {
         for _ in 0..ATTEMPTS_MAX {
             let change = |entry: &Entry| self.applied(resource, part, options, application, entry);
@@ -105,7 +105,7 @@ impl Registry {
         resource: Resource<'_>,
         part: Part,
         options: &WriteOptions,
-        application: &Application,
+        application: &ApplyConfiguration,
         entry: &Entry,
     ) -> Result<Change> {
         let kind = resource.kind;
@@ -141,7 +141,7 @@ impl Registry {
         resource: Resource<'_>,
         part: Part,
         options: &'a WriteOptions,
-        application: &'a Application,
+        application: &'a ApplyConfiguration,
     ) -> Result<Config<'a>> {
         let status = part == Part::Status;
         let object = Tree::parse(&application.config)

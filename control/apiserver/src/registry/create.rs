@@ -1,13 +1,15 @@
 //! Creating an object.
 
 use euston_api::field::ErrorList;
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Part;
+use euston_model::object::BoxObject;
+use euston_model::options::WriteOptions;
 
-use super::object::BoxObject;
-use super::options::WriteOptions;
 use super::ownership::{self, Owners};
-use super::{ATTEMPTS_MAX, Part, Registry, Resource, Saved, grounds, is_final, metadata};
-use crate::admission::{Ask, Request, Reservation};
-use crate::error::{ApiError, Result};
+use super::{ATTEMPTS_MAX, Registry, Saved, admission_precondition, is_final};
+use crate::admission::{AdmissionAttributes, Request, Reservation};
+use crate::resources::{Resource, metadata};
 use crate::storage::ObjectKey;
 
 /// Names tried for one object that leaves its name to the server (KEP-4420).
@@ -94,7 +96,7 @@ impl Registry {
         let mut guards = self.admission.namespace(resource, object.meta())?;
         guards.extend(resource.kind.guard.clone());
         let request = Request::create(resource);
-        let ask = Ask {
+        let ask = AdmissionAttributes {
             resource,
             subresource: "",
             old: None,
@@ -129,7 +131,10 @@ impl Registry {
         self.admission
             .validate(&request, object.as_mut(), 0)
             .await?;
-        let judged = self.admission.judge(&ask.of(object.as_ref())).await?;
+        let judged = self
+            .admission
+            .validate_dynamic(&ask.of(object.as_ref()))
+            .await?;
         warnings.extend(judged);
         warnings.extend(rules.warnings(object.as_ref()));
         // The object as it is to be stored, where it is known already.
@@ -178,7 +183,7 @@ impl Registry {
                 }));
             }
             let claims = reserved.claims().clone().with(charged.beside.clone());
-            let claims = claims.on(grounds(resource.kind, seen));
+            let claims = claims.on(admission_precondition(resource.kind, seen));
             let stored = value.clone();
             let written = self
                 .storage

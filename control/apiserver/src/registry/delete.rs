@@ -6,16 +6,17 @@ use std::slice;
 use std::sync::Arc;
 
 use euston_api::labels::{FINALIZER_FOREGROUND, FINALIZER_ORPHAN};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::{Dependents, Part};
+use euston_model::options::{Deletion, Propagation};
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
-use super::convert::with_metadata;
-use super::kind::Dependents;
-use super::options::{Deletion, Propagation};
-use super::update::{Part, Precondition, finished};
-use super::{ATTEMPTS_MAX, Registry, Resource, grounds, metadata, name_of};
-use crate::admission::{Ask, Request};
-use crate::error::{ApiError, Result};
+use super::update::{Precondition, finished};
+use super::{ATTEMPTS_MAX, Registry, admission_precondition};
+use crate::admission::{AdmissionAttributes, Request};
+use crate::resources::metadata::{self, with_metadata};
+use crate::resources::{Resource, name_of};
 use crate::storage::{Claims, Entry, ObjectKey};
 
 /// What became of a deletion.
@@ -57,7 +58,7 @@ impl Registry {
             let old = resource.decode_stored(&entry, &parts)?;
             precondition.check_deletion(resource, old.as_ref(), &entry)?;
             self.admission.delete(resource, old.as_ref())?;
-            let ask = Ask {
+            let ask = AdmissionAttributes {
                 resource,
                 subresource: "",
                 old: Some(old.as_ref()),
@@ -65,7 +66,7 @@ impl Registry {
                 connection: None,
                 dry_run: deletion.dry_run,
             };
-            let judged = self.admission.judge(&ask).await?;
+            let judged = self.admission.validate_dynamic(&ask).await?;
             let deleted = |entry, gone| Deleted {
                 entry,
                 gone,
@@ -116,7 +117,7 @@ impl Registry {
             };
             let claims = claims
                 .with(charged.beside.clone())
-                .on(grounds(resource.kind, None));
+                .on(admission_precondition(resource.kind, None));
             let written = self.write(resource, &entry, &value, gone, &claims).await?;
             if let Some(revision) = written {
                 self.settled(resource, revision).await;

@@ -1,46 +1,33 @@
-//! One generic store over all kinds, and a small strategy per kind.
+//! The verbs, implemented once for all kinds and independent of HTTP.
 //!
-//! A verb here knows no HTTP. It takes a row of the table, a key and a decoded
-//! object, and follows the same steps for every kind: defaults, admission, the
-//! strategy's rules, a write with the precondition that nothing moved meanwhile.
-
-pub mod convert;
-pub mod kind;
-mod metadata;
-pub mod object;
-pub mod options;
-pub mod strategy;
-pub mod table;
-pub mod tally;
-pub mod version;
+//! A write takes a resource, a key and a decoded object through the same steps for every kind: defaulting, admission,
+//! validation by the kind's strategy, and a transaction that requires the object to be unchanged.
 
 mod apply;
 mod create;
 mod delete;
-mod look;
 mod ownership;
 mod update;
+mod virtual_kinds;
 
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use euston_access::User;
-pub(crate) use euston_types::decode;
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Kind;
+use euston_model::managed_fields::{Parts, join};
+use euston_model::object::BoxObject;
+use euston_model::options::{FieldValidation, WriteOptions};
 
 use crate::admission::{self, Admission};
-use crate::error::{ApiError, Result};
-use crate::storage::{Entry, Grounds, ObjectKey, Parts, ResourceCache, Storage, join};
-use kind::Kind;
-use object::BoxObject;
-use options::{FieldValidation, WriteOptions};
-use table::{Row, Table};
+use crate::resources::Resource;
+use crate::resources::table::{ServedResource, Table};
+use crate::storage::{AdmissionPrecondition, Entry, ObjectKey, Storage};
 
-pub use apply::Application;
-pub use look::Seen;
-pub(crate) use metadata::{carry_over, generated_name};
-pub use update::{Part, Precondition, name_mismatch};
+pub use apply::ApplyConfiguration;
+pub use update::{Precondition, name_mismatch};
 
 /// The largest object that is stored, in bytes of JSON: etcd's and so Kubernetes' bound.
 pub const OBJECT_BYTES_MAX: usize = 3 << 19;
@@ -52,65 +39,8 @@ const ATTEMPTS_MAX: usize = 64;
 /// How long a write waits for this server's own cache, which trails the store by less than a millisecond.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Which kind a request is about: its row, and what hangs off it; and who asks.
-#[derive(Clone, Copy)]
-pub struct Resource<'a> {
-    /// The kind.
-    pub kind: &'a Arc<Kind>,
-    /// Its objects.
-    pub cache: &'a Arc<ResourceCache>,
-    /// On whose behalf; `None` for this server's own.
-    pub by: Option<&'a User>,
-}
-
-impl<'a> Resource<'a> {
-    /// The same, on behalf of `user`.
-    #[must_use]
-    pub fn asked_by(self, user: &'a User) -> Self {
-        Resource {
-            by: Some(user),
-            ..self
-        }
-    }
-}
-
+/// The encoding steps of the write path.
 impl Resource<'_> {
-    /// 404 for an object of this kind.
-    pub fn not_found(&self, name: &str) -> ApiError {
-        ApiError::not_found(&self.kind.names.group, &self.kind.names.plural, name)
-    }
-
-    pub(crate) fn stale(&self, name: &str) -> ApiError {
-        ApiError::stale(&self.kind.names.group, &self.kind.names.plural, name)
-    }
-
-    pub(crate) fn conflict(&self, name: &str, why: &str) -> ApiError {
-        ApiError::conflict(&self.kind.names.group, &self.kind.names.plural, name, why)
-    }
-
-    /// The object at `key` as the cache has it.
-    ///
-    /// # Errors
-    /// 404; 500 if it cannot be converted.
-    pub async fn find(&self, key: &ObjectKey) -> Result<Arc<Entry>> {
-        let entry = self.cache.get(key);
-        let entry = entry.ok_or_else(|| self.not_found(name_of(key)))?;
-        self.kind.show(slice::from_ref(&entry)).await?;
-        Ok(entry)
-    }
-
-    /// Has objects converted where it is no harm to see them as they are stored: those who convert may be gone before what
-    /// they convert, and that must go too.
-    pub async fn show_if_possible(&self, entries: &[Arc<Entry>]) {
-        if self.by.is_none() {
-            return;
-        }
-        if let Err(error) = self.kind.show(entries).await {
-            let kind = &self.kind.names.kind;
-            tracing::warn!(kind, %error, "objects are seen as they are stored");
-        }
-    }
-
     /// The object as it is stored, without owners.
     fn encode(&self, object: &BoxObject) -> Result<Vec<u8>> {
         let json = self.kind.rules.encode(object.as_ref());
@@ -137,7 +67,7 @@ impl Resource<'_> {
             return Ok(None);
         }
         let entry = self.entry(key, 0, stored.clone());
-        self.kind.show(slice::from_ref(&entry)).await?;
+        self.cache.convert(slice::from_ref(&entry)).await?;
         Ok(Some(entry))
     }
 
@@ -174,8 +104,8 @@ impl Resource<'_> {
 }
 
 /// What a write of this kind has to say of its grounds, which were looked at up to `seen`.
-fn grounds(kind: &Kind, seen: Option<u64>) -> Grounds {
-    Grounds {
+fn admission_precondition(kind: &Kind, seen: Option<u64>) -> AdmissionPrecondition {
+    AdmissionPrecondition {
         seen,
         changed: admission::decides_by(kind),
     }
@@ -230,7 +160,7 @@ impl Registry {
     }
 
     /// What is served under a group, version and plural name, as of now.
-    pub fn resource(&self, group: &str, version: &str, plural: &str) -> Option<Row> {
+    pub fn resource(&self, group: &str, version: &str, plural: &str) -> Option<ServedResource> {
         self.table.find(group, version, plural)
     }
 
@@ -273,14 +203,14 @@ impl Registry {
     }
 
     /// Whether a write is to be tried with what this server knows, without asking the group for news: that takes as long as
-    /// the write itself, and there hardly ever are any. The store refuses the write if there were ([`Grounds`]).
+    /// the write itself, and there hardly ever are any. The store refuses the write if there were ([`AdmissionPrecondition`]).
     fn may_try(&self, resource: Resource<'_>, options: &WriteOptions) -> bool {
         // What is only tried is checked by nobody; those who write grounds would refuse one another; guests may have any
         // grounds, and are not asked twice for nothing.
         !self.storage.is_alone()
             && !options.dry_run
             && !admission::decides_by(resource.kind)
-            && !self.admission.has_guests()
+            && !self.admission.has_dynamic()
     }
 
     /// Waits until this server decides by a write at `revision`, if decisions are made from its kind. So whoever has
@@ -293,14 +223,4 @@ impl Registry {
             tracing::warn!(%error, kind = resource.kind.names.kind, "a write is not yet decided by");
         }
     }
-}
-
-/// The name in a key.
-pub(crate) fn name_of(key: &ObjectKey) -> &str {
-    key.as_str().rsplit('/').next().unwrap_or_default()
-}
-
-/// The namespace in a key.
-pub(crate) fn namespace_of(key: &ObjectKey) -> Option<&str> {
-    key.as_str().split_once('/').map(|(namespace, _)| namespace)
 }

@@ -4,13 +4,13 @@
 use std::borrow::Cow;
 
 use euston_fields::{Managed, Manager, Operation, compare_objects};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::{Kind, Part, Subresource};
+use euston_model::managed_fields::Parts;
+use euston_model::options::WriteOptions;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
 
-use super::kind::{Kind, Subresource};
-use super::options::WriteOptions;
-use super::{Part, metadata};
-use crate::error::{ApiError, Result};
-use crate::storage::Parts;
+use crate::resources::metadata;
 
 /// What a client says about owners.
 pub(super) enum Asked {

@@ -3,41 +3,17 @@
 
 use bytes::Bytes;
 use euston_api::field::ErrorList;
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::{Part, Subresource};
+use euston_model::managed_fields::split;
+use euston_model::object::{AnyObject, BoxObject};
+use euston_model::options::WriteOptions;
 
-use super::kind::Subresource;
-use super::object::{AnyObject, BoxObject};
-use super::options::WriteOptions;
 use super::ownership::{self, Owners};
-use super::{ATTEMPTS_MAX, Registry, Resource, Saved, grounds, is_final, metadata, name_of};
-use crate::admission::{Ask, Request, Reservation};
-use crate::error::{ApiError, Result};
-use crate::storage::{Claims, Entry, ObjectKey, split};
-
-/// Which half of the object a client writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
-    /// All but the status.
-    Main,
-    /// The status alone.
-    Status,
-    /// Another part, that a subresource is for.
-    Of(Subresource),
-    /// What a server-side subresource (binding, finalize) computed: the kind's rules
-    /// for ordinary updates do not apply to it.
-    Computed,
-}
-
-impl Part {
-    /// What a client writes at an object's own path or at a subresource that
-    /// [is a part of it](Subresource::is_part).
-    pub fn at(sub: Option<Subresource>) -> Self {
-        match sub {
-            None => Part::Main,
-            Some(Subresource::Status) => Part::Status,
-            Some(other) => Part::Of(other),
-        }
-    }
-}
+use super::{ATTEMPTS_MAX, Registry, Saved, admission_precondition, is_final};
+use crate::admission::{AdmissionAttributes, Request, Reservation};
+use crate::resources::{Resource, metadata, name_of};
+use crate::storage::{Claims, Entry, ObjectKey};
 
 /// What the client believes the object to be.
 #[derive(Debug, Clone, Default)]
@@ -81,7 +57,9 @@ impl Precondition {
             ));
         }
         match &self.resource_version {
-            Some(version) if super::options::parse_resource_version(version)? != entry.revision => {
+            Some(version)
+                if euston_model::options::parse_resource_version(version)? != entry.revision =>
+            {
                 Err(resource.stale(entry.name()))
             }
             _ => Ok(()),
@@ -221,7 +199,7 @@ impl Registry {
         let asked = ownership::asked(new.meta_mut())?;
         precondition.check(resource, old.as_ref(), &entry)?;
         let request = Request::update(resource, part, old.as_ref());
-        let ask = Ask {
+        let ask = AdmissionAttributes {
             resource,
             subresource: ownership::through(part, options),
             old: Some(old.as_ref()),
@@ -234,7 +212,11 @@ impl Registry {
         warnings.extend(told);
         self.admission.permit(&request, new.as_ref())?;
         if part != Part::Computed {
-            warnings.extend(self.admission.judge(&ask.of(new.as_ref())).await?);
+            warnings.extend(
+                self.admission
+                    .validate_dynamic(&ask.of(new.as_ref()))
+                    .await?,
+            );
         }
         warnings.extend(resource.kind.rules.warnings(new.as_ref()));
         let lean = resource.encode(&new)?;
@@ -271,7 +253,7 @@ impl Registry {
         let claims = ending.unwrap_or_else(|| reserved.claims().clone());
         let claims = claims
             .with(charged.beside.clone())
-            .on(grounds(resource.kind, seen));
+            .on(admission_precondition(resource.kind, seen));
         let written = self.write(resource, &entry, &value, gone, &claims).await?;
         drop(charged);
         let Some(revision) = written else {
@@ -308,7 +290,7 @@ impl Registry {
     async fn settle(
         &self,
         request: &Request<'_>,
-        ask: &Ask<'_>,
+        ask: &AdmissionAttributes<'_>,
         mut new: BoxObject,
         name: &str,
         at: u64,

@@ -12,13 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use euston_model::kind::Kind;
 use imbl::OrdMap;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
+use super::convert::ConversionLock;
 use super::entry::Entry;
 use super::{ObjectKey, prefix};
-use crate::registry::kind::Kind;
 
 pub use follower::{Follower, Topic};
 use follower::{Mailboxes, wake};
@@ -231,6 +232,7 @@ pub struct ResourceCache {
     revision: AtomicU64,
     /// The sequence number behind the newest change.
     head: watch::Sender<u64>,
+    pub(super) conversion: ConversionLock,
 }
 
 impl ResourceCache {
@@ -242,6 +244,7 @@ impl ResourceCache {
             state: RwLock::default(),
             revision: AtomicU64::new(0),
             head: watch::Sender::new(0),
+            conversion: ConversionLock::default(),
         }
     }
 

@@ -7,12 +7,12 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use euston_model::kind::{FieldValues, Kind};
+use euston_model::managed_fields::{self, Parts, metadata_start};
+use euston_model::object::AnyObject;
 use parking_lot::Mutex;
 
 use super::ObjectKey;
-use super::owners::{self, Parts};
-use crate::registry::kind::{FieldValues, Kind};
-use crate::registry::object::AnyObject;
 
 /// What selectors look at.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ impl Shown {
         }
     }
 
-    /// What others have to convert ([`Kind::show`]). Until then it is seen as it is stored.
+    /// What others have to convert ([`super::ResourceCache::convert`]). Until then it is seen as it is stored.
     fn foreign(stored: Bytes) -> Self {
         Shown {
             made: OnceLock::new(),
@@ -222,7 +222,7 @@ impl Entry {
     }
 
     fn read_attrs(&self, kind: &Kind) -> Attrs {
-        if let Some((labels, fields)) = kind.rules.glance(&self.value) {
+        if let Some((labels, fields)) = kind.rules.selectable_attrs(&self.value) {
             let fields = fields.into_iter().map(|(l, v)| (l.into(), v)).collect();
             return Attrs { labels, fields };
         }
@@ -270,7 +270,7 @@ impl Entry {
     /// The same without `metadata.managedFields`, which often outweigh the rest.
     pub fn write_lean_json(&self, out: &mut Vec<u8>) {
         let (value, splice_at) = self.value.seen();
-        let rest = owners::owners_at(value, splice_at).map(|(_, rest)| rest);
+        let rest = managed_fields::owners_at(value, splice_at).map(|(_, rest)| rest);
         self.write(rest.unwrap_or(&value[splice_at..]), out);
     }
 
@@ -278,7 +278,8 @@ impl Entry {
     pub fn write_metadata(&self, out: &mut Vec<u8>) -> bool {
         let (value, splice_at) = self.value.seen();
         let from = splice_at.saturating_sub(1);
-        let Some(length) = owners::value_length(&value[from..]).filter(|_| splice_at > 0) else {
+        let Some(length) = managed_fields::value_length(&value[from..]).filter(|_| splice_at > 0)
+        else {
             return false;
         };
         out.push(b'{');
@@ -317,10 +318,10 @@ impl Entry {
         if self.is_as_stored() {
             let (value, splice_at) = self.value.seen();
             if splice_at > 0 {
-                return owners::split_at(value, splice_at);
+                return managed_fields::split_at(value, splice_at);
             }
         }
-        owners::split(self.stored())
+        managed_fields::split(self.stored())
     }
 
     /// True if what is served is what is stored, but for the version of the write.
@@ -341,32 +342,6 @@ impl Entry {
         self.write_json(&mut out);
         out.into()
     }
-}
-
-/// The offset just behind the `{` of the top-level `metadata`. The input is JSON
-/// that this server wrote: without white space, `metadata` an object.
-pub(super) fn metadata_start(json: &[u8]) -> Option<usize> {
-    const NEEDLE: &[u8] = b"\"metadata\":{";
-    let mut depth = 0usize;
-    let mut at = 0usize;
-    while at < json.len() {
-        match json[at] {
-            b'"' => {
-                if depth == 1 && json[at..].starts_with(NEEDLE) {
-                    return Some(at + NEEDLE.len());
-                }
-                at += 1;
-                while at < json.len() && json[at] != b'"' {
-                    at += if json[at] == b'\\' { 2 } else { 1 };
-                }
-            }
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        at += 1;
-    }
-    None
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Kind;
 use futures::FutureExt;
 use raft_store::{EventKind, KeyRange, RangeRequest, Store, WatchBatch, Watcher};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -11,9 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cache::{ResourceCache, Snapshot};
 use super::entry::Entry;
-use super::{ObjectKey, ROOT};
-use crate::error::{ApiError, Result};
-use crate::registry::kind::Kind;
+use super::{ObjectKey, ROOT, api_error};
 
 /// Objects read at a time while loading.
 const LOAD_PAGE: usize = 10_000;
@@ -188,13 +188,16 @@ impl Feed {
 
     /// Reads every cache anew at one revision, and returns a watch from there on.
     async fn load(&mut self) -> Result<Watcher> {
-        let revision = self.store.read_index().await?;
+        let revision = self.store.read_index().await.map_err(api_error)?;
         for cache in self.caches.values().flatten() {
             let objects = self.read(cache, revision).await?;
             cache.reset(objects, revision);
         }
         // All keys: a write to others moves the store's revision, which the caches have to reach, as well.
-        let watcher = self.store.watch(KeyRange::all(), revision + 1)?;
+        let watcher = self
+            .store
+            .watch(KeyRange::all(), revision + 1)
+            .map_err(api_error)?;
         self.reached.send_replace(revision);
         Ok(watcher)
     }
@@ -208,7 +211,7 @@ impl Feed {
                 limit: LOAD_PAGE,
                 ..RangeRequest::new(range.clone())
             };
-            let response = self.store.range(request).await?;
+            let response = self.store.range(request).await.map_err(api_error)?;
             let Some(last) = response.kvs.last() else {
                 return Ok(objects);
             };

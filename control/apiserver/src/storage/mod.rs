@@ -6,13 +6,13 @@
 //! caches share the store's own buffers.
 
 mod cache;
+mod convert;
 mod derived;
 mod entry;
 mod feed;
 mod images;
 mod keyvalue;
 mod once;
-mod owners;
 mod presence;
 
 use std::sync::Arc;
@@ -30,19 +30,18 @@ pub(crate) use cache::{frame, lean_frame};
 pub use derived::{Derive, Derived};
 pub use entry::Entry;
 pub use images::ImageCatalog;
-pub use keyvalue::{KeyValue, Ledger, Limits, total};
-pub use owners::{Parts, join, split};
+pub use keyvalue::{KeyValue, Limits};
 pub use presence::ServerChanges;
 
-use crate::error::{ApiError, Result};
-use crate::registry::kind::Kind;
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Kind;
 
 /// Every key of the API begins with this.
 pub(crate) const ROOT: &str = "/registry/";
 
 /// Written with every object that decisions about others are made by: who decided by what a server has at hand learns
 /// from it whether that was all there is.
-const GROUNDS: &str = "/euston/grounds";
+const PRECONDITION_KEY: &str = "/euston/grounds";
 
 /// How long a read waits for the caches to reach the store. They trail it by
 /// less than a millisecond; past this something is wrong and the client is told.
@@ -104,12 +103,12 @@ pub struct Claims {
     /// What else the write changes.
     pub beside: Vec<Beside>,
     /// What it was decided by.
-    pub grounds: Grounds,
+    pub precondition: AdmissionPrecondition,
 }
 
-/// What a write was decided by besides the object itself: namespaces, limits, classes, roles.
+/// The revision of the state that admission read for a write: namespaces, limits, classes and roles.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Grounds {
+pub struct AdmissionPrecondition {
     /// Up to which revision they were looked at, if the group was not asked whether there are newer ones. If there
     /// are, the write is refused.
     pub seen: Option<u64>,
@@ -118,10 +117,10 @@ pub struct Grounds {
 }
 
 impl Claims {
-    /// The same, decided by `grounds`.
+    /// The same, decided by `precondition`.
     #[must_use]
-    pub fn on(mut self, grounds: Grounds) -> Self {
-        self.grounds = grounds;
+    pub fn on(mut self, precondition: AdmissionPrecondition) -> Self {
+        self.precondition = precondition;
         self
     }
 
@@ -199,7 +198,7 @@ impl Storage {
     /// # Errors
     /// 504 if that takes longer than 10 s; 503 if the store has no leader.
     pub async fn fresh(&self) -> Result<u64> {
-        let revision = self.store.read_index().await?;
+        let revision = self.store.read_index().await.map_err(api_error)?;
         self.wait_for(revision, FRESH_TIMEOUT).await
     }
 
@@ -311,8 +310,12 @@ impl Storage {
             compare.push(unchanged(&beside.key, beside.revision));
             success.push(Op::put(beside.key.clone(), beside.value.clone()));
         }
-        if let Some(seen) = claims.grounds.seen {
-            compare.push(Compare::mod_revision(GROUNDS, CompareOp::Less, seen + 1));
+        if let Some(seen) = claims.precondition.seen {
+            compare.push(Compare::mod_revision(
+                PRECONDITION_KEY,
+                CompareOp::Less,
+                seen + 1,
+            ));
         }
         let mut txn = Txn {
             compare,
@@ -326,15 +329,15 @@ impl Storage {
                 Err(Moved)
             }
         };
-        if claims.grounds.changed {
-            txn.success.push(Op::put(GROUNDS, Bytes::new()));
+        if claims.precondition.changed {
+            txn.success.push(Op::put(PRECONDITION_KEY, Bytes::new()));
             match self.store.txn(txn.clone()).await {
                 // A full store still deletes. It takes nothing else, so that nothing can be decided wrongly.
                 Err(raft_store::Error::NoSpace) => drop(txn.success.pop()),
-                response => return Ok(outcome(response?)),
+                response => return Ok(outcome(response.map_err(api_error)?)),
             }
         }
-        Ok(outcome(self.store.txn(txn).await?))
+        Ok(outcome(self.store.txn(txn).await.map_err(api_error)?))
     }
 
     /// Removes everything that is stored of a kind, whatever it is.
@@ -349,7 +352,7 @@ impl Storage {
             }],
             ..Txn::default()
         };
-        self.store.txn(txn).await?;
+        self.store.txn(txn).await.map_err(api_error)?;
         Ok(())
     }
 
@@ -376,7 +379,7 @@ impl Storage {
             limit,
             ..RangeRequest::new(range)
         };
-        let response = self.store.range(request).await?;
+        let response = self.store.range(request).await.map_err(api_error)?;
         let entries = response
             .kvs
             .into_iter()
@@ -413,7 +416,7 @@ impl Storage {
     /// # Errors
     /// The store's.
     pub async fn compact(&self, revision: u64) -> Result<()> {
-        Ok(self.store.compact(revision).await?)
+        self.store.compact(revision).await.map_err(api_error)
     }
 }
 
@@ -437,7 +440,7 @@ fn unchanged(path: &str, revision: u64) -> Compare {
 }
 
 /// What a client is told of a store's error.
-pub(crate) fn api_error(error: raft_store::Error) -> ApiError {
+fn api_error(error: raft_store::Error) -> ApiError {
     use raft_store::Error;
     match error {
         Error::Compacted { .. } => ApiError::expired(
@@ -463,7 +466,6 @@ mod tests {
     use raft_store::Config;
 
     use super::*;
-    use crate::registry::table::builtin;
 
     /// With several servers, this keeps a write from being decided by what no longer holds.
     #[tokio::test]
@@ -472,11 +474,11 @@ mod tests {
         let store = Store::open(Config::new("s1", dir.path())).await.unwrap();
         let shutdown = CancellationToken::new();
         let storage = Storage::start(store, shutdown).await.unwrap();
-        let kinds = builtin();
+        let kinds = euston_kinds::core::kinds();
         let mut kinds = kinds.iter();
         let kind = kinds.find(|kind| kind.stored_as() == ("", "configmaps"));
         let write = async |name: &str, seen: Option<u64>, changed: bool| {
-            let claims = Claims::default().on(Grounds { seen, changed });
+            let claims = Claims::default().on(AdmissionPrecondition { seen, changed });
             let key = ObjectKey::new(Some("shop"), name);
             let value = Bytes::from_static(b"{}");
             let written = storage.create(kind.unwrap(), &key, value, &[], &claims);

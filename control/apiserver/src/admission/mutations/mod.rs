@@ -8,21 +8,21 @@ use std::sync::Arc;
 
 use euston_custom::cel::Facts;
 use euston_fields::{ApplyError, Config, Managed, Manager, Operation, Tree, apply};
+use euston_kinds::admissionregistration::compiled::{Change, Way};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Kind;
+use euston_model::object::BoxObject;
+use euston_types::patch::{json_patch, merge_patch};
 use serde_json::Value;
 
-use super::ask::{Ask, Scene, View};
-use super::asker::Asker;
+use super::attributes::{AdmissionAttributes, Scene, View};
 use super::bound::{Bound, Index};
+use super::cel_authorizer::CelAuthorizer;
 use super::matching::{are_met, failure, matches};
 use super::params::params;
 use super::replace::put;
 use crate::access::Access;
-use crate::error::{ApiError, Result};
-use crate::kinds::admissionregistration::compiled::{Change, Way};
-use crate::patch::{json_patch, merge_patch};
-use crate::registry::kind::Kind;
-use crate::registry::object::BoxObject;
-use crate::registry::table::Table;
+use crate::resources::table::Table;
 use crate::storage::{Derived, ResourceCache};
 use policy::Policy;
 
@@ -67,7 +67,12 @@ impl Mutations {
     ///
     /// # Errors
     /// 422 if one cannot be followed that must be.
-    pub async fn change(&self, ask: &Ask<'_>, object: &mut BoxObject, again: bool) -> Result<bool> {
+    pub async fn change(
+        &self,
+        ask: &AdmissionAttributes<'_>,
+        object: &mut BoxObject,
+        again: bool,
+    ) -> Result<bool> {
         if !ask.is_open() {
             return Ok(false);
         }
@@ -104,7 +109,7 @@ impl Mutations {
     /// Follows one, with each of its parameters.
     async fn follow(
         &self,
-        ask: &Ask<'_>,
+        ask: &AdmissionAttributes<'_>,
         object: &mut BoxObject,
         (policy, binding): &Bound<Policy>,
     ) -> std::result::Result<bool, String> {
@@ -155,7 +160,7 @@ impl Mutations {
     /// The object, and what a change makes of it. `None` if the policy does not apply.
     async fn patched(
         &self,
-        ask: &Ask<'_>,
+        ask: &AdmissionAttributes<'_>,
         object: &BoxObject,
         policy: &Policy,
         params: &Value,
@@ -166,7 +171,7 @@ impl Mutations {
         let view = scene.seen_by(policy.spec.match_constraints.as_ref()).await;
         let View { known, version } = view.map_err(|error| error.message)?;
         let all = known.iter().map(|(name, value)| (*name, value));
-        let asker = Asker::new(&self.access, &ask, (scene.namespace, scene.name));
+        let asker = CelAuthorizer::new(&self.access, &ask, (scene.namespace, scene.name));
         let mut facts = Facts::new(all.chain([("params", params)])).asking(asker);
         if asked && !are_met(&mut facts, &policy.changes.conditions)? {
             return Ok(None);

@@ -1,12 +1,12 @@
 //! A policy that changes objects, ready to be asked.
 
 use euston_api::field::{ErrorList, Path};
+use euston_kinds::admissionregistration::compiled::{Changes, compile_changes};
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingAdmissionPolicySpec,
 };
 
 use crate::admission::bound::Ready;
-use crate::kinds::admissionregistration::compiled::{Changes, compile_changes};
 
 /// What a policy says, with expressions that are read.
 pub struct Policy {

@@ -8,18 +8,18 @@ mod policy;
 use std::sync::Arc;
 
 use euston_custom::cel::Facts;
+use euston_model::error::{ApiError, Result};
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::StatusCause;
 use serde_json::Value;
 
-use super::ask::{Ask, Facts as Known, Scene};
-use super::asker::Asker;
+use super::attributes::{AdmissionAttributes, Facts as Known, Scene};
 use super::bound::Index;
+use super::cel_authorizer::CelAuthorizer;
 use super::matching::{Subject, are_met, failure, matches};
 use super::params::params;
 use crate::access::Access;
-use crate::error::{ApiError, Result};
-use crate::registry::table::Table;
+use crate::resources::table::Table;
 use crate::storage::{Derived, ResourceCache};
 use policy::Policy;
 
@@ -71,7 +71,7 @@ impl Policies {
     ///
     /// # Errors
     /// 422, or what the policy says, in Kubernetes' words.
-    pub async fn judge(&self, ask: &Ask<'_>) -> Result<Vec<String>> {
+    pub async fn validate_dynamic(&self, ask: &AdmissionAttributes<'_>) -> Result<Vec<String>> {
         if !ask.is_open() {
             return Ok(Vec::new());
         }
@@ -92,7 +92,7 @@ impl Policies {
             }
             let view = scene.seen_by(constraints).await?;
             let of = (scene.namespace, scene.name);
-            let asker = asker.get_or_insert_with(|| Asker::new(&self.access, ask, of));
+            let asker = asker.get_or_insert_with(|| CelAuthorizer::new(&self.access, ask, of));
             let known = (&*view.known, &*asker);
             for denial in self.denials(&policy, &binding, scene.namespace, known) {
                 follow(ask, &subject, (&policy, &binding), &denial, &mut warnings)?;
@@ -107,7 +107,7 @@ impl Policies {
         policy: &Policy,
         binding: &ValidatingAdmissionPolicyBinding,
         namespace: Option<&str>,
-        (known, asker): (&Known, &Arc<Asker>),
+        (known, asker): (&Known, &Arc<CelAuthorizer>),
     ) -> Vec<Denial> {
         let kind = policy.spec.param_kind.as_ref();
         let wanted = binding.spec.param_ref.as_ref();
@@ -131,7 +131,7 @@ impl Policies {
 fn denials_with(
     policy: &Policy,
     params: &Value,
-    (known, asker): (&Known, &Arc<Asker>),
+    (known, asker): (&Known, &Arc<CelAuthorizer>),
 ) -> Vec<Denial> {
     let compiled = &policy.compiled;
     let all = known.iter().map(|(name, value)| (*name, value));
@@ -170,7 +170,7 @@ fn denials_with(
 
 /// What follows of a denial: a refusal, a warning, or nothing that a client sees.
 fn follow(
-    ask: &Ask<'_>,
+    ask: &AdmissionAttributes<'_>,
     subject: &Subject<'_>,
     (policy, binding): (&Policy, &ValidatingAdmissionPolicyBinding),
     denial: &Denial,

@@ -1,12 +1,12 @@
 //! A policy that judges objects, ready to be asked.
 
 use euston_api::field::{ErrorList, Path};
+use euston_kinds::admissionregistration::compiled::{Compiled, compile};
 use k8s_openapi::api::admissionregistration::v1::{
     ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, ValidatingAdmissionPolicySpec,
 };
 
 use crate::admission::bound::Ready;
-use crate::kinds::admissionregistration::compiled::{Compiled, compile};
 
 /// What a policy says, with expressions that are read.
 pub struct Policy {

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use euston_api::keyvalue::{QUOTA_BYTES, QUOTA_KEYS};
 use euston_api::quantity::{Format, Quantity, parse_value};
+use euston_model::buckets::{NamespaceUsage, total};
 use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 
-use crate::storage::{Ledger, Limits, total};
+use crate::storage::Limits;
 
 /// Where no quota says anything: the store keeps it all in the memory of every server.
 const UNLESS_TOLD: Limits = Limits {
@@ -38,7 +39,7 @@ pub(super) fn bounded(quota: &ResourceQuota) -> bool {
 }
 
 /// Puts what buckets hold into a quota's status, as far as that has a place for it.
-pub(super) fn report(used: &mut BTreeMap<String, ApiQuantity>, ledger: &Ledger) {
+pub(super) fn report(used: &mut BTreeMap<String, ApiQuantity>, ledger: &NamespaceUsage) {
     let all = total(ledger);
     for (name, amount, format) in [
         (QUOTA_KEYS, all.keys, Format::DecimalSi),

@@ -5,17 +5,16 @@ use std::collections::BTreeMap;
 
 use euston_api::quantity::{Format, Quantity};
 use euston_api::selector::LabelSelector;
+use euston_kinds::common::pod_totals::{Amounts, Side, of_container, of_pod, parsed};
+use euston_kinds::core::{pod, volumes};
+use euston_model::error::qualified;
+use euston_model::kind::Names;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::core::v1::{
     Affinity, Container, PersistentVolumeClaim, Pod, PodAffinityTerm, PodSpec, ResourceQuotaSpec,
     ScopedResourceSelectorRequirement, Service, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
-
-use crate::error::qualified;
-use crate::kinds::pod_totals::{Amounts, Side, of_container, of_pod, parsed};
-use crate::kinds::{pod, storage};
-use crate::registry::kind::Names;
-use crate::registry::object::AnyObject;
 
 /// Kinds of the core group that may be counted by their bare plural, as before `count/` existed.
 const BARE_COUNTS: [&str; 7] = [
@@ -40,7 +39,7 @@ const OF_A_CLASS: &str = ".storageclass.storage.k8s.io/";
 
 /// An object as quotas see it.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Measured {
+pub(super) struct Nodes {
     /// What it takes.
     pub(super) usage: Amounts,
     /// Its scopes by name, with the class that the scope is about where there is one. `None` for
@@ -81,10 +80,10 @@ pub(super) fn plain(names: &Names) -> Amounts {
 }
 
 /// What this object takes, and where it belongs.
-pub(super) fn measure(names: &Names, object: &dyn AnyObject) -> Measured {
-    let mut measured = Measured {
+pub(super) fn measure(names: &Names, object: &dyn AnyObject) -> Nodes {
+    let mut measured = Nodes {
         usage: plain(names),
-        ..Measured::default()
+        ..Nodes::default()
     };
     let any = object.as_any();
     if let Some(pod) = any.downcast_ref::<Pod>() {
@@ -97,7 +96,7 @@ pub(super) fn measure(names: &Names, object: &dyn AnyObject) -> Measured {
     measured
 }
 
-fn measure_pod(object: &Pod, measured: &mut Measured) {
+fn measure_pod(object: &Pod, measured: &mut Nodes) {
     let default = PodSpec::default();
     let spec = object.spec.as_ref().unwrap_or(&default);
     measured.scopes = Some(scopes_of_pod(spec));
@@ -229,8 +228,8 @@ fn measure_service(service: &Service, usage: &mut Amounts) {
     }
 }
 
-fn measure_claim(claim: &PersistentVolumeClaim, measured: &mut Measured) {
-    let class = storage::class_of(claim);
+fn measure_claim(claim: &PersistentVolumeClaim, measured: &mut Nodes) {
+    let class = volumes::class_of(claim);
     let usage = &mut measured.usage;
     if let Some(class) = class {
         usage.insert(format!("{class}{OF_A_CLASS}persistentvolumeclaims"), one());
@@ -253,7 +252,7 @@ fn measure_claim(claim: &PersistentVolumeClaim, measured: &mut Measured) {
     );
 }
 
-impl Measured {
+impl Nodes {
     /// True if a quota with this spec is about the object.
     pub(super) fn is_within(&self, spec: &ResourceQuotaSpec) -> bool {
         let plain = spec
@@ -313,18 +312,19 @@ impl Measured {
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::testing::row;
-    use super::*;
-    use crate::registry::strategy::Object;
+    use euston_model::strategy::Object;
     use serde_json::{Value, json};
 
-    fn measured<T: Object>(plural: &str, value: &Value) -> Measured {
+    use super::super::super::testing::row;
+    use super::*;
+
+    fn measured<T: Object>(plural: &str, value: &Value) -> Nodes {
         let row = row("", plural);
         let object: T = serde_json::from_value(value.clone()).unwrap();
         measure(&row.resource().kind.names, &object)
     }
 
-    fn shown(measured: &Measured) -> String {
+    fn shown(measured: &Nodes) -> String {
         let usage = measured.usage.iter();
         usage
             .map(|(n, q)| format!("{n}={q}"))

@@ -18,19 +18,19 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use euston_kinds::common::pod_totals::{Amounts, add};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::{Names, Part};
+use euston_model::managed_fields::join;
+use euston_model::object::AnyObject;
 use k8s_openapi::api::core::v1::{ResourceQuota, ResourceQuotaStatus};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::plugin::{Lookup, Request};
-use crate::error::{ApiError, Result};
-use crate::kinds::pod_totals::{Amounts, add};
-use crate::registry::Part;
-use crate::registry::kind::Names;
-use crate::registry::object::AnyObject;
-use crate::registry::table::Table;
-use crate::storage::{Beside, Entry, Limits, ResourceCache, Storage, join, prefix};
-use measure::{Measured, count_name, is_plain, measure, plain};
+use crate::resources::table::Table;
+use crate::storage::{Beside, Entry, Limits, ResourceCache, Storage, prefix};
+use measure::{Nodes, count_name, is_plain, measure, plain};
 use plan::{Step, charge, masked};
 
 /// Writes under quotas wait for others of the same namespace in one of so many places. Two busy
@@ -155,7 +155,7 @@ impl Quotas {
     /// revision that it is stored at, 0 if it is new.
     ///
     /// A write that knew nothing of a new quota yet may be missing from its first status;
-    /// upkeep counts again.
+    /// maintenance counts again.
     ///
     /// # Errors
     /// 504 if the caches are behind for long.
@@ -197,7 +197,7 @@ impl Quotas {
                 let bounds = |name: &String| hard.contains_key(name);
                 let taken = if is_plain(names) {
                     let one = plain(names);
-                    if one.keys().any(bounds) && Measured::default().is_within(spec) {
+                    if one.keys().any(bounds) && Nodes::default().is_within(spec) {
                         let itself = is_new && Arc::ptr_eq(cache, self.quotas.cache());
                         let count = cache.within(namespace).len() + usize::from(itself);
                         std::iter::repeat_n(one, count).collect()

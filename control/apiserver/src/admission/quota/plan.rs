@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use euston_api::quantity::Quantity;
+use euston_kinds::common::pod_totals::{Amounts, parsed};
 use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 
-use super::measure::Measured;
-use crate::kinds::pod_totals::{Amounts, parsed};
+use super::measure::Nodes;
 
 /// A step from one object to another: `None` before its creation, and after its end.
 pub(super) struct Step {
-    pub(super) old: Option<Measured>,
-    pub(super) new: Option<Measured>,
+    pub(super) old: Option<Nodes>,
+    pub(super) new: Option<Nodes>,
     /// False if this write may not be refused: it reports what is the case already.
     pub(super) may_be_refused: bool,
 }
@@ -21,7 +21,7 @@ pub(super) struct Step {
 fn difference(step: &Step, quota: &ResourceQuota) -> Amounts {
     let default = Default::default();
     let spec = quota.spec.as_ref().unwrap_or(&default);
-    let counted = |measured: &Option<Measured>| match measured {
+    let counted = |measured: &Option<Nodes>| match measured {
         Some(measured) if measured.is_within(spec) => measured.usage.clone(),
         _ => Amounts::new(),
     };
@@ -138,7 +138,7 @@ mod tests {
     use k8s_openapi::api::core::v1::Pod;
     use serde_json::{Value, json};
 
-    fn pod(value: &Value) -> Measured {
+    fn pod(value: &Value) -> Nodes {
         let row = row("", "pods");
         let pod: Pod = serde_json::from_value(value.clone()).unwrap();
         measure(&row.resource().kind.names, &pod)

@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 
 use held::{Held, held_by};
 use networks::Networks;
-pub use object::mend;
+pub use object::{AddressDrift, address_drift};
 use pools::Pools;
 
 use crate::storage::{Claims, ResourceCache, prefix};

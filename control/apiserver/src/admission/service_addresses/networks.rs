@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::ops::Range;
 
 use euston_api::names::parse_cidr;
+use euston_kinds::networking::SERVICE_NETWORK_NAME;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
 
-use crate::kinds::networking::SERVICE_NETWORK_NAME;
 use crate::storage::ResourceCache;
 
 /// The addresses of one network that may be given out. The first and the last stand for the network itself.

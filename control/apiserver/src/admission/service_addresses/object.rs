@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::Service;
@@ -10,17 +9,10 @@ use k8s_openapi::api::networking::v1::{IPAddress, IPAddressSpec, ParentReference
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::held_by;
-use crate::error::Result;
-use crate::registry::Registry;
-use crate::registry::options::{Deletion, WriteOptions};
-use crate::storage::{Entry, ObjectKey, Snapshot};
 
 const FAMILY: (&str, &str) = ("ipaddress.kubernetes.io/ip-family", "IPv4");
 /// Who made it: the allocator, and nobody by hand.
 const MANAGED_BY: (&str, &str) = ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io");
-
-/// Who owns what is made here later.
-const MANAGER: &str = "euston";
 
 /// The address of a Service with this metadata.
 fn address(ip: Ipv4Addr, service: &ObjectMeta) -> IPAddress {
@@ -52,20 +44,20 @@ pub(super) fn stored(ip: Ipv4Addr, service: &ObjectMeta) -> Bytes {
     serde_json::to_vec(&object).unwrap_or_default().into()
 }
 
-/// What is not as it should be.
+/// The differences between Services and IPAddresses.
 #[derive(Debug, Default, PartialEq)]
-struct Wrong {
+pub struct AddressDrift {
     /// Addresses of Services without an object.
-    missing: Vec<IPAddress>,
+    pub missing: Vec<IPAddress>,
     /// Names and UIDs of objects that the allocator made, and whose Service has gone or has another address.
-    left: Vec<(String, Option<String>)>,
+    pub orphaned: Vec<(String, Option<String>)>,
 }
 
 /// Compares Services with the objects of addresses, which must have been read before.
-fn wrong<'a>(
+pub fn address_drift<'a>(
     services: impl Iterator<Item = &'a Service>,
     addresses: impl Iterator<Item = &'a IPAddress>,
-) -> Wrong {
+) -> AddressDrift {
     let mut held = BTreeMap::new();
     for service in services {
         for ip in held_by(service).ips {
@@ -73,7 +65,7 @@ fn wrong<'a>(
         }
     }
     let mut there = BTreeSet::new();
-    let mut wrong = Wrong::default();
+    let mut drift = AddressDrift::default();
     for address in addresses {
         let meta = &address.metadata;
         let name = meta.name.clone().unwrap_or_default();
@@ -84,68 +76,16 @@ fn wrong<'a>(
             service.namespace == parent.namespace && service.name.as_ref() == Some(&parent.name)
         });
         if ours == Some(MANAGED_BY.1) && !fits {
-            wrong.left.push((name, meta.uid.clone()));
+            drift.orphaned.push((name, meta.uid.clone()));
         } else {
             there.insert(name);
         }
     }
     let missing = held.iter().filter(|(name, _)| !there.contains(*name));
-    wrong.missing = missing
+    drift.missing = missing
         .filter_map(|(name, service)| Some(address(name.parse().ok()?, service)))
         .collect();
-    wrong
-}
-
-/// Makes the objects that somebody deleted by hand, or that an older server did not make, and deletes
-/// those that stand for nothing.
-///
-/// # Errors
-/// The store's.
-pub async fn mend(registry: &Registry) -> Result<()> {
-    let (Some(services), Some(addresses)) = (
-        registry.resource("", "v1", "services"),
-        registry.resource("networking.k8s.io", "v1", "ipaddresses"),
-    ) else {
-        return Ok(());
-    };
-    // In this order, so that the Service of every address is seen.
-    let objects: Vec<IPAddress> = decoded(&addresses.cache.snapshot());
-    registry.storage().fresh().await?;
-    let owners: Vec<Service> = decoded(&services.cache.snapshot());
-    let Wrong { missing, left } = wrong(owners.iter(), objects.iter());
-    for (name, uid) in left {
-        let deletion = Deletion {
-            uid,
-            ..Deletion::default()
-        };
-        let key = ObjectKey::new(None, &name);
-        let deleted = registry.delete(addresses.resource(), &key, &deletion).await;
-        ignoring(&[404, 409], deleted.map(|_| ()))?;
-    }
-    for address in missing {
-        let options = WriteOptions {
-            manager: Some(MANAGER.to_owned()),
-            ..WriteOptions::default()
-        };
-        let created = registry
-            .create(addresses.resource(), None, Box::new(address), &options)
-            .await;
-        ignoring(&[409], created.map(|_| ()))?;
-    }
-    Ok(())
-}
-
-/// Somebody was faster: then it is as it should be, or is looked at again.
-fn ignoring(codes: &[u16], outcome: Result<()>) -> Result<()> {
-    match outcome {
-        Err(error) if !codes.contains(&error.code) => Err(error),
-        _ => Ok(()),
-    }
-}
-
-fn decoded<T: serde::de::DeserializeOwned>(objects: &Snapshot) -> Vec<T> {
-    let read = |entry: &Arc<Entry>| serde_json::from_slice(&entry.value).ok();
-    objects.values().filter_map(read).collect()
+    drift
 }
 
 #[cfg(test)]
@@ -182,11 +122,11 @@ mod tests {
             service("db", "10.96.1.1"),
             service("headless", "None"),
         ];
-        let check = |addresses: &[IPAddress], missing: &[IPAddress], left: &[&str]| {
-            let got = wrong(services.iter(), addresses.iter());
+        let check = |addresses: &[IPAddress], missing: &[IPAddress], orphaned: &[&str]| {
+            let got = address_drift(services.iter(), addresses.iter());
             assert_eq!(got.missing, missing);
-            let names: Vec<&str> = got.left.iter().map(|(name, _)| name.as_str()).collect();
-            assert_eq!(names, left);
+            let names: Vec<&str> = got.orphaned.iter().map(|(name, _)| name.as_str()).collect();
+            assert_eq!(names, orphaned);
         };
         let (web, db) = (of("web", "10.96.1.0"), of("db", "10.96.1.1"));
         check(&[web.clone(), db.clone()], &[], &[]);

@@ -38,7 +38,7 @@ struct Shop {
 impl Shop {
     fn new() -> Self {
         let cache = |plural: &str| {
-            let mut kinds = crate::registry::table::builtin().into_iter();
+            let mut kinds = crate::resources::builtin().into_iter();
             let kind = kinds.find(|kind| kind.names.plural == plural).unwrap();
             Arc::new(ResourceCache::new(Arc::new(kind)))
         };

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use euston_api::field::{ErrorList, Path};
 use euston_custom::cel::Expression;
+use euston_kinds::admissionregistration::compiled::compile_conditions;
+use euston_kinds::admissionregistration::webhook::{REVIEWS, TIMEOUT_SECONDS, Webhook};
 use k8s_openapi::api::admissionregistration::v1::{
     MatchResources, MutatingWebhookConfiguration, NamedRuleWithOperations, RuleWithOperations,
     ValidatingWebhookConfiguration,
 };
 
 use crate::admission::plugin::read;
-use crate::kinds::admissionregistration::compiled::compile_conditions;
-use crate::kinds::admissionregistration::webhook::{REVIEWS, TIMEOUT_SECONDS, Webhook};
-use crate::reach::callee::Callee;
+use crate::outbound::webhook::WebhookClient;
 use crate::storage::{Derive, Entry, ObjectKey};
 
 /// A webhook.
@@ -27,7 +27,7 @@ pub struct Hook {
     /// What cannot be asked is held against the request.
     pub fails: bool,
     pub timeout: Duration,
-    pub callee: Callee,
+    pub callee: WebhookClient,
     /// The version of AdmissionReview that it is sent.
     pub version: &'static str,
     /// Whether it may change objects.
@@ -39,7 +39,7 @@ pub struct Hook {
 impl Hook {
     fn new(hook: &Webhook<'_>, changes: bool) -> Self {
         let config = hook.config;
-        let callee = Callee::new(
+        let callee = WebhookClient::new(
             config.url.as_deref(),
             config.service.clone(),
             config.ca_bundle.as_ref(),

@@ -7,18 +7,18 @@ mod review;
 use std::sync::Arc;
 
 use euston_custom::cel;
+use euston_model::error::{ApiError, Result};
+use euston_model::object::BoxObject;
+use euston_types::patch::json_patch;
 use serde_json::Value;
 
-use super::ask::{Ask, Scene, View, shown};
-use super::asker::Asker;
+use super::attributes::{AdmissionAttributes, Scene, View, shown};
+use super::cel_authorizer::CelAuthorizer;
 use super::matching::{are_met, matches};
 use super::replace::put;
 use crate::access::Access;
-use crate::error::{ApiError, Result};
-use crate::patch::json_patch;
-use crate::reach::callee::Caller;
-use crate::registry::object::BoxObject;
-use crate::registry::table::Table;
+use crate::outbound::webhook::Caller;
+use crate::resources::table::Table;
 use crate::storage::{Derived, ResourceCache};
 use index::{Hook, Index};
 use review::{Answer, Review};
@@ -68,7 +68,7 @@ impl Webhooks {
     }
 
     /// False if none can be about a request, as in most clusters: then nothing else needs to be asked.
-    pub fn may_care(&self, ask: &Ask<'_>) -> bool {
+    pub fn may_care(&self, ask: &AdmissionAttributes<'_>) -> bool {
         ask.is_open() && !self.index.now().is_empty()
     }
 
@@ -76,7 +76,7 @@ impl Webhooks {
     ///
     /// # Errors
     /// The first refusal; 500 if one cannot be asked that must be.
-    pub async fn judge(&self, ask: &Ask<'_>) -> Result<Vec<String>> {
+    pub async fn validate_dynamic(&self, ask: &AdmissionAttributes<'_>) -> Result<Vec<String>> {
         let mut hooks = self.index.now().validating();
         // Where there is nothing to change, all that the others can do is to refuse.
         if ask.new.is_none() {
@@ -106,8 +106,12 @@ impl Webhooks {
     /// Shows an object that is to be written to all that may change it, one after the other.
     ///
     /// # Errors
-    /// As [`judge`](Self::judge); 500 for changes that cannot be made.
-    pub async fn change(&self, ask: &Ask<'_>, object: &mut BoxObject) -> Result<Round> {
+    /// As [`validate_dynamic`](Self::validate_dynamic); 500 for changes that cannot be made.
+    pub async fn change(
+        &self,
+        ask: &AdmissionAttributes<'_>,
+        object: &mut BoxObject,
+    ) -> Result<Round> {
         let mut round = Round::default();
         let hooks = self.index.now().mutating();
         for hook in hooks {
@@ -122,7 +126,7 @@ impl Webhooks {
     /// As [`change`](Self::change).
     pub async fn change_again(
         &self,
-        ask: &Ask<'_>,
+        ask: &AdmissionAttributes<'_>,
         object: &mut BoxObject,
         round: &mut Round,
     ) -> Result<()> {
@@ -138,7 +142,7 @@ impl Webhooks {
     async fn questions(
         &self,
         hooks: Vec<Arc<Hook>>,
-        ask: &Ask<'_>,
+        ask: &AdmissionAttributes<'_>,
     ) -> Result<Vec<(Arc<Hook>, Review)>> {
         let scene = Scene::new(ask, &self.namespaces, &self.table);
         let mut questions = Vec::new();
@@ -163,7 +167,7 @@ impl Webhooks {
     async fn show(
         &self,
         hook: &Arc<Hook>,
-        ask: &Ask<'_>,
+        ask: &AdmissionAttributes<'_>,
         object: &mut BoxObject,
         round: &mut Round,
     ) -> Result<()> {
@@ -196,7 +200,7 @@ impl Webhooks {
 /// What a webhook is to know of a request; `None` if it is not about it.
 async fn concerns<'s>(
     hook: &Hook,
-    ask: &Ask<'_>,
+    ask: &AdmissionAttributes<'_>,
     scene: &'s Scene<'_>,
     access: &Arc<Access>,
 ) -> Result<Option<View<'s>>> {
@@ -207,7 +211,7 @@ async fn concerns<'s>(
     if hook.conditions.is_empty() {
         return Ok(Some(view));
     }
-    let asker = Asker::new(access, ask, (scene.namespace, scene.name));
+    let asker = CelAuthorizer::new(access, ask, (scene.namespace, scene.name));
     let named = view.known.iter().map(|(name, value)| (*name, value));
     let mut facts = cel::Facts::new(named).asking(asker);
     match are_met(&mut facts, &hook.conditions) {

@@ -3,13 +3,13 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use euston_model::error::{ApiError, Result};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::admission::ask::Facts;
-use crate::error::{ApiError, Result};
+use crate::admission::attributes::Facts;
 
 const GROUP: &str = "admission.k8s.io";
 const KIND: &str = "AdmissionReview";

@@ -8,18 +8,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use euston_custom::{Pruned, Schema};
+use euston_kinds::apiextensions::service_reference;
+use euston_model::convert::Convert;
+use euston_model::error::{ApiError, Result};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use k8s_openapi::api::admissionregistration::v1::ServiceReference;
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    self as apiextensions, WebhookConversion,
-};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::WebhookConversion;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use crate::error::{ApiError, Result};
-use crate::reach::callee::{Callee, Caller};
-use crate::registry::convert::Convert;
+use crate::outbound::webhook::{Caller, WebhookClient};
 use review::{settle, version_of};
 
 /// How long a webhook may take for a conversion; Kubernetes gives it as long.
@@ -27,20 +25,10 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Object = Map<String, Value>;
 
-/// A Service as definitions name it, as other webhooks' configurations do.
-pub fn service_reference(service: &apiextensions::ServiceReference) -> ServiceReference {
-    ServiceReference {
-        name: service.name.clone(),
-        namespace: service.namespace.clone(),
-        path: service.path.clone(),
-        port: service.port,
-    }
-}
-
 /// The webhook, for one served version.
 pub struct Webhook {
     caller: Arc<Caller>,
-    callee: Callee,
+    callee: WebhookClient,
     /// The version of ConversionReview that it is sent; `None` if it reads none that is spoken here.
     review: Option<&'static str>,
     /// The API version that is served, and that which is stored.
@@ -64,7 +52,7 @@ impl Webhook {
         let mut versions = conversion.conversion_review_versions.iter();
         Webhook {
             caller,
-            callee: Callee::new(config.url.as_deref(), service, config.ca_bundle.as_ref()),
+            callee: WebhookClient::new(config.url.as_deref(), service, config.ca_bundle.as_ref()),
             review: versions
                 .find_map(|version| review::VERSIONS.into_iter().find(|v| v == version)),
             served,

@@ -7,17 +7,18 @@ mod summary;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use euston_kinds::metrics::{NodeMetrics, PodMetrics};
+use euston_model::error::{ApiError, Result};
 use euston_tls::HttpsClient;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde::Serialize;
 
-use super::list::Page;
 use super::request::Query;
-use super::selection::Selection;
-use crate::error::{ApiError, Result};
-use crate::kinds::metrics::{NodeMetrics, PodMetrics};
-use crate::registry::table::Row;
-use crate::registry::{Registry, Resource};
+use super::verbs::list::Page;
+use super::verbs::selection::Selection;
+use crate::registry::Registry;
+use crate::resources::Resource;
+use crate::resources::table::ServedResource;
 use crate::storage::{Entry, ObjectKey};
 use summary::Summary;
 
@@ -68,7 +69,7 @@ impl Source<'_> {
         let things = self.things(resource)?;
         let found = self.registry.get(things.resource(), key).await;
         let found = found.map_err(|error| match error.code {
-            404 => resource.not_found(crate::registry::name_of(key)),
+            404 => resource.not_found(crate::resources::name_of(key)),
             _ => error,
         })?;
         let mut measured = self.measure(resource, &things, &[&found]).await?;
@@ -78,7 +79,7 @@ impl Source<'_> {
     }
 
     /// The kind that is measured: it has the same name, in the core group.
-    fn things(&self, resource: Resource<'_>) -> Result<Row> {
+    fn things(&self, resource: Resource<'_>) -> Result<ServedResource> {
         let plural = &resource.kind.names.plural;
         let row = self.registry.resource("", "v1", plural);
         row.ok_or_else(|| ApiError::internal(format!("the kind {plural} is not registered")))
@@ -87,7 +88,7 @@ impl Source<'_> {
     async fn measure(
         &self,
         resource: Resource<'_>,
-        things: &Row,
+        things: &ServedResource,
         found: &[&Arc<Entry>],
     ) -> Result<Vec<Arc<Entry>>> {
         let pods = things.kind.names.namespaced;
@@ -120,7 +121,7 @@ impl Source<'_> {
 }
 
 /// The metadata of an object that stands for another one now.
-fn metadata(things: &Row, entry: &Entry) -> ObjectMeta {
+fn metadata(things: &ServedResource, entry: &Entry) -> ObjectMeta {
     let labels = entry.attrs(&things.kind).labels.clone();
     let namespace = Some(entry.namespace()).filter(|n| !n.is_empty());
     ObjectMeta {
@@ -132,7 +133,7 @@ fn metadata(things: &Row, entry: &Entry) -> ObjectMeta {
     }
 }
 
-fn of_node(things: &Row, entry: &Entry, summary: &Summary) -> Result<Vec<u8>> {
+fn of_node(things: &ServedResource, entry: &Entry, summary: &Summary) -> Result<Vec<u8>> {
     let node = &summary.node;
     json(&NodeMetrics::new(
         metadata(things, entry),
@@ -142,7 +143,7 @@ fn of_node(things: &Row, entry: &Entry, summary: &Summary) -> Result<Vec<u8>> {
     ))
 }
 
-fn pod(things: &Row, entry: &Entry, summary: &Summary) -> Result<Option<Vec<u8>>> {
+fn pod(things: &ServedResource, entry: &Entry, summary: &Summary) -> Result<Option<Vec<u8>>> {
     let key = (entry.namespace().to_owned(), entry.name().to_owned());
     let Some(pod) = summary.pods.get(&key) else {
         return Ok(None);

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use euston_model::error::{ApiError, Result};
 use euston_tls::HttpsClient;
 use futures::{StreamExt, stream};
 use http::{Request, StatusCode};
@@ -11,10 +12,9 @@ use http_body_util::{BodyExt, Limited};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::super::agent::no_body;
 use super::summary::Summary;
-use crate::error::{ApiError, Result};
-use crate::reach::agent::Agent;
+use crate::endpoints::subresources::agent::no_body;
+use crate::outbound::agent::Agent;
 use crate::registry::Registry;
 
 /// How long an answer is good for. Nodes average over ten seconds, so that nothing is missed; and `kubectl top` run

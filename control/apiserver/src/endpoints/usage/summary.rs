@@ -3,18 +3,17 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use euston_api::quantity::{Format, Quantity};
+use euston_kinds::metrics::{ContainerMetrics, Usage};
+use euston_model::error::{ApiError, Result};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use serde::Deserialize;
 
-use crate::error::{ApiError, Result};
-use crate::kinds::metrics::{ContainerMetrics, Usage};
-use euston_api::quantity::{Format, Quantity};
-
 /// A node's answer.
 pub struct Summary {
     /// The machine.
-    pub node: Measured,
+    pub node: Nodes,
     /// The containers of each pod that runs, by namespace and name.
     pub pods: HashMap<(String, String), Pod>,
 }
@@ -22,13 +21,13 @@ pub struct Summary {
 /// The containers of one pod.
 pub struct Pod {
     /// When, and over how long.
-    pub measured: Measured,
+    pub measured: Nodes,
     /// Each by itself.
     pub containers: Vec<ContainerMetrics>,
 }
 
 /// What was used, and when that was measured.
-pub struct Measured {
+pub struct Nodes {
     /// The end of the time that it was measured over.
     pub at: Timestamp,
     /// The length of that time, as Go writes durations.
@@ -105,9 +104,9 @@ impl Stats {
         ])
     }
 
-    fn measured(self) -> Measured {
+    fn measured(self) -> Nodes {
         let window = Duration::from_nanos(self.cpu.window_nano_seconds);
-        Measured {
+        Nodes {
             at: self.cpu.time,
             window: format!("{:.3}s", window.as_secs_f64()),
             usage: self.usage(),

@@ -7,11 +7,11 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use euston_model::kind::Kind;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::{Change, ResourceCache, WatchCursor, WatchGap};
-use crate::registry::kind::Kind;
 use crate::storage::ObjectKey;
 use crate::storage::entry::Entry;
 
@@ -20,7 +20,7 @@ use crate::storage::entry::Entry;
 pub enum Topic {
     /// There is one, at that key.
     Key(ObjectKey),
-    /// They have this value of the field that [`sorts`](crate::registry::strategy::Strategy::sorted_by) their kind.
+    /// They have this value of the field that [`sorts`](euston_model::strategy::Strategy::sorted_by) their kind.
     Value(String),
 }
 
@@ -272,7 +272,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::registry::table::builtin;
 
     /// Pods that are written one after the other.
     struct Pods {
@@ -282,7 +281,7 @@ mod tests {
 
     impl Pods {
         fn new() -> Self {
-            let mut kinds = builtin().into_iter();
+            let mut kinds = euston_kinds::core::kinds().into_iter();
             let kind = kinds.find(|kind| kind.stored_as() == ("", "pods")).unwrap();
             Pods {
                 cache: Arc::new(ResourceCache::new(Arc::new(kind))),

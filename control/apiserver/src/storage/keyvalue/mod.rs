@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 use euston_api::keyvalue::{
     Answer, CALL_BYTES_MAX, DATA, Delete, Found, Get, List, PAGE_KEYS_MAX, Verb,
 };
+use euston_model::buckets::NamespaceUsage;
+use euston_model::error::{ApiError, Result};
 use parking_lot::Mutex;
 use raft_store::{
     Compare, CompareOp, Consistency, KeyRange, KeyValue as Stored, Op, OpResponse, RangeRequest,
@@ -27,11 +29,10 @@ use raft_store::{
 };
 use tokio::sync::oneshot;
 
-use super::{from, removal, unchanged};
-use crate::error::{ApiError, Result};
+use super::{api_error, from, removal, unchanged};
 use plan::{Outcome, Place, Plan, Refusal, Write};
 
-pub use plan::{Ledger, Limits, total};
+pub use plan::Limits;
 
 /// What buckets hold: namespace, bucket and key follow.
 const VALUES: &str = "/euston/keyvalue/data/";
@@ -130,7 +131,7 @@ impl KeyValue {
     }
 
     async fn get(&self, namespace: &str, bucket: &str, get: Get) -> Result<Answer> {
-        let revision = self.store.read_index().await?;
+        let revision = self.store.read_index().await.map_err(api_error)?;
         let mut answer = Answer::default();
         let mut bytes = 0;
         for key in &get.keys {
@@ -140,7 +141,13 @@ impl KeyValue {
                 consistency: Consistency::Local,
                 ..RangeRequest::new(KeyRange::key(path(namespace, bucket, key)))
             };
-            let found = self.store.range(request).await?.kvs.pop();
+            let found = self
+                .store
+                .range(request)
+                .await
+                .map_err(api_error)?
+                .kvs
+                .pop();
             let found = found.map(shown).unwrap_or_default();
             bytes += found.value.len();
             if bytes > CALL_BYTES_MAX {
@@ -152,7 +159,7 @@ impl KeyValue {
     }
 
     async fn list(&self, namespace: &str, bucket: &str, list: List) -> Result<Answer> {
-        self.store.read_index().await?;
+        self.store.read_index().await.map_err(api_error)?;
         let within = path(namespace, bucket, "");
         let mut range = KeyRange::prefix(format!("{within}{}", list.prefix));
         if let Some(after) = list.after.filter(|after| *after >= list.prefix) {
@@ -169,7 +176,7 @@ impl KeyValue {
             consistency: Consistency::Local,
             ..RangeRequest::new(range)
         };
-        let found = self.store.range(request).await?;
+        let found = self.store.range(request).await.map_err(api_error)?;
         let keys = found.kvs.iter().filter_map(|kv| {
             let key = std::str::from_utf8(&kv.key).ok()?;
             Some(key.strip_prefix(&within)?.to_owned())
@@ -185,12 +192,16 @@ impl KeyValue {
     ///
     /// # Errors
     /// The store's.
-    pub async fn ledgers(&self, namespace: Option<&str>) -> Result<Vec<(String, Ledger)>> {
+    pub async fn ledgers(&self, namespace: Option<&str>) -> Result<Vec<(String, NamespaceUsage)>> {
         let range = match namespace {
             Some(namespace) => KeyRange::key(format!("{LEDGERS}{namespace}")),
             None => KeyRange::prefix(LEDGERS),
         };
-        let found = self.store.range(RangeRequest::new(range)).await?;
+        let found = self
+            .store
+            .range(RangeRequest::new(range))
+            .await
+            .map_err(api_error)?;
         let ledgers = found.kvs.iter().map(|kv| {
             let key = String::from_utf8_lossy(&kv.key);
             let namespace = key.strip_prefix(LEDGERS).unwrap_or_default().to_owned();
@@ -340,7 +351,7 @@ impl Lane {
             consistency: Consistency::Local,
             ..RangeRequest::new(KeyRange::key(key))
         };
-        Ok(self.all.store.range(request).await?)
+        self.all.store.range(request).await.map_err(api_error)
     }
 
     /// Plans and commits. What is answered leaves the batch.
@@ -376,7 +387,7 @@ impl Lane {
         let attempt = if changes.is_empty() {
             // Nothing to write. But is what was decided true?
             let now = RangeRequest::new(KeyRange::key(ledger_key));
-            let now = store.range(now).await?.kvs.pop();
+            let now = store.range(now).await.map_err(api_error)?.kvs.pop();
             match now.map_or(0, |kv| kv.mod_revision) == seen {
                 true => Attempt::Won(false),
                 false => Attempt::Lost,
@@ -408,7 +419,7 @@ impl Lane {
                 success,
                 failure: vec![Op::put(waiting, "")],
             };
-            let response = store.txn(txn).await?;
+            let response = store.txn(txn).await.map_err(api_error)?;
             let wanted = matches!(
                 response.responses.last(),
                 Some(OpResponse::Delete { deleted: 1.., .. })
@@ -458,9 +469,9 @@ fn shown(kv: Stored) -> Found {
     }
 }
 
-fn read_ledger(stored: Option<&Stored>) -> Result<Ledger> {
+fn read_ledger(stored: Option<&Stored>) -> Result<NamespaceUsage> {
     let Some(kv) = stored else {
-        return Ok(Ledger::new());
+        return Ok(NamespaceUsage::new());
     };
     serde_json::from_slice(&kv.value).map_err(|error| {
         let key = String::from_utf8_lossy(&kv.key);

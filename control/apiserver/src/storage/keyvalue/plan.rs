@@ -4,27 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use euston_api::keyvalue::{Answer, Found, QUOTA_BYTES, QUOTA_KEYS, Verb};
-use serde::{Deserialize, Serialize};
-
-/// What a bucket holds.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Usage {
-    /// How many keys.
-    pub keys: u64,
-    /// Bytes of keys and values.
-    pub bytes: u64,
-}
-
-/// What the buckets of a namespace hold, by name. One that is empty is not there.
-pub type Ledger = BTreeMap<String, Usage>;
-
-/// All of a ledger together.
-pub fn total(ledger: &Ledger) -> Usage {
-    ledger.values().fold(Usage::default(), |sum, one| Usage {
-        keys: sum.keys + one.keys,
-        bytes: sum.bytes + one.bytes,
-    })
-}
+use euston_model::buckets::{BucketUsage, NamespaceUsage, total};
 
 /// What the buckets of a namespace may hold together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,12 +54,12 @@ pub struct Plan {
     stored: HashMap<Place, Found>,
     /// What the writes make of it; `None` for what goes.
     changes: BTreeMap<Place, Option<Bytes>>,
-    ledger: Ledger,
+    ledger: NamespaceUsage,
 }
 
 impl Plan {
     /// Over `stored`, which has every key that the writes name and that is there.
-    pub fn new(stored: HashMap<Place, Found>, ledger: Ledger) -> Self {
+    pub fn new(stored: HashMap<Place, Found>, ledger: NamespaceUsage) -> Self {
         Plan {
             stored,
             changes: BTreeMap::new(),
@@ -88,7 +68,7 @@ impl Plan {
     }
 
     /// What is to be written, and what the buckets hold then.
-    pub fn finish(self) -> (BTreeMap<Place, Option<Bytes>>, Ledger) {
+    pub fn finish(self) -> (BTreeMap<Place, Option<Bytes>>, NamespaceUsage) {
         (self.changes, self.ledger)
     }
 
@@ -164,7 +144,11 @@ impl Plan {
     }
 
     /// What the bucket holds after these steps.
-    fn charge(&self, write: &Write, steps: &[(&str, Option<Bytes>)]) -> Result<Usage, String> {
+    fn charge(
+        &self,
+        write: &Write,
+        steps: &[(&str, Option<Bytes>)],
+    ) -> Result<BucketUsage, String> {
         let mut usage = self.ledger.get(&write.bucket).copied().unwrap_or_default();
         let before = usage;
         for (key, value) in steps {
@@ -275,7 +259,7 @@ mod tests {
             value: value(text),
         };
         let stored = HashMap::from([(place("a"), found(7, "1")), (place("b"), found(8, "xyz"))]);
-        let one = |keys, bytes| Usage { keys, bytes };
+        let one = |keys, bytes| BucketUsage { keys, bytes };
         let ledger = BTreeMap::from([("o".to_owned(), one(1, 5)), ("s".to_owned(), one(2, 6))]);
         let mut plan = Plan::new(stored, ledger);
         let said: Vec<String> = writes

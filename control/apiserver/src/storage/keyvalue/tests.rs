@@ -1,6 +1,7 @@
 //! Two servers over one store: what they promise together.
 
 use euston_api::keyvalue::{Increment, Pair, Set, Swap};
+use euston_model::buckets::total;
 use futures::future::join_all;
 use raft_store::Config;
 

@@ -1,0 +1,195 @@
+//! A list response. It is encoded in chunks as the client reads, and until then holds only pointers to cached objects.
+
+use std::sync::Arc;
+use std::vec::IntoIter;
+
+use axum::response::Response;
+use bytes::Bytes;
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Kind;
+use euston_protobuf::envelope;
+use http::StatusCode;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::Page;
+use crate::endpoints::codec::delivery::{self, Budget, Late};
+use crate::endpoints::codec::negotiate::{Accepted, Encoding, Form};
+use crate::endpoints::codec::table::{self, IncludeObject};
+use crate::endpoints::codec::{partial, protobuf, respond};
+use crate::endpoints::serve::REQUEST_TIMEOUT;
+use crate::resources::Resource;
+use crate::storage::Entry;
+
+/// A piece is sent once it has this many bytes. Small enough that ten thousand clients that
+/// stop reading hold little, and large enough that encoding is not cut up for nothing.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// The page as the client accepts it.
+///
+/// # Errors
+/// 500 if a stored object is broken; 429 if too many large lists are under way.
+pub async fn respond(
+    resource: Resource<'_>,
+    page: Page,
+    accepted: Accepted,
+    include: IncludeObject,
+    budget: &Budget,
+) -> Result<Response> {
+    let deadline = Instant::now() + REQUEST_TIMEOUT;
+    let names = &resource.kind.names;
+    let (version, kind) = match accepted.form {
+        Form::Metadata => (partial::API_VERSION.to_owned(), partial::LIST_KIND),
+        _ => (names.api_version(), names.list_kind.as_str()),
+    };
+    let gvk = (version.as_str(), kind);
+    let pointers = page.entries.len() * size_of::<Arc<Entry>>();
+    if accepted.encoding == Encoding::Protobuf {
+        // All of it is there before the first byte is sent. It is shorter than the JSON.
+        let bytes: usize = page.entries.iter().map(|entry| entry.value.len()).sum();
+        let held = (bytes > PIECE_BYTES).then(|| budget.hold(bytes));
+        let held = held.transpose()?;
+        let pieces = Pieces::new(resource.kind, page, accepted.form, include, gvk)?;
+        let whole = sealed(pieces, gvk).await?;
+        let media_type = envelope::MEDIA_TYPE;
+        let Some(held) = held else {
+            return Ok(respond::typed(StatusCode::OK, media_type, whole.concat()));
+        };
+        let whole = futures::stream::iter(whole.into_iter().map(Ok));
+        let body = delivery::body(whole, held, deadline, Late::Breaks);
+        return Ok(respond::streamed(media_type, body));
+    }
+    let mut pieces = Pieces::new(resource.kind, page, accepted.form, include, gvk)?;
+    // An error in the first piece is still an error of the request.
+    let first = pieces.next().transpose()?.unwrap_or_default();
+    let media_type = "application/json";
+    if pieces.done {
+        return Ok(respond::typed(StatusCode::OK, media_type, first));
+    }
+    let held = budget.hold(pointers + 2 * PIECE_BYTES)?;
+    let all = std::iter::once(Ok(first)).chain(pieces);
+    let body = delivery::body(futures::stream::iter(all), held, deadline, Late::Breaks);
+    Ok(respond::streamed(media_type, body))
+}
+
+/// The list as a body in protobuf. Such a body says how long it is before anything else; so it is made whole, but a piece
+/// at a time, so that others have their turn.
+async fn sealed(mut pieces: Pieces, (version, kind): (&str, &str)) -> Result<Vec<Bytes>> {
+    pieces.apart = true;
+    // The place of what stands before the list.
+    let mut sealed = vec![Bytes::new()];
+    // Messages behind one another are one message, with the items of all.
+    for piece in pieces {
+        let piece = piece?;
+        let mut out = Vec::with_capacity(piece.len());
+        protobuf::append(version, kind, &piece, &mut out)?;
+        sealed.push(out.into());
+        tokio::task::yield_now().await;
+    }
+    let length = sealed.iter().map(Bytes::len).sum();
+    let (before, behind) = envelope::around(version, kind, length);
+    sealed[0] = before.into();
+    sealed.push(behind.into());
+    Ok(sealed)
+}
+
+/// The JSON of a list, in pieces of about [`PIECE_BYTES`].
+struct Pieces {
+    kind: Arc<Kind>,
+    form: Form,
+    include: IncludeObject,
+    now: jiff::Timestamp,
+    /// Written, not yet sent.
+    out: Vec<u8>,
+    entries: IntoIter<Arc<Entry>>,
+    first: bool,
+    done: bool,
+    /// Each piece is a list by itself.
+    apart: bool,
+}
+
+impl Pieces {
+    fn new(
+        kind: &Arc<Kind>,
+        page: Page,
+        form: Form,
+        include: IncludeObject,
+        (version, list_kind): (&str, &str),
+    ) -> Result<Self> {
+        let mut meta = json!({ "resourceVersion": page.revision.to_string() });
+        if let Some(token) = page.token {
+            meta["continue"] = json!(token);
+        }
+        if let Some(remaining) = page.remaining {
+            meta["remainingItemCount"] = json!(remaining);
+        }
+        let out = if form == Form::Table {
+            table::head(kind, &meta, true)?
+        } else {
+            let head = format!(
+                r#"{{"kind":"{list_kind}","apiVersion":"{version}","metadata":{meta},"items":["#
+            );
+            head.into_bytes()
+        };
+        Ok(Pieces {
+            kind: kind.clone(),
+            form,
+            include,
+            now: jiff::Timestamp::now(),
+            out,
+            entries: page.entries.into_iter(),
+            first: true,
+            done: false,
+            apart: false,
+        })
+    }
+
+    fn push(&mut self, entry: &Entry) -> Result<()> {
+        let out = &mut self.out;
+        if !std::mem::take(&mut self.first) {
+            out.push(b',');
+        }
+        match self.form {
+            Form::Object => {
+                entry.write_json(out);
+                Ok(())
+            }
+            Form::Lean => {
+                entry.write_lean_json(out);
+                Ok(())
+            }
+            Form::Metadata => partial::write(entry, out),
+            Form::Table => table::row(&self.kind, entry, self.include, self.now, out),
+        }
+    }
+}
+
+impl Iterator for Pieces {
+    type Item = Result<Bytes>;
+
+    fn next(&mut self) -> Option<Result<Bytes>> {
+        if self.done {
+            return None;
+        }
+        while self.out.len() < PIECE_BYTES {
+            let Some(entry) = self.entries.next() else {
+                self.done = true;
+                // The same bytes close a list and a table.
+                self.out.extend_from_slice(table::TAIL);
+                break;
+            };
+            if let Err(error) = self.push(&entry) {
+                self.done = true;
+                tracing::error!(key = entry.key.as_str(), %error, "a list breaks off");
+                return Some(Err(ApiError::internal(error)));
+            }
+        }
+        let mut next = Vec::with_capacity(if self.done { 0 } else { PIECE_BYTES + 4096 });
+        if self.apart && !self.done {
+            self.out.extend_from_slice(table::TAIL);
+            next.extend_from_slice(br#"{"items":["#);
+            self.first = true;
+        }
+        Some(Ok(std::mem::replace(&mut self.out, next).into()))
+    }
+}

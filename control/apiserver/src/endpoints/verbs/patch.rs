@@ -1,0 +1,255 @@
+//! PATCH of an object, its status or its scale.
+
+use std::collections::BTreeMap;
+
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use euston_api::field::{ErrorList, Path};
+use euston_model::error::{ApiError, Result};
+use euston_model::kind::Part;
+use euston_types::patch::{PatchError, json_patch, merge_patch, strategic_merge};
+use euston_types::schema::{self, TypeId};
+use http::HeaderMap;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value};
+
+use super::write;
+use crate::endpoints::codec::{body, negotiate};
+use crate::endpoints::request::Query;
+use crate::registry::{Precondition, Registry};
+use crate::resources::Resource;
+use crate::storage::ObjectKey;
+
+const SUPPORTED: &str = "application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json, application/apply-patch+yaml";
+
+/// The fields of an object, unread.
+type Fields<'a> = BTreeMap<String, &'a RawValue>;
+
+/// A patch of one of the three types, read and not yet applied.
+pub struct Patch {
+    kind: PatchKind,
+    body: Bytes,
+}
+
+enum PatchKind {
+    Json,
+    Merge,
+    Strategic(TypeId),
+}
+
+impl Patch {
+    /// Reads a request's patch for objects of a kind.
+    ///
+    /// # Errors
+    /// 415 for another type of patch, 413 and 400 as for other bodies.
+    pub async fn read(
+        headers: &HeaderMap,
+        request: Body,
+        (group, version, kind): (&str, &str, &str),
+    ) -> Result<Self> {
+        let content_type = negotiate::content_type(headers);
+        let patch_kind = match content_type.as_str() {
+            "application/json-patch+json" => PatchKind::Json,
+            "application/merge-patch+json" => PatchKind::Merge,
+            "application/strategic-merge-patch+json" => {
+                match schema::types().lookup_gvk(group, version, kind) {
+                    Some(of) => PatchKind::Strategic(of),
+                    // Kinds without merge keys, such as custom resources.
+                    None => {
+                        let supported = "application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml";
+                        return Err(ApiError::unsupported_media_type(&content_type, supported));
+                    }
+                }
+            }
+            other => return Err(ApiError::unsupported_media_type(other, SUPPORTED)),
+        };
+        Ok(Patch {
+            kind: patch_kind,
+            body: body::read(request).await?,
+        })
+    }
+
+    /// True if the patch may look at or change `metadata.managedFields`. Other patches are
+    /// spared them: they often outweigh the object.
+    fn reaches_owners(&self) -> bool {
+        let named = |text: &[u8]| self.body.windows(text.len()).any(|w| w == text);
+        // A JSON patch may name all of the metadata; an escaped key may be any key.
+        matches!(self.kind, PatchKind::Json) || named(b"managedFields") || named(b"\\u")
+    }
+
+    /// The patched object, from text to text. What the patch does not name at the top (mostly `spec`) is carried over as it
+    /// stands.
+    ///
+    /// # Errors
+    /// As [`apply`](Self::apply); 500 for an original that is no object.
+    fn apply_to(&self, original: &[u8]) -> Result<Vec<u8>> {
+        let (named, others) = match self.named(original) {
+            Some((named, others)) => (Value::Object(named), others),
+            None => {
+                let whole = serde_json::from_slice(original).map_err(ApiError::internal)?;
+                (whole, Fields::new())
+            }
+        };
+        let mut json = serde_json::to_vec(&self.apply(named)?).map_err(ApiError::internal)?;
+        // Both are objects: the others go in front of the closing brace.
+        for (name, value) in others {
+            json.pop();
+            if json.len() > 1 {
+                json.push(b',');
+            }
+            serde_json::to_writer(&mut json, &name).map_err(ApiError::internal)?;
+            json.push(b':');
+            json.extend_from_slice(value.get().as_bytes());
+            json.push(b'}');
+        }
+        Ok(json)
+    }
+
+    /// The fields of `original` that the patch names, and the others unread. `None` if it may be about any of them.
+    fn named<'a>(&self, original: &'a [u8]) -> Option<(Map<String, Value>, Fields<'a>)> {
+        if matches!(self.kind, PatchKind::Json) {
+            return None;
+        }
+        let patch: Fields<'_> = serde_json::from_slice(&self.body).ok()?;
+        // A directive is about others than itself.
+        if patch.keys().any(|name| name.starts_with('$')) {
+            return None;
+        }
+        let mut others: Fields<'a> = serde_json::from_slice(original).ok()?;
+        let mut named = Map::new();
+        for name in patch.into_keys() {
+            if let Some(value) = others.remove(&name) {
+                named.insert(name, serde_json::from_str(value.get()).ok()?);
+            }
+        }
+        Some((named, others))
+    }
+
+    /// The patched object.
+    ///
+    /// # Errors
+    /// 400, 413, 422 for a patch that is broken or does not fit.
+    pub fn apply(&self, original: Value) -> Result<Value> {
+        let patched = match self.kind {
+            PatchKind::Json => json_patch(&original, &self.body),
+            PatchKind::Merge => merge_patch(original, &self.body),
+            PatchKind::Strategic(of) => strategic_merge(original, &self.body, of),
+        };
+        patched.map_err(|error| match error {
+            PatchError::Malformed(message) => ApiError::bad_request(message),
+            PatchError::Unprocessable(message) => ApiError::unprocessable(format!(
+                "the server rejected our request due to an error in our request: {message}"
+            )),
+            PatchError::TooLarge(_) => ApiError::too_large(body::BODY_BYTES_MAX),
+        })
+    }
+}
+
+/// Only an apply takes over what others own.
+///
+/// # Errors
+/// 422 if the client asks for it.
+pub fn refuse_force(query: &Query) -> Result<()> {
+    if query.get("force").is_none() {
+        return Ok(());
+    }
+    let mut errors = ErrorList::new();
+    let why = "may not be specified for non-apply patch";
+    errors.forbidden(Path::new("force"), why);
+    Err(ApiError::invalid(
+        "meta.k8s.io",
+        "PatchOptions",
+        "",
+        &errors,
+    ))
+}
+
+/// PATCH of an object or its status.
+///
+/// # Errors
+/// Those of [`Patch`] and of [`Registry::update`].
+pub async fn patch(
+    registry: &Registry,
+    resource: Resource<'_>,
+    key: &ObjectKey,
+    part: Part,
+    headers: &HeaderMap,
+    query: &Query,
+    request: Body,
+) -> Result<Response> {
+    let options = write::options(headers, query, "PatchOptions")?;
+    refuse_force(query)?;
+    negotiate::accepted(headers, resource.kind)?;
+    let names = &resource.kind.names;
+    let patch = Patch::read(
+        headers,
+        request,
+        (&names.group, &names.version, &names.kind),
+    )
+    .await?;
+    let done = registry
+        .update(resource, key, part, &options, |_, entry| {
+            let json = if patch.reaches_owners() {
+                entry.json()
+            } else {
+                entry.lean_json()
+            };
+            let json = patch.apply_to(&json)?;
+            let (object, findings) = registry.decode(resource, &json, options.validation)?;
+            let mut precondition = Precondition::of(object.as_ref());
+            // The version that the server put in itself is no wish of the client's:
+            // a patch without one is applied again to whatever is there.
+            if precondition.resource_version == Some(entry.revision.to_string()) {
+                precondition.resource_version = None;
+            }
+            Ok((object, precondition, findings))
+        })
+        .await?;
+    write::saved(headers, query, resource, &done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_patch_makes_the_same_of_a_text_and_of_its_value() {
+        let pod = schema::types().lookup_gvk("", "v1", "Pod").unwrap();
+        let original = json!({
+            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "labels": {"b": "c"}},
+            "spec": {"containers": [{"name": "x", "image": "y"}, {"name": "z"}]},
+            "status": {"phase": "Pending", "message": "\"}{"},
+        });
+        let text = original.to_string();
+        let patches = [
+            json!({}),
+            json!({"status": {"phase": "Running", "message": null}}),
+            json!({"status": null, "metadata": {"uid": "u"}}),
+            json!({"spec": {"containers": [{"name": "x", "image": "v2"}]}, "new": {"a": 1}}),
+            json!({"metadata": null, "spec": null, "status": null, "apiVersion": null, "kind": null}),
+            json!({"$retainKeys": ["spec"], "spec": {"hostname": "h"}}),
+            json!({"$patch": "replace", "spec": {}}),
+            json!({"$patch": "delete"}),
+        ];
+        for body in patches {
+            for kind in [PatchKind::Merge, PatchKind::Strategic(pod)] {
+                let body = Bytes::from(body.to_string());
+                let patch = Patch { kind, body };
+                let expect = patch.apply(original.clone()).unwrap();
+                let json = patch.apply_to(text.as_bytes()).unwrap();
+                let got: Value = serde_json::from_slice(&json).unwrap();
+                assert_eq!(got, expect, "{:?}", patch.body);
+            }
+        }
+        let patch = |body: &'static str| Patch {
+            kind: PatchKind::Merge,
+            body: Bytes::from_static(body.as_bytes()),
+        };
+        for broken in ["", "[]", "{", "7"] {
+            let error = patch(broken).apply_to(text.as_bytes()).unwrap_err();
+            assert_eq!(error.code, 400, "{broken:?}");
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! The agent of a node.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use euston_model::error::{ApiError, Result};
+use euston_tls::{ClientBody, HttpsClient};
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use k8s_openapi::api::core::v1::Node;
+
+use crate::resources::table::Table;
+use crate::storage::ObjectKey;
+
+/// How long an agent may take to begin its answer to a question about itself.
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// How much of a node's error message is passed on, in bytes.
+const MESSAGE_BYTES_MAX: usize = 64 << 10;
+/// The port of agents that have not said theirs.
+const PORT: u16 = 10250;
+
+/// The agent of one node.
+pub struct Agent<'a> {
+    client: &'a HttpsClient,
+    address: SocketAddr,
+    node: &'a str,
+}
+
+impl<'a> Agent<'a> {
+    /// Finds where the agent of a node listens.
+    ///
+    /// # Errors
+    /// 503 with the reason why it cannot be asked.
+    pub fn of(table: &Table, client: Option<&'a HttpsClient>, node: &'a str) -> Result<Self> {
+        let missing =
+            |why: &str| ApiError::unavailable(format!("node {node:?} cannot be asked: {why}"));
+        let client = client.ok_or_else(|| {
+            missing("this API server has no client certificate to ask nodes with")
+        })?;
+        let nodes = table
+            .find("", "v1", "nodes")
+            .ok_or_else(|| missing("unknown kind"))?;
+        let entry = nodes
+            .cache
+            .get(&ObjectKey::new(None, node))
+            .ok_or_else(|| missing("it is not registered any more"))?;
+        let status = serde_json::from_slice::<Node>(&entry.value)
+            .map_err(ApiError::internal)?
+            .status
+            .unwrap_or_default();
+        let address = status
+            .addresses
+            .iter()
+            .flatten()
+            .find(|a| a.type_ == "InternalIP")
+            .and_then(|a| a.address.parse().ok())
+            .ok_or_else(|| missing("it has reported no address yet"))?;
+        let port = status
+            .daemon_endpoints
+            .and_then(|d| d.kubelet_endpoint)
+            .and_then(|e| u16::try_from(e.port).ok())
+            .unwrap_or(PORT);
+        Ok(Agent {
+            client,
+            address: SocketAddr::new(address, port),
+            node,
+        })
+    }
+
+    /// Where it listens.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Sends a request, whose URI is path and query, and waits for the answer's head.
+    ///
+    /// # Errors
+    /// 503 and 504, with `what` was to be done. Answers of any status are no errors.
+    pub async fn send(
+        &self,
+        request: Request<ClientBody>,
+        within: Duration,
+        what: &str,
+    ) -> Result<http::Response<Incoming>> {
+        let request = self.addressed(request)?;
+        self.answer(self.client.send(request), within, what).await
+    }
+
+    /// The same for a request that asks for an upgrade.
+    ///
+    /// # Errors
+    /// As for [`Agent::send`].
+    pub async fn upgrade(
+        &self,
+        request: Request<ClientBody>,
+        what: &str,
+    ) -> Result<http::Response<Incoming>> {
+        let request = self.addressed(request)?;
+        self.answer(self.client.upgrade(request), ANSWER_TIMEOUT, what)
+            .await
+    }
+
+    fn addressed(&self, mut request: Request<ClientBody>) -> Result<Request<ClientBody>> {
+        let path = request.uri().path_and_query().map_or("/", |p| p.as_str());
+        let uri = format!("https://{}{path}", self.address);
+        *request.uri_mut() = uri.parse().map_err(ApiError::internal)?;
+        Ok(request)
+    }
+
+    async fn answer<E: std::fmt::Display>(
+        &self,
+        answer: impl Future<Output = std::result::Result<http::Response<Incoming>, E>>,
+        within: Duration,
+        what: &str,
+    ) -> Result<http::Response<Incoming>> {
+        let node = self.node;
+        tokio::time::timeout(within, answer)
+            .await
+            .map_err(|_| {
+                let seconds = within.as_secs();
+                ApiError::timeout(format!(
+                    "{what}: node {node:?} did not answer within {seconds} s"
+                ))
+            })?
+            .map_err(|error| ApiError::unavailable(format!("{what}: node {node:?}: {error}")))
+    }
+
+    /// What an agent says with an answer that is a refusal.
+    pub async fn refusal(&self, answer: http::Response<Incoming>, what: &str) -> ApiError {
+        let status = answer.status();
+        let message = Limited::new(answer.into_body(), MESSAGE_BYTES_MAX).collect();
+        let message = match tokio::time::timeout(ANSWER_TIMEOUT, message).await {
+            Ok(Ok(message)) => String::from_utf8_lossy(&message.to_bytes())
+                .trim()
+                .to_owned(),
+            // The status alone has to do.
+            Ok(Err(_)) | Err(_) => String::new(),
+        };
+        match status {
+            StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => ApiError::bad_request(message),
+            StatusCode::FORBIDDEN => ApiError {
+                code: status.as_u16(),
+                reason: "Forbidden",
+                ..ApiError::bad_request(message)
+            },
+            StatusCode::TOO_MANY_REQUESTS => ApiError::too_many_requests(message),
+            _ => {
+                let node = self.node;
+                unreachable(format!("{what}: node {node:?}: {status}: {message}"))
+            }
+        }
+    }
+}
+
+/// 503 without the advice to try again: clients would repeat the request for seconds, and what
+/// keeps it from being answered is not about to change.
+pub fn unreachable(message: String) -> ApiError {
+    ApiError {
+        details: None,
+        ..ApiError::unavailable(message)
+    }
+}

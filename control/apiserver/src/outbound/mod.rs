@@ -1,0 +1,5 @@
+//! Outbound connections: to node agents, the endpoints of Services, and webhooks.
+
+pub mod agent;
+pub mod service;
+pub mod webhook;

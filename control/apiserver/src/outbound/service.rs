@@ -1,0 +1,150 @@
+//! What stands behind a Service.
+
+use std::net::{IpAddr, SocketAddr};
+
+use euston_api::labels;
+use euston_model::error::{ApiError, Result};
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+
+use super::agent::unreachable;
+use crate::resources::table::Table;
+
+/// One that takes a Service's connections.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Endpoint {
+    /// A pod, which is asked through its node.
+    Pod {
+        /// Where it runs.
+        node: String,
+        /// Its name.
+        pod: String,
+        /// Its port.
+        port: u16,
+    },
+    /// Something outside of the cluster.
+    Outside(SocketAddr),
+}
+
+/// The EndpointSlices of a Service.
+///
+/// # Errors
+/// 500 if one cannot be read.
+pub fn slices(table: &Table, namespace: &str, service: &str) -> Result<Vec<EndpointSlice>> {
+    let row = table
+        .find("discovery.k8s.io", "v1", "endpointslices")
+        .ok_or_else(|| ApiError::internal("EndpointSlices are not served"))?;
+    let mut slices = Vec::new();
+    for entry in row.cache.within(namespace) {
+        let attrs = entry.attrs(&row.kind);
+        if attrs.labels.get(labels::SERVICE_NAME).map(String::as_str) == Some(service) {
+            slices.push(serde_json::from_slice(&entry.value).map_err(ApiError::internal)?);
+        }
+    }
+    Ok(slices)
+}
+
+/// All that is ready behind a port of the Service `name`; the port is a number, or the name that it has there.
+///
+/// # Errors
+/// 503 if the Service has no such port.
+pub fn endpoints(
+    service: &Service,
+    slices: &[EndpointSlice],
+    name: &str,
+    port: &str,
+) -> Result<Vec<Endpoint>> {
+    let port = match port.parse::<i32>() {
+        Err(_) => port.to_owned(),
+        // A number is the Service's; what stands behind it has its name.
+        Ok(number) => service
+            .spec
+            .iter()
+            .flat_map(|spec| spec.ports.iter().flatten())
+            .find(|port| port.port == number)
+            .map(|port| port.name.clone().unwrap_or_default())
+            .ok_or_else(|| {
+                unreachable(format!(
+                    "no service port {number} found for service {name:?}"
+                ))
+            })?,
+    };
+    let mut found = Vec::new();
+    for slice in slices {
+        let port = slice
+            .ports
+            .iter()
+            .flatten()
+            .find(|known| known.name.as_deref().unwrap_or_default() == port)
+            .and_then(|known| known.port)
+            .and_then(|number| u16::try_from(number).ok());
+        let Some(port) = port else { continue };
+        for endpoint in slice.endpoints.iter().flatten() {
+            let ready = endpoint.conditions.as_ref().and_then(|c| c.ready);
+            if !ready.unwrap_or(true) {
+                continue;
+            }
+            let target = endpoint.target_ref.as_ref();
+            let pod = target.filter(|target| target.kind.as_deref() == Some("Pod"));
+            let pod = pod.and_then(|target| target.name.clone());
+            let address = || endpoint.addresses.first()?.parse::<IpAddr>().ok();
+            found.extend(match (endpoint.node_name.clone(), pod) {
+                (Some(node), Some(pod)) => Some(Endpoint::Pod { node, pod, port }),
+                // On no node yet.
+                (None, Some(_)) => None,
+                (_, None) => address().map(|ip| Endpoint::Outside(SocketAddr::new(ip, port))),
+            });
+        }
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_services_port_leads_to_what_is_ready() {
+        let service: Service = serde_json::from_value(json!({ "spec": { "ports": [
+            { "port": 80, "name": "http" }, { "port": 81, "name": "admin" },
+        ] } }))
+        .unwrap();
+        let slice: EndpointSlice = serde_json::from_value(json!({
+            "addressType": "IPv4",
+            "ports": [{ "name": "http", "port": 8080 }, { "name": "admin", "port": 8081 }],
+            "endpoints": [
+                { "addresses": ["10.0.0.1"], "nodeName": "n", "targetRef": { "kind": "Pod", "name": "a" } },
+                { "addresses": ["10.0.0.2"], "nodeName": "m", "targetRef": { "kind": "Pod", "name": "b" },
+                  "conditions": { "ready": false } },
+                { "addresses": ["10.0.0.3"], "targetRef": { "kind": "Pod", "name": "c" } },
+                { "addresses": ["192.0.2.1"] },
+            ],
+        }))
+        .unwrap();
+        let check = |port: &str, expect: std::result::Result<Option<u16>, &str>| {
+            let got = endpoints(&service, std::slice::from_ref(&slice), "web", port);
+            match (got, expect) {
+                (Ok(got), Ok(expect)) => {
+                    let both = expect.map(|port| {
+                        let (node, pod) = ("n".to_owned(), "a".to_owned());
+                        let outside = SocketAddr::from(([192, 0, 2, 1], port));
+                        vec![
+                            Endpoint::Pod { node, pod, port },
+                            Endpoint::Outside(outside),
+                        ]
+                    });
+                    assert_eq!(got, both.unwrap_or_default(), "{port}");
+                }
+                (Err(got), Err(expect)) => assert_eq!((got.code, &*got.message), (503, expect)),
+                (got, _) => panic!("{port}: {got:?}"),
+            }
+        };
+        check("http", Ok(Some(8080)));
+        check("81", Ok(Some(8081)));
+        check("82", Err("no service port 82 found for service \"web\""));
+        // As Kubernetes: without a port, the one without a name.
+        check("", Ok(None));
+        check("other", Ok(None));
+    }
+}

@@ -1,0 +1,316 @@
+//! The client for webhooks and aggregated API servers. The target is a URL, or a Service whose pods are reached
+//! through their nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use euston_tls::{ClientBody, HttpsClient, Identity, TlsError};
+use http::header::{ACCEPT, CONTENT_TYPE, UPGRADE};
+use http::{Request, Uri};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::admissionregistration::v1::ServiceReference;
+use k8s_openapi::api::core::v1::Service;
+use rand::seq::IndexedRandom;
+use tokio::sync::OnceCell;
+
+use super::agent::Agent;
+use super::service::{self, Endpoint};
+use crate::resources::table::Table;
+use crate::storage::ObjectKey;
+
+/// An answer holds a patch or a few hundred objects, and no more than a request may.
+const ANSWER_BYTES_MAX: usize = 8 << 20;
+const JSON: &str = "application/json";
+const HTTPS: i32 = 443;
+
+/// The address and trust settings of one webhook or aggregated API server.
+pub struct WebhookClient {
+    place: Place,
+    /// Who speaks to it; `None`: whoever speaks to all the world.
+    client: Option<Result<HttpsClient, String>>,
+}
+
+enum Place {
+    Url(String),
+    Service(ServiceReference),
+}
+
+impl WebhookClient {
+    /// The one behind a Service, or else at a url, whose certificate an authority in `ca_bundle` (PEM) has signed.
+    pub fn new(
+        url: Option<&str>,
+        service: Option<ServiceReference>,
+        ca_bundle: Option<&ByteString>,
+    ) -> Self {
+        let client = trusted(ca_bundle).map(|pem| {
+            let client = match &service {
+                Some(service) => HttpsClient::of_server(pem?, &host(service), None),
+                None => HttpsClient::new(pem?, None),
+            };
+            client.map_err(unusable)
+        });
+        let place = match service {
+            Some(service) => Place::Service(service),
+            None => Place::Url(url.unwrap_or_default().to_owned()),
+        };
+        WebhookClient { place, client }
+    }
+
+    /// An API server behind a Service, to which this one shows its `identity`. It may be anybody if whoever registered it says that
+    /// it need not be `verified`.
+    pub fn api_server(
+        service: ServiceReference,
+        ca_bundle: Option<&ByteString>,
+        verified: bool,
+        identity: Option<&Identity>,
+    ) -> Self {
+        let client = if verified {
+            trusted(ca_bundle).map(|pem| {
+                HttpsClient::of_server(pem?, &host(&service), identity).map_err(unusable)
+            })
+        } else {
+            Some(HttpsClient::trusting(identity).map_err(unusable))
+        };
+        WebhookClient {
+            place: Place::Service(service),
+            client,
+        }
+    }
+
+    /// Where it is asked, as people are told.
+    fn url(&self, query: &str) -> String {
+        match &self.place {
+            Place::Url(url) => format!("{url}{query}"),
+            Place::Service(service) => {
+                let port = service.port.unwrap_or(HTTPS);
+                format!("https://{}:{port}{}{query}", host(service), path(service))
+            }
+        }
+    }
+}
+
+/// The authorities in a bundle, if there are any.
+fn trusted(ca_bundle: Option<&ByteString>) -> Option<Result<&str, String>> {
+    let bundle = ca_bundle.filter(|bundle| !bundle.0.is_empty())?;
+    Some(std::str::from_utf8(&bundle.0).map_err(|error| error.to_string()))
+}
+
+fn unusable(error: TlsError) -> String {
+    format!("unable to load root certificates: {error}")
+}
+
+/// How a Service is called in certificates.
+fn host(service: &ServiceReference) -> String {
+    format!("{}.{}.svc", service.name, service.namespace)
+}
+
+fn path(service: &ServiceReference) -> &str {
+    service
+        .path
+        .as_deref()
+        .filter(|path| !path.is_empty())
+        .unwrap_or("/")
+}
+
+/// Speaks to them.
+pub struct Caller {
+    table: Arc<Table>,
+    /// What nodes are asked with.
+    nodes: Option<HttpsClient>,
+    /// Made on first use: reading the machine's certificates takes a while.
+    public: OnceCell<HttpsClient>,
+}
+
+impl Caller {
+    /// One that finds Services in `table`, and asks pods with `nodes`.
+    pub fn new(table: Arc<Table>, nodes: Option<HttpsClient>) -> Self {
+        Caller {
+            table,
+            nodes,
+            public: OnceCell::new(),
+        }
+    }
+
+    /// Posts a question in JSON and reads the answer, all within that time.
+    ///
+    /// # Errors
+    /// What went wrong where, in Kubernetes' words.
+    pub async fn post(
+        &self,
+        to: &WebhookClient,
+        within: Duration,
+        question: Bytes,
+    ) -> Result<Bytes, String> {
+        let query = format!("?timeout={}s", within.as_secs());
+        let url = to.url(&query);
+        let exchange = async {
+            let answer = self.send(to, post(&url, question)?, within).await?;
+            let status = answer.status();
+            let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect();
+            let body = body.await.map_err(|error| error.to_string())?.to_bytes();
+            if !status.is_success() {
+                let said: String = String::from_utf8_lossy(&body).chars().take(200).collect();
+                return Err(format!("it answered {status}: {}", said.trim()));
+            }
+            Ok(body)
+        };
+        let answer = tokio::time::timeout(within, exchange).await;
+        answer
+            .unwrap_or_else(|_| Err("context deadline exceeded".to_owned()))
+            .map_err(|why| format!("Post {url:?}: {why}"))
+    }
+
+    /// Whether somebody stands behind a Service.
+    ///
+    /// # Errors
+    /// Why not, in a word and in a sentence, as an APIService says it.
+    pub fn look(&self, service: &ServiceReference) -> Result<(), Missing> {
+        self.way(service).map(drop)
+    }
+
+    /// Sends a request, whose URI is as if names of Services were known everywhere, and waits for the answer's head. It may ask
+    /// for an upgrade.
+    ///
+    /// # Errors
+    /// What went wrong.
+    pub async fn send(
+        &self,
+        to: &WebhookClient,
+        request: Request<ClientBody>,
+        within: Duration,
+    ) -> Result<http::Response<Incoming>, String> {
+        match &to.place {
+            Place::Url(_) => self.over_tls(to, request).await,
+            Place::Service(service) => self.to_service(to, service, request, within).await,
+        }
+    }
+
+    /// Over TLS of its own.
+    async fn over_tls(
+        &self,
+        to: &WebhookClient,
+        request: Request<ClientBody>,
+    ) -> Result<http::Response<Incoming>, String> {
+        let client = match &to.client {
+            Some(client) => client.as_ref().map_err(Clone::clone)?,
+            None => self.public.get_or_try_init(public).await?,
+        };
+        let answer = match request.headers().contains_key(UPGRADE) {
+            true => client.upgrade(request).await,
+            false => client.send(request).await,
+        };
+        // What was asked of whom is said by whoever reads this.
+        answer.map_err(|error| match std::error::Error::source(&error) {
+            Some(cause) => euston_tls::chain(cause),
+            None => error.to_string(),
+        })
+    }
+
+    async fn to_service(
+        &self,
+        to: &WebhookClient,
+        service: &ServiceReference,
+        request: Request<ClientBody>,
+        within: Duration,
+    ) -> Result<http::Response<Incoming>, String> {
+        let path = request.uri().path_and_query().map_or("/", |p| p.as_str());
+        match self.way(service).map_err(|missing| missing.message)? {
+            Way::Outside(authority) => {
+                let uri = format!("https://{authority}{path}");
+                self.over_tls(to, at(request, &uri)?).await
+            }
+            // Pods of this cluster serve HTTP. On the way to their node it is inside of TLS.
+            Way::Pod { node, pod, port } => {
+                let agent = Agent::of(&self.table, self.nodes.as_ref(), &node);
+                let agent = agent.map_err(|error| error.message)?;
+                let uri = format!("/proxy/{}/{pod}/{port}{path}", service.namespace);
+                let what = format!("asking pod {pod:?}");
+                // The callee's own time is over first.
+                let within = within + Duration::from_secs(1);
+                let request = at(request, &uri)?;
+                let answer = match request.headers().contains_key(UPGRADE) {
+                    true => agent.upgrade(request, &what).await,
+                    false => agent.send(request, within, &what).await,
+                };
+                answer.map_err(|error| error.message)
+            }
+        }
+    }
+
+    /// Chooses one of those behind a Service.
+    fn way(&self, to: &ServiceReference) -> Result<Way, Missing> {
+        let missing = |reason, message| Missing { reason, message };
+        let (namespace, port) = (to.namespace.as_str(), to.port.unwrap_or(HTTPS));
+        let key = ObjectKey::new(Some(namespace), &to.name);
+        let entry = self
+            .table
+            .find("", "v1", "services")
+            .and_then(|row| row.cache.get(&key))
+            .ok_or_else(|| {
+                let message = format!("service {:?} not found", to.name);
+                missing("ServiceNotFound", message)
+            })?;
+        let found: Service = serde_json::from_slice(&entry.value)
+            .map_err(|error| missing("ServiceAccessError", error.to_string()))?;
+        let spec = found.spec.as_ref();
+        if let Some(name) = spec.and_then(|spec| spec.external_name.as_deref()) {
+            return Ok(Way::Outside(format!("{name}:{port}")));
+        }
+        let endpoints = service::slices(&self.table, namespace, &to.name)
+            .and_then(|slices| service::endpoints(&found, &slices, &to.name, &port.to_string()))
+            .map_err(|error| missing("ServicePortError", error.message))?;
+        match endpoints.choose(&mut rand::rng()).cloned() {
+            None => {
+                let message = format!("no endpoints available for service {:?}", to.name);
+                Err(missing("MissingEndpoints", message))
+            }
+            Some(Endpoint::Outside(address)) => Ok(Way::Outside(address.to_string())),
+            Some(Endpoint::Pod { node, pod, port }) => Ok(Way::Pod { node, pod, port }),
+        }
+    }
+}
+
+/// Why nobody stands behind a Service.
+#[derive(Debug)]
+pub struct Missing {
+    /// In Kubernetes' word for it.
+    pub reason: &'static str,
+    /// In a sentence.
+    pub message: String,
+}
+
+/// Where a request to a Service goes.
+enum Way {
+    /// Host and port.
+    Outside(String),
+    /// A pod, through its node.
+    Pod {
+        node: String,
+        pod: String,
+        port: u16,
+    },
+}
+
+async fn public() -> Result<HttpsClient, String> {
+    let made = tokio::task::spawn_blocking(HttpsClient::public).await;
+    made.map_err(|error| error.to_string())?
+        .map_err(|error| error.to_string())
+}
+
+/// The same request to another place.
+fn at(mut request: Request<ClientBody>, uri: &str) -> Result<Request<ClientBody>, String> {
+    *request.uri_mut() = uri.parse::<Uri>().map_err(|error| error.to_string())?;
+    Ok(request)
+}
+
+fn post(uri: &str, question: Bytes) -> Result<Request<ClientBody>, String> {
+    let body = Full::new(question).map_err(|never| match never {});
+    Request::post(uri)
+        .header(CONTENT_TYPE, JSON)
+        .header(ACCEPT, JSON)
+        .body(body.boxed_unsync())
+        .map_err(|error| error.to_string())
+}

@@ -1,0 +1,23 @@
+//! The API group `flowcontrol.apiserver.k8s.io`. Its objects are validated and stored, but not enforced.
+
+mod flow_schema;
+mod priority_level;
+
+use euston_model::kind::{Kind, Subresource};
+
+/// What is never held up.
+const EXEMPT: &str = "exempt";
+
+/// The kinds of this group.
+pub(crate) fn kinds() -> Vec<Kind> {
+    vec![
+        Kind::new(flow_schema::FlowSchemaStrategy, "flowschema", false)
+            .with(&[Subresource::Status]),
+        Kind::new(
+            priority_level::PriorityLevelStrategy,
+            "prioritylevelconfiguration",
+            false,
+        )
+        .with(&[Subresource::Status]),
+    ]
+}
