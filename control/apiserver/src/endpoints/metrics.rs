@@ -1,24 +1,27 @@
-//! `/metrics`: what this server was asked and how that went, in Prometheus' text form and under kube-apiserver's names, so
-//! that dashboards and alerts for Kubernetes work.
+//! `/metrics`, in the Prometheus text format. The names are kube-apiserver's, so that existing dashboards and alerts
+//! work.
 
-use std::fmt::Write;
 use std::time::SystemTime;
 
 use axum::response::Response;
+use euston_model::error::{ApiError, Result, qualified};
 use euston_model::kind::Kind;
 use euston_model::request_metrics::{BOUNDS, RequestLabels, Series};
 use http::StatusCode;
+use prometheus::TextEncoder;
+use prometheus::proto::{Bucket, LabelPair, Metric, MetricFamily, MetricType};
 
 use super::codec::respond;
 use super::discovery::{GIT_VERSION, VERSION};
 use super::request::ResourcePath;
 use super::verbs::apply;
 use super::{Api, READS_MAX, STREAMS_MAX, WRITES_MAX};
+use crate::resources::table::ServedResources;
 
 const MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The question that a request is, as metrics call it.
-pub fn question(
+/// The labels under which a request is counted.
+pub fn request_labels(
     kind: &Kind,
     target: &ResourcePath,
     verb: &str,
@@ -50,134 +53,174 @@ pub fn question(
     }
 }
 
-/// True for what goes on for as long as the client likes.
-pub fn is_long(question: &RequestLabels) -> bool {
-    matches!(question.verb, "WATCH" | "CONNECT") || question.subresource == "log"
+/// True for requests whose duration depends on the client.
+pub fn is_long_running(labels: &RequestLabels) -> bool {
+    matches!(labels.verb, "WATCH" | "CONNECT") || labels.subresource == "log"
 }
 
-/// The text of a family's head.
-fn family(out: &mut String, name: &str, kind: &str, help: &str) {
-    // Writing to a text cannot fail, here and below.
-    let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
-}
-
-/// All that there is to tell.
-pub fn answer(api: &Api, started: SystemTime) -> Response {
-    let mut out = String::new();
-    let (major, minor) = VERSION;
-    family(
-        &mut out,
-        "kubernetes_build_info",
-        "gauge",
-        "The version of the API that is served.",
-    );
-    let _ = writeln!(
-        out,
-        r#"kubernetes_build_info{{major="{major}",minor="{minor}",git_version="{GIT_VERSION}"}} 1"#
-    );
-    let rows = api.registry.table().now();
-    let asked: Vec<(&Kind, Vec<Series>)> = rows
-        .kinds()
-        .map(|kind| (kind.as_ref(), kind.metrics.read()))
-        .filter(|(_, series)| !series.is_empty())
-        .collect();
-    requests(&mut out, &asked);
-    durations(&mut out, &asked);
-
-    let gauge = "gauge";
-    family(
-        &mut out,
-        "apiserver_current_inflight_requests",
-        gauge,
-        "Requests that are being answered.",
-    );
-    let busy = |max: usize, free: usize| max.saturating_sub(free);
-    for (kind, count) in [
-        ("readOnly", busy(READS_MAX, api.reads.available_permits())),
-        ("mutating", busy(WRITES_MAX, api.writes.available_permits())),
-    ] {
-        let _ = writeln!(
-            out,
-            r#"apiserver_current_inflight_requests{{request_kind="{kind}"}} {count}"#
-        );
-    }
-    let help = "Watches, logs and connections to pods that are open.";
-    family(&mut out, "apiserver_longrunning_requests", gauge, help);
-    let open = busy(STREAMS_MAX, api.streams.available_permits());
-    let _ = writeln!(out, "apiserver_longrunning_requests {open}");
-    let help = "Objects that are stored, by kind.";
-    family(&mut out, "apiserver_storage_objects", gauge, help);
-    for row in rows.iter().filter(|row| row.kind.is_stored()) {
-        let names = &row.kind.names;
-        // Objects that two rows show are of the one that stores them.
-        if row.kind.stored_as.is_none() {
-            let resource = euston_model::error::qualified(&names.plural, &names.group);
-            let count = row.cache.snapshot().len();
-            let _ = writeln!(
-                out,
-                r#"apiserver_storage_objects{{resource="{resource}"}} {count}"#
-            );
-        }
-    }
-    let started = started.duration_since(SystemTime::UNIX_EPOCH);
-    let started = started.map_or(0.0, |since| since.as_secs_f64());
-    let help = "Start time of the process since unix epoch in seconds.";
-    family(&mut out, "process_start_time_seconds", gauge, help);
-    let _ = writeln!(out, "process_start_time_seconds {started}");
-    out.push_str(&api.registry.storage().store_metrics());
+/// The metrics of the API server, the store and the registered sources.
+///
+/// # Errors
+/// 500 if they cannot be encoded.
+pub fn respond(api: &Api) -> Result<Response> {
+    let mut families = families(api);
+    // The encoder rejects a family without samples.
+    families.retain(|family| !family.get_metric().is_empty());
+    let text = TextEncoder::new().encode_to_string(&families);
+    let mut text = text.map_err(ApiError::internal)?;
+    text.push_str(&api.registry.storage().store_metrics());
     for source in api.metric_sources.lock().iter() {
-        out.push_str(&source());
+        text.push_str(&source());
     }
-    respond::typed(StatusCode::OK, MEDIA_TYPE, out)
+    Ok(respond::typed(StatusCode::OK, MEDIA_TYPE, text))
 }
 
-/// The labels that tell one question about a kind from another.
-fn labels(kind: &Kind, question: &RequestLabels) -> String {
-    let names = &kind.names;
-    let RequestLabels {
-        verb,
-        subresource,
-        scope,
-    } = question;
-    format!(
-        r#"component="apiserver",group="{}",version="{}",resource="{}",subresource="{subresource}",scope="{scope}",verb="{verb}""#,
-        names.group, names.version, names.plural
-    )
-}
-
-fn requests(out: &mut String, asked: &[(&Kind, Vec<Series>)]) {
-    let name = "apiserver_request_total";
-    family(out, name, "counter", "Requests that were answered.");
-    for (kind, series) in asked {
-        for series in series {
-            let labels = labels(kind, &series.question);
+fn families(api: &Api) -> Vec<MetricFamily> {
+    let resources = api.registry.table().now();
+    let (mut requests, mut durations) = (Vec::new(), Vec::new());
+    for kind in resources.kinds() {
+        for series in kind.metrics.read() {
+            let labels = series_labels(kind, series.labels);
             for (code, count) in &series.codes {
-                let _ = writeln!(out, r#"{name}{{{labels},code="{code}"}} {count}"#);
+                let code = code.to_string();
+                let mut metric = labelled(&[&labels[..], &[("code", &code)]].concat());
+                metric.mut_counter().set_value(*count as f64);
+                requests.push(metric);
             }
+            durations.extend(histogram(&labels, &series));
         }
     }
+    let (major, minor) = VERSION;
+    let version = [
+        ("major", major),
+        ("minor", minor),
+        ("git_version", GIT_VERSION),
+    ];
+    let in_use = |max: usize, free: usize| max.saturating_sub(free) as f64;
+    let reads = in_use(READS_MAX, api.reads.available_permits());
+    let writes = in_use(WRITES_MAX, api.writes.available_permits());
+    let streams = in_use(STREAMS_MAX, api.streams.available_permits());
+    let started = api.started.duration_since(SystemTime::UNIX_EPOCH);
+    vec![
+        family(
+            "kubernetes_build_info",
+            MetricType::GAUGE,
+            "The version of the served API.",
+            vec![gauge(&version, 1.0)],
+        ),
+        family(
+            "apiserver_request_total",
+            MetricType::COUNTER,
+            "Completed requests.",
+            requests,
+        ),
+        family(
+            "apiserver_request_duration_seconds",
+            MetricType::HISTOGRAM,
+            "Request latency, excluding long-running requests.",
+            durations,
+        ),
+        family(
+            "apiserver_current_inflight_requests",
+            MetricType::GAUGE,
+            "Requests in flight.",
+            vec![
+                gauge(&[("request_kind", "readOnly")], reads),
+                gauge(&[("request_kind", "mutating")], writes),
+            ],
+        ),
+        family(
+            "apiserver_longrunning_requests",
+            MetricType::GAUGE,
+            "Open watches, log streams and connections to pods.",
+            vec![gauge(&[], streams)],
+        ),
+        family(
+            "apiserver_storage_objects",
+            MetricType::GAUGE,
+            "Stored objects, by resource.",
+            stored_objects(&resources),
+        ),
+        family(
+            "process_start_time_seconds",
+            MetricType::GAUGE,
+            "Start time of the process since unix epoch in seconds.",
+            vec![gauge(&[], started.map_or(0.0, |since| since.as_secs_f64()))],
+        ),
+    ]
 }
 
-fn durations(out: &mut String, asked: &[(&Kind, Vec<Series>)]) {
-    let name = "apiserver_request_duration_seconds";
-    let help = "How long answers took, but for those that go on for as long as a client likes.";
-    family(out, name, "histogram", help);
-    for (kind, series) in asked {
-        for series in series {
-            let total: u64 = series.durations.iter().sum();
-            if total == 0 {
-                continue;
-            }
-            let labels = labels(kind, &series.question);
-            let mut below = 0;
-            for (bound, count) in BOUNDS.iter().zip(&series.durations) {
-                below += count;
-                let _ = writeln!(out, r#"{name}_bucket{{{labels},le="{bound}"}} {below}"#);
-            }
-            let seconds = series.seconds;
-            let _ = writeln!(out, r#"{name}_bucket{{{labels},le="+Inf"}} {total}"#);
-            let _ = writeln!(out, "{name}_sum{{{labels}}} {seconds}");
-            let _ = writeln!(out, "{name}_count{{{labels}}} {total}");
-        }
+fn stored_objects(resources: &ServedResources) -> Vec<Metric> {
+    // Objects that are served in two versions are counted in the stored one.
+    resources
+        .iter()
+        .filter(|served| served.kind.is_stored() && served.kind.stored_as.is_none())
+        .map(|served| {
+            let names = &served.kind.names;
+            let resource = qualified(&names.plural, &names.group);
+            gauge(
+                &[("resource", &resource)],
+                served.cache.snapshot().len() as f64,
+            )
+        })
+        .collect()
+}
+
+fn series_labels(kind: &Kind, request: RequestLabels) -> [(&str, &str); 7] {
+    [
+        ("component", "apiserver"),
+        ("group", &kind.names.group),
+        ("version", &kind.names.version),
+        ("resource", &kind.names.plural),
+        ("subresource", request.subresource),
+        ("scope", request.scope),
+        ("verb", request.verb),
+    ]
+}
+
+/// `None` if no request of the series was timed.
+fn histogram(labels: &[(&str, &str)], series: &Series) -> Option<Metric> {
+    let total: u64 = series.durations.iter().sum();
+    if total == 0 {
+        return None;
     }
+    let mut metric = labelled(labels);
+    let histogram = metric.mut_histogram();
+    histogram.set_sample_count(total);
+    histogram.set_sample_sum(series.seconds);
+    let mut cumulative = 0;
+    for (bound, count) in BOUNDS.iter().zip(&series.durations) {
+        cumulative += count;
+        let mut bucket = Bucket::new();
+        bucket.set_upper_bound(*bound);
+        bucket.set_cumulative_count(cumulative);
+        histogram.mut_bucket().push(bucket);
+    }
+    Some(metric)
+}
+
+fn gauge(labels: &[(&str, &str)], value: f64) -> Metric {
+    let mut metric = labelled(labels);
+    metric.mut_gauge().set_value(value);
+    metric
+}
+
+fn labelled(labels: &[(&str, &str)]) -> Metric {
+    let mut metric = Metric::new();
+    for (name, value) in labels {
+        let mut pair = LabelPair::new();
+        pair.set_name((*name).to_owned());
+        pair.set_value((*value).to_owned());
+        metric.mut_label().push(pair);
+    }
+    metric
+}
+
+fn family(name: &str, form: MetricType, help: &str, metrics: Vec<Metric>) -> MetricFamily {
+    let mut family = MetricFamily::new();
+    family.set_name(name.to_owned());
+    family.set_field_type(form);
+    family.set_help(help.to_owned());
+    family.set_metric(metrics.into());
+    family
 }

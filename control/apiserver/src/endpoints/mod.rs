@@ -151,7 +151,7 @@ impl Api {
         }
         match path.trim_end_matches('/') {
             "/version" => return Ok(discovery::version()),
-            "/metrics" => return Ok(metrics::answer(self, self.started)),
+            "/metrics" => return metrics::respond(self),
             keys::PATH => {
                 let keys = self.access.tokens().key_set().to_string();
                 return Ok(respond::typed(

@@ -125,35 +125,10 @@ fn bad_parameter(name: &str, value: &str, why: &str) -> ApiError {
     ))
 }
 
-/// Reads `1h2m3.5s`, as Go's `time.ParseDuration` does; nothing negative.
+/// Parses a duration in Go's syntax that is not negative.
 fn go_duration(text: &str) -> Option<Duration> {
-    const UNITS: [(&str, f64); 8] = [
-        // Longer names first, so that `ms` is not read as minutes.
-        ("ns", 1e-9),
-        ("us", 1e-6),
-        ("\u{b5}s", 1e-6),
-        ("\u{3bc}s", 1e-6),
-        ("ms", 1e-3),
-        ("s", 1.0),
-        ("m", 60.0),
-        ("h", 3600.0),
-    ];
-    let text = text.strip_prefix('+').unwrap_or(text);
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    let (mut rest, mut seconds) = (text, 0.0);
-    loop {
-        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let number: f64 = rest[..end].parse().ok()?;
-        rest = &rest[end..];
-        let (unit, factor) = UNITS.iter().find(|(unit, _)| rest.starts_with(unit))?;
-        seconds += number * factor;
-        rest = &rest[unit.len()..];
-        if rest.is_empty() {
-            return Duration::try_from_secs_f64(seconds).ok();
-        }
-    }
+    let nanos = euston_api::duration::parse(text).ok()?;
+    u64::try_from(nanos).ok().map(Duration::from_nanos)
 }
 
 /// A path below `/api/v1` or `/apis/GROUP/VERSION`.

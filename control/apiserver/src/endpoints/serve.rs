@@ -82,7 +82,7 @@ impl Api {
         } else {
             row
         };
-        let asked = metrics::question(&row.kind, &target, verb.unwrap_or_default(), headers);
+        let labels = metrics::request_labels(&row.kind, &target, verb.unwrap_or_default(), headers);
         let begun = Instant::now();
         let answer = self.serve(user, parts, &target, &query, body, (&row, verb));
         let mut answer = Box::pin(answer).await;
@@ -93,8 +93,8 @@ impl Api {
             Ok(response) => response.status().as_u16(),
             Err(error) => error.code,
         };
-        let took = (!metrics::is_long(&asked)).then(|| begun.elapsed());
-        row.kind.metrics.add(asked, code, took);
+        let took = (!metrics::is_long_running(&labels)).then(|| begun.elapsed());
+        row.kind.metrics.add(labels, code, took);
         answer
     }
 

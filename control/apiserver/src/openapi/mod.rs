@@ -82,11 +82,7 @@ pub struct Document {
 impl Document {
     fn new(body: Vec<u8>) -> Self {
         let digest = Sha256::digest(&body);
-        let etag = digest
-            .iter()
-            .take(16)
-            .map(|byte| format!("{byte:02X}"))
-            .collect::<String>();
+        let etag = hex::encode_upper(&digest[..16]);
         Document {
             body: body.into(),
             etag: etag.into(),

@@ -51,7 +51,7 @@ impl Document {
 
     fn of(body: Bytes, content_type: &'static str) -> Self {
         let digest = Sha256::digest(&body);
-        let hex: String = digest.iter().take(16).map(|b| format!("{b:02x}")).collect();
+        let hex = hex::encode(&digest[..16]);
         Document {
             body,
             etag: format!("\"{hex}\""),
