@@ -1,7 +1,7 @@
 //! The certificates that nodes may read for their gateways, by the Ingresses that the caches have.
 
 use euston_access::node::Certificates;
-use serde::de::DeserializeOwned;
+use euston_kinds::FromJson;
 
 use crate::storage::{Derive, Entry, ObjectKey};
 
@@ -15,9 +15,9 @@ pub const SOURCES: [(&str, &str); 2] = [
 #[derive(Default)]
 pub struct CertificateIndex(pub Certificates);
 
-fn read<T: DeserializeOwned>(entry: Option<&Entry>) -> Option<T> {
+fn read<T: FromJson>(entry: Option<&Entry>) -> Option<T> {
     let entry = entry?;
-    serde_json::from_slice(&entry.value)
+    T::from_json(&entry.value)
         .inspect_err(|error| {
             tracing::error!(key = entry.key.as_str(), %error, "a stored Ingress or its class cannot be decoded");
         })

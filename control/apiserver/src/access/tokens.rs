@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use euston_access::User;
 use euston_access::token::{Claims, ISSUER, KeyRing, Named, SigningKey, bootstrap, key, request};
+use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
@@ -339,7 +340,7 @@ impl Tokens {
             "secrets" => bound.secret = Some(named),
             "nodes" => bound.node = Some(named),
             _ => {
-                let pod: Pod = serde_json::from_slice(&entry.value).map_err(ApiError::internal)?;
+                let pod = Pod::from_json(&entry.value).map_err(ApiError::internal)?;
                 let spec = pod.spec.unwrap_or_default();
                 if spec.service_account_name.as_deref() != Some(account) {
                     return Err(ApiError::bad_request(format!(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::de::DeserializeOwned;
+use euston_kinds::FromJson;
 
 use super::plugin::read;
 use crate::storage::{Derive, Entry, ObjectKey};
@@ -11,9 +11,9 @@ use crate::storage::{Derive, Entry, ObjectKey};
 /// A policy that is ready to be asked.
 pub trait Ready: Sized + Send + Sync {
     /// The kind that it is stored as.
-    type Policy: DeserializeOwned;
+    type Policy: FromJson;
     /// The kind that says where it holds.
-    type Binding: DeserializeOwned + Send + Sync;
+    type Binding: FromJson + Send + Sync;
 
     /// Reads its expressions. `None` if it has nothing to say.
     fn new(name: &str, policy: Self::Policy) -> Option<Self>;

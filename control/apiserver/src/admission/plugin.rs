@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use euston_access::User;
+use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::Part;
 use euston_model::object::AnyObject;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use serde::de::DeserializeOwned;
 
 use crate::resources::Resource;
 use crate::storage::{Entry, ObjectKey, ResourceCache};
@@ -93,8 +93,8 @@ pub trait Plugin: Send + Sync {
 }
 
 /// A stored object that the chain follows; `None` for one that is gone.
-pub fn read<T: DeserializeOwned>(key: &ObjectKey, entry: Option<&Entry>) -> Option<T> {
-    serde_json::from_slice(&entry?.value)
+pub fn read<T: FromJson>(key: &ObjectKey, entry: Option<&Entry>) -> Option<T> {
+    T::from_json(&entry?.value)
         .inspect_err(|error| {
             // Only a write by another version could do this.
             tracing::error!(key = key.as_str(), %error, "a stored object that decides about requests cannot be decoded");

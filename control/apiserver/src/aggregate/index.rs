@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use euston_kinds::FromJson;
 use euston_tls::Identity;
 use k8s_openapi::api::admissionregistration::v1::ServiceReference;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::{APIService, APIServiceSpec};
@@ -28,7 +29,7 @@ pub struct Remote {
 
 impl Remote {
     fn read(name: &str, entry: &Entry) -> Option<Self> {
-        let service: APIService = serde_json::from_slice(&entry.value).ok()?;
+        let service = APIService::from_json(&entry.value).ok()?;
         let spec = service.spec?;
         let to = spec.service.clone()?;
         Some(Remote {

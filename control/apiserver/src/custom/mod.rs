@@ -19,6 +19,7 @@ mod rules;
 pub use follow::Follower;
 pub use keep::run as keep;
 
+use euston_kinds::FromJson;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 
 use crate::storage::Entry;
@@ -29,7 +30,7 @@ pub const DEFINITIONS: (&str, &str, &str) =
 
 /// The definition that an entry of their cache holds.
 fn definition(entry: &Entry) -> Option<CustomResourceDefinition> {
-    match serde_json::from_slice::<CustomResourceDefinition>(&entry.value) {
+    match CustomResourceDefinition::from_json(&entry.value) {
         Ok(mut definition) => {
             definition.metadata.resource_version = Some(entry.revision.to_string());
             Some(definition)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use euston_kinds::FromJson;
 use euston_model::error::Result;
 use euston_model::options::{Deletion, WriteOptions};
 use k8s_openapi::api::core::v1::Service;
@@ -60,7 +61,7 @@ fn ignoring(codes: &[u16], outcome: Result<()>) -> Result<()> {
     }
 }
 
-fn decoded<T: serde::de::DeserializeOwned>(objects: &Snapshot) -> Vec<T> {
-    let read = |entry: &Arc<Entry>| serde_json::from_slice(&entry.value).ok();
+fn decoded<T: FromJson>(objects: &Snapshot) -> Vec<T> {
+    let read = |entry: &Arc<Entry>| T::from_json(&entry.value).ok();
     objects.values().filter_map(read).collect()
 }

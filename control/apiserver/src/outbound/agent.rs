@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
 use euston_tls::{ClientBody, HttpsClient};
 use http::{Request, StatusCode};
@@ -45,7 +46,7 @@ impl<'a> Agent<'a> {
             .cache
             .get(&ObjectKey::new(None, node))
             .ok_or_else(|| missing("it is not registered any more"))?;
-        let status = serde_json::from_slice::<Node>(&entry.value)
+        let status = Node::from_json(&entry.value)
             .map_err(ApiError::internal)?
             .status
             .unwrap_or_default();

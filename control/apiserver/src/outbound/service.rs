@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use euston_api::labels;
+use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -38,7 +39,7 @@ pub fn slices(table: &Table, namespace: &str, service: &str) -> Result<Vec<Endpo
     for entry in row.cache.within(namespace) {
         let attrs = entry.attrs(&row.kind);
         if attrs.labels.get(labels::SERVICE_NAME).map(String::as_str) == Some(service) {
-            slices.push(serde_json::from_slice(&entry.value).map_err(ApiError::internal)?);
+            slices.push(EndpointSlice::from_json(&entry.value).map_err(ApiError::internal)?);
         }
     }
     Ok(slices)

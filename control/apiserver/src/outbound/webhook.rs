@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use euston_kinds::FromJson;
 use euston_tls::{ClientBody, HttpsClient, Identity, TlsError};
 use http::header::{ACCEPT, CONTENT_TYPE, UPGRADE};
 use http::{Request, Uri};
@@ -253,7 +254,7 @@ impl Caller {
                 let message = format!("service {:?} not found", to.name);
                 missing("ServiceNotFound", message)
             })?;
-        let found: Service = serde_json::from_slice(&entry.value)
+        let found = Service::from_json(&entry.value)
             .map_err(|error| missing("ServiceAccessError", error.to_string()))?;
         let spec = found.spec.as_ref();
         if let Some(name) = spec.and_then(|spec| spec.external_name.as_deref()) {

@@ -21,6 +21,7 @@ pub mod core;
 mod discovery;
 mod events;
 mod flowcontrol;
+mod from_json;
 mod keyvalue;
 pub mod metrics;
 pub mod networking;
@@ -38,6 +39,7 @@ mod testing;
 use euston_model::kind::Kind;
 
 pub use certificates::X509Validators;
+pub use from_json::FromJson;
 
 /// Every built-in kind, in the order in which discovery lists them.
 pub fn builtin(x509: X509Validators) -> Vec<Kind> {

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::ops::Range;
 
+use euston_kinds::FromJson;
+use k8s_openapi::api::core::v1::Service;
+
 use super::held::{Held, held_by};
 use crate::storage::{Entry, ResourceCache, WatchCursor};
 
@@ -133,7 +136,7 @@ fn follow(cache: &ResourceCache, read: &mut Option<WatchCursor>, mut tell: impl 
 
 /// What a stored Service holds.
 fn decoded(entry: &Entry) -> Held {
-    match serde_json::from_slice(&entry.value) {
+    match Service::from_json(&entry.value) {
         Ok(service) => held_by(&service),
         Err(error) => {
             // What it holds is still claimed in the store, so nobody else gets it.

@@ -2,6 +2,7 @@
 //! pod's node, byte for byte, as Kubernetes does. What is spoken on it is decided there.
 
 use axum::response::Response;
+use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::Subresource;
 use euston_tls::HttpsClient;
@@ -60,7 +61,7 @@ pub async fn connect(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<
         client,
     } = call;
     let entry = registry.get(resource, key).await?;
-    let pod: Pod = serde_json::from_slice(&entry.value).map_err(ApiError::internal)?;
+    let pod = Pod::from_json(&entry.value).map_err(ApiError::internal)?;
     let (namespace, name) = (entry.namespace(), name_of(key));
     let node = node_of(&pod);
     if node.is_empty() {

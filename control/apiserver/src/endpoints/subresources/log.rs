@@ -3,6 +3,7 @@
 use axum::body::Body;
 use axum::response::Response;
 use euston_api::field::{ErrorList, Path};
+use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
 use euston_streams::{Purpose, ReadingSession, negotiate};
 use euston_tls::HttpsClient;
@@ -45,7 +46,7 @@ pub async fn get(
     client: Option<&HttpsClient>,
 ) -> Result<Response> {
     let entry = registry.get(resource, key).await?;
-    let pod: Pod = serde_json::from_slice(&entry.value).map_err(ApiError::internal)?;
+    let pod = Pod::from_json(&entry.value).map_err(ApiError::internal)?;
     let pod_name = name_of(key);
     check(query, pod_name)?;
     let container = container(&pod, pod_name, query.get("container"))?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
+use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::ProxyTo;
 use euston_tls::{ClientBody, HttpsClient};
@@ -139,12 +140,11 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
             }
         }
         ProxyTo::Pod => {
-            let pod: Pod = serde_json::from_slice(&entry.value).map_err(ApiError::internal)?;
+            let pod = Pod::from_json(&entry.value).map_err(ApiError::internal)?;
             pod_place(&pod, namespace, &id)?
         }
         ProxyTo::Service => {
-            let service: Service =
-                serde_json::from_slice(&entry.value).map_err(ApiError::internal)?;
+            let service = Service::from_json(&entry.value).map_err(ApiError::internal)?;
             let slices = service::slices(registry.table(), namespace, id.name)?;
             service::endpoints(&service, &slices, id.name, id.port)?
                 .into_iter()

@@ -5,6 +5,7 @@ mod budget;
 
 use axum::body::Body;
 use axum::response::Response;
+use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::{Part, Subresource};
 use euston_model::options::{Deletion, WriteOptions};
@@ -142,8 +143,7 @@ fn budget_of(registry: &Registry, key: &ObjectKey, pod: &Pod) -> Result<Option<F
         if !key.as_str().starts_with(&within) {
             break;
         }
-        let budget: PodDisruptionBudget =
-            serde_json::from_slice(&entry.value).map_err(ApiError::internal)?;
+        let budget = PodDisruptionBudget::from_json(&entry.value).map_err(ApiError::internal)?;
         if !budget::covers(&budget, pod) {
             continue;
         }
