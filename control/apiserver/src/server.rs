@@ -136,7 +136,7 @@ impl ApiServer {
         let mut follower =
             custom::Follower::new(registry.clone(), definitions.clone(), caller.clone());
         if let Err(error) = follower.catch_up().await {
-            tracing::warn!(%error, "custom resources cannot be served yet; trying again soon");
+            tracing::warn!(%error, "failed to load custom resources; retrying");
         }
         tokio::spawn(follower.run(config.shutdown.clone()));
         tokio::spawn(custom::keep(

@@ -52,7 +52,7 @@ pub async fn run(registry: Arc<Registry>, address: SocketAddr, shutdown: Cancell
             _ = tick.tick() => match storage.appear(address, lease).await {
                 Ok(kept) => lease = Some(kept),
                 Err(error) => {
-                    tracing::debug!(%error, "cannot say that this server is there; trying again soon");
+                    tracing::debug!(%error, "failed to register this API server's address; retrying");
                     continue;
                 }
             },
@@ -62,7 +62,7 @@ pub async fn run(registry: Arc<Registry>, address: SocketAddr, shutdown: Cancell
             changes = storage.server_changes().ok();
         }
         if let Err(error) = settle(&registry).await {
-            tracing::debug!(%error, "the addresses of the API servers cannot be written; trying again soon");
+            tracing::debug!(%error, "failed to update the endpoints of the kubernetes Service; retrying");
         }
     }
     if let Some(lease) = lease {

@@ -30,7 +30,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>> {
 fn readable<'a>(name: &str, value: &'a http::HeaderValue) -> Result<&'a str> {
     value.to_str().map_err(|_| {
         ApiError::bad_request(format!(
-            "the header {name} holds bytes that are no visible ASCII"
+            "header {name} must contain only visible ASCII characters"
         ))
     })
 }

@@ -143,7 +143,7 @@ impl Access {
         match bearer(&request.headers) {
             None => Ok(Arc::new(User::anonymous())),
             Some(token) => self.tokens.user(token).map_err(|why| {
-                tracing::debug!(why, "a bearer token is refused");
+                tracing::debug!(why, "rejected a bearer token");
                 ApiError::unauthorized()
             }),
         }

@@ -16,7 +16,7 @@ impl Reviewer for Access {
             return decision(true, found.to_string());
         }
         if user.is_master() {
-            return decision(true, format!("the group {MASTERS} may do everything"));
+            return decision(true, format!("the group {MASTERS} has all permissions"));
         }
         match asked {
             Asked::Resource(action) => match self.node_may(user, action) {

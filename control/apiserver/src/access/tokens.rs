@@ -107,7 +107,7 @@ impl Tokens {
         }
         let cache = |plural: &str| {
             let cache = table.row_of("", plural).map(|row| row.cache);
-            cache.ok_or_else(|| ApiError::internal(format!("no kind {plural}")))
+            cache.ok_or_else(|| ApiError::internal(format!("the kind {plural} is not registered")))
         };
         Ok(Tokens {
             keys: ArcSwap::new(Arc::new(keys(storage).await?)),
@@ -148,7 +148,7 @@ impl Tokens {
             .public();
         let from = now() + SHOWN;
         if !storage.keep(&name_of(from), pkcs8).await? {
-            let why = "another one was made in this second";
+            let why = "another signing key was created within the same second";
             return Err(ApiError::conflict("", "keys", "", why));
         }
         self.look(storage).await?;
@@ -165,7 +165,7 @@ impl Tokens {
         let from = keys.find(id);
         let from = from.ok_or_else(|| ApiError::not_found("", "keys", id))?;
         if keys.signs_alone(id, now()) {
-            let why = "no other key signs yet; make one, and wait ten seconds";
+            let why = "no other signing key is active yet; create one and wait ten seconds";
             return Err(ApiError::conflict("", "keys", id, why));
         }
         storage.forget(&name_of(from)).await?;
@@ -204,7 +204,7 @@ impl Tokens {
             let shared = wanted.contains(&own[0]).then(|| own.to_vec());
             return Ok((
                 Arc::new(user),
-                shared.ok_or("a bootstrap token is for the API alone")?,
+                shared.ok_or("a bootstrap token is valid only for the API server's audience")?,
             ));
         }
         let known = self.known(token)?;

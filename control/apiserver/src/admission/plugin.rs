@@ -97,7 +97,7 @@ pub fn read<T: FromJson>(key: &ObjectKey, entry: Option<&Entry>) -> Option<T> {
     T::from_json(&entry?.value)
         .inspect_err(|error| {
             // Only a write by another version could do this.
-            tracing::error!(key = key.as_str(), %error, "a stored object that decides about requests cannot be decoded");
+            tracing::error!(key = key.as_str(), %error, "failed to decode a stored admission configuration");
         })
         .ok()
 }

@@ -20,11 +20,7 @@ pub(super) async fn put(
     (patched, version): (&Value, Option<&Kind>),
 ) -> Result<()> {
     let rules = &ask.resource.kind.rules;
-    let unfit = |why: &str| {
-        ApiError::internal(format!(
-            "{whom} made of the object what cannot be one: {why}"
-        ))
-    };
+    let unfit = |why: &str| ApiError::internal(format!("{whom} returned an invalid object: {why}"));
     if ask.subresource == "scale" {
         let replicas = patched["spec"]["replicas"].as_i64().unwrap_or_default();
         let replicas = i32::try_from(replicas).map_err(|_| unfit("spec.replicas is too large"))?;
@@ -39,7 +35,7 @@ pub(super) async fn put(
     let (mut new, _) = rules.decode(&json).map_err(|why| unfit(&why))?;
     let (had, has) = (object.meta(), new.meta_mut());
     if (&had.name, &had.namespace) != (&has.name, &has.namespace) {
-        return Err(unfit("its name or namespace is another"));
+        return Err(unfit("its name or namespace was changed"));
     }
     carry_over(has, had);
     rules.default(new.as_mut());

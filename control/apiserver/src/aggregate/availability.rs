@@ -79,7 +79,7 @@ pub async fn run(
                 && let Err(error) = note(&registry, &services, remote, state).await
             {
                 let name = &remote.name;
-                tracing::warn!(name, %error, "whether an APIService answers cannot be noted; trying again");
+                tracing::warn!(name, %error, "failed to update the availability of an APIService; retrying");
                 pause = LOOK_AGAIN;
             }
         }
@@ -161,7 +161,8 @@ async fn note(
         &options,
         |old, _| {
             let service = old.as_any().downcast_ref::<APIService>();
-            let service = service.ok_or_else(|| ApiError::internal("an APIService is none"))?;
+            let service = service
+                .ok_or_else(|| ApiError::internal("the stored object is not an APIService"))?;
             let new = with_condition(service, state, &now);
             Ok((Box::new(new), Precondition::default(), Vec::new()))
         },

@@ -62,7 +62,7 @@ impl Follower {
                 changed = changed.changed() => if changed.is_err() { return },
             }
             while let Err(error) = self.catch_up().await {
-                tracing::warn!(%error, "custom resources cannot be served yet; trying again");
+                tracing::warn!(%error, "failed to load custom resources; retrying");
                 tokio::select! {
                     () = shutdown.cancelled() => return,
                     () = tokio::time::sleep(RETRY) => {}

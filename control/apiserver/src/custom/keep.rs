@@ -73,7 +73,7 @@ pub async fn run(
                 while_ending = LOOK_EVERY.min(while_ending * 2);
             }
             Err(error) => {
-                tracing::warn!(%error, "a CustomResourceDefinition could not be seen to; trying again");
+                tracing::warn!(%error, "failed to reconcile a CustomResourceDefinition; retrying");
             }
         }
     }
@@ -161,7 +161,9 @@ async fn write(
     let written = registry
         .update(resource, &entry.key, part, &options, |old, _| {
             let old = old.as_any().downcast_ref::<CustomResourceDefinition>();
-            let old = old.ok_or_else(|| ApiError::internal("a definition is none"))?;
+            let old = old.ok_or_else(|| {
+                ApiError::internal("the stored object is not a CustomResourceDefinition")
+            })?;
             Ok((Box::new(change(old)), precondition.clone(), Vec::new()))
         })
         .await;

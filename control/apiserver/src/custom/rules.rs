@@ -138,7 +138,7 @@ impl Custom {
 fn object_of(json: &[u8]) -> Result<Map<String, Value>, String> {
     match serde_json::from_slice(json).map_err(|e| e.to_string())? {
         Value::Object(fields) => Ok(fields),
-        _ => Err("it is no JSON object".to_owned()),
+        _ => Err("not a JSON object".to_owned()),
     }
 }
 
@@ -402,7 +402,7 @@ mod tests {
         );
         for (body, expect) in [
             ("{}", "Object 'apiVersion' is missing"),
-            ("[]", "no JSON object"),
+            ("[]", "not a JSON object"),
             (
                 r#"{"apiVersion":"example.org/v1","kind":"Shirt"}"#,
                 "expected \"example.org/v2\"",

@@ -43,17 +43,17 @@ pub async fn pass(
     let mut headers = without_credentials(parts);
     show_user(&mut headers, user).map_err(|error| {
         ApiError::bad_request(format!(
-            "the API service {} cannot be told who asks: {error}",
+            "failed to pass the user's identity to API service {}: {error}",
             to.name
         ))
     })?;
     *request.headers_mut() = headers;
     let answer = aggregated.send(to, request, HEAD_TIMEOUT);
     let answer = tokio::time::timeout(HEAD_TIMEOUT, answer).await;
-    let answer = answer.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
+    let answer = answer.unwrap_or_else(|_| Err("the request timed out".to_owned()));
     let answer = answer.map_err(|why| {
         let name = &to.name;
-        unreachable(format!("the API service {name} cannot be asked: {why}"))
+        unreachable(format!("failed to reach API service {name}: {why}"))
     })?;
     Ok(pipe.pass(answer))
 }

@@ -185,7 +185,7 @@ impl Api {
         let reading = matches!(verb, "get" | "list");
         let gate = if reading { &self.reads } else { &self.writes };
         let _permit = gate.try_acquire().map_err(|_| {
-            ApiError::too_many_requests("too many requests are under way, please try again later")
+            ApiError::too_many_requests("too many requests are in flight, please try again later")
         })?;
         // Zero is for no wish of its own.
         let asked = query.duration("timeout")?.filter(|t| !t.is_zero());

@@ -80,19 +80,19 @@ pub async fn run(
                     && let Err(error) = registry.storage().compact(revision).await
                     && error.reason != "Expired"
                 {
-                    tracing::warn!(%error, revision, "history cannot be compacted; trying again in a minute");
+                    tracing::warn!(%error, revision, "failed to compact the store; retrying in a minute");
                 }
             }
             _ = basics.tick() => {
                 if registry.storage().leads()
                     && let Err(error) = Box::pin(bootstrap::keep(&registry, &needed)).await
                 {
-                    tracing::warn!(%error, "the cluster's own namespaces or Service are missing; trying again soon");
+                    tracing::warn!(%error, "failed to restore the system namespaces or the kubernetes Service; retrying");
                 }
             }
             _ = keys.tick() => {
                 if let Err(error) = access.tokens().look(registry.storage()).await {
-                    tracing::debug!(%error, "which keys sign tokens cannot be read; trying again soon");
+                    tracing::debug!(%error, "failed to read the token signing keys; retrying");
                 }
             }
             _ = quotas.tick() => {
@@ -106,7 +106,7 @@ pub async fn run(
                 if registry.storage().leads()
                     && let Err(error) = Box::pin(ip_addresses::repair(&registry)).await
                 {
-                    tracing::warn!(%error, "the objects of Services' addresses cannot be put right; trying again in a minute");
+                    tracing::warn!(%error, "failed to repair the IPAddresses of Services; retrying in a minute");
                 }
             }
             _ = events.tick() => {
@@ -134,7 +134,7 @@ async fn recount(registry: &Registry, resource: Resource<'_>, shutdown: &Cancell
         });
         match unchanged.await {
             Err(error) if error.code != 404 => {
-                tracing::warn!(%error, key = key.as_str(), "a quota cannot be counted; trying again in a minute");
+                tracing::warn!(%error, key = key.as_str(), "failed to recalculate a quota; retrying in a minute");
             }
             _ => {}
         }
@@ -156,7 +156,7 @@ async fn expire(registry: &Registry, resource: Resource<'_>, shutdown: &Cancella
         }
         match registry.delete(resource, &key, &Deletion::default()).await {
             Err(error) if error.code != 404 => {
-                tracing::warn!(%error, key = key.as_str(), "an old event cannot be deleted");
+                tracing::warn!(%error, key = key.as_str(), "failed to delete an expired event");
                 return;
             }
             _ => {}

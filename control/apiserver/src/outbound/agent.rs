@@ -35,10 +35,9 @@ impl<'a> Agent<'a> {
     /// 503 with the reason why it cannot be asked.
     pub fn of(table: &Table, client: Option<&'a HttpsClient>, node: &'a str) -> Result<Self> {
         let missing =
-            |why: &str| ApiError::unavailable(format!("node {node:?} cannot be asked: {why}"));
-        let client = client.ok_or_else(|| {
-            missing("this API server has no client certificate to ask nodes with")
-        })?;
+            |why: &str| ApiError::unavailable(format!("cannot connect to node {node:?}: {why}"));
+        let client =
+            client.ok_or_else(|| missing("this API server has no client certificate for nodes"))?;
         let nodes = table
             .find("", "v1", "nodes")
             .ok_or_else(|| missing("unknown kind"))?;
@@ -121,7 +120,7 @@ impl<'a> Agent<'a> {
             .map_err(|_| {
                 let seconds = within.as_secs();
                 ApiError::timeout(format!(
-                    "{what}: node {node:?} did not answer within {seconds} s"
+                    "{what}: node {node:?} did not respond within {seconds} s"
                 ))
             })?
             .map_err(|error| ApiError::unavailable(format!("{what}: node {node:?}: {error}")))

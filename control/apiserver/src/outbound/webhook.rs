@@ -154,7 +154,7 @@ impl Caller {
             let body = body.await.map_err(|error| error.to_string())?.to_bytes();
             if !status.is_success() {
                 let said: String = String::from_utf8_lossy(&body).chars().take(200).collect();
-                return Err(format!("it answered {status}: {}", said.trim()));
+                return Err(format!("it responded with {status}: {}", said.trim()));
             }
             Ok(body)
         };
@@ -228,7 +228,7 @@ impl Caller {
                 let agent = Agent::of(&self.table, self.nodes.as_ref(), &node);
                 let agent = agent.map_err(|error| error.message)?;
                 let uri = format!("/proxy/{}/{pod}/{port}{path}", service.namespace);
-                let what = format!("asking pod {pod:?}");
+                let what = format!("calling pod {pod:?}");
                 // The callee's own time is over first.
                 let within = within + Duration::from_secs(1);
                 let request = at(request, &uri)?;

@@ -55,7 +55,7 @@ impl Registry {
         let created = self.create_by(None, resource, namespace, object, options, owners);
         let created = Box::pin(created);
         // Only who has not seen everything gives up without a reason.
-        let overtaken = || ApiError::internal("a creation came to nothing");
+        let overtaken = || ApiError::internal("the create request produced no object");
         created.await?.ok_or_else(overtaken)
     }
 
@@ -235,7 +235,7 @@ impl Registry {
             return Err(ApiError::no_free_name(&names.group, &names.plural, name));
         }
         Err(ApiError::timeout(format!(
-            "creating {} {:?} was overtaken {ATTEMPTS_MAX} times by other writes; try again",
+            "creating {} {:?} conflicted with other writes {ATTEMPTS_MAX} times; try again",
             resource.kind.names.kind,
             object.meta().name.as_deref().unwrap_or_default()
         )))

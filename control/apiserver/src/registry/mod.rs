@@ -220,7 +220,7 @@ impl Registry {
             && let Err(error) = self.storage.wait_for(revision, SETTLE_TIMEOUT).await
         {
             // The write stands; only this server is behind.
-            tracing::warn!(%error, kind = resource.kind.names.kind, "a write is not yet decided by");
+            tracing::warn!(%error, kind = resource.kind.names.kind, "a committed write has not reached this server's authorization and admission caches yet");
         }
     }
 }

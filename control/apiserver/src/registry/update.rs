@@ -297,7 +297,7 @@ impl Registry {
     ) -> Result<(BoxObject, Reservation, Vec<String>)> {
         let (resource, part) = (request.resource, request.part);
         let Some(old) = request.old else {
-            return Err(ApiError::internal("an update of what is not there"));
+            return Err(ApiError::internal("the object to update does not exist"));
         };
         let rules = &resource.kind.rules;
         let mut errors = ErrorList::new();

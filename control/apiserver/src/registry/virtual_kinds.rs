@@ -26,7 +26,7 @@ impl Registry {
         let store_error = match tokio::time::timeout(ANSWER_TIMEOUT, self.storage.fresh()).await {
             Ok(Ok(_)) => None,
             Ok(Err(error)) => Some(error.to_string()),
-            Err(_) => Some(format!("no answer within {ANSWER_TIMEOUT:?}")),
+            Err(_) => Some(format!("no response within {ANSWER_TIMEOUT:?}")),
         };
         let status = ClusterStatus {
             store_error,

@@ -51,7 +51,7 @@ pub fn settle_namespace(
         None if given.is_empty() => meta.namespace = None,
         None if !resource.kind.names.namespaced => {
             return Err(ApiError::bad_request(format!(
-                "namespace {given:?} is set on a {}, which has none",
+                "namespace {given:?} is set on a {}, which is cluster-scoped",
                 resource.kind.names.kind
             )));
         }

@@ -80,7 +80,7 @@ impl Resource<'_> {
         }
         if let Err(error) = self.cache.convert(entries).await {
             let kind = &self.kind.names.kind;
-            tracing::warn!(kind, %error, "objects are seen as they are stored");
+            tracing::warn!(kind, %error, "conversion failed; using the stored version of the objects");
         }
     }
 }

@@ -64,7 +64,7 @@ impl Handle {
         let (done, outcome) = oneshot::channel();
         if let Err(error) = self.order(Order::Detach { caches, done }, outcome).await {
             // At the feed's end nothing is fed any more in any case. Where it had no time, they are fed on, unseen.
-            tracing::warn!(%error, "caches are not detached");
+            tracing::warn!(%error, "failed to detach caches");
         }
     }
 
@@ -120,7 +120,7 @@ impl Feed {
                 batch = watcher.next() => match batch {
                     Ok(first) => self.take(&together(first, &mut watcher)),
                     Err(error) => {
-                        tracing::warn!(%error, "the watch on the store broke; reading everything again");
+                        tracing::warn!(%error, "the watch on the store failed; reloading all caches");
                         watcher = self.reload().await;
                     }
                 },
@@ -181,7 +181,7 @@ impl Feed {
             tokio::time::sleep(RELOAD_PAUSE).await;
             match self.load().await {
                 Ok(watcher) => return watcher,
-                Err(error) => tracing::error!(%error, "the store cannot be read; trying again"),
+                Err(error) => tracing::error!(%error, "failed to read the store; retrying"),
             }
         }
     }

@@ -26,9 +26,11 @@ impl Storage {
         };
         // Whether this write or another server's came first shows in what is kept now.
         self.store.txn(txn).await.map_err(api_error)?;
-        self.kept(&key)
-            .await?
-            .ok_or_else(|| ApiError::internal(format!("the store does not keep {key}")))
+        self.kept(&key).await?.ok_or_else(|| {
+            ApiError::internal(format!(
+                "{key} is missing from the store after it was written"
+            ))
+        })
     }
 
     /// All that is kept as `name` or as names that begin with it, and by which name.

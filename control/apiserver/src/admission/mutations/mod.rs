@@ -99,7 +99,7 @@ impl Mutations {
                     return Err(error);
                 }
                 Err(why) => {
-                    tracing::warn!(policy = policy.name, %why, "a policy cannot be followed; by its failurePolicy the request goes on");
+                    tracing::warn!(policy = policy.name, %why, "failed to apply a mutating admission policy; ignored because of its failurePolicy");
                 }
             }
         }

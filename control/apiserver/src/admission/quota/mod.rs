@@ -125,7 +125,7 @@ impl Quotas {
         let turn = self.turns[place].lock();
         tokio::time::timeout(TURN_TIMEOUT, turn).await.map_err(|_| {
             ApiError::too_many_requests(format!(
-                "too many writes wait for the quotas of the namespace {namespace:?}"
+                "too many writes are waiting for the quotas of namespace {namespace:?}"
             ))
         })
     }

@@ -81,7 +81,7 @@ impl Networks {
 impl std::fmt::Display for Networks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if self.0.is_empty() {
-            return f.write_str("no network: there is no ServiceCIDR with one");
+            return f.write_str("an empty range (no usable ServiceCIDR exists)");
         }
         let cidrs: Vec<&str> = self.0.iter().map(|n| n.cidr.as_str()).collect();
         f.write_str(&cidrs.join(", "))

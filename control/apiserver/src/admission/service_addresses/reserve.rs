@@ -53,7 +53,7 @@ pub(super) fn reserve_ip(
                 spec.cluster_ip = Some(Ipv4Addr::from(ip).to_string());
             }
             None => {
-                let why = format!("failed to allocate a service IP: nothing is free in {networks}");
+                let why = format!("failed to allocate a service IP: no free address in {networks}");
                 errors.invalid(path, "", why);
             }
         },

@@ -245,7 +245,7 @@ fn a_second_network_is_used_when_the_first_is_full_or_going() {
     let (_, ip, errors) = ask(&shop, None);
     assert_eq!(ip, None);
     assert!(
-        errors.contains("nothing is free in 10.98.0.0/29"),
+        errors.contains("no free address in 10.98.0.0/29"),
         "{errors}"
     );
     shop.network("more", "10.99.0.0/24", false);

@@ -248,7 +248,7 @@ fn heed(
             )))
         }
         Err(why) => {
-            tracing::warn!(webhook = hook.name, %why, "a webhook cannot be asked; by its failurePolicy the request goes on");
+            tracing::warn!(webhook = hook.name, %why, "failed to call a webhook; ignored because of its failurePolicy");
             Ok(None)
         }
     }

@@ -48,9 +48,7 @@ pub async fn read(body: Body) -> Result<Bytes> {
         Err(error) => Err(delivery::own_error(error.as_ref())
             .cloned()
             .unwrap_or_else(|| {
-                ApiError::bad_request(format!(
-                    "the body of the request could not be read to its end: {error}"
-                ))
+                ApiError::bad_request(format!("failed to read the request body: {error}"))
             })),
     }
 }

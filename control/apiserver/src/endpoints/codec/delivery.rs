@@ -52,7 +52,7 @@ impl Budget {
         let permit = self.0.clone().try_acquire_many_owned(kib.min(HELD_KIB_MAX));
         let permit = permit.map_err(|_| {
             ApiError::too_many_requests(
-                "too many large bodies are under way, please try again later",
+                "too many large bodies are in flight, please try again later",
             )
         })?;
         Ok(Held(Some(permit)))
@@ -182,7 +182,7 @@ impl Stream for Timed {
             drop(shared);
             return Poll::Ready(match self.late.take() {
                 Some(Late::Breaks) => Some(Err(ApiError::timeout(
-                    "the client did not read the answer in time",
+                    "the client did not read the response in time",
                 ))),
                 _ => None,
             });

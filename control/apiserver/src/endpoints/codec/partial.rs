@@ -24,7 +24,7 @@ pub fn write(entry: &Entry, out: &mut Vec<u8>) -> Result<()> {
         br#"{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":"#,
     );
     if !entry.write_metadata(out) {
-        return Err(ApiError::internal("a stored object without metadata"));
+        return Err(ApiError::internal("a stored object has no metadata"));
     }
     out.push(b'}');
     Ok(())

@@ -106,10 +106,13 @@ fn write(api_version: &str, kind: &str, json: &[u8], out: &mut Vec<u8>) -> Resul
 /// As [`body`].
 pub fn append(api_version: &str, kind: &str, json: &[u8], out: &mut Vec<u8>) -> Result<()> {
     let of = message_of(api_version, kind).ok_or_else(|| {
-        ApiError::internal(format!("{api_version} {kind} has no form in protobuf"))
+        ApiError::internal(format!("{api_version} {kind} has no protobuf encoding"))
     })?;
-    encode(of, json, out)
-        .map_err(|e| ApiError::internal(format!("{api_version} {kind} as protobuf: {e}")))
+    encode(of, json, out).map_err(|e| {
+        ApiError::internal(format!(
+            "failed to encode {api_version} {kind} as protobuf: {e}"
+        ))
+    })
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ pub async fn in_yaml(response: Response, budget: &Budget) -> Result<Response> {
     let (mut parts, body) = response.into_parts();
     let json = Limited::new(body, YAML_BYTES_MAX).collect().await;
     let json = json.map_err(|_| {
-        let why = format!("application/json, for an answer of more than {YAML_BYTES_MAX} bytes");
+        let why = format!("application/json, for a response of more than {YAML_BYTES_MAX} bytes");
         ApiError::not_acceptable(&why)
     })?;
     let yaml = euston_types::yaml::from_json(&json.to_bytes()).map_err(ApiError::internal)?;

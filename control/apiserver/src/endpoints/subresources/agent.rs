@@ -103,7 +103,7 @@ impl Pipe {
         match self.upgrade {
             Some(_) => Ok(()),
             None => Err(ApiError::bad_request(
-                "unable to upgrade: the connection is not one of HTTP/1.1",
+                "unable to upgrade: the connection does not use HTTP/1.1",
             )),
         }
     }
@@ -176,8 +176,8 @@ fn upgraded<T, F>(
     tokio::spawn(shutdown.run_until_cancelled_owned(async move {
         match tokio::time::timeout(UPGRADE_TIMEOUT, upgrade).await {
             Ok(Ok(upgraded)) => then(upgraded).await,
-            Ok(Err(error)) => tracing::debug!(%error, "an upgrade broke off"),
-            Err(_) => tracing::debug!("an upgrade was not taken up"),
+            Ok(Err(error)) => tracing::debug!(%error, "failed to upgrade a connection"),
+            Err(_) => tracing::debug!("timed out upgrading a connection"),
         }
         drop(permit);
     }));

@@ -54,7 +54,7 @@ pub async fn bind_named(
     let binding = read(headers, request).await?;
     let Some(name) = binding.metadata.name.as_deref().filter(|n| !n.is_empty()) else {
         return Err(ApiError::bad_request(
-            "a Binding is called after its pod: metadata.name is empty",
+            "metadata.name of a Binding must be the name of its pod, but is empty",
         ));
     };
     let key = ObjectKey::new(namespace, name);

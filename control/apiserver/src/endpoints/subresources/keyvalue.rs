@@ -77,7 +77,7 @@ pub async fn answer(
 ) -> Result<Response> {
     let busy = || {
         ApiError::too_many_requests(
-            "too many calls to buckets are under way, please try again later",
+            "too many bucket requests are in flight, please try again later",
         )
     };
     let place = tokio::time::timeout(WAIT_MAX, calls.0.acquire()).await;
@@ -91,7 +91,7 @@ pub async fn answer(
     match tokio::time::timeout(CALL_TIMEOUT, work).await {
         Ok(answer) => answer,
         Err(_) => Err(ApiError::timeout(format!(
-            "no answer within {CALL_TIMEOUT:?}; whether a write happened is unknown"
+            "no response within {CALL_TIMEOUT:?}; whether a write happened is unknown"
         ))),
     }
 }
@@ -104,10 +104,12 @@ async fn read(method: &http::Method, query: &Query, body: Body) -> Result<(Verb,
         "POST" => {
             let call = Call::decode(body::read(body).await?);
             let call = call.map_err(|e| {
-                ApiError::bad_request(format!("the body is no call to a bucket: {e}"))
+                ApiError::bad_request(format!("the body is not a valid bucket request: {e}"))
             })?;
             let verb = call.verb.ok_or_else(|| {
-                ApiError::bad_request("this server does not know what is asked of the bucket: it is older than who asks")
+                ApiError::bad_request(
+                    "unknown bucket operation: the client may be newer than this server",
+                )
             })?;
             (verb, Form::Answer)
         }
@@ -131,9 +133,7 @@ async fn read(method: &http::Method, query: &Query, body: Body) -> Result<(Verb,
             (Verb::Get(get), Form::Value(key))
         }
         _ if key.is_empty() => {
-            return Err(ApiError::bad_request(
-                "the parameter key says which key is meant, and is missing",
-            ));
+            return Err(ApiError::bad_request("the query parameter key is required"));
         }
         "PUT" => {
             let value = body::read(body).await?;
@@ -156,7 +156,7 @@ async fn call(
     let (namespace, bucket) = (namespace_of(key).unwrap_or_default(), name_of(key));
     if let Some(problem) = names::dns1123_subdomain(bucket).into_iter().next() {
         return Err(ApiError::bad_request(format!(
-            "{bucket:?} is no name of a bucket: {problem}"
+            "invalid bucket name {bucket:?}: {problem}"
         )));
     }
     let admission = registry.admission();

@@ -113,7 +113,7 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
     let namespace = namespace.unwrap_or_default();
     if id.https && call.to != ProxyTo::Node {
         return Err(ApiError::bad_request(format!(
-            "{singular} {asked:?} cannot be asked over https: pods of this cluster serve HTTP; use {}:{}",
+            "{singular} {asked:?} cannot be proxied over https: pods of this cluster serve HTTP; use {}:{}",
             id.name, id.port
         )));
     }
@@ -123,7 +123,7 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
             let port = agent.address().port();
             if !id.port.is_empty() && id.port != port.to_string() {
                 return Err(ApiError::bad_request(format!(
-                    "node {:?} is asked on port {port} only, not on {:?}",
+                    "node {:?} can be proxied only on port {port}, not on {:?}",
                     id.name, id.port
                 )));
             }
@@ -131,7 +131,7 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
             // must not look like reading.
             if upgrades && parts.method == Method::GET {
                 return Err(ApiError::bad_request(
-                    "a WebSocket to a node is not passed on; use the pod's own exec, attach or portforward",
+                    "WebSockets are not proxied to nodes; use the pod's own exec, attach or portforward",
                 ));
             }
             Place {
@@ -215,7 +215,7 @@ fn pod_place(pod: &Pod, namespace: &str, id: &Id<'_>) -> Result<Place> {
     };
     let port = port.ok_or_else(|| {
         ApiError::bad_request(format!(
-            "pod {:?}: {:?} is no port; must be between 1 and 65535",
+            "pod {:?}: invalid port {:?}: must be between 1 and 65535",
             id.name, id.port
         ))
     })?;

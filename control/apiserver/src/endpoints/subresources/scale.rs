@@ -85,10 +85,10 @@ fn table(
         "apiVersion": "meta.k8s.io/v1",
         "metadata": {"resourceVersion": entry.revision.to_string()},
         "columnDefinitions": [
-            column("Name", "string", "name", "The name of what is scaled."),
-            column("Desired", "integer", "", "How many replicas there are to be."),
-            column("Available", "integer", "", "How many there are."),
-            column("Age", "string", "", "How long it has been there."),
+            column("Name", "string", "name", "The name of the scaled object."),
+            column("Desired", "integer", "", "The desired number of replicas."),
+            column("Available", "integer", "", "The current number of replicas."),
+            column("Age", "string", "", "Time since creation."),
         ],
         "rows": [{
             "cells": [own("Name"), desired.unwrap_or_default(), available.unwrap_or_default(), own("Age")],

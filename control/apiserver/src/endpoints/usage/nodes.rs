@@ -69,11 +69,11 @@ impl NodeFigures {
         let summary = match asked {
             Ok(Ok(summary)) => Some(Arc::new(summary)),
             Ok(Err(error)) => {
-                tracing::debug!(node, error = error.message, "a node has no figures");
+                tracing::debug!(node, error = error.message, "failed to fetch node metrics");
                 None
             }
             Err(_) => {
-                tracing::debug!(node, "a node did not send its figures in time");
+                tracing::debug!(node, "timed out fetching node metrics");
                 None
             }
         };
@@ -95,7 +95,7 @@ impl NodeFigures {
 }
 
 async fn ask(registry: &Registry, client: Option<&HttpsClient>, node: &str) -> Result<Summary> {
-    const WHAT: &str = "reading what is used";
+    const WHAT: &str = "fetching resource usage";
     let agent = Agent::of(registry.table(), client, node)?;
     let request = Request::get("/stats/summary")
         .body(no_body())

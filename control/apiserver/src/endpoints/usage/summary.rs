@@ -121,7 +121,7 @@ impl Summary {
     /// 500 if it has another form.
     pub fn read(json: &[u8]) -> Result<Self> {
         let wire: Wire = serde_json::from_slice(json)
-            .map_err(|e| ApiError::internal(format!("reading the node's figures: {e}")))?;
+            .map_err(|e| ApiError::internal(format!("failed to decode node metrics: {e}")))?;
         let pods = wire
             .pods
             .into_iter()

@@ -334,7 +334,7 @@ impl Lane {
                 }
                 Ok(Attempt::Lost) => {
                     let error = ApiError::too_many_requests(format!(
-                        "the buckets of the namespace {:?} are written through other servers all the time; nothing was done",
+                        "writes to the buckets of namespace {:?} kept conflicting with other servers; nothing was written",
                         self.namespace
                     ));
                     answer_all(&mut batch, &error);
@@ -476,7 +476,7 @@ fn read_ledger(stored: Option<&Stored>) -> Result<NamespaceUsage> {
     serde_json::from_slice(&kv.value).map_err(|error| {
         let key = String::from_utf8_lossy(&kv.key);
         ApiError::internal(format!(
-            "{key} in the store says what buckets hold, and cannot be read: {error}"
+            "failed to decode the bucket usage stored at {key}: {error}"
         ))
     })
 }

@@ -202,12 +202,14 @@ fn add(key: &str, now: Option<&[u8]>, delta: i64) -> Result<i64, String> {
         Some(text) => {
             let number = std::str::from_utf8(text).ok().and_then(|t| t.parse().ok());
             number.ok_or_else(|| {
-                format!("the value of {key:?} is no whole number in decimal digits, so nothing can be added to it")
+                format!(
+                    "the value of {key:?} is not a decimal integer, so it cannot be incremented"
+                )
             })?
         }
     };
     i64::checked_add(number, delta).ok_or_else(|| {
-        format!("{key:?} is {number}, and adding {delta} to it leaves the range of 64 bits")
+        format!("{key:?} is {number}, and adding {delta} to it overflows a 64-bit integer")
     })
 }
 
@@ -304,9 +306,9 @@ mod tests {
         check(&["-b", "c+4", "c+4"], &["0", "4", "8"], "-b c=8", (2, 4));
         check(&["-a -b -a -z"], &["0"], "-a -b", (0, 0));
         check(&["a=5 a=66"], &["0"], "a=66", (2, 7));
-        check(&["b+1"], &["no whole number"], "", (2, 6));
+        check(&["b+1"], &["not a decimal integer"], "", (2, 6));
         let most = format!("a+{}", i64::MAX);
-        check(&[&most], &["64 bits"], "", (2, 6));
+        check(&[&most], &["64-bit integer"], "", (2, 6));
     }
 
     #[test]

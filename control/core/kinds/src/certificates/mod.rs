@@ -149,7 +149,7 @@ impl Strategy for CertificateSigningRequestStrategy {
         let mut errors = ErrorList::new();
         let (spec, path) = (&request.spec, Path::new("spec"));
         let read = std::str::from_utf8(&spec.request.0)
-            .map_err(|_| "it is no text".to_owned())
+            .map_err(|_| "must be UTF-8 text".to_owned())
             .and_then(self.0.request);
         if let Err(why) = read {
             errors.invalid(path.child("request"), &spec.request, why);

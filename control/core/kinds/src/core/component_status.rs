@@ -27,7 +27,7 @@ impl Strategy for ComponentStatusStrategy {
     fn list_virtual(&self, cluster: &ClusterStatus) -> Vec<ComponentStatus> {
         // Controllers and scheduler run where the store leads.
         let leader =
-            (!cluster.has_leader).then(|| "no server leads, so it does not run".to_owned());
+            (!cluster.has_leader).then(|| "not running: the cluster has no leader".to_owned());
         vec![
             part("controller-manager", leader.clone()),
             part("etcd-0", cluster.store_error.clone()),
@@ -117,9 +117,9 @@ mod tests {
         check(
             &ill,
             [
-                "controller-manager|Unhealthy||no server leads, so it does not run",
+                "controller-manager|Unhealthy||not running: the cluster has no leader",
                 "etcd-0|Unhealthy||no leader",
-                "scheduler|Unhealthy||no server leads, so it does not run",
+                "scheduler|Unhealthy||not running: the cluster has no leader",
             ],
         );
     }

@@ -103,7 +103,7 @@ fn ready(network: &ServiceCIDR) -> Condition {
     let (status, reason, message) = if cidrs.any(|cidr| cidr.address().is_ipv4()) {
         ("True", "InUse", "Kubernetes Service CIDR is ready")
     } else {
-        ("False", "NotUsed", "Services have IPv4 addresses alone")
+        ("False", "NotUsed", "Services support only IPv4 addresses")
     };
     let created = network.metadata.creation_timestamp.clone();
     Condition {

@@ -184,7 +184,7 @@ impl<S: Strategy> Rules for Typed<S> {
         let parts = split(stored);
         let shown = form.show(&parts.lean);
         if let Err(error) = &shown {
-            tracing::error!(%error, "a stored object cannot be shown in another version");
+            tracing::error!(%error, "failed to convert a stored object to another version");
         }
         Some(join(shown.ok()?, parts.owners).into())
     }

@@ -45,8 +45,8 @@ fn a_pods_port_is_the_one_named_or_its_first() {
     check("n", two(), "web", Ok("/proxy/shop/web/8080"));
     check("n", two(), "web:9090", Ok("/proxy/shop/web/9090"));
     check("n", json!([]), "web", Ok("/proxy/shop/web/80"));
-    check("n", two(), "web:http", Err("\"http\" is no port"));
-    check("n", two(), "web:0", Err("\"0\" is no port"));
+    check("n", two(), "web:http", Err("invalid port \"http\""));
+    check("n", two(), "web:0", Err("invalid port \"0\""));
     check(
         "",
         two(),

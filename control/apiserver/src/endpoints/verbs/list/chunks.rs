@@ -180,7 +180,7 @@ impl Iterator for Pieces {
             };
             if let Err(error) = self.push(&entry) {
                 self.done = true;
-                tracing::error!(key = entry.key.as_str(), %error, "a list breaks off");
+                tracing::error!(key = entry.key.as_str(), %error, "aborted a list response");
                 return Some(Err(ApiError::internal(error)));
             }
         }

@@ -40,7 +40,7 @@ impl Show {
                 .object(event)
                 .map(|entry| self.object(kind, event, &entry)),
         };
-        made.unwrap_or_else(|| Err(ApiError::internal("an event without its object")))
+        made.unwrap_or_else(|| Err(ApiError::internal("a watch event has no object")))
     }
 
     /// An event about an object.

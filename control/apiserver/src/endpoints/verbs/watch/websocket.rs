@@ -49,7 +49,7 @@ pub fn over_websocket(
             .await
             .is_err()
         {
-            tracing::debug!("a watch over a WebSocket was not read to its end");
+            tracing::debug!("the client did not read a WebSocket watch to the end");
         }
     })
 }

@@ -161,7 +161,7 @@ fn without_effect(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
     if let Some(context) = &spec.security_context {
         let path = path.child("securityContext");
         if context.sysctls.as_ref().is_some_and(|s| !s.is_empty()) {
-            let why = "there is no kernel of its own to set up";
+            let why = "a sandbox has no kernel to configure";
             no_effect(&path.child("sysctls"), why, warnings);
         }
         let windows = context.windows_options.as_ref();
