@@ -1,39 +1,39 @@
-//! The architecture's arrows, held against what the manifests and sources really name.
-//! ARCHITECTURE.md ("Invariants") says why the layers are as they are; the tables here are the
-//! same rules for a machine. A new crate needs a row in [`ARROWS`].
+//! Checks the architecture's dependency rules against the manifests and sources. ARCHITECTURE.md gives the reasons.
+//!
+//! A new crate needs a row in [`ALLOWED`], and a new top-level module of the API server a place in [`API_SERVER_LAYERS`].
 
-#![allow(clippy::unwrap_used)] // here a failed unwrap is a failed test
+#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
-use std::collections::BTreeMap;
+#[path = "layering/imports.rs"]
+mod imports;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde::Deserialize;
 
-/// A crate of the workspace, the others that it may name (`*` at the end: whatever follows), and why.
-type Arrow = (&'static str, &'static [&'static str], &'static str);
+/// A crate, a list of packages, and the reason for the rule. A trailing `*` in a name matches any suffix.
+type Rule = (&'static str, &'static [&'static str], &'static str);
 
-const ARROWS: &[Arrow] = &[
+/// Each crate, and the workspace crates that it may depend on.
+const ALLOWED: &[Rule] = &[
     ("test-support", &[], "the tests of every crate may use it"),
     (
         "euston-interfaces",
         &[],
-        "a table that nodes, the registry client and the CLI all read",
+        "nodes, the registry client and the CLI share this table",
     ),
-    (
-        "fuzz-support",
-        &[],
-        "bytes and files: what every fuzz target may lean on",
-    ),
+    ("fuzz-support", &[], "every fuzz target may use it"),
     (
         "raft-store",
         &["euston-platform", "fuzz-support"],
-        "the store knows keys, bytes and revisions, and nothing of this project",
+        "the store is a generic key-value store",
     ),
     (
         "raft-store-peer",
         &["raft-store", "fuzz-support"],
-        "the store's members talk to each other without Kubernetes",
+        "the peer protocol is independent of Kubernetes",
     ),
     (
         "raft-store-etcd",
@@ -48,12 +48,12 @@ const ARROWS: &[Arrow] = &[
     (
         "euston-api",
         &["fuzz-support"],
-        "the vocabulary is below everything",
+        "the API vocabulary is the lowest layer",
     ),
     (
         "euston-access",
         &["euston-api"],
-        "who may do what is decided without I/O, by whoever has the facts",
+        "authorization is a pure function of its inputs",
     ),
     (
         "euston-spin",
@@ -63,12 +63,12 @@ const ARROWS: &[Arrow] = &[
     (
         "euston-platform",
         &[],
-        "operating system limits are below everything",
+        "the platform layer is the lowest layer",
     ),
     (
         "euston-tls",
         &["euston-platform"],
-        "certificates know neither API nor store",
+        "TLS is independent of the API and the store",
     ),
     (
         "euston-images",
@@ -78,27 +78,48 @@ const ARROWS: &[Arrow] = &[
     (
         "euston-protobuf",
         &["fuzz-support"],
-        "Kubernetes' wire form is facts and bytes, and of use to whoever has JSON",
+        "the protobuf codec converts only between JSON and bytes",
     ),
     (
         "euston-streams",
         &["fuzz-support"],
-        "wires and sessions; whoever has bytes and commands can use them",
+        "the streaming protocols are independent of their users",
     ),
     (
         "euston-custom",
         &["euston-api"],
-        "what a definition says of its objects is decided without I/O",
+        "custom resource schemas are evaluated without I/O",
     ),
     (
         "euston-fields",
         &[],
-        "who owns a field is decided on trees and a schema alone",
+        "field management needs only values and a schema",
     ),
     (
         "euston-types",
         &["euston-fields", "fuzz-support"],
-        "decoding and patches are facts about types, and bytes",
+        "decoding and patching need only type information",
+    ),
+    (
+        "euston-model",
+        &[
+            "euston-access",
+            "euston-api",
+            "euston-fields",
+            "euston-protobuf",
+            "euston-types",
+        ],
+        "the model of a kind is independent of the store and of the built-in kinds",
+    ),
+    (
+        "euston-kinds",
+        &[
+            "euston-access",
+            "euston-api",
+            "euston-custom",
+            "euston-model",
+        ],
+        "defaults and validation are independent of the store and the network",
     ),
     (
         "euston-apiserver",
@@ -107,6 +128,8 @@ const ARROWS: &[Arrow] = &[
             "euston-access",
             "euston-custom",
             "euston-fields",
+            "euston-kinds",
+            "euston-model",
             "euston-protobuf",
             "euston-streams",
             "euston-types",
@@ -114,30 +137,22 @@ const ARROWS: &[Arrow] = &[
             "euston-images",
             "raft-store",
         ],
-        "the one way to the store; it knows its clients only by the API",
+        "the API server fronts the store and depends on none of its clients",
     ),
     (
         "euston-client",
         &["euston-api", "euston-tls"],
-        "clients know the control plane only through the API",
+        "clients reach the control plane only through the API",
     ),
     (
         "euston-join",
-        &[
-            "euston-api",
-            "euston-client",
-            "euston-tls",
-            // In its tests, which join a real cluster.
-            "euston-apiserver",
-            "euston-images",
-            "raft-store",
-        ],
-        "joining needs certificates and the API; the group of servers stands behind its own trait",
+        &["euston-api", "euston-client", "euston-tls"],
+        "joining needs certificates and the API; cluster membership is behind a trait",
     ),
     (
         "euston-heartbeat",
         &["euston-api", "euston-platform", "euston-tls"],
-        "whether nodes live is decided on times alone; the group of servers stands behind its own trait",
+        "liveness depends only on timestamps; cluster membership is behind a trait",
     ),
     (
         "euston-controllers",
@@ -168,12 +183,12 @@ const ARROWS: &[Arrow] = &[
             "euston-platform",
             "fuzz-support",
         ],
-        "the sandbox knows no Kubernetes and no network policy",
+        "the sandbox is independent of Kubernetes and network policy",
     ),
     (
         "euston-network",
         &["euston-api", "euston-platform", "euston-tls"],
-        "the pod network knows no sandbox; the agent joins the two",
+        "the pod network is independent of the sandbox; the agent connects the two",
     ),
     (
         "euston-agent",
@@ -190,36 +205,50 @@ const ARROWS: &[Arrow] = &[
             "euston-platform",
             "euston-spin",
         ],
-        "the kubelet is an API client; it knows no store and no server",
+        "the agent is an API client, independent of the store and the API server",
     ),
     (
         "euston",
         &["euston-*", "raft-store*"],
-        "the binary wires everything together; the tests are nobody's dependency",
+        "the binary assembles all parts; no crate depends on the tests",
     ),
     (
         "euston-tests",
         &["euston-*", "raft-store*"],
-        "tests look at every part from outside",
+        "the tests use every part through its public interface",
     ),
 ];
 
-/// A package from outside, the crates that may name it, and why no other.
-const ONLY: &[(&str, &[&str], &str)] = &[
+/// A crate, and further workspace crates that it may have as dev-dependencies.
+const ALLOWED_IN_TESTS: &[Rule] = &[
+    (
+        "euston-kinds",
+        &["euston-tls"],
+        "its tests validate real certificates",
+    ),
+    (
+        "euston-join",
+        &["euston-apiserver", "euston-images", "raft-store"],
+        "its tests join a real cluster",
+    ),
+];
+
+/// An external package, and the only crates that may depend on it.
+const ONLY: &[Rule] = &[
     (
         "wasmtime*",
         &["euston-sandbox"],
-        "what a guest may do is decided in one place",
+        "one crate controls what a guest may do",
     ),
     (
         "raft",
         &["raft-store", "raft-store-peer"],
-        "consensus is the store's own affair",
+        "consensus is internal to the store",
     ),
     (
         "raft-engine",
         &["raft-store"],
-        "the log is the store's own affair",
+        "the Raft log is internal to the store",
     ),
     (
         "tonic*",
@@ -229,12 +258,14 @@ const ONLY: &[(&str, &[&str], &str)] = &[
             "euston-agent",
             "euston-tests",
         ],
-        "gRPC is what etcd's clients speak, and some probes; the Kubernetes API is HTTP and JSON",
+        "gRPC is for the store's protocols and for probes; the Kubernetes API does not use it",
     ),
 ];
 
-/// A crate, a package that it never names, and why.
-const NEVER: &[(&str, &[&str], &str)] = &[
+const IO_PACKAGES: &[&str] = &["tokio*", "hyper*", "http*", "axum", "tower", "kube*"];
+
+/// A crate, and packages that it must not depend on.
+const NEVER: &[Rule] = &[
     (
         "raft-store*",
         &[
@@ -246,11 +277,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
         ],
         "the store contains no Kubernetes type and no JSON",
     ),
-    (
-        "euston-api",
-        &["tokio*", "hyper*", "http*", "axum", "tower", "kube*"],
-        "the vocabulary does no I/O",
-    ),
+    ("euston-api", IO_PACKAGES, "the vocabulary does no I/O"),
     (
         "euston-fields",
         &[
@@ -262,8 +289,10 @@ const NEVER: &[(&str, &[&str], &str)] = &[
             "kube*",
             "k8s-openapi",
         ],
-        "owning fields is pure, and knows no kind",
+        "field management is pure and independent of kinds",
     ),
+    ("euston-model", IO_PACKAGES, "the model does no I/O"),
+    ("euston-kinds", IO_PACKAGES, "the built-in kinds do no I/O"),
     (
         "euston-spin",
         &["tokio*", "kube*", "k8s-openapi"],
@@ -277,29 +306,41 @@ const NEVER: &[(&str, &[&str], &str)] = &[
     (
         "euston-controllers",
         &["hyper*", "axum"],
-        "controllers speak to the API through kube::Client and to nobody else",
+        "controllers connect only to the API, through kube::Client",
     ),
     (
         "euston-scheduler",
         &["hyper*", "axum", "http*"],
-        "the scheduler speaks to the API through kube::Client and to nobody else",
+        "the scheduler connects only to the API, through kube::Client",
     ),
 ];
 
-/// Finer than crates: within a folder only some files name something. Folder, text, the
-/// files and folders that may, and why.
+/// The top-level modules of the API server, highest layer first. A module may use only those in later rows.
+const API_SERVER_LAYERS: &[&[&str]] = &[
+    &["server"],
+    &["maintenance"],
+    &["endpoints", "bootstrap"],
+    &["custom", "aggregate", "servers"],
+    &["registry"],
+    &["admission"],
+    &["access", "outbound"],
+    &["resources"],
+    &["storage", "openapi"],
+];
+
+/// Rules within a crate: a folder, a text, the only files and subfolders that may contain it, and the reason.
 const WITHIN: &[(&str, &str, &[&str], &str)] = &[
     (
         "control/apiserver/src",
         "raft_store::",
-        &["storage", "server.rs", "error.rs"],
-        "all reads and writes go through storage; server.rs passes the handle on, error.rs names its errors",
+        &["storage", "server.rs"],
+        "all reads and writes go through storage; server.rs only passes the handle on",
     ),
     (
         "control/apiserver/src/endpoints",
-        "crate::kinds",
-        &["usage"],
-        "a verb knows no kind; `usage` makes the objects that nodes are measured for",
+        "euston_kinds::",
+        &["usage", "subresources"],
+        "verbs, codecs and discovery are generic over kinds",
     ),
     (
         "cli/src",
@@ -317,21 +358,21 @@ const WITHIN: &[(&str, &str, &[&str], &str)] = &[
             "store",
             "snapshot.rs",
         ],
-        "what runs a member of the store, and what works on its files, names it; other commands are clients of the API",
+        "only commands that run a store member or read its files use the store; the others are API clients",
     ),
 ];
 
-/// Crates, dependencies that their sources need not name, and what those are there for.
-const UNNAMED: &[(&str, &[&str], &str)] = &[
+/// A crate, and dependencies that it needs although its sources do not mention them.
+const UNNAMED: &[Rule] = &[
     (
         "euston-images",
         &["k8s-openapi"],
-        "chooses the API version that kube is built for",
+        "selects the API version that kube is built for",
     ),
     (
         "raft-store-*",
         &["prost", "tonic-prost"],
-        "named by the code that build.rs makes of .proto files",
+        "used by the code that build.rs generates from .proto files",
     ),
 ];
 
@@ -354,6 +395,8 @@ struct Dependency {
     rename: Option<String>,
     /// Set for the workspace's own crates.
     path: Option<PathBuf>,
+    /// `dev`, `build`, or `None` for a normal dependency.
+    kind: Option<String>,
 }
 
 fn metadata() -> Metadata {
@@ -381,58 +424,63 @@ fn any(patterns: &[&str], name: &str) -> bool {
     patterns.iter().any(|pattern| matches(pattern, name))
 }
 
-/// What the arrow from a crate to a dependency breaks.
-fn broken(from: &str, to: &str, own: bool) -> Vec<String> {
-    let mut broken = Vec::new();
-    let mut say = |rule: String, why: &str| {
-        broken.push(format!("{from} names {to}, but {rule}: {why}"));
+/// The rules that a dependency of `from` on `to` violates.
+fn violations(from: &str, to: &str, own: bool, dev: bool) -> Vec<String> {
+    let mut violations = Vec::new();
+    let mut report = |rule: String, why: &str| {
+        violations.push(format!("{from} depends on {to}, but {rule}: {why}"));
     };
-    if own && to != "test-support" {
-        match ARROWS.iter().find(|(name, ..)| *name == from) {
+    let for_tests = |(name, may, _): &Rule| *name == from && any(may, to);
+    if own && to != "test-support" && !(dev && ALLOWED_IN_TESTS.iter().any(for_tests)) {
+        match ALLOWED.iter().find(|(name, ..)| *name == from) {
             Some((_, may, why)) if !any(may, to) || to == "euston-tests" => {
-                say(format!("of the workspace it may name only {may:?}"), why);
+                report(format!("within the workspace it may use only {may:?}"), why);
             }
             Some(_) => {}
-            None => say(
-                "it has no row in ARROWS".to_owned(),
-                "say there what it may know",
+            None => report(
+                "it has no row in ALLOWED".to_owned(),
+                "list its allowed dependencies there",
             ),
         }
     }
     for (pattern, may, why) in ONLY {
         if matches(pattern, to) && !may.contains(&from) {
-            say(format!("only {may:?} may"), why);
+            report(format!("only {may:?} may"), why);
         }
     }
     for (crates, never, why) in NEVER {
         if matches(crates, from) && any(never, to) {
-            say(format!("it never names {never:?}"), why);
+            report(format!("it must not use {never:?}"), why);
         }
     }
-    broken
+    violations
 }
 
-/// Every Rust file below a folder, with what it says outside of comments.
+/// Every Rust file of one crate below a folder, with its text.
 fn sources(folder: &Path) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(&folder).unwrap() {
             let path = entry.unwrap().path();
-            // A crate inside a crate's folder has its own row.
+            // A nested crate is checked separately.
             if path.is_dir() && !path.join("Cargo.toml").exists() {
                 folders.push(path);
             } else if path.extension().is_some_and(|e| e == "rs") {
                 let text = std::fs::read_to_string(&path).unwrap();
-                let code = text.lines().map(|line| line.split("//").next().unwrap());
-                found.push((path, code.collect::<Vec<_>>().join("\n")));
+                found.push((path, text));
             }
         }
     }
     found
 }
 
-/// Whether some code contains a name, and not just a longer one around it.
+fn without_comments(text: &str) -> String {
+    let lines = text.lines().map(|line| line.split("//").next().unwrap());
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Whether `code` contains `name` as a whole word.
 fn names(code: &str, name: &str) -> bool {
     let word = |c: char| c.is_alphanumeric() || c == '_';
     code.match_indices(name)
@@ -440,33 +488,34 @@ fn names(code: &str, name: &str) -> bool {
 }
 
 #[test]
-fn every_arrow_between_crates_is_allowed() {
+fn every_dependency_is_allowed() {
     let metadata = metadata();
     let mut wrong = Vec::new();
     for package in &metadata.packages {
-        if !ARROWS.iter().any(|(name, ..)| *name == package.name) {
-            wrong.push(format!("{} has no row in ARROWS", package.name));
+        if !ALLOWED.iter().any(|(name, ..)| *name == package.name) {
+            wrong.push(format!("{} has no row in ALLOWED", package.name));
         }
         for dependency in &package.dependencies {
             let own = dependency.path.is_some();
-            wrong.extend(broken(&package.name, &dependency.name, own));
+            let dev = dependency.kind.as_deref() == Some("dev");
+            wrong.extend(violations(&package.name, &dependency.name, own, dev));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
-fn only_the_files_that_may_name_something_do() {
+fn restricted_names_appear_only_in_the_allowed_files() {
     let root = metadata().workspace_root;
     let mut wrong = Vec::new();
     for (folder, text, may, why) in WITHIN {
         let folder_path = root.join(folder);
         for (path, code) in sources(&folder_path) {
             let file = path.strip_prefix(&folder_path).unwrap();
-            if code.contains(text) && !may.iter().any(|m| file.starts_with(m)) {
+            if without_comments(&code).contains(text) && !may.iter().any(|m| file.starts_with(m)) {
                 let file = file.display();
                 wrong.push(format!(
-                    "{folder}/{file} names {text}, but there only {may:?} may: {why}"
+                    "{folder}/{file} uses {text}, but only {may:?} may: {why}"
                 ));
             }
         }
@@ -475,19 +524,54 @@ fn only_the_files_that_may_name_something_do() {
 }
 
 #[test]
+fn the_api_server_imports_only_lower_layers() {
+    let folder = metadata().workspace_root.join("control/apiserver/src");
+    let layer = |name: &str| API_SERVER_LAYERS.iter().position(|row| row.contains(&name));
+    let mut missing: BTreeSet<&str> = API_SERVER_LAYERS.concat().into_iter().collect();
+    let mut wrong = Vec::new();
+    for (path, code) in sources(&folder) {
+        let file = path.strip_prefix(&folder).unwrap().to_str().unwrap();
+        if file == "lib.rs" {
+            continue;
+        }
+        let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
+        let module: Vec<&str> = module.split('/').collect();
+        let top = module[0];
+        missing.retain(|name| *name != top);
+        let Some(own) = layer(top) else {
+            wrong.push(format!("{file}: {top} is not in API_SERVER_LAYERS"));
+            continue;
+        };
+        for name in imports::top_level_names(&module, &code) {
+            // A name without a layer is a re-export of lib.rs, which could hide an upward import.
+            if name != top && layer(name).is_none_or(|other| other <= own) {
+                wrong.push(format!(
+                    "{file} uses crate::{name}, which is not a module below {top}"
+                ));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(missing.is_empty(), "there are no modules {missing:?}");
+}
+
+#[test]
 fn every_dependency_is_used() {
     let mut wrong = Vec::new();
     for package in metadata().packages {
         let folder = package.manifest_path.parent().unwrap();
-        let sources = sources(folder);
+        let sources: Vec<String> = sources(folder)
+            .iter()
+            .map(|(_, text)| without_comments(text))
+            .collect();
         for dependency in &package.dependencies {
             let name = dependency.rename.as_ref().unwrap_or(&dependency.name);
             let in_code = name.replace('-', "_");
             let kept = UNNAMED
                 .iter()
                 .any(|(crates, unnamed, _)| matches(crates, &package.name) && any(unnamed, name));
-            if !kept && !sources.iter().any(|(_, code)| names(code, &in_code)) {
-                wrong.push(format!("{}: {name} is used nowhere", package.name));
+            if !kept && !sources.iter().any(|code| names(code, &in_code)) {
+                wrong.push(format!("{}: {name} is unused", package.name));
             }
         }
     }
@@ -495,13 +579,13 @@ fn every_dependency_is_used() {
 }
 
 #[test]
-fn a_wrong_arrow_is_reported_with_its_rule() {
+fn a_forbidden_dependency_is_reported_with_its_rule() {
     let cases: &[(&str, &str, bool, &[&str])] = &[
         ("euston-apiserver", "raft-store", true, &[]),
         ("euston", "raft-store-peer", true, &[]),
         ("euston-tests", "raft-store-etcd", true, &[]),
         ("euston-sandbox", "wasmtime-wasi", false, &[]),
-        ("euston-agent", "raft-store", true, &["it may name only"]),
+        ("euston-agent", "raft-store", true, &["it may use only"]),
         (
             "euston-controllers",
             "euston-apiserver",
@@ -512,10 +596,10 @@ fn a_wrong_arrow_is_reported_with_its_rule() {
             "euston-apiserver",
             "raft-store-peer",
             true,
-            &["it may name only"],
+            &["it may use only"],
         ),
-        ("euston-client", "euston-tests", true, &["it may name only"]),
-        ("euston", "euston-tests", true, &["it may name only"]),
+        ("euston-client", "euston-tests", true, &["it may use only"]),
+        ("euston", "euston-tests", true, &["it may use only"]),
         (
             "euston-agent",
             "wasmtime",
@@ -525,26 +609,31 @@ fn a_wrong_arrow_is_reported_with_its_rule() {
         ("raft-store", "serde_json", false, &["no JSON"]),
         ("raft-store-etcd", "kube", false, &["no Kubernetes type"]),
         ("euston-api", "tokio-util", false, &["no I/O"]),
+        ("euston-model", "axum", false, &["no I/O"]),
+        ("euston-kinds", "tokio", false, &["no I/O"]),
+        ("euston-kinds", "euston-tls", true, &["it may use only"]),
+        ("euston-model", "raft-store", true, &["it may use only"]),
         ("euston-scheduler", "raft", false, &["consensus"]),
-        ("newcomer", "euston-api", true, &["no row in ARROWS"]),
+        ("newcomer", "euston-api", true, &["no row in ALLOWED"]),
     ];
     for (from, to, own, wanted) in cases {
-        let said = broken(from, to, *own);
-        assert_eq!(said.len(), wanted.len(), "{from} -> {to}: {said:?}");
-        for (said, wanted) in said.iter().zip(*wanted) {
+        let reported = violations(from, to, *own, false);
+        assert_eq!(reported.len(), wanted.len(), "{from} -> {to}: {reported:?}");
+        for (reported, wanted) in reported.iter().zip(*wanted) {
             assert!(
-                said.starts_with(&format!("{from} names {to}")) && said.contains(wanted),
-                "{said}"
+                reported.starts_with(&format!("{from} depends on {to}"))
+                    && reported.contains(wanted),
+                "{reported}"
             );
         }
     }
-    // A rule about a crate that is gone, or was misspelt, would hold for ever.
+    // A rule for a removed or misspelt crate would never fail.
     let packages: BTreeMap<_, _> = metadata()
         .packages
         .into_iter()
         .map(|p| (p.name.clone(), p))
         .collect();
-    for (name, ..) in ARROWS {
+    for (name, ..) in ALLOWED {
         assert!(packages.contains_key(*name), "there is no crate {name}");
     }
 }
