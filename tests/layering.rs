@@ -362,6 +362,22 @@ const WITHIN: &[(&str, &str, &[&str], &str)] = &[
     ),
 ];
 
+/// The only crate whose product code may contain [`LINUX_ONLY`]. It provides portable fallbacks.
+const PLATFORM: &str = "euston-platform";
+
+/// Calls and path literals that work only on Linux.
+const LINUX_ONLY: &[&str] = &[
+    "\"/proc/self",
+    "\"/proc/stat",
+    "\"/proc/sys",
+    "\"/proc/meminfo",
+    "\"/sys/",
+    "Boottime",
+    "transparent_huge_pages",
+    "rustix::thread",
+    "fallocate",
+];
+
 /// A crate, and dependencies that it needs although its sources do not mention them.
 const UNNAMED: &[Rule] = &[
     (
@@ -480,6 +496,29 @@ fn without_comments(text: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
+/// Whether a file, given relative to `src`, holds only tests or their helpers.
+fn is_test_file(file: &Path) -> bool {
+    file.with_extension("").iter().any(|part| {
+        let part = part.to_str().unwrap();
+        part == "tests" || part == "testing" || part.ends_with("_tests")
+    })
+}
+
+/// Removes the top-level `#[cfg(test)]` modules of a formatted file.
+fn without_test_modules(text: &str) -> String {
+    let mut kept = Vec::new();
+    let mut lines = text.lines().peekable();
+    let opens_module = |line: &&str| line.starts_with("mod ") && line.ends_with('{');
+    while let Some(line) = lines.next() {
+        if line == "#[cfg(test)]" && lines.peek().is_some_and(opens_module) {
+            lines.find(|line| *line == "}");
+        } else {
+            kept.push(line);
+        }
+    }
+    kept.join("\n")
+}
+
 /// Whether `code` contains `name` as a whole word.
 fn names(code: &str, name: &str) -> bool {
     let word = |c: char| c.is_alphanumeric() || c == '_';
@@ -553,6 +592,32 @@ fn the_api_server_imports_only_lower_layers() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert!(missing.is_empty(), "there are no modules {missing:?}");
+}
+
+#[test]
+fn only_the_platform_crate_uses_linux_only_interfaces() {
+    let mut wrong = Vec::new();
+    let metadata = metadata();
+    let tests = metadata.workspace_root.join("tests");
+    for package in &metadata.packages {
+        if package.name == PLATFORM || package.manifest_path.starts_with(&tests) {
+            continue;
+        }
+        let folder = package.manifest_path.with_file_name("src");
+        for (path, text) in sources(&folder) {
+            if is_test_file(path.strip_prefix(&folder).unwrap()) {
+                continue;
+            }
+            let code = without_comments(&without_test_modules(&text));
+            for found in LINUX_ONLY.iter().filter(|text| code.contains(**text)) {
+                wrong.push(format!(
+                    "{} uses {found}; move that to {PLATFORM}",
+                    path.display()
+                ));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
