@@ -4,6 +4,7 @@
 
 mod clients;
 mod cluster;
+mod docs;
 mod guests;
 mod hollow;
 mod images;

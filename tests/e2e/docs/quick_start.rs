@@ -1,0 +1,241 @@
+//! Runs the commands of docs/quick-start.md against the real binary, with stock kubectl and curl.
+//!
+//! Every command of an `sh` block must succeed. A `text` block after it is the expected output of its last command,
+//! which is repeated until it matches. The test re-executes itself in a network namespace, so the documented ports
+//! conflict with nothing.
+
+use std::fs::{self, File};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use euston_tests::wait::until;
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::markdown::Page;
+use super::{read, root};
+use crate::cluster::{binary, finish, guest};
+
+const NAME: &str = "docs::quick_start::the_quick_start_works_as_written";
+/// Set in the second execution.
+const IN_NAMESPACE: &str = "EUSTON_OWN_NETWORK";
+const KUBECTL_DIR: &str = "target/tools/kubectl-1.37";
+
+#[test]
+fn the_quick_start_works_as_written() {
+    if std::env::var_os(IN_NAMESPACE).is_some() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        return runtime.block_on(follow_the_page());
+    }
+    if !root().join(KUBECTL_DIR).join("kubectl").exists() {
+        return test_support::missing("kubectl-1.37; run tests/fetch-kubectl.sh");
+    }
+    if !succeeds(Command::new("curl").arg("--version")) {
+        return test_support::missing("curl");
+    }
+    // The second form needs no root where user namespaces are enabled.
+    let forms = [&["--net"][..], &["--net", "--map-root-user"]];
+    let in_namespace = |flags: &[&str]| {
+        let mut command = Command::new("unshare");
+        command
+            .args(flags)
+            .args(["sh", "-c", r#"ip link set lo up && exec "$@""#, "sh"]);
+        command
+    };
+    let usable = |flags: &&[&str]| succeeds(in_namespace(flags).arg("true"));
+    let Some(flags) = forms.into_iter().find(usable) else {
+        return test_support::missing("a network namespace (util-linux and iproute2)");
+    };
+    let output = in_namespace(flags)
+        .arg(std::env::current_exe().unwrap())
+        .args(["--exact", NAME, "--nocapture"])
+        .env(IN_NAMESPACE, "1")
+        .output()
+        .unwrap();
+    let transcript = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    println!("{transcript}");
+    assert!(output.status.success() && transcript.contains("1 passed"));
+}
+
+fn succeeds(command: &mut Command) -> bool {
+    command.output().is_ok_and(|output| output.status.success())
+}
+
+/// A command of the page.
+struct Step {
+    command: String,
+    expected: Option<String>,
+}
+
+fn steps(page: Page) -> Vec<Step> {
+    let mut steps: Vec<Step> = Vec::new();
+    for block in page.blocks {
+        match block.language.as_str() {
+            "sh" => steps.extend(block.text.replace("\\\n", " ").lines().map(|line| Step {
+                command: line.to_owned(),
+                expected: None,
+            })),
+            "text" => {
+                let previous = steps.last_mut().unwrap().expected.replace(block.text);
+                assert_eq!(previous, None, "two outputs for one command");
+            }
+            other => panic!("a block of type {other:?} would not be checked"),
+        }
+    }
+    steps
+}
+
+/// Whether `output` contains `expected`, where `...` and line breaks match any text and spacing is ignored.
+fn matches(output: &str, expected: &str) -> bool {
+    let normalize = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let output = normalize(output);
+    let mut pieces = expected.lines().flat_map(|line| line.split("..."));
+    pieces
+        .try_fold(output.as_str(), |rest, piece| {
+            Some(rest.split_once(&normalize(piece))?.1)
+        })
+        .is_some()
+}
+
+/// The reader's terminal, in a directory that stands for the clone.
+struct Terminal {
+    dir: tempfile::TempDir,
+    /// The `export` commands so far.
+    exports: String,
+}
+
+impl Terminal {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let examples = dir.path().join("wasm-examples");
+        fs::create_dir_all(examples.join("dist")).unwrap();
+        let manifest = root().join("wasm-examples/shop.yaml");
+        symlink(manifest, examples.join("shop.yaml")).unwrap();
+        Self {
+            dir,
+            exports: String::new(),
+        }
+    }
+
+    /// In place of `build.sh`, which `tests/run.sh` has already run: provides the named guests and no others.
+    fn provide_guests(&self, names: &str) {
+        for name in names.split_whitespace() {
+            let file = format!("{name}.wasm");
+            let link = self.dir.path().join("wasm-examples/dist").join(&file);
+            symlink(guest(&file), link).unwrap();
+        }
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let own = [
+            binary().parent().map(Path::to_owned).unwrap(),
+            root().join(KUBECTL_DIR),
+        ];
+        let system = std::env::var_os("PATH").unwrap();
+        let path = own.into_iter().chain(std::env::split_paths(&system));
+        let mut command = Command::new("sh");
+        command
+            .args(["-ec", &format!("{}{script}", self.exports)])
+            .current_dir(self.dir.path())
+            .env_clear()
+            .env("PATH", std::env::join_paths(path).unwrap())
+            .env("HOME", self.dir.path())
+            .env("TMPDIR", self.dir.path())
+            .stdin(Stdio::null());
+        command
+    }
+
+    /// Returns stdout, or on failure all output.
+    fn run(&self, script: &str) -> Result<String, String> {
+        let mut command = self.shell(&format!("exec {script}"));
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let output = finish(command.spawn().unwrap(), script);
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        if output.status.success() {
+            Ok(stdout)
+        } else {
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            Err(format!("{}\n{stdout}{stderr}", output.status))
+        }
+    }
+}
+
+/// `euston dev` in the first terminal. It is killed on drop.
+struct Foreground {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Foreground {
+    fn start(terminal: &Terminal, script: &str) -> Self {
+        let log = terminal.dir.path().join("dev.log");
+        let mut command = terminal.shell(&format!("exec {script}"));
+        let child = command.stdout(File::create(&log).unwrap()).spawn().unwrap();
+        Self { child, log }
+    }
+
+    async fn interrupt(mut self) {
+        kill_process(Pid::from_child(&self.child), Signal::INT).unwrap();
+        let status = until("euston dev exits on Ctrl-C", || {
+            let status = self.child.try_wait().unwrap();
+            std::future::ready(status.ok_or_else(|| "running".to_owned()))
+        })
+        .await;
+        assert!(status.success(), "euston dev: {status}");
+    }
+}
+
+impl Drop for Foreground {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Waits until `output` returns the expected text.
+async fn expect(command: &str, expected: &str, output: impl Fn() -> Result<String, String>) {
+    let text = until(&format!("`{command}` prints\n{expected}"), || {
+        std::future::ready(output().and_then(|text| match matches(&text, expected) {
+            true => Ok(text),
+            false => Err(text),
+        }))
+    })
+    .await;
+    print!("{text}");
+}
+
+async fn follow_the_page() {
+    let mut terminal = Terminal::new();
+    let mut cluster = None;
+    let steps = steps(Page::parse(&read("docs/quick-start.md")));
+    assert!(steps.iter().filter(|step| step.expected.is_some()).count() > 1);
+    for Step { command, expected } in steps {
+        println!("$ {command}");
+        if let Some(names) = command.strip_prefix("wasm-examples/build.sh ") {
+            terminal.provide_guests(names);
+        } else if command.starts_with("export ") {
+            terminal.exports.extend([command.as_str(), "\n"]);
+        } else if command.starts_with("euston dev") {
+            let log = &cluster.insert(Foreground::start(&terminal, &command)).log;
+            let ready = expected.expect("the page shows when the cluster is ready");
+            expect(&command, &ready, || Ok(fs::read_to_string(log).unwrap())).await;
+        } else if let Some(expected) = expected {
+            expect(&command, &expected, || terminal.run(&command)).await;
+        } else {
+            match terminal.run(&command) {
+                Ok(output) => print!("{output}"),
+                Err(output) => panic!("`{command}` failed: {output}"),
+            }
+        }
+    }
+    let cluster = cluster.expect("the page starts a cluster");
+    cluster.interrupt().await;
+}
+
+#[test]
+fn expected_output_must_appear_in_order() {
+    let output = "NAME   READY\nweb-1  1/1\n";
+    assert!(matches(output, "NAME READY\nweb-... 1/1"));
+    assert!(!matches(output, "web-... 0/1"));
+    assert!(!matches(output, "web-1\nNAME"));
+}
