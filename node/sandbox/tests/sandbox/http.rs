@@ -56,7 +56,7 @@ async fn a_failing_handler_fails_its_request_and_nothing_else() {
             "takes too much",
             "1",
             "(drop (memory.grow (i32.const 5000)))",
-            "out of memory: the guest holds 64 KiB and asked for",
+            "out of memory: the guest holds 64 KiB and requested",
         ),
         ("starts too large", "2000", "", "out of memory"),
         (
