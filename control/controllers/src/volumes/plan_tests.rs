@@ -183,7 +183,7 @@ fn a_claim_gets_what_is_there_or_is_made_for_it() {
             node_known: true,
             ..with(OURS, LATER)
         },
-        "Pending; ProvisioningFailed: failed to provision volume with StorageClass \"fast\": the data would lie on one node, so ReadWriteMany cannot be had; use ReadWriteOnce or ReadWriteOncePod",
+        "Pending; ProvisioningFailed: failed to provision volume with StorageClass \"fast\": volumes are local to one node, so ReadWriteMany is not supported; use ReadWriteOnce or ReadWriteOncePod",
     );
     check(
         "somebody else makes them",

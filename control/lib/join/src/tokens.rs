@@ -346,7 +346,7 @@ mod tests {
         check(&|o| o.type_ = None, "type");
         check(&|o| o.metadata.name = None, "not the id of a token");
         check(&|o| o.data = None, "has no role");
-        check(&set("role", b"root"), "no role");
+        check(&set("role", b"root"), "invalid role");
         check(&set("hash", b"abc"), "64 hexadecimal digits");
         check(&set("hash", b"\xff"), "no text");
         check(&set("expires", b"tomorrow"), "expires of the Secret");
