@@ -228,6 +228,29 @@ fn a_claims_data_outlives_pods_and_kill_9_and_goes_with_the_claim() {
 }
 
 #[test]
+fn a_deleted_node_that_registers_again_becomes_ready() {
+    let Some(kubectl) = at_hand().pop() else {
+        return;
+    };
+    let cluster = Cluster::start(&[]);
+    cluster.push_guests(&["toolbox"]);
+    // Pulling the image makes the node update its status.
+    let pod = r#"run a --image=toolbox:v1 --overrides={"spec":{"nodeName":"node-1"}} -- sleep"#;
+    let created = "wait node/node-1 --for=create --timeout=50s";
+    let ready = "wait node/node-1 --for=condition=Ready --timeout=30s";
+    run(
+        &kubectl,
+        &cluster,
+        &[
+            ("delete node node-1", "", true, "deleted"),
+            (pod, "", true, "created"),
+            (created, "", true, "condition met"),
+            (ready, "", true, "condition met"),
+        ],
+    );
+}
+
+#[test]
 fn a_pod_whose_data_is_on_a_node_that_is_gone_says_so() {
     let Some(kubectl) = at_hand().pop() else {
         return;
@@ -244,6 +267,13 @@ fn a_pod_whose_data_is_on_a_node_that_is_gone_says_so() {
             READY,
             ("uncordon node-1", "", true, "uncordoned"),
             ("delete pod db-0", "", true, "deleted"),
+            // A status update that is still pending would register the node again.
+            (
+                "wait node/node-2 --for=jsonpath={.status.images[0].names[0]} --timeout=50s",
+                "",
+                true,
+                "condition met",
+            ),
             ("delete node node-2", "", true, "deleted"),
             ("apply -f -", POD, true, "created"),
             (

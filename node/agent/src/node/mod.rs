@@ -308,12 +308,13 @@ async fn write_status(
     }
     let patch = Patch::Strategic(json!({"status": patch}));
     let name = &node.config.node_name;
-    match api
-        .patch_status(name, &PatchParams::default(), &patch)
-        .await
-    {
-        // Someone deleted it while it was in use: it is made again, as a kubelet would.
-        Err(error) if errors::is_not_found(&error) => register(node, api, times).await,
+    let params = PatchParams::default();
+    match api.patch_status(name, &params, &patch).await {
+        // The Node was deleted. Registration creates it as not Ready, so the status is still needed.
+        Err(error) if errors::is_not_found(&error) => {
+            register(node, api, times).await?;
+            api.patch_status(name, &params, &patch).await.map(|_| ())
+        }
         other => other.map(|_| ()),
     }
 }
