@@ -207,9 +207,15 @@ mod tests {
             (String::new(), "does not begin"),
             ("hello".to_owned(), "does not begin"),
             (format!("K10{ca}::server:{SECRET}"), "does not begin"),
-            ("euston-".to_owned(), "1 parts"),
-            (format!("euston-agent.{ID}.{SECRET}"), "3 parts"),
-            (format!("euston-agent.{ID}.{SECRET}.{ca}.x.y.z"), "5 parts"),
+            ("euston-".to_owned(), "1 dot-separated parts"),
+            (
+                format!("euston-agent.{ID}.{SECRET}"),
+                "3 dot-separated parts",
+            ),
+            (
+                format!("euston-agent.{ID}.{SECRET}.{ca}.x.y.z"),
+                "5 dot-separated parts",
+            ),
             (format!("euston-root.{ID}.{SECRET}.{ca}"), "role"),
             (format!("euston-Agent.{ID}.{SECRET}.{ca}"), "role"),
             (format!("euston-agent.../../etc.{SECRET}.{ca}"), "parts"),

@@ -348,7 +348,7 @@ mod tests {
         check(&|o| o.data = None, "has no role");
         check(&set("role", b"root"), "invalid role");
         check(&set("hash", b"abc"), "64 hexadecimal digits");
-        check(&set("hash", b"\xff"), "no text");
+        check(&set("hash", b"\xff"), "not UTF-8");
         check(&set("expires", b"tomorrow"), "expires of the Secret");
     }
 }

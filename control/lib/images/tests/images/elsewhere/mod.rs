@@ -309,7 +309,7 @@ async fn a_registry_that_misbehaves_is_described() {
             Manner::Babbles,
             "the blob is larger than its manifest states",
         ),
-        (Manner::Floods, "broke off: length limit exceeded"),
+        (Manner::Floods, "was interrupted: length limit exceeded"),
     ] {
         let site = site(manner).await;
         site.plain_image().await;
