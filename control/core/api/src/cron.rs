@@ -409,7 +409,7 @@ mod tests {
             ),
             (
                 "@every 1.2.3s",
-                "failed to parse duration @every 1.2.3s: time: invalid duration \"1.2.3s\"",
+                "failed to parse duration @every 1.2.3s: time: missing unit in duration \"1.2.3s\"",
             ),
             (
                 "@every 9999999999h",
