@@ -53,8 +53,8 @@ use crate::resources::{Resource, name_of, namespace_of};
 use crate::storage::{Claims, Limits, ObjectKey, ResourceCache};
 use plugin::Lookup;
 
-/// The kinds that the chain looks things up in, by group and plural, and those that say who may do what. Who writes one
-/// of them says so to those who decide at the same moment ([`AdmissionPrecondition`](crate::storage::AdmissionPrecondition)).
+/// The kinds that admission and authorization read, by group and plural. A write to one of them invalidates concurrent
+/// decisions ([`AdmissionPrecondition`](crate::storage::AdmissionPrecondition)).
 const ADMISSION_INPUTS: &[(&str, &str)] = &[
     ("", "limitranges"),
     ("", "namespaces"),

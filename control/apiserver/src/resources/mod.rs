@@ -72,8 +72,8 @@ impl Resource<'_> {
         Ok(entry)
     }
 
-    /// Has objects converted where it is no harm to see them as they are stored: those who convert may be gone before what
-    /// they convert, and that must go too.
+    /// Converts objects, and falls back to their stored version: they must remain deletable after their conversion webhook
+    /// is gone.
     pub async fn show_if_possible(&self, entries: &[Arc<Entry>]) {
         if self.by.is_none() {
             return;

@@ -43,7 +43,7 @@ impl ResourceCache {
         foreign.dedup_by(|a, b| Arc::ptr_eq(a, b));
         while !foreign.is_empty() {
             let mut failed = self.conversion.lock().await;
-            // Those who were first may have done it, or may have waited in vain for all.
+            // An earlier holder of the lock may have converted these entries, or failed to.
             foreign.retain(|entry| entry.is_foreign());
             if let Some((_, why)) = failed.as_ref().filter(|(at, _)| *at >= asked) {
                 return Err(why.clone());

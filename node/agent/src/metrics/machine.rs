@@ -19,7 +19,7 @@ pub(crate) struct MachineMetrics {
     /// Of all CPUs, since the machine was started.
     pub(crate) cpu_time: Duration,
     pub(crate) recent: Recent,
-    /// Memory that could not be given to somebody else at once.
+    /// Memory in use that the kernel cannot reclaim immediately.
     pub(crate) memory_bytes: u64,
     pub(crate) available_bytes: u64,
     /// How long it has been watched.

@@ -55,8 +55,8 @@ impl Selection {
         self.labels.is_everything() && self.fields.is_everything()
     }
 
-    /// Has what may be wanted of a snapshot converted, where that takes somebody else ([`ResourceCache::convert`]), and where clients see it
-    /// `whole` or are asked about more than metadata, which are the same in all versions.
+    /// Converts the candidates in a snapshot through the conversion webhook ([`ResourceCache::convert`]). This is needed only
+    /// if the client gets `whole` objects or selects on more than metadata, which is the same in all versions.
     ///
     /// # Errors
     /// 500 if that fails.
