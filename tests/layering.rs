@@ -108,8 +108,9 @@ const ALLOWED: &[Rule] = &[
             "euston-fields",
             "euston-protobuf",
             "euston-types",
+            "raft-store",
         ],
-        "the model of a kind is independent of the store and of the built-in kinds",
+        "the model is independent of the built-in kinds, and converts the store's errors only with the feature `store`",
     ),
     (
         "euston-kinds",

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cache::{ResourceCache, Snapshot};
 use super::entry::Entry;
-use super::{ObjectKey, ROOT, api_error};
+use super::{ObjectKey, ROOT};
 
 /// Objects read at a time while loading.
 const LOAD_PAGE: usize = 10_000;
@@ -188,16 +188,13 @@ impl Feed {
 
     /// Reads every cache anew at one revision, and returns a watch from there on.
     async fn load(&mut self) -> Result<Watcher> {
-        let revision = self.store.read_index().await.map_err(api_error)?;
+        let revision = self.store.read_index().await?;
         for cache in self.caches.values().flatten() {
             let objects = self.read(cache, revision).await?;
             cache.reset(objects, revision);
         }
         // All keys: a write to others moves the store's revision, which the caches have to reach, as well.
-        let watcher = self
-            .store
-            .watch(KeyRange::all(), revision + 1)
-            .map_err(api_error)?;
+        let watcher = self.store.watch(KeyRange::all(), revision + 1)?;
         self.reached.send_replace(revision);
         Ok(watcher)
     }
@@ -211,7 +208,7 @@ impl Feed {
                 limit: LOAD_PAGE,
                 ..RangeRequest::new(range.clone())
             };
-            let response = self.store.range(request).await.map_err(api_error)?;
+            let response = self.store.range(request).await?;
             let Some(last) = response.kvs.last() else {
                 return Ok(objects);
             };

@@ -198,7 +198,7 @@ impl Storage {
     /// # Errors
     /// 504 if that takes longer than 10 s; 503 if the store has no leader.
     pub async fn fresh(&self) -> Result<u64> {
-        let revision = self.store.read_index().await.map_err(api_error)?;
+        let revision = self.store.read_index().await?;
         self.wait_for(revision, FRESH_TIMEOUT).await
     }
 
@@ -334,10 +334,10 @@ impl Storage {
             match self.store.txn(txn.clone()).await {
                 // A full store still deletes. It takes nothing else, so that nothing can be decided wrongly.
                 Err(raft_store::Error::NoSpace) => drop(txn.success.pop()),
-                response => return Ok(outcome(response.map_err(api_error)?)),
+                response => return Ok(outcome(response?)),
             }
         }
-        Ok(outcome(self.store.txn(txn).await.map_err(api_error)?))
+        Ok(outcome(self.store.txn(txn).await?))
     }
 
     /// Removes everything that is stored of a kind, whatever it is.
@@ -352,7 +352,7 @@ impl Storage {
             }],
             ..Txn::default()
         };
-        self.store.txn(txn).await.map_err(api_error)?;
+        self.store.txn(txn).await?;
         Ok(())
     }
 
@@ -379,7 +379,7 @@ impl Storage {
             limit,
             ..RangeRequest::new(range)
         };
-        let response = self.store.range(request).await.map_err(api_error)?;
+        let response = self.store.range(request).await?;
         let entries = response
             .kvs
             .into_iter()
@@ -416,7 +416,7 @@ impl Storage {
     /// # Errors
     /// The store's.
     pub async fn compact(&self, revision: u64) -> Result<()> {
-        self.store.compact(revision).await.map_err(api_error)
+        self.store.compact(revision).await.map_err(ApiError::from)
     }
 }
 
@@ -437,28 +437,6 @@ fn removal(path: String) -> Op {
 
 fn unchanged(path: &str, revision: u64) -> Compare {
     Compare::mod_revision(path.to_owned(), CompareOp::Equal, revision)
-}
-
-/// What a client is told of a store's error.
-fn api_error(error: raft_store::Error) -> ApiError {
-    use raft_store::Error;
-    match error {
-        Error::Compacted { .. } => ApiError::expired(
-            "The provided resource version is too old: the store has compacted it away.",
-        ),
-        Error::FutureRevision { requested, current } => {
-            ApiError::version_too_large(requested, current)
-        }
-        Error::TooLarge { max, .. } | Error::TooManySteps { max, .. } => ApiError::too_large(max),
-        Error::Overloaded { .. } => {
-            ApiError::too_many_requests(format!("the store has too many writes waiting: {error}"))
-        }
-        Error::NoSpace => ApiError::insufficient_storage(
-            "the store exceeded its quota and rejects writes: delete objects or raise --quota-backend-bytes, then run `euston member alarm disarm`",
-        ),
-        Error::DiskFull { .. } => ApiError::insufficient_storage(error.to_string()),
-        other => ApiError::unavailable(format!("the store cannot serve this request: {other}")),
-    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use euston_model::error::{ApiError, Result};
 use raft_store::{KeyRange, Op, RangeRequest, Txn};
 
-use super::{Storage, api_error, unchanged};
+use super::{Storage, unchanged};
 
 /// Every such key begins with this.
 const ROOT: &str = "/euston/keys/";
@@ -25,7 +25,7 @@ impl Storage {
             failure: Vec::new(),
         };
         // Whether this write or another server's came first shows in what is kept now.
-        self.store.txn(txn).await.map_err(api_error)?;
+        self.store.txn(txn).await?;
         self.kept(&key).await?.ok_or_else(|| {
             ApiError::internal(format!(
                 "{key} is missing from the store after it was written"
@@ -39,7 +39,7 @@ impl Storage {
     /// The store's.
     pub async fn all_kept(&self, name: &str) -> Result<Vec<(String, Bytes)>> {
         let range = RangeRequest::new(KeyRange::prefix(format!("{ROOT}{name}")));
-        let found = self.store.range(range).await.map_err(api_error)?;
+        let found = self.store.range(range).await?;
         let named = |key: &[u8]| {
             let name = key.strip_prefix(ROOT.as_bytes()).unwrap_or(key);
             String::from_utf8_lossy(name).into_owned()
@@ -59,7 +59,7 @@ impl Storage {
             success: vec![Op::put(key, Bytes::from(value))],
             failure: Vec::new(),
         };
-        Ok(self.store.txn(txn).await.map_err(api_error)?.succeeded)
+        Ok(self.store.txn(txn).await?.succeeded)
     }
 
     /// Keeps a value no more.
@@ -68,13 +68,13 @@ impl Storage {
     /// The store's.
     pub async fn forget(&self, name: &str) -> Result<()> {
         let key = KeyRange::key(format!("{ROOT}{name}"));
-        self.store.txn(Txn::delete(key)).await.map_err(api_error)?;
+        self.store.txn(Txn::delete(key)).await?;
         Ok(())
     }
 
     async fn kept(&self, key: &str) -> Result<Option<Bytes>> {
         let range = RangeRequest::new(KeyRange::key(key.to_owned()));
-        let found = self.store.range(range).await.map_err(api_error)?;
+        let found = self.store.range(range).await?;
         Ok(found.kvs.first().map(|kv| kv.value.clone()))
     }
 }

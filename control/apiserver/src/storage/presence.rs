@@ -6,7 +6,7 @@ use bytes::Bytes;
 use euston_model::error::Result;
 use raft_store::{Error, KeyRange, Op, RangeRequest, Txn, Watcher};
 
-use super::{Storage, api_error};
+use super::Storage;
 
 /// Below this, a key for each server: its address.
 const ROOT: &str = "/euston/servers/";
@@ -25,21 +25,16 @@ impl Storage {
                 Ok(_) => return Ok(lease),
                 // This server was away for too long.
                 Err(Error::LeaseNotFound { .. }) => {}
-                Err(error) => return Err(api_error(error)),
+                Err(error) => return Err(error.into()),
             }
         }
-        let lease = self
-            .store
-            .lease_grant(0, TTL_SECONDS)
-            .await
-            .map_err(api_error)?
-            .id;
+        let lease = self.store.lease_grant(0, TTL_SECONDS).await?.id;
         let put = Op::put_with_lease(format!("{ROOT}{address}"), Bytes::new(), lease);
         let txn = Txn {
             success: vec![put],
             ..Txn::default()
         };
-        self.store.txn(txn).await.map_err(api_error)?;
+        self.store.txn(txn).await?;
         Ok(lease)
     }
 
@@ -48,7 +43,7 @@ impl Storage {
     /// # Errors
     /// The store's.
     pub async fn disappear(&self, lease: i64) -> Result<()> {
-        self.store.lease_revoke(lease).await.map_err(api_error)?;
+        self.store.lease_revoke(lease).await?;
         Ok(())
     }
 
@@ -58,7 +53,7 @@ impl Storage {
     /// The store's.
     pub async fn servers(&self) -> Result<Vec<SocketAddr>> {
         let range = RangeRequest::new(KeyRange::prefix(ROOT));
-        let found = self.store.range(range).await.map_err(api_error)?;
+        let found = self.store.range(range).await?;
         let address = |key: &[u8]| -> Option<SocketAddr> {
             let key = std::str::from_utf8(key).ok()?;
             key.strip_prefix(ROOT)?.parse().ok()
@@ -74,10 +69,7 @@ impl Storage {
     /// # Errors
     /// If the store has stopped.
     pub fn server_changes(&self) -> Result<ServerChanges> {
-        let watcher = self
-            .store
-            .watch(KeyRange::prefix(ROOT), 0)
-            .map_err(api_error)?;
+        let watcher = self.store.watch(KeyRange::prefix(ROOT), 0)?;
         Ok(ServerChanges(watcher))
     }
 }

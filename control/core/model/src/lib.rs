@@ -15,5 +15,7 @@ pub mod object;
 pub mod options;
 pub mod request_metrics;
 pub mod review;
+#[cfg(feature = "store")]
+mod store_error;
 pub mod strategy;
 pub mod version;

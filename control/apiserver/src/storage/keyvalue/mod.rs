@@ -29,7 +29,7 @@ use raft_store::{
 };
 use tokio::sync::oneshot;
 
-use super::{api_error, from, removal, unchanged};
+use super::{from, removal, unchanged};
 use plan::{Outcome, Place, Plan, Refusal, Write};
 
 pub use plan::Limits;
@@ -131,7 +131,7 @@ impl KeyValue {
     }
 
     async fn get(&self, namespace: &str, bucket: &str, get: Get) -> Result<Answer> {
-        let revision = self.store.read_index().await.map_err(api_error)?;
+        let revision = self.store.read_index().await?;
         let mut answer = Answer::default();
         let mut bytes = 0;
         for key in &get.keys {
@@ -141,13 +141,7 @@ impl KeyValue {
                 consistency: Consistency::Local,
                 ..RangeRequest::new(KeyRange::key(path(namespace, bucket, key)))
             };
-            let found = self
-                .store
-                .range(request)
-                .await
-                .map_err(api_error)?
-                .kvs
-                .pop();
+            let found = self.store.range(request).await?.kvs.pop();
             let found = found.map(shown).unwrap_or_default();
             bytes += found.value.len();
             if bytes > CALL_BYTES_MAX {
@@ -159,7 +153,7 @@ impl KeyValue {
     }
 
     async fn list(&self, namespace: &str, bucket: &str, list: List) -> Result<Answer> {
-        self.store.read_index().await.map_err(api_error)?;
+        self.store.read_index().await?;
         let within = path(namespace, bucket, "");
         let mut range = KeyRange::prefix(format!("{within}{}", list.prefix));
         if let Some(after) = list.after.filter(|after| *after >= list.prefix) {
@@ -176,7 +170,7 @@ impl KeyValue {
             consistency: Consistency::Local,
             ..RangeRequest::new(range)
         };
-        let found = self.store.range(request).await.map_err(api_error)?;
+        let found = self.store.range(request).await?;
         let keys = found.kvs.iter().filter_map(|kv| {
             let key = std::str::from_utf8(&kv.key).ok()?;
             Some(key.strip_prefix(&within)?.to_owned())
@@ -197,11 +191,7 @@ impl KeyValue {
             Some(namespace) => KeyRange::key(format!("{LEDGERS}{namespace}")),
             None => KeyRange::prefix(LEDGERS),
         };
-        let found = self
-            .store
-            .range(RangeRequest::new(range))
-            .await
-            .map_err(api_error)?;
+        let found = self.store.range(RangeRequest::new(range)).await?;
         let ledgers = found.kvs.iter().map(|kv| {
             let key = String::from_utf8_lossy(&kv.key);
             let namespace = key.strip_prefix(LEDGERS).unwrap_or_default().to_owned();
@@ -351,7 +341,7 @@ impl Lane {
             consistency: Consistency::Local,
             ..RangeRequest::new(KeyRange::key(key))
         };
-        self.all.store.range(request).await.map_err(api_error)
+        self.all.store.range(request).await.map_err(ApiError::from)
     }
 
     /// Plans and commits. What is answered leaves the batch.
@@ -387,7 +377,7 @@ impl Lane {
         let attempt = if changes.is_empty() {
             // Nothing to write. But is what was decided true?
             let now = RangeRequest::new(KeyRange::key(ledger_key));
-            let now = store.range(now).await.map_err(api_error)?.kvs.pop();
+            let now = store.range(now).await?.kvs.pop();
             match now.map_or(0, |kv| kv.mod_revision) == seen {
                 true => Attempt::Won(false),
                 false => Attempt::Lost,
@@ -419,7 +409,7 @@ impl Lane {
                 success,
                 failure: vec![Op::put(waiting, "")],
             };
-            let response = store.txn(txn).await.map_err(api_error)?;
+            let response = store.txn(txn).await?;
             let wanted = matches!(
                 response.responses.last(),
                 Some(OpResponse::Delete { deleted: 1.., .. })
