@@ -5,6 +5,7 @@ mod restart;
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 
+use http_body_util::BodyExt;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Secret;
@@ -166,8 +167,14 @@ async fn applications_serve_without_quorum_and_come_back_from_the_checkpoint() {
     // `idle` is scaled to zero.
     let before = ready_pods(client, 4).await;
 
+    let dripping =
+        crate::web::client().get(format!("{fenced}drip?n=1000&ms=1000").parse().unwrap());
+    let dripping = dripping.await.unwrap().into_body();
     second.kill();
     responds(&fenced, "503").await;
+    // A response in flight fails too, long before the request's timeout.
+    let rest = tokio::time::timeout(PATIENCE, dripping.collect()).await;
+    assert!(rest.unwrap().is_err());
     get_once(&pinned).await.unwrap();
     get_once(&idle).await.unwrap();
 

@@ -36,6 +36,9 @@ const GONE_PAUSE: Duration = Duration::from_secs(2);
 /// How often a suspended guest's request checks whether it may proceed.
 const HELD_PAUSE: Duration = Duration::from_millis(10);
 
+/// How often a request in flight checks whether its pod is suspended.
+const SUSPENSION_POLL: Duration = Duration::from_millis(500);
+
 /// Whether one pod may run now.
 #[derive(Debug)]
 pub(crate) struct PodPass {
@@ -59,6 +62,13 @@ impl PodPass {
     pub(crate) async fn given(&self) {
         while !self.is_given() {
             tokio::time::sleep(HELD_PAUSE).await;
+        }
+    }
+
+    /// Completes once the pod has been suspended for `duration` without a break.
+    pub(crate) async fn suspended_for(&self, duration: Duration) {
+        while tokio::time::timeout(duration, self.given()).await.is_ok() {
+            tokio::time::sleep(SUSPENSION_POLL).await;
         }
     }
 }

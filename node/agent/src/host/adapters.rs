@@ -10,13 +10,16 @@ use euston_network::{Body, HttpHandler, SendError, Undelivered, plain};
 use euston_sandbox::{Container, HandleError, Output, StdStream};
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Body as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Requests for a pod that stands still wait for so long before they are refused: mostly the servers were only busy.
+/// Requests for a suspended pod, new or in flight, wait this long before they fail. Usually the servers were only busy.
 const STILL_MAX: Duration = Duration::from_secs(2);
+
+const SUSPENDED: &str = "the pod is suspended: its node has lost contact with the control plane";
 
 /// How long answers may take, where that has bounds besides the whole time of a request.
 #[derive(Debug, Clone, Copy, Default)]
@@ -95,6 +98,33 @@ impl Listener {
         })
     }
 
+    /// A suspended guest cannot finish its requests, which would otherwise hang until their timeout.
+    async fn ask_unless_suspended(
+        &self,
+        pass: &Arc<PodPass>,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, HandleError> {
+        let response = tokio::select! {
+            biased;
+            response = self.ask(request) => response?,
+            () = pass.suspended_for(STILL_MAX) => return Ok(plain(StatusCode::SERVICE_UNAVAILABLE, SUSPENDED)),
+        };
+        // Only a complete body has a known length.
+        if response.body().size_hint().exact().is_some() {
+            return Ok(response);
+        }
+        let pass = pass.clone();
+        Ok(response.map(|body| {
+            interruptible(body, move || {
+                let pass = pass.clone();
+                async move {
+                    pass.suspended_for(STILL_MAX).await;
+                    SUSPENDED.to_owned()
+                }
+            })
+        }))
+    }
+
     /// Refuses new requests from now on, so that their senders go elsewhere, and waits at most this
     /// long until those that were taken have their response's head. Bodies are the container's own
     /// business when it stops.
@@ -153,10 +183,14 @@ impl HttpHandler for Listener {
         {
             return Err(Undelivered::Refused {
                 request: Box::new(request),
-                why: "the pod is suspended: its node has lost contact with the control plane",
+                why: SUSPENDED,
             });
         }
-        match self.ask(request).await {
+        let response = match &self.pass {
+            Some(pass) => Box::pin(self.ask_unless_suspended(pass, request)).await,
+            None => self.ask(request).await,
+        };
+        match response {
             Ok(response) => Ok(response),
             Err(HandleError::Stopped) => Err(Undelivered::Failed(SendError::Refused {
                 to: "the container".into(),
@@ -174,13 +208,25 @@ impl HttpHandler for Listener {
 
 /// A body that breaks off when nothing comes for too long.
 fn steady(body: Body, silence: Duration) -> Body {
-    let parts = futures::stream::unfold(Some(body), move |body| async move {
-        let mut body = body?;
-        match tokio::time::timeout(silence, body.frame()).await {
-            Ok(frame) => Some((frame?, Some(body))),
-            Err(_) => {
-                let why = format!("the pod sent no data for {} s", silence.as_secs());
-                Some((Err(why.into()), None))
+    interruptible(body, move || async move {
+        tokio::time::sleep(silence).await;
+        format!("the pod sent no data for {} s", silence.as_secs())
+    })
+}
+
+/// A body that fails with the message of `interrupt` if that completes while a frame is awaited.
+fn interruptible<F>(body: Body, interrupt: impl Fn() -> F + Send + 'static) -> Body
+where
+    F: Future<Output = String> + Send + 'static,
+{
+    let parts = futures::stream::unfold(Some(body), move |body| {
+        let interrupted = interrupt();
+        async move {
+            let mut body = body?;
+            tokio::select! {
+                biased;
+                frame = body.frame() => Some((frame?, Some(body))),
+                why = interrupted => Some((Err(why.into()), None)),
             }
         }
     });
