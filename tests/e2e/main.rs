@@ -17,5 +17,6 @@ mod pods;
 mod reasons;
 mod servers;
 mod spin;
+mod standby;
 mod web;
 mod wire;

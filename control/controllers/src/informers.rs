@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use euston_api::labels;
 use euston_api::scaling::SCALED_BY;
+use euston_api::standby::{GRANT, Grant};
 use euston_api::volumes::{claim_class, free_class, local_path_node};
 use euston_client::{Informer, Selection, lean};
 use k8s_openapi::api::apps::v1::{
@@ -41,6 +42,9 @@ pub(crate) const BY_SERVICE: &str = "service";
 const BY_LABEL: &str = "label";
 /// Index of services by `namespace/workload` that they scale with.
 const BY_SCALED: &str = "scaled";
+
+/// Index of deployments by the `namespace/kind/name` of each ConfigMap and Secret in their standby grant.
+pub(crate) const BY_STANDBY_CONFIG: &str = "standby-config";
 
 /// Index of volumes that nobody has, by class.
 pub(crate) const FREE_VOLUMES: &str = "free";
@@ -117,6 +121,18 @@ fn scaled_value(service: &Service) -> Vec<String> {
     let by = annotations.and_then(|all| all.get(SCALED_BY));
     by.map(|by| format!("{namespace}/{by}"))
         .into_iter()
+        .collect()
+}
+
+fn standby_config(deployment: &Deployment) -> Vec<String> {
+    let meta = &deployment.metadata;
+    let namespace = meta.namespace.as_deref().unwrap_or_default();
+    let grant = meta.annotations.as_ref().and_then(|all| all.get(GRANT));
+    let sources = grant
+        .into_iter()
+        .flat_map(|text| Grant::parse(text).config.into_keys());
+    sources
+        .map(|source| format!("{namespace}/{source}"))
         .collect()
 }
 
@@ -221,6 +237,7 @@ impl Informers {
                 .start(stop()),
             deployments: Informer::builder(Api::<Deployment>::all(client.clone()))
                 .index(BY_CONFIG, |d| config_values(&d.metadata, &d.spec.template))
+                .index(BY_STANDBY_CONFIG, standby_config)
                 .start(stop()),
             stateful_sets: Informer::builder(Api::<StatefulSet>::all(client.clone()))
                 .index(BY_CONFIG, |s| config_values(&s.metadata, &s.spec.template))

@@ -15,7 +15,7 @@ use crate::{Body, SendOptions, body};
 use ahash::AHashMap;
 use http::{Request, Response};
 use parking_lot::Mutex;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// Namespace and name of a ReplicaSet.
@@ -40,6 +40,9 @@ struct Slot {
     /// Services that name the ReplicaSet.
     services: usize,
     stand_in: Option<Arc<StandIn>>,
+    /// The stand-in's address, if it needs a [grant](euston_api::standby).
+    needs_grant: Option<IpAddr>,
+    granted: Box<[IpAddr]>,
 }
 
 /// The stand-ins of a node: at most one for each ReplicaSet that a Service names.
@@ -47,9 +50,18 @@ struct Slot {
 pub struct StandIns(Mutex<AHashMap<SetKey, Slot>>);
 
 impl StandIns {
-    /// One more Service names this ReplicaSet.
-    pub(crate) fn name(&self, key: SetKey) {
-        self.0.lock().entry(key).or_default().services += 1;
+    /// One more Service names this ReplicaSet. A stand-in whose grant has been revoked is dropped.
+    pub(crate) fn name(&self, key: SetKey, granted: &[IpAddr]) {
+        let mut slots = self.0.lock();
+        let slot = slots.entry(key).or_default();
+        slot.services += 1;
+        let before = std::mem::replace(&mut slot.granted, granted.into());
+        let is_revoked = |ip| before.contains(&ip) && !granted.contains(&ip);
+        let revoked = slot
+            .stand_in
+            .take_if(|_| slot.needs_grant.is_some_and(is_revoked));
+        drop(slots);
+        drop(revoked);
     }
 
     /// One Service less does.
@@ -76,10 +88,22 @@ impl StandIns {
 
     /// Takes a stand-in, in the place of an earlier one; drops it if no Service names its ReplicaSet.
     pub fn put(&self, key: &SetKey, stand_in: StandIn) {
+        self.insert(key, stand_in, None);
+    }
+
+    /// The same for one that serves only while the Service lists its address as granted.
+    pub fn put_granted(&self, key: &SetKey, stand_in: StandIn, ip: IpAddr) {
+        self.insert(key, stand_in, Some(ip));
+    }
+
+    fn insert(&self, key: &SetKey, stand_in: StandIn, needs_grant: Option<IpAddr>) {
         let new = Some(Arc::new(stand_in));
         let mut slots = self.0.lock();
         let old = match slots.get_mut(key) {
-            Some(slot) => std::mem::replace(&mut slot.stand_in, new),
+            Some(slot) => {
+                slot.needs_grant = needs_grant;
+                std::mem::replace(&mut slot.stand_in, new)
+            }
             None => new,
         };
         drop(slots);
@@ -97,8 +121,14 @@ impl StandIns {
         drop(all);
     }
 
-    fn find(&self, key: &SetKey) -> Option<Arc<StandIn>> {
-        self.0.lock().get(key)?.stand_in.clone()
+    /// `last` is the address of the Service's last endpoint. A grant that does not list it is from an earlier idle period.
+    fn find(&self, key: &SetKey, last: IpAddr) -> Option<Arc<StandIn>> {
+        let slots = self.0.lock();
+        let slot = slots.get(key)?;
+        let is_granted = |ip| slot.granted.contains(&ip) && slot.granted.contains(&last);
+        slot.stand_in
+            .clone()
+            .filter(|_| slot.needs_grant.is_none_or(is_granted))
     }
 }
 
@@ -115,7 +145,7 @@ impl PodNet {
     pub(crate) fn substitute(&self, service: &Service, port: Option<usize>) -> Option<Substitute> {
         let key = service.def.answered_by.clone()?;
         let last = service.demand()?.last_at(port)?;
-        if let Some(stand_in) = self.table().stand_ins().find(&key) {
+        if let Some(stand_in) = self.table().stand_ins().find(&key, last.addr.ip()) {
             return Some(Substitute::Here(stand_in, last.addr.port()));
         }
         let known = self.node_of(last.addr.ip());
@@ -159,7 +189,7 @@ impl PodNet {
         to: SocketAddr,
         request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
-        match self.table().stand_ins().find(key) {
+        match self.table().stand_ins().find(key, to.ip()) {
             Some(stand_in) => self.stand_in(&stand_in, to.port(), request).await,
             None => Err(nobody(request)),
         }

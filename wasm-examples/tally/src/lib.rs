@@ -54,6 +54,15 @@ fn answer(request: &Request) -> Result<String, Error> {
             "{}\n",
             atomics::increment(&bucket, key, number("by").unwrap_or(1))?
         ),
+        "/visit" => {
+            let visits = atomics::increment(&bucket, key, 1)?;
+            let url = web::env("BACKEND_URL").unwrap_or_default();
+            let status = web::get(&url, 10_000).map_err(Error::Other)?.status;
+            let name = web::env("NAME").unwrap_or_default();
+            format!("{name} {visits} {status} {}\n", web::pod_name())
+        }
+        "/file" => std::fs::read_to_string(request.param("path").unwrap_or_default())
+            .map_err(|error| Error::Other(error.to_string()))?,
         "/bake" => format!("{}\n", bake(&bucket, key, number("times").unwrap_or(1))?),
         "/get" => match bucket.get(key)? {
             Some(value) => format!("{}\n", String::from_utf8_lossy(&value)),

@@ -8,6 +8,7 @@ mod index;
 mod ingress;
 mod nodes;
 mod review;
+mod standby;
 mod tokens;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use crate::storage::{Derived, ResourceCache, Storage};
 use index::PolicyIndex;
 use ingress::CertificateIndex;
 use nodes::NodeIndex;
+use standby::StandbyIndex;
 
 pub use tokens::Tokens;
 
@@ -41,6 +43,7 @@ pub struct Access {
     policy: Derived<PolicyIndex>,
     nodes: Derived<NodeIndex>,
     certificates: Derived<CertificateIndex>,
+    standbys: Arc<Derived<StandbyIndex>>,
     /// PersistentVolumes, where that kind is served.
     volumes: Option<Arc<ResourceCache>>,
     tokens: Tokens,
@@ -67,12 +70,14 @@ impl Access {
             .map(cache)
             .collect::<Result<Vec<_>>>()?;
         let gateway = ingress::SOURCES.iter().copied().map(cache);
+        let standbys = Arc::new(Derived::new(vec![cache(("apps", "deployments"))?]));
         Ok(Access {
             certificates: Derived::new(gateway.collect::<Result<Vec<_>>>()?),
             policy: Derived::new(sources),
             nodes: Derived::new(vec![cache(("", "pods"))?]),
             volumes: table.row_of("", "persistentvolumes").map(|row| row.cache),
-            tokens: Tokens::start(table, storage, keys_url).await?,
+            tokens: Tokens::start(table, storage, keys_url, standbys.clone()).await?,
+            standbys,
         })
     }
 

@@ -76,6 +76,8 @@ impl Access {
             Verdict::IfReferred(what, name) => {
                 self.nodes.now().0.refers(node, what, space, name)
                     || what == Referred::Secret && self.certificates.now().0.need(space, name)
+                    || what == Referred::Bucket
+                        && self.standbys.now().0.has_bucket(node, space, name)
             }
             Verdict::IfOwnPod(name) => self.nodes.now().0.is_on(node, space, name),
             Verdict::IfVolume(name) => claim_of(self.volumes.as_ref(), name).is_some_and(|claim| {

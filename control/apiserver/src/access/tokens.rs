@@ -21,8 +21,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
+use super::standby::StandbyIndex;
 use crate::resources::table::Table;
-use crate::storage::{Entry, ObjectKey, ResourceCache, Storage};
+use crate::storage::{Derived, Entry, ObjectKey, ResourceCache, Storage};
 
 /// Verified tokens that are remembered, at about 1 KiB each: those of 8,000 pods that talk to the API. When it is
 /// full, those that ended go; if none did, all go and are verified again as they come.
@@ -54,6 +55,7 @@ struct Caches {
     pods: Arc<ResourceCache>,
     secrets: Arc<ResourceCache>,
     nodes: Arc<ResourceCache>,
+    standbys: Arc<Derived<StandbyIndex>>,
 }
 
 /// A token whose signature is good.
@@ -100,7 +102,12 @@ impl Tokens {
     ///
     /// # Errors
     /// The store's; 500 for a key that cannot be used.
-    pub async fn start(table: &Table, storage: &Storage, keys_url: String) -> Result<Self> {
+    pub(super) async fn start(
+        table: &Table,
+        storage: &Storage,
+        keys_url: String,
+        standbys: Arc<Derived<StandbyIndex>>,
+    ) -> Result<Self> {
         if storage.all_kept(KEYS).await?.is_empty() {
             let make = || SigningKey::generate().map_err(ApiError::internal);
             storage.once(KEYS, make).await?;
@@ -117,6 +124,7 @@ impl Tokens {
                 pods: cache("pods")?,
                 secrets: cache("secrets")?,
                 nodes: cache("nodes")?,
+                standbys,
             },
             known: Mutex::default(),
         })
@@ -426,7 +434,16 @@ impl Caches {
             (None, None, Some(node)) => (&self.nodes, node, None, "node"),
             (None, None, None) => return Ok(()),
         };
-        unchanged(cache, (named, place, what), &known.bound_seen, now)
+        let bound = unchanged(cache, (named, place, what), &known.bound_seen, now);
+        bound.or_else(|gone| match (&about.pod, &about.node) {
+            // The token of a warm standby lasts as long as its grant and its node.
+            (Some(pod), Some(node))
+                if self.standbys.now().0.has_pod(&about.namespace, &pod.uid) =>
+            {
+                unchanged(&self.nodes, (node, None, "node"), &AtomicU64::new(0), now)
+            }
+            _ => Err(gone),
+        })
     }
 }
 

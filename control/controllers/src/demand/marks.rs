@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use euston_api::scaling::{ANSWERED_BY, REQUESTS_AT_ONCE, SCALED_BY};
+use euston_api::standby::ADDRESSES;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Service;
 
@@ -11,12 +12,17 @@ use super::{annotation, labels};
 /// What a Deployment has to say about the Services that lead to it.
 pub(super) struct Marks<'a> {
     labels: Option<&'a BTreeMap<String, String>>,
-    values: [(&'static str, Option<&'a str>); 3],
+    values: [(&'static str, Option<&'a str>); 4],
 }
 
 impl<'a> Marks<'a> {
-    /// `set` is the ReplicaSet for its template.
-    pub(super) fn of(by: &'a str, set: Option<&'a str>, deployment: &'a Deployment) -> Self {
+    /// `set` is the ReplicaSet for its template, and `standbys` the addresses in its standby grant.
+    pub(super) fn of(
+        by: &'a str,
+        set: Option<&'a str>,
+        standbys: Option<&'a str>,
+        deployment: &'a Deployment,
+    ) -> Self {
         let template = deployment.spec.template.metadata.as_ref();
         let at_once = template.and_then(|meta| annotation(meta, REQUESTS_AT_ONCE));
         Self {
@@ -25,12 +31,13 @@ impl<'a> Marks<'a> {
                 (SCALED_BY, Some(by)),
                 (ANSWERED_BY, set),
                 (REQUESTS_AT_ONCE, at_once),
+                (ADDRESSES, standbys),
             ],
         }
     }
 
     fn set(&self) -> Option<&'a str> {
-        let [_, (_, set), _] = self.values;
+        let [_, (_, set), ..] = self.values;
         set
     }
 
@@ -61,7 +68,7 @@ pub(super) fn change<'a>(
         Some(marks) if now(SCALED_BY).is_none() && marks.set().is_none() => return None,
         Some(marks) => marks.values,
         None if now(SCALED_BY) == Some(by) => {
-            [SCALED_BY, ANSWERED_BY, REQUESTS_AT_ONCE].map(|name| (name, None))
+            [SCALED_BY, ANSWERED_BY, REQUESTS_AT_ONCE, ADDRESSES].map(|name| (name, None))
         }
         None => return None,
     };
@@ -104,7 +111,7 @@ mod tests {
             ),
         ] {
             let service = serde_json::from_value(json!({"spec": spec})).unwrap();
-            let marks = Marks::of("deployment/web", None, &deployment);
+            let marks = Marks::of("deployment/web", None, None, &deployment);
             assert_eq!(marks.leads(&service), expect, "{spec}");
         }
     }
@@ -116,7 +123,7 @@ mod tests {
         let check = |has: Value, set: Option<&str>, leads: bool, expect: Value| {
             let service = json!({"metadata": {"annotations": has}});
             let service = serde_json::from_value(service).unwrap();
-            let marks = Marks::of(by, set, &deployment);
+            let marks = Marks::of(by, set, None, &deployment);
             let got = change(&service, by, Some(&marks).filter(|_| leads));
             assert_eq!(json!(got), expect, "{has} {set:?} {leads}");
         };

@@ -7,6 +7,7 @@
 mod decider;
 mod feed;
 mod marks;
+mod standby;
 mod wish;
 
 use std::collections::{BTreeMap, HashMap};
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::scaling::{REPLICAS_AWAKE, SCALE_TO_ZERO, SCALED_BY};
+use euston_api::standby::{GRANT, Grant};
 use euston_client::{EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentStatus};
 use k8s_openapi::api::core::v1::Service;
@@ -21,7 +23,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use parking_lot::Mutex;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::Shared;
@@ -40,6 +42,8 @@ const WORKERS: usize = 8;
 const EVERY: Duration = Duration::from_secs(1);
 /// Measurements over less time than this say nothing: nodes tell once in a second how long requests took.
 const MEASURED_MIN: Duration = Duration::from_millis(900);
+/// A standby grant is revoked when its Deployment has had pods again for this long. Requests that the standby took have ended by then.
+const GRANT_AFTER_WAKING: Duration = Duration::from_secs(60 * 60);
 /// How [`SCALED_BY`] begins for Deployments.
 const KIND: &str = "deployment/";
 
@@ -48,6 +52,7 @@ struct App {
     decider: Decider,
     before: Total,
     at: Instant,
+    awake_since: Instant,
 }
 
 impl App {
@@ -57,6 +62,7 @@ impl App {
             decider: Decider::default(),
             before: total.clone(),
             at: now,
+            awake_since: now,
         }
     }
 
@@ -106,7 +112,9 @@ fn annotation<'a>(meta: &'a ObjectMeta, name: &str) -> Option<&'a str> {
 /// Whether there is anything to do for it, now or to clean up.
 fn concerns(deployment: &Deployment) -> bool {
     let meta = &deployment.metadata;
-    annotation(meta, SCALE_TO_ZERO).is_some() || annotation(meta, REPLICAS_AWAKE).is_some()
+    [SCALE_TO_ZERO, REPLICAS_AWAKE, GRANT]
+        .iter()
+        .any(|name| annotation(meta, name).is_some())
 }
 
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -122,6 +130,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             }
         }
     });
+    standby::follow_config(&shared.informers, &queue);
     let feed = Arc::new(Feed::default());
     let tell = {
         let (queue, services) = (queue.clone(), shared.informers.services.clone());
@@ -156,9 +165,21 @@ impl Reconcile for Controller {
         let Some(deployment) = self.shared.informers.deployments.get_key(key) else {
             self.apps.lock().remove(key);
             self.sets.lock().remove(key);
-            self.mark(key, None).await?;
+            self.mark(key, None, None).await?;
             return Ok(Next::Done);
         };
+        let grant = standby::read(&deployment);
+        if grant
+            .as_ref()
+            .is_some_and(|grant| !self.may_keep(key, &deployment, grant))
+        {
+            // Nodes first, so that no standby serves without its rights.
+            self.mark(key, Some(&deployment), None).await?;
+            self.patch(key, &deployment, json!({(GRANT): null}), json!({}))
+                .await
+                .attempting(|| format!("revoke the standby grant of Deployment {key}"))?;
+            return Ok(Next::After(EVERY));
+        }
         let wish = match Wish::read(&deployment) {
             Ok(Some(wish)) => wish,
             Ok(None) => return self.let_go(key, &deployment).await,
@@ -170,7 +191,7 @@ impl Reconcile for Controller {
             }
         };
         self.feed.want();
-        let services = self.mark(key, Some(&deployment)).await?;
+        let services = self.mark(key, Some(&deployment), grant.as_ref()).await?;
         if services.is_empty() {
             // Nobody could wake it.
             return Ok(Next::After(10 * EVERY));
@@ -221,6 +242,9 @@ impl Reconcile for Controller {
         };
         if wanted != replicas {
             let note = (wanted == 0).then(|| awake.to_string());
+            if let Some(app) = self.apps.lock().get_mut(key).filter(|_| wanted == 0) {
+                app.awake_since = Instant::now();
+            }
             self.scale(key, &deployment, wanted, note).await?;
         }
         Ok(Next::After(EVERY))
@@ -236,22 +260,50 @@ impl Controller {
         replicas: u32,
         note: Option<String>,
     ) -> Result<(), Error> {
+        let mut annotations = json!({(REPLICAS_AWAKE): note});
+        if replicas == 0 {
+            let set = self.replica_set(key, deployment);
+            let grant =
+                set.and_then(|set| standby::issue(&self.shared.informers, deployment, &set));
+            annotations[GRANT] = json!(grant.map(|grant| json!(grant).to_string()));
+        }
+        self.patch(key, deployment, annotations, json!({"replicas": replicas}))
+            .await
+            .attempting(|| format!("scale Deployment {key} to {replicas}"))
+    }
+
+    /// Fails if the Deployment has changed since it was read.
+    async fn patch(
+        &self,
+        key: &ObjectKey,
+        deployment: &Deployment,
+        annotations: Value,
+        spec: Value,
+    ) -> Result<(), kube::Error> {
         let api: Api<Deployment> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let version = &deployment.metadata.resource_version;
-        let patch = json!({
-            "metadata": {"resourceVersion": version, "annotations": {(REPLICAS_AWAKE): note}},
-            "spec": {"replicas": replicas},
-        });
+        let patch = json!({"metadata": {"resourceVersion": version, "annotations": annotations}, "spec": spec});
         api.patch(&key.name, &PatchParams::default(), &Patch::Merge(patch))
             .await
             .map(drop)
-            .attempting(|| format!("scale Deployment {key} to {replicas}"))
+    }
+
+    fn may_keep(&self, key: &ObjectKey, deployment: &Deployment, grant: &Grant) -> bool {
+        let awake = self
+            .apps
+            .lock()
+            .get(key)
+            .map(|app| app.awake_since.elapsed());
+        let set = self.replica_set(key, deployment);
+        matches!(Wish::read(deployment), Ok(Some(_)))
+            && awake.is_none_or(|awake| awake < GRANT_AFTER_WAKING)
+            && standby::is_current(&self.shared.informers, deployment, set.as_deref(), grant)
     }
 
     /// Leaves a Deployment that does not want to follow its requests any more as it was before.
     async fn let_go(&self, key: &ObjectKey, deployment: &Deployment) -> Result<Next, Error> {
         self.apps.lock().remove(key);
-        self.mark(key, None).await?;
+        self.mark(key, None, None).await?;
         if let Some(noted) = annotation(&deployment.metadata, REPLICAS_AWAKE) {
             let now = deployment.spec.replicas.unwrap_or(1);
             let now = u32::try_from(now).unwrap_or(0);
@@ -307,10 +359,12 @@ impl Controller {
         &self,
         key: &ObjectKey,
         deployment: Option<&Arc<Deployment>>,
+        grant: Option<&Grant>,
     ) -> Result<Vec<ObjectKey>, Error> {
         let by = format!("{KIND}{}", key.name);
         let set = deployment.and_then(|one| self.replica_set(key, one));
-        let marks = deployment.map(|one| Marks::of(&by, set.as_deref(), one));
+        let standbys = grant.map(Grant::addresses);
+        let marks = deployment.map(|one| Marks::of(&by, set.as_deref(), standbys.as_deref(), one));
         let services = &self.shared.informers.services;
         let mut candidates = services_scaled_by(services, &key.namespace, &by);
         if let Some(labels) = deployment.and_then(|one| labels(one)) {

@@ -90,6 +90,8 @@ pub(super) fn annotate(rs: &mut ReplicaSet, deployment: &Deployment, new_revisio
             MAX_REPLICAS,
             DEPRECATED_ROLLBACK,
             CONFIG_SEEN,
+            // `kubectl rollout undo` would copy a revoked grant back.
+            euston_api::standby::GRANT,
         ];
         if !ours.contains(&name.as_str()) {
             annotations.insert(name.clone(), value.clone());

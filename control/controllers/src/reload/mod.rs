@@ -27,7 +27,8 @@ use crate::Shared;
 use crate::error::{Attempt, Error};
 use crate::run::{Reconcile, run_controller};
 use kinds::Workload;
-use plan::{Seen, Source, changed, is_asked_for, sources};
+use plan::{Seen, changed, is_asked_for};
+pub(crate) use plan::{Source, sources};
 
 /// Workloads of one kind reconciled at once.
 const WORKERS: usize = 2;

@@ -20,6 +20,7 @@ pub mod quantity;
 pub mod scaling;
 pub mod selector;
 pub mod split;
+pub mod standby;
 pub mod storage_version;
 pub mod time;
 pub mod volumes;

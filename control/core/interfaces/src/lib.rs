@@ -51,7 +51,7 @@ pub enum Scope {
     Sandbox,
     /// The pod's network identity.
     Network,
-    /// State or credentials that are released with the pod.
+    /// The pod's configuration, credentials or state.
     Pod,
 }
 

@@ -246,7 +246,7 @@ impl Sources {
     pub(super) fn prune_configs(&self) {
         let configs = &self.node.configs;
         let known = configs.known.keys().into_iter();
-        // A warm standby uses no other object.
+        // A warm standby in the checkpoint uses no other object.
         let is_needed = |key: &ConfigKey| &*key.name == ROOT_CA || configs.is_watched(key);
         let mut unused: AHashSet<_> = known.filter(|key| !is_needed(key)).collect();
         if unused.is_empty() {

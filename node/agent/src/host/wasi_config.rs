@@ -4,7 +4,7 @@
 //! `wasi:config` the current ones. [`ANNOTATION`] selects others among those that the pod's spec refers to. A node may
 //! read only those, and the spec, unlike an annotation, cannot change while the pod runs.
 
-use crate::configs::{ConfigData, ConfigKey, ConfigKind, Configs, Watched};
+use crate::configs::{ConfigData, ConfigKey, ConfigKind, Configs, Found, Watched};
 use crate::{env, volumes};
 use async_trait::async_trait;
 use euston_sandbox::Settings;
@@ -73,26 +73,46 @@ pub(crate) fn sources(pod: &Pod, container: &Container) -> Result<Vec<Source>, S
 }
 
 /// The settings of a container while it runs.
-pub(crate) struct PodSettings(Vec<(Source, Arc<Watched>)>);
+pub(crate) struct PodSettings(Vec<(Source, ConfigKey, Values)>);
+
+enum Values {
+    Live(Arc<Watched>),
+    Fixed(Found),
+}
 
 impl PodSettings {
     /// Follows these ConfigMaps for as long as the result lives.
     pub(crate) fn new(configs: &Configs, namespace: &str, sources: Vec<Source>) -> Self {
         let follow = |source: Source| {
             let key = ConfigKey::new(ConfigKind::ConfigMap, namespace, &source.name);
-            (source, configs.watch(&key))
+            let values = Values::Live(configs.watch(&key));
+            (source, key, values)
         };
         Self(sources.into_iter().map(follow).collect())
+    }
+
+    /// Keeps the current values and ends the watches.
+    pub(crate) async fn fixed(mut self) -> Result<Self, String> {
+        for (_, _, values) in &mut self.0 {
+            if let Values::Live(watched) = values {
+                *values = Values::Fixed(watched.get().await?);
+            }
+        }
+        Ok(self)
     }
 
     /// The data of each, the one that counts most first.
     async fn each(&self) -> Result<Vec<(&Source, Arc<ConfigData>)>, String> {
         let mut each = Vec::with_capacity(self.0.len());
-        for (source, watched) in self.0.iter().rev() {
-            match watched.get().await? {
+        for (source, key, values) in self.0.iter().rev() {
+            let found = match values {
+                Values::Live(watched) => watched.get().await?,
+                Values::Fixed(found) => found.clone(),
+            };
+            match found {
                 Some(data) => each.push((source, data)),
                 None if source.optional => {}
-                None => return Err(format!("{} not found", watched.key)),
+                None => return Err(format!("{key} not found")),
             }
         }
         Ok(each)

@@ -23,6 +23,7 @@ mod unpacked;
 pub(crate) use ready::{Launch, Programs, Ready};
 pub(crate) use spin::SpinImage;
 pub use spin::compose_spin_component;
+pub(crate) use spin::{SpinComponent, SpinImage};
 pub(crate) use unpacked::Unpacked;
 
 use crate::pod::desire::PullPolicy;

@@ -39,7 +39,7 @@ use std::path::{Component, Path, PathBuf};
 
 pub(crate) use memory::sweep as sweep_memory;
 pub(crate) use mounts::{Seen, expanded, mounts};
-pub(crate) use successor::again;
+pub(crate) use successor::{StandbyDir, again};
 
 /// Where a pod's volumes lie in its directory; no container can have this name.
 const VOLUMES: &str = "volumes~";

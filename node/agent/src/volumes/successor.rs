@@ -13,10 +13,21 @@ use std::sync::Arc;
 /// Beside the directories of pods, where an agent removes at its start what belongs to none of them.
 const PLACE: &str = "standin~";
 
-/// A directory that is removed with the last mount that shows a part of it.
-struct Place(PathBuf);
+/// The directory of a warm standby. It is removed when this is dropped.
+pub(crate) struct StandbyDir(PathBuf);
 
-impl Drop for Place {
+impl StandbyDir {
+    /// Chooses a name beside the directories of pods. It is random, because an earlier agent's may still exist.
+    pub(crate) fn new(pods: &Path) -> Self {
+        Self(pods.join(format!("{PLACE}{}", rand::random::<u64>())))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for StandbyDir {
     fn drop(&mut self) {
         let dir = std::mem::take(&mut self.0);
         let remove = move || {
@@ -40,9 +51,7 @@ pub(crate) fn again(pods: &Path, mounts: &[Mount]) -> io::Result<Arc<[Mount]>> {
     if mounts.is_empty() {
         return Ok(Arc::default());
     }
-    // Differs from what an earlier agent has left, which may not be removed yet.
-    let number: u64 = rand::random();
-    let place = Arc::new(Place(pods.join(format!("{PLACE}{number}"))));
+    let place = Arc::new(StandbyDir::new(pods));
     let once_more = |(index, mount): (usize, &Mount)| -> io::Result<Mount> {
         let path = place.0.join(index.to_string());
         let host = match mount.host.made_again(&path) {

@@ -44,20 +44,24 @@ impl Worker {
                 }
             }
             Action::Withdraw { at_most } => {
-                self.leave_stand_in();
+                let standby = self.leave_stand_in();
                 let (node, ip) = (self.node.clone(), self.observed.ip);
                 if let Some(ip) = ip {
                     node.net.table().close_host_ports(ip);
                 }
                 self.op(async move {
-                    if let Some(ip) = ip
-                        && node.net.table().takes_requests(ip)
-                    {
-                        let began = Instant::now();
-                        node.net.table().withdrawn(ip, at_most).await;
-                        let left = at_most.saturating_sub(began.elapsed());
-                        tokio::time::sleep(node.withdraw_margin().min(left)).await;
-                    }
+                    let starting = standby.map(|standby| Box::pin(standby.start(&node)));
+                    let withdrawing = async {
+                        if let Some(ip) = ip
+                            && node.net.table().takes_requests(ip)
+                        {
+                            let began = Instant::now();
+                            node.net.table().withdrawn(ip, at_most).await;
+                            let left = at_most.saturating_sub(began.elapsed());
+                            tokio::time::sleep(node.withdraw_margin().min(left)).await;
+                        }
+                    };
+                    tokio::join!(futures::future::OptionFuture::from(starting), withdrawing);
                     Done::News(News::Withdrawn)
                 });
             }
@@ -76,8 +80,8 @@ impl Worker {
         }
     }
 
-    /// Leaves somebody behind who answers until the next pod is there, if a Service has a use for that.
-    fn leave_stand_in(&mut self) {
+    /// Leaves a warm standby, if a Service has a use for one. Returns it if it still has to be started.
+    fn leave_stand_in(&mut self) -> Option<standby::Granted> {
         let [
             Slot {
                 running: Some(running),
@@ -85,15 +89,19 @@ impl Worker {
             },
         ] = &self.slots[..]
         else {
-            return;
+            return None;
         };
         let view = self.observed.containers.first();
         let is_ready = view
             .and_then(ContainerView::running)
             .is_some_and(Run::ready);
-        if let (Some(ip), true) = (self.observed.ip, is_ready) {
-            self.address = standby::keep(&self.node, &self.pod, running, ip);
-        }
+        let ip = self.observed.ip.filter(|_| is_ready)?;
+        let granted = standby::Granted::plan(&self.node, &self.pod, running, ip);
+        self.address = match &granted {
+            Some(granted) => Some(granted.address.clone()),
+            None => standby::keep(&self.node, &self.pod, running, ip),
+        };
+        granted
     }
 
     fn start(&mut self, index: usize, attempt: i32) {

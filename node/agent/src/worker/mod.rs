@@ -2,12 +2,13 @@
 //!
 //! - [`spec`] takes new versions of the pod's spec; [`act`] does what was decided; [`news`] turns what
 //!   came of it into news for the plan.
-//! - [`start`] puts a container together; [`last_words`] is what it leaves behind.
+//! - [`start`] and [`launch`] put a container together; [`last_words`] is what it leaves behind.
 //! - [`report`] tells others; [`end`] is how a worker leaves; [`standby`] keeps a pod's server after the pod.
 
 mod act;
 mod end;
 mod last_words;
+mod launch;
 mod news;
 mod program;
 mod report;

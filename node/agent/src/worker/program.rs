@@ -1,6 +1,6 @@
 //! Pulls a container's image, and selects and compiles the program to run.
 
-use super::start::Failed;
+use super::launch::Failed;
 use crate::env;
 use crate::images::{For, Launch, Loaded, NoImage, Present, Programs, Ready, Unpacked, secrets};
 use crate::node::Node;

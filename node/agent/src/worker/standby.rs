@@ -1,33 +1,155 @@
 //! Turns a pod's server into a warm standby ([`crate::network::warm_standby`]): when the pod ends, or from the checkpoint.
 
 use super::LOG_CLOSE;
+use super::launch::{Connections, Launcher};
 use super::start::{Running, start_container};
 use crate::disk::on_disk;
+use crate::host::adapters::Listener;
+use crate::images::Ready;
 use crate::network::sync;
 use crate::network::warm_standby::{self, Address, Needs, Remaining};
 use crate::node::Node;
 use crate::pod::bound::BoundPod;
-use crate::volumes::populate::Part;
+use crate::volumes::StandbyDir;
+use crate::volumes::populate::{self, Part};
 use crate::{logs, setup, volumes};
-use euston_network::StandIn;
+use euston_network::{SetKey, StandIn};
+use euston_sandbox::{Entry, Input};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-/// Keeps the container's server if a Service has a use for it. Returns the pod's address if the standby shares it.
+/// The longest that starting a standby delays the end of its pod.
+const START_MAX: Duration = Duration::from_secs(10);
+
+/// The ReplicaSet and the port of a container's server, if a Service has a use for its standby.
+fn wanted(node: &Node, pod: &BoundPod, running: &Running) -> Option<(SetKey, u16)> {
+    let (ports, _) = running.listener.as_ref()?;
+    let [port] = ports[..] else { return None };
+    let set = warm_standby::replica_set(pod.metadata.namespace.as_deref()?, pod.shared_metadata())?;
+    node.net
+        .table()
+        .stand_ins()
+        .wanted(&set)
+        .then_some((set, port))
+}
+
+/// A standby that needs a grant. It is started anew, while the node may still read the pod's configuration.
+pub(super) struct Granted {
+    pod: Arc<BoundPod>,
+    ready: Arc<Ready>,
+    opens_files: bool,
+    set: SetKey,
+    port: u16,
+    /// Shared with the pod.
+    pub(super) address: Arc<Address>,
+}
+
+impl Granted {
+    /// `None` if the container cannot have such a standby, or no Service has a use for it.
+    pub(super) fn plan(
+        node: &Arc<Node>,
+        pod: &Arc<BoundPod>,
+        running: &Running,
+        ip: IpAddr,
+    ) -> Option<Self> {
+        let ready = running.ready.clone()?;
+        let (set, port) = wanted(node, pod, running)?;
+        Some(Self {
+            pod: pod.clone(),
+            ready,
+            opens_files: running.opens_files,
+            set,
+            port,
+            address: Address::new(node, ip),
+        })
+    }
+
+    pub(super) async fn start(self, node: &Node) {
+        let limit = START_MAX.min(self.pod.desire().grace);
+        let started = tokio::time::timeout(limit, self.try_start(node)).await;
+        if let Err(error) =
+            started.unwrap_or_else(|_| Err(format!("it took longer than {limit:?}")))
+        {
+            tracing::debug!(set = ?self.set, error, "cannot start a warm standby");
+        }
+    }
+
+    async fn try_start(&self, node: &Node) -> Result<(), String> {
+        let (ip, opens_files) = (self.address.ip, self.opens_files);
+        let (pod, desire) = (&self.pod.whole(), self.pod.desire());
+        let desired = desire.containers.first().ok_or("it has no container")?;
+        let volumes = StandbyDir::new(&node.config.data_dir.join("pods"));
+        let dir = volumes.path();
+        Box::pin(populate::write(node, pod, dir, ip, Part::Others)).await?;
+        if opens_files {
+            Box::pin(populate::write(node, pod, dir, ip, Part::Tokens)).await?;
+        }
+        let built = setup::container(
+            node,
+            pod,
+            &desired.name,
+            dir,
+            ip,
+            Instant::now(),
+            opens_files,
+        );
+        let mut built = Box::pin(built).await?;
+        if let Some(launch) = &self.ready.launch {
+            built.apply(launch);
+        }
+        let launcher = Launcher {
+            node,
+            pod,
+            desired,
+            ready: &self.ready,
+            entry: Entry::Http,
+            ip,
+            opens_files,
+        };
+        let connections = Connections {
+            mounts: launcher
+                .mounts(&mut built, &dir.join(&desired.name), 0)
+                .await?
+                .into(),
+            input: Input::default(),
+            output: node.standby_logs.begin(&self.set),
+            // A change revokes the grant.
+            settings: launcher.settings(&mut built).fixed().await?,
+            pass: None,
+        };
+        let launched = Box::pin(launcher.start(built, connections)).await;
+        let launched = launched.map_err(|(_, message)| message)?;
+        let remaining = Remaining {
+            listener: Listener::new(launched.container, None, launched.pace)
+                .routing(launched.application),
+            _address: Some(self.address.clone()),
+            _saved: None,
+            volumes: Some((volumes, Instant::now() + warm_standby::AGE_MAX)),
+        };
+        let stand_in = StandIn {
+            handler: Arc::new(remaining),
+            pod: Arc::new(sync::identity(pod, ip)),
+            port: self.port,
+        };
+        node.net
+            .table()
+            .stand_ins()
+            .put_granted(&self.set, stand_in, ip);
+        Ok(())
+    }
+}
+
+/// Keeps a copy of the container's server, if that needs no grant and a Service has a use for it.
+/// Returns the pod's address if the standby shares it.
 pub(super) fn keep(
     node: &Arc<Node>,
     pod: &BoundPod,
     running: &Running,
     ip: IpAddr,
 ) -> Option<Arc<Address>> {
-    let (ports, listener) = running.listener.as_ref()?;
-    let ([port], true) = (&ports[..], running.needs != Needs::Pod) else {
-        return None;
-    };
-    let stand_ins = node.net.table().stand_ins();
-    let namespace = pod.metadata.namespace.as_deref()?;
-    let set = warm_standby::replica_set(namespace, pod.shared_metadata());
-    let set = set.filter(|set| stand_ins.wanted(set))?;
+    let (_, listener) = running.listener.as_ref()?;
+    let (set, port) = wanted(node, pod, running).filter(|_| running.needs < Needs::Grant)?;
     let mounts = match running.opens_files {
         true => &running.live.mounts[..],
         false => &[],
@@ -46,12 +168,7 @@ pub(super) fn keep(
     let container = again
         .inspect_err(|error| tracing::debug!(?set, %error, "cannot keep a warm standby"))
         .ok()?;
-    let address = (running.needs == Needs::Address).then(|| {
-        Arc::new(Address {
-            node: Arc::downgrade(node),
-            ip,
-        })
-    });
+    let address = (running.needs == Needs::Address).then(|| Address::new(node, ip));
     let whole = pod.whole();
     let identity = Arc::new(sync::identity(&whole, ip));
     let remaining = Remaining {
@@ -61,13 +178,14 @@ pub(super) fn keep(
             .config
             .checkpoint
             .then(|| node.checkpoint.save_standby(&set, whole, ip)),
+        volumes: None,
     };
     let stand_in = StandIn {
         handler: Arc::new(remaining),
         pod: identity,
-        port: *port,
+        port,
     };
-    stand_ins.put(&set, stand_in);
+    node.net.table().stand_ins().put(&set, stand_in);
     address
 }
 

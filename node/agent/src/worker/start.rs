@@ -1,14 +1,11 @@
 //! Starting one container: its image, what it is given, where it listens.
 
 use super::last_words::LastWords;
+use super::launch::{Connections, Failed, Launched, Launcher};
 use crate::disk::on_disk;
-use crate::env::hosts;
-use crate::host::adapters::{Listener, Pace, ToLog};
-use crate::host::backends::{self, Backends};
-use crate::host::keyvalue;
-use crate::host::outbound::Outbound;
-use crate::host::trust::Trust;
-use crate::host::wasi_config::PodSettings;
+use crate::host::adapters::{Listener, ToLog};
+use crate::host::backends;
+use crate::images::Ready;
 use crate::logs::{self, writer::LogWriter};
 use crate::network::warm_standby::{self, Needs};
 use crate::node::Node;
@@ -18,23 +15,13 @@ use crate::pod::state::HoldReason;
 use crate::remote::live::{Live, Stdin};
 use crate::remote::pipe::Taps;
 use crate::setup;
-use crate::spin;
 use crate::volumes::layer;
 use crate::volumes::populate::{Awaited, Part};
 use euston_client::{EventType, reference};
-use euston_interfaces::{Provider, uses};
-use euston_network::Caller;
-use euston_sandbox::{ContainerSpec, Entry, Filler, Input, Permission, Queue};
+use euston_sandbox::{Entry, Filler, Input};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
-
-/// Requests that one HTTP container works on at a time; four times as many may wait.
-const REQUESTS_MAX: usize = 256;
-/// Where a pod sets its own bound, so many more may wait for each request that it works on, as in Knative; and at least so
-/// many, as every node of a large cluster may send one.
-const QUEUED_PER_PLACE: usize = 10;
-const QUEUED_MIN: usize = 100;
 
 /// A container that runs.
 pub(super) struct Running {
@@ -43,14 +30,13 @@ pub(super) struct Running {
     pub(super) log: Arc<LogWriter>,
     /// What of the pod it would need to go on answering without it.
     pub(super) needs: Needs,
+    /// Its program, if a warm standby would start that anew.
+    pub(super) ready: Option<Arc<Ready>>,
     /// Commands only: an HTTP container does not end by itself.
     pub(super) last_words: Option<LastWords>,
     /// It may look at its files.
     pub(super) opens_files: bool,
 }
-
-/// What the container waits for now, and the sentence about it.
-pub(super) type Failed = (HoldReason, String);
 
 /// Starts it, as its `attempt`th start.
 pub(super) async fn start_container(
@@ -69,7 +55,7 @@ pub(super) async fn start_container(
             format!("the container {:?} cannot be started: {why}", desired.name),
         ));
     }
-    let ready = super::program::prepare(node, bound, desired, dir, ip, since).await?;
+    let mut ready = super::program::prepare(node, bound, desired, dir, ip, since).await?;
     let is_spin = ready.spin.is_some();
     let opens_files =
         is_spin || ready.opens_files() || backends::store_files(&ready.image.info().imports);
@@ -121,23 +107,19 @@ pub(super) async fn start_container(
     for old in (attempt - 1).max(0)..=attempt {
         layer::remove(&log_dir, old).await;
     }
-    let hosts = hosts::of_pod(pod, ip);
-    let mut root = None;
-    if opens_files {
-        let base = layer::Base {
-            hosts: hosts.clone(),
-            image: ready.files(),
-            work_dir: built.work_dir.clone(),
-        };
-        root = layer::root(&log_dir, attempt, &built.container, &mut built.seen, base);
-        if let Some(root) = root.as_ref().filter(|_| entry == Entry::Command) {
-            layer::make_now(root).await.map_err(config)?;
-        }
-    }
-    // The root is the first one: programs begin there.
-    let mut mounts = Vec::from_iter(root);
-    mounts.append(&mut built.seen.mounts);
-    mounts.append(&mut built.seen.files);
+    let launcher = Launcher {
+        node,
+        pod,
+        desired,
+        ready: &ready,
+        entry,
+        ip,
+        opens_files,
+    };
+    let mut mounts = launcher
+        .mounts(&mut built, &log_dir, attempt)
+        .await
+        .map_err(config)?;
     let mut last_words = None;
     if entry == Entry::Command {
         let mounts = opens_files.then_some(&mut mounts);
@@ -161,95 +143,26 @@ pub(super) async fn start_container(
         None => Taps::default(),
     };
     let mounts: Arc<[_]> = mounts.into();
-    let imports = &ready.image.info().imports;
-    let needs = pod
-        .spec
-        .as_ref()
-        .filter(|_| !is_spin)
-        .map_or(Needs::Pod, |spec| warm_standby::needs(spec, imports));
-    // Watched only for a guest that reads them. A Spin component reads its variables instead.
-    let sources = if !is_spin && uses(imports, Provider::Config) {
-        built.settings
-    } else {
-        Vec::new()
-    };
-    let settings = Arc::new(PodSettings::new(&node.configs, namespace, sources));
-    let output = Arc::new(ToLog {
-        log: log.clone(),
-        taps: taps.clone(),
-        tty: built.tty,
-    });
-    let key_value = (is_spin || uses(imports, Provider::KeyValue))
-        .then(|| keyvalue::of_pod(node, pod, output.clone()));
-    let pass = node.heartbeat.pass(uid);
-    let trust = Trust::new(&node.net, mounts.clone(), &built.env.own, output.clone());
-    let network = Arc::new(Outbound {
-        net: node.net.clone(),
-        caller: Caller {
-            namespace: namespace.into(),
-            ip,
-            hosts,
-        },
-        pass: pass.clone(),
-        trust: trust.clone(),
-    });
-    let limits = built.request_limits;
-    let spec = ContainerSpec {
-        image: ready.image,
-        entry,
-        args: built.args,
-        env: built.env.own,
-        shared_env: built.env.links,
-        work_dir: built.work_dir,
-        mounts: if opens_files {
-            mounts.clone()
-        } else {
-            Arc::default()
-        },
-        memory_limit_bytes: desired.resources.memory_limit(),
-        cpu_request_millis: desired.resources.cpu_request(),
-        cpu_limit_millis: desired.resources.cpu_limit(),
-        max_concurrent_requests: limits.at_once.unwrap_or(REQUESTS_MAX),
-        // Nodes keep more requests than that to themselves. What others send waits here as long as it may.
-        queue: limits.at_once.map(|at_once| Queue {
-            length: at_once.saturating_mul(QUEUED_PER_PLACE).max(QUEUED_MIN),
-            patience: limits.timeout,
-        }),
-        reuse: built.reuse,
-        request_timeout: limits.timeout,
-        response_bytes_max: limits.response_bytes_max,
+    let needs = warm_standby::needs(bound.spec(), warm_standby::program_needs(&ready));
+    let (tty, pass) = (built.tty, node.heartbeat.pass(uid));
+    let connections = Connections {
+        mounts: mounts.clone(),
         input,
-        output,
-        network: network.clone(),
-        sockets: network,
-        settings,
-        key_value,
-        permission: pass.clone().map(|pass| pass as Arc<dyn Permission>),
+        output: Arc::new(ToLog {
+            log: log.clone(),
+            taps: taps.clone(),
+            tty,
+        }),
+        settings: launcher.settings(&mut built),
+        pass: pass.clone(),
     };
-    let create = |message: String| (HoldReason::Create, message);
-    let backends = Backends {
-        pod,
-        mounts: &mounts,
-        trust: &trust,
-    };
-    let (container, application) = match &ready.spin {
-        Some(image) => {
-            let started = Box::pin(spin::start(&node.runtime, image, spec, &backends)).await;
-            let (container, application) = started.map_err(|error| config(error.to_string()))?;
-            (container, Some(application))
-        }
-        None => {
-            let extensions = backends.standalone(&spec).map_err(config)?;
-            let started = Box::pin(node.runtime.start_with(spec, extensions)).await;
-            (started.map_err(|error| create(error.to_string()))?, None)
-        }
-    };
+    let Launched {
+        container,
+        application,
+        pace,
+    } = Box::pin(launcher.start(built, connections)).await?;
     let mut listener = None;
     if entry == Entry::Http {
-        let pace = Pace {
-            start: limits.start,
-            silence: limits.silence,
-        };
         let extra = application
             .as_ref()
             .and_then(|application| application.port);
@@ -264,28 +177,30 @@ pub(super) async fn start_container(
                 let before = ports[..at].iter();
                 before.for_each(|port| node.net.unlisten(ip, *port));
                 container.kill();
-                return Err(create(error.to_string()));
+                return Err((HoldReason::Create, error.to_string()));
             }
         }
         listener = Some((ports, door));
     }
     drop(permit);
+    let id = std::mem::take(&mut ready.id);
     let running = Running {
         live: Live {
-            programs: ready.launch.map(|launch| launch.programs),
+            programs: ready.launch.as_ref().map(|launch| launch.programs.clone()),
             container,
             taps,
             stdin,
             mounts,
-            tty: built.tty,
+            tty,
         },
         listener,
         log,
         needs,
         last_words,
         opens_files,
+        ready: (needs == Needs::Grant).then(|| Arc::new(ready)),
     };
-    Ok((running, ready.id))
+    Ok((running, id))
 }
 
 /// Records that a request was rejected. The recorder folds repeated events into one.

@@ -412,8 +412,10 @@ impl ServiceTable {
         }
         self.index.store(Arc::new(index));
         // The new one first: a stand-in that both name stays.
-        if let Some(set) = new.and_then(|new| new.def.answered_by.clone()) {
-            self.stand_ins.name(set);
+        if let Some(new) = new
+            && let Some(set) = new.def.answered_by.clone()
+        {
+            self.stand_ins.name(set, &new.def.standbys);
         }
         if let Some(set) = old.and_then(|old| old.def.answered_by.as_ref()) {
             self.stand_ins.unname(set);

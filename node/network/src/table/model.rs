@@ -4,6 +4,7 @@ use crate::Cidr;
 use crate::standin::SetKey;
 use euston_api::scaling::{ANSWERED_BY, REQUESTS_AT_ONCE, SCALED_BY};
 use euston_api::split::{self, SPLIT};
+use euston_api::standby;
 use k8s_openapi::api::core::v1::{Service as ApiService, ServiceSpec};
 use k8s_openapi::api::discovery::v1::{EndpointHints, EndpointSlice as ApiSlice};
 use std::net::IpAddr;
@@ -63,6 +64,8 @@ pub struct ServiceDef {
     pub scales: bool,
     /// The ReplicaSet whose pods answer for it, where somebody may stand in for them.
     pub answered_by: Option<SetKey>,
+    /// The addresses of the stand-ins that have a grant.
+    pub standbys: Box<[IpAddr]>,
     /// Requests that one of its pods works on at a time, where there is a bound.
     pub at_once: Option<usize>,
     /// The Services that its requests go to, and their shares; none for one that has pods of its own.
@@ -89,6 +92,7 @@ impl ServiceDef {
             external_local: false,
             scales: false,
             answered_by: None,
+            standbys: Box::default(),
             at_once: None,
             split: Vec::new(),
             affinity: None,
@@ -133,6 +137,11 @@ impl ServiceDef {
             .collect();
         Some(Self {
             answered_by: annotation(ANSWERED_BY).map(|set| (namespace.clone(), set.into())),
+            standbys: annotation(standby::ADDRESSES)
+                .into_iter()
+                .flat_map(|list| list.split(','))
+                .filter_map(|ip| ip.parse().ok())
+                .collect(),
             at_once: annotation(REQUESTS_AT_ONCE)
                 .and_then(|text| text.parse().ok())
                 .filter(|most| *most > 0),

@@ -4,6 +4,7 @@
 
 mod graph;
 mod ingress;
+mod standby;
 
 use euston_api::keyvalue;
 use euston_api::labels::HOSTNAME;
@@ -11,6 +12,7 @@ use euston_api::selector::{FieldSelector, LabelSelector, Operator};
 
 pub use graph::{Graph, References, Referred};
 pub use ingress::Certificates;
+pub use standby::Standbys;
 
 use crate::Action;
 
@@ -23,7 +25,7 @@ pub enum Verdict<'a> {
     /// It may.
     Allowed,
     /// It may if a pod on the node refers to this object of the action's namespace; a Secret also if [`Certificates`]
-    /// need it.
+    /// need it, and a bucket if [`Standbys`] have it.
     IfReferred(Referred, &'a str),
     /// It may if the pod of this name is on the node.
     IfOwnPod(&'a str),

@@ -1,0 +1,38 @@
+//! The standby grants, as the cache of Deployments has them.
+
+use euston_access::node::Standbys;
+use euston_api::standby::Grant;
+use serde::Deserialize;
+
+use crate::storage::{Derive, Entry, ObjectKey};
+
+/// Follows the Deployments.
+#[derive(Default)]
+pub struct StandbyIndex(pub Standbys);
+
+#[derive(Deserialize)]
+struct Deployment {
+    metadata: Metadata,
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    annotations: Option<Annotations>,
+}
+
+#[derive(Deserialize)]
+struct Annotations {
+    #[serde(rename = "euston.dev/standby")]
+    grant: Option<String>,
+}
+
+impl Derive for StandbyIndex {
+    fn take(&mut self, _source: usize, key: &ObjectKey, object: Option<&Entry>) {
+        let (namespace, name) = key.as_str().split_once('/').unwrap_or_default();
+        let grant = object.and_then(|entry| {
+            let deployment: Deployment = serde_json::from_slice(&entry.value).ok()?;
+            Some(Grant::parse(&deployment.metadata.annotations?.grant?))
+        });
+        self.0.set(namespace, name, grant.as_ref());
+    }
+}
