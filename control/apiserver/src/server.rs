@@ -57,6 +57,16 @@ impl ApiServer {
     /// # Errors
     /// If the store cannot be read or written.
     pub async fn start(config: Config) -> Result<Self> {
+        Self::start_boxed(config).await
+    }
+
+    /// Compiles the server's tasks once, in this crate, instead of in each crate that polls [`Self::start`].
+    #[inline(never)]
+    fn start_boxed(config: Config) -> futures::future::BoxFuture<'static, Result<Self>> {
+        Box::pin(Self::assemble(config))
+    }
+
+    async fn assemble(config: Config) -> Result<Self> {
         let storage = Storage::start(config.store, config.shutdown.clone()).await?;
         let storage = Arc::new(storage);
         let kinds = builtin().into_iter().map(Arc::new).collect();

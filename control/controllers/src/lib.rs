@@ -95,6 +95,26 @@ pub async fn run(
     options: Options,
     shutdown: CancellationToken,
 ) -> Result<(), Error> {
+    run_boxed(client, pods, options, shutdown).await
+}
+
+/// Compiles the controllers once, in this crate, instead of in each crate that polls [`run`].
+#[inline(never)]
+fn run_boxed(
+    client: Client,
+    pods: Informer<Pod>,
+    options: Options,
+    shutdown: CancellationToken,
+) -> futures::future::BoxFuture<'static, Result<(), Error>> {
+    Box::pin(run_until_shutdown(client, pods, options, shutdown))
+}
+
+async fn run_until_shutdown(
+    client: Client,
+    pods: Informer<Pod>,
+    options: Options,
+    shutdown: CancellationToken,
+) -> Result<(), Error> {
     options.validate()?;
     let mut controllers = JoinSet::new();
     let clock = Clock::default();

@@ -87,6 +87,26 @@ pub async fn run(
     options: Options,
     shutdown: CancellationToken,
 ) -> Result<(), Error> {
+    run_boxed(client, pods, options, shutdown).await
+}
+
+/// Compiles the scheduler once, in this crate, instead of in each crate that polls [`run`].
+#[inline(never)]
+fn run_boxed(
+    client: Client,
+    pods: Informer<Pod>,
+    options: Options,
+    shutdown: CancellationToken,
+) -> futures::future::BoxFuture<'static, Result<(), Error>> {
+    Box::pin(run_until_shutdown(client, pods, options, shutdown))
+}
+
+async fn run_until_shutdown(
+    client: Client,
+    pods: Informer<Pod>,
+    options: Options,
+    shutdown: CancellationToken,
+) -> Result<(), Error> {
     let follow = lean(&client);
     let nodes: Informer<Node> = Informer::start(follow.clone(), Selection::all(), shutdown.clone());
     let storage = Informed::start(&follow, pods.clone(), &shutdown);

@@ -109,6 +109,28 @@ pub async fn serve(
     limits: ServeLimits,
     shutdown: CancellationToken,
 ) -> Result<(), TlsError> {
+    serve_boxed(listener, tls, router, limits, shutdown).await
+}
+
+/// Compiles the server once, in this crate, instead of in each crate that polls it.
+#[inline(never)]
+fn serve_boxed(
+    listener: TcpListener,
+    tls: Arc<ServerConfig>,
+    router: Router,
+    limits: ServeLimits,
+    shutdown: CancellationToken,
+) -> std::pin::Pin<Box<dyn Future<Output = Result<(), TlsError>> + Send>> {
+    Box::pin(accept_loop(listener, tls, router, limits, shutdown))
+}
+
+async fn accept_loop(
+    listener: TcpListener,
+    tls: Arc<ServerConfig>,
+    router: Router,
+    limits: ServeLimits,
+    shutdown: CancellationToken,
+) -> Result<(), TlsError> {
     let server = Server {
         acceptor: TlsAcceptor::from(tls),
         router,

@@ -167,12 +167,17 @@ impl Gateway {
             stop: gateway.stop.clone(),
             tasks: gateway.tasks.clone(),
         });
-        for (listeners, tls) in [(http, false), (https, true)] {
-            for listener in listeners {
-                gateway.tasks.spawn(shared.clone().accept(listener, tls));
-            }
-        }
+        gateway.spawn(&shared, http, false);
+        gateway.spawn(&shared, https, true);
         Ok(gateway)
+    }
+
+    /// Outside `start`, so that the request path is compiled in this crate and with its optimisation level.
+    #[inline(never)]
+    fn spawn(&self, shared: &Arc<Shared>, listeners: Vec<TcpListener>, tls: bool) {
+        for listener in listeners {
+            self.tasks.spawn(shared.clone().accept(listener, tls));
+        }
     }
 
     /// The port of HTTP.
