@@ -187,6 +187,11 @@ const ALLOWED: &[Rule] = &[
         "the sandbox is independent of Kubernetes and network policy",
     ),
     (
+        "euston-code",
+        &["euston-sandbox", "euston-tls"],
+        "servers compile with the engine that nodes run",
+    ),
+    (
         "euston-network",
         &["euston-api", "euston-platform", "euston-tls"],
         "the pod network is independent of the sandbox; the agent connects the two",
@@ -197,6 +202,7 @@ const ALLOWED: &[Rule] = &[
             "euston-interfaces",
             "euston-api",
             "euston-client",
+            "euston-code",
             "euston-heartbeat",
             "euston-tls",
             "euston-images",

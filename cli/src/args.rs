@@ -195,6 +195,9 @@ pub(crate) struct ServerArgs {
     /// Run the control plane only, without a node
     #[arg(long)]
     pub(crate) no_agent: bool,
+    /// Do not compile large images for the cluster's nodes on this server
+    #[arg(long)]
+    pub(crate) no_compile: bool,
     #[command(flatten)]
     pub(crate) store: StoreOptions,
     #[command(flatten)]

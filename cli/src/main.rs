@@ -61,6 +61,11 @@ fn main() -> ExitCode {
     #[allow(unsafe_code)]
     unsafe {
         proxy::normalize_environment();
+        // wasmtime reports the end of a stream as an error. With RUST_BACKTRACE=1, which is meant for panics, each would capture a
+        // backtrace.
+        if std::env::var_os("RUST_LIB_BACKTRACE").is_none() {
+            std::env::set_var("RUST_LIB_BACKTRACE", "0");
+        }
     }
     let cli = match config_file::expand(&Cli::command(), std::env::args_os().collect()) {
         Ok(arguments) => Cli::parse_from(arguments),

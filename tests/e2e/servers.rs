@@ -3,6 +3,7 @@
 
 mod backup;
 mod certificates;
+mod code;
 mod comeback;
 mod compat;
 mod failure;

@@ -26,6 +26,7 @@ mod protobuf;
 mod quotas;
 mod raw;
 mod same_answers;
+mod shared_code;
 mod traces;
 mod versions;
 mod watch_rules;

@@ -29,18 +29,33 @@ build_assemblyscript() {
         --config ./node_modules/@assemblyscript/wasi-shim/asconfig.json)
 }
 
-build_javascript() {
-    # The interfaces come with the toolchain, in a later version than its engine exports. They are the same but for that.
+# Puts a world and WASI's interfaces into $work/wit.
+http_world() {
+    # The interfaces come with JavaScript's toolchain, in a later version than its engine exports. Only the number differs.
     mkdir -p "$work/wit/deps"
-    cp javascript/world.wit "$work/wit/"
+    cp "$1" "$work/wit/"
     for package in "$modules"/@bytecodealliance/jco/lib/wit/builtin/0.2.12/*; do
         sed 's/0\.2\.12/0.2.10/g' "$package/package.wit" >"$work/wit/deps/${package##*/}.wit"
     done
+}
+
+build_javascript() {
+    http_world javascript/world.wit
     node "$modules/.bin/jco" componentize javascript/greet.js --wit "$work/wit" -o "$1"
+}
+
+build_javascript_handler() {
+    http_world javascript/world.wit
+    node "$modules/.bin/jco" componentize javascript_handler/greet.js --wit "$work/wit" -o "$1"
 }
 
 build_python() {
     "$python/componentize-py" -q -d python -w command componentize -p python -o "$1" greet
+}
+
+build_python_http() {
+    http_world python_http/world.wit
+    "$python/componentize-py" -q -d "$work/wit" -w server componentize -p python_http -o "$1" server
 }
 
 build_spin_python() {
@@ -54,8 +69,8 @@ for language in "${@:-c go assemblyscript}"; do
             c) tool=$python/python-zig ;;
             go) tool=$python/go ;;
             assemblyscript) tool=$modules/@assemblyscript/wasi-shim ;;
-            javascript) tool=$modules/@bytecodealliance/componentize-js ;;
-            python | spin_python) tool=$python/componentize-py ;;
+            javascript | javascript_handler) tool=$modules/@bytecodealliance/componentize-js ;;
+            python | python_http | spin_python) tool=$python/componentize-py ;;
             *) echo "languages/build.sh: no guest in $language" >&2; exit 2 ;;
         esac
         if [ ! -e "$tool" ]; then

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 use euston_api::names;
+use euston_api::scaling::SANDBOX_REQUESTS_MAX;
 
 #[derive(Args, Debug)]
 pub(crate) struct DeployArgs {
@@ -29,6 +30,9 @@ pub(crate) struct DeployArgs {
     /// Remove all pods after this time without requests, from 2s to 1h [default if given: 60s]
     #[arg(long, value_name = "IDLE", num_args = 0..=1, default_missing_value = "60s", value_parser = idle)]
     pub(super) scale_to_zero: Option<Duration>,
+    /// Reuse each sandbox for up to this many requests, which then share its memory [default: 1 for WASI 0.2, 128 for 0.3]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=SANDBOX_REQUESTS_MAX as u64))]
+    pub(super) sandbox_requests: Option<u64>,
     /// TCP port that the guest listens on [default: 80 for HTTP handlers]
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     pub(super) port: Option<u16>,

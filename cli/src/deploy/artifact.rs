@@ -3,16 +3,21 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
+use euston_sandbox::{ImageInfo, inspect};
 
 use super::args::DeployArgs;
 use super::plan::{Guest, Plan};
 use crate::image::Source;
+
+/// Guests of this size contain an interpreter, whose memory is expensive to set up for each request.
+const LARGE_BYTES: u64 = 4 << 20;
 
 pub(super) struct Artifact {
     pub(super) source: Source,
     pub(super) plan: Plan,
     /// The files and directories that were read.
     pub(super) inputs: Vec<PathBuf>,
+    suggests_reuse: bool,
 }
 
 impl Artifact {
@@ -50,6 +55,7 @@ impl Artifact {
             config.transpose()?,
         )?;
         Ok(Self {
+            suggests_reuse: args.sandbox_requests.is_none() && has_large_p2_handler(&source),
             source,
             plan,
             inputs,
@@ -60,5 +66,26 @@ impl Artifact {
         for warning in self.source.warnings().iter().chain(&self.plan.warnings) {
             eprintln!("warning: {warning}");
         }
+        if self.suggests_reuse {
+            eprintln!(
+                "hint: this large guest gets a new sandbox for each request. If requests may share memory, \
+                 --sandbox-requests 128 makes it several times as fast, unless it is JavaScript that \
+                 listens for fetch events"
+            );
+        }
     }
+}
+
+fn has_large_p2_handler(source: &Source) -> bool {
+    let is_large_p2 = |info: &ImageInfo| {
+        let is_p2 = |name: &String| name.starts_with("wasi:http/incoming-handler@");
+        info.size_bytes >= LARGE_BYTES && info.exports.iter().any(is_p2)
+    };
+    let Some(project) = &source.project else {
+        return source.info.as_ref().is_some_and(is_large_p2);
+    };
+    let components = project.app.components.iter();
+    components
+        .filter_map(|component| inspect(&project.content(&component.source)?).ok())
+        .any(|info| is_large_p2(&info))
 }

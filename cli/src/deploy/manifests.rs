@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use euston_api::keyvalue;
-use euston_api::scaling::SCALE_TO_ZERO;
+use euston_api::scaling::{SANDBOX_REQUESTS, SCALE_TO_ZERO};
 use euston_images::Digest;
 use euston_spin::RUNTIME_CONFIG_PATH;
 use serde_json::{Value, json};
@@ -58,6 +58,9 @@ pub(super) fn render(plan: &Plan, args: &DeployArgs, replicas: i32) -> Vec<Value
         "metadata": {"labels": labels, "annotations": {keyvalue::ANNOTATION: buckets}},
         "spec": pod_spec(plan, args),
     });
+    if let Some(requests) = args.sandbox_requests {
+        template["metadata"]["annotations"][SANDBOX_REQUESTS] = json!(requests.to_string());
+    }
     let mut workload = if plan.workload == Workload::Job {
         template["spec"]["restartPolicy"] = json!("Never");
         let spec = json!({"completions": replicas, "parallelism": replicas, "backoffLimit": 0, "template": template});
@@ -123,7 +126,7 @@ fn pod_spec(plan: &Plan, args: &DeployArgs) -> Value {
     );
     set_list(&mut container, "env", env);
     set_list(&mut container, "volumeMounts", mounts);
-    // Without a token, a node can serve the first request after scale to zero before there is a pod.
+    // Few guests call the API server, and a token costs a request and files for each pod.
     let mut spec = json!({"containers": [container], "automountServiceAccountToken": false});
     set_list(&mut spec, "volumes", volumes);
     spec

@@ -171,6 +171,10 @@ fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
         workload.port().is_some() || args.port.or(args.node_port).is_none(),
         "the guest has no port to expose; it must handle HTTP, or be a command with --port"
     );
+    ensure!(
+        args.sandbox_requests.is_none() || matches!(workload, Workload::Http(_)),
+        "--sandbox-requests requires a guest that handles HTTP requests"
+    );
     let subscribes = matches!(guest, Guest::Spin(app) if !app.redis.is_empty());
     ensure!(
         args.scale_to_zero.is_none() || (matches!(workload, Workload::Http(_)) && !subscribes),

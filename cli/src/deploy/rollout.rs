@@ -24,7 +24,7 @@ use crate::output;
 
 /// How long a rollout may be blocked before it fails, and how long a Job is observed for early failure.
 const GRACE: Duration = Duration::from_secs(3);
-const POLL_MIN: Duration = Duration::from_millis(25);
+const POLL_MIN: Duration = Duration::from_millis(20);
 const POLL_MAX: Duration = Duration::from_millis(500);
 
 /// The result, and the output of `-o json`.
@@ -172,7 +172,7 @@ async fn wait(target: &Target, plan: &Plan, spinner: &ProgressBar) -> anyhow::Re
     let started = Instant::now();
     let (mut stage, mut since) = (None, started);
     loop {
-        tokio::time::sleep((started.elapsed() / 10).clamp(POLL_MIN, POLL_MAX)).await;
+        tokio::time::sleep((started.elapsed() / 40).clamp(POLL_MIN, POLL_MAX)).await;
         let progress = observe(target, plan).await?;
         if stage != Some(discriminant(&progress)) {
             (stage, since) = (Some(discriminant(&progress)), Instant::now());

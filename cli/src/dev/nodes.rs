@@ -79,6 +79,8 @@ fn config(
     config.heartbeat = Some(heartbeat);
     // The node never runs without its server.
     config.checkpoint = false;
+    // All nodes share one runtime.
+    config.shared_code = false;
     Ok(config)
 }
 

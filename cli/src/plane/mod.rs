@@ -226,17 +226,22 @@ pub(crate) async fn open_registry(
 /// The argument with which the sandbox host starts this program again, to compile images that may take long.
 pub(crate) const COMPILE: &str = "compile-for-parent";
 
+/// This program as the compiler process.
+pub(crate) fn compiler() -> Compiler {
+    Compiler {
+        // The allocator would commit a gigabyte at the start, which counts against the memory limit.
+        env: vec![("MIMALLOC_ARENA_EAGER_COMMIT".into(), "0".into())],
+        ..Compiler::this_program([COMPILE])
+    }
+}
+
 /// Starts the sandbox host, which keeps compiled code in `code`.
 ///
 /// # Errors
 /// When this machine does not let it.
 pub(crate) async fn make_runtime(code: &Path) -> anyhow::Result<Runtime> {
     let mut config = RuntimeConfig::new(code.to_owned());
-    config.compiler = Some(Compiler {
-        // The allocator of this program would begin with a gigabyte.
-        env: vec![("MIMALLOC_ARENA_EAGER_COMMIT".into(), "0".into())],
-        ..Compiler::this_program([COMPILE])
-    });
+    config.compiler = Some(compiler());
     blocking(move || Runtime::new(config).context("cannot start the sandbox host")).await
 }
 

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use euston_agent::Agent;
 use euston_images::{HttpSiblings, Siblings};
 use euston_join::client::{JOIN_PATIENCE, ServerJoin, join_server};
@@ -13,12 +14,12 @@ use raft_store::{Start, Store};
 use tokio::time::timeout;
 
 use super::member::{self, Member};
-use super::node;
 use super::operations::{self, Operations};
+use super::{code, node};
 use crate::args::ServerArgs;
-use crate::machine;
 use crate::place::Place;
 use crate::plane::{self, Parts, Pki, Plane};
+use crate::{machine, output};
 
 /// For all pods of the node to end.
 const AGENT_STOP: Duration = Duration::from_secs(20);
@@ -71,14 +72,14 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     let listener = plane::listen(api).await?;
     let (origin, start) = begin(args, &name, &place, peer).await?;
     let pki = operations::open_pki(args, &name, api, &place)?;
-    let code = place.code_cache();
+    let cache = place.code_cache();
     let (member, mut runtime) = tokio::try_join!(
         Member::open(&args.store, &name, &place, &pki, peer, start),
         async {
             if args.no_agent {
                 return Ok(None);
             }
-            plane::make_runtime(&code).await.map(Some)
+            plane::make_runtime(&cache).await.map(Some)
         },
     )?;
     let url = format!("https://{api}");
@@ -112,8 +113,24 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         member: &member,
         images: &images,
     };
+    let mut code = Router::new();
+    if !args.no_compile {
+        // A server on a full disk must still start.
+        match code::router(
+            place.path(),
+            &pki,
+            url.clone(),
+            other_servers(&member.store),
+        ) {
+            Ok(router) => code = router,
+            Err(error) => tracing::warn!(
+                "this server does not compile for nodes: {}",
+                output::sentence(&error)
+            ),
+        }
+    }
     let plane = Box::pin(Plane::start(config, &mut parts, |api| {
-        operations.routes(api)
+        operations.routes(api).merge(code)
     }))
     .await?;
     operations.start(&plane, &mut parts)?;
@@ -204,17 +221,21 @@ async fn begin(
 /// The other servers, as far as images need them.
 fn siblings(store: &Store, pki: &Pki) -> anyhow::Result<Arc<dyn Siblings>> {
     let client = HttpsClient::new(pki.authority.ca_pem(), Some(&pki.node_client))?;
+    let send = move |request| {
+        let client = client.clone();
+        async move { client.send(request).await }
+    };
+    Ok(Arc::new(HttpSiblings::new(other_servers(store), send)))
+}
+
+/// Lists the API addresses of the other servers.
+fn other_servers(store: &Store) -> impl Fn() -> Vec<String> + use<> {
     let (store, me) = (store.clone(), store.status().member_id);
-    let list = move || {
+    move || {
         let members = store.members().into_iter();
         let others = members.filter(|member| member.id != me);
         others
             .filter_map(|member| member.client_urls.into_iter().next())
             .collect()
-    };
-    let send = move |request| {
-        let client = client.clone();
-        async move { client.send(request).await }
-    };
-    Ok(Arc::new(HttpSiblings::new(list, send)))
+    }
 }

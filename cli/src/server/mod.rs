@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 mod boot;
+mod code;
 mod group;
 mod member;
 mod node;

@@ -55,6 +55,8 @@ pub struct AgentConfig {
     pub checkpoint: bool,
     /// The sandbox host, where several agents share a process; one is made otherwise.
     pub runtime: Option<euston_sandbox::Runtime>,
+    /// Whether the node asks the servers for compiled code before it compiles a large image.
+    pub shared_code: bool,
     /// Whether pods may mount directories of the host.
     pub allow_host_path: bool,
     /// Labels of the node besides the well-known ones.
@@ -111,6 +113,7 @@ impl AgentConfig {
             heartbeat: None,
             checkpoint: true,
             runtime: None,
+            shared_code: true,
             allow_host_path: false,
             ingress_http: PortWish::Auto,
             ingress_https: PortWish::Auto,

@@ -60,7 +60,7 @@ use crate::checkpoint::Checkpoint;
 use crate::configs::{Configs, Known};
 use crate::env::service_links::ServiceLinks;
 use crate::host::keyvalue;
-use crate::images::Images;
+use crate::images::{Images, SharedCode};
 use crate::informers::Informers;
 use crate::logs::writer::LogDisk;
 use crate::manager::Manager;
@@ -83,6 +83,7 @@ use euston_network::{
 };
 use euston_sandbox::{Runtime, RuntimeConfig};
 use euston_tls::{ClientAuth, HttpsClient, ServeLimits};
+use futures::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -116,15 +117,30 @@ impl Agent {
     /// # Errors
     /// When the machine does not let it: see [`AgentError`].
     pub async fn start(config: AgentConfig) -> Result<Self, AgentError> {
+        Self::start_boxed(config).await
+    }
+
+    /// Compiles the agent's tasks once, in this crate, instead of in each crate that polls [`Self::start`].
+    #[inline(never)]
+    fn start_boxed(config: AgentConfig) -> BoxFuture<'static, Result<Self, AgentError>> {
+        Box::pin(Self::assemble(config))
+    }
+
+    async fn assemble(config: AgentConfig) -> Result<Self, AgentError> {
         let data_dir = |source| AgentError::DataDir {
             path: config.data_dir.clone(),
             source,
         };
         std::fs::create_dir_all(config.data_dir.join("pods")).map_err(data_dir)?;
-        let runtime = match &config.runtime {
+        let mut runtime = match &config.runtime {
             Some(runtime) => runtime.clone(),
             None => Runtime::new(RuntimeConfig::new(config.data_dir.join("code")))?,
         };
+        let heartbeat = heartbeat::HeartbeatClient::default();
+        if config.shared_code {
+            runtime =
+                runtime.with_code_source(Arc::new(SharedCode::new(&config, heartbeat.offline())));
+        }
         let servers = match &config.heartbeat {
             Some(heartbeat) => heartbeat.servers.clone(),
             None => Arc::new(Vec::new),
@@ -194,10 +210,7 @@ impl Agent {
             .capacity
             .unwrap_or_else(|| Capacity::of_machine(&config.data_dir));
         let client = config.client.clone();
-        let (heartbeat, checkpoint) = (
-            heartbeat::HeartbeatClient::default(),
-            Arc::new(Checkpoint::default()),
-        );
+        let checkpoint = Arc::new(Checkpoint::default());
         let known = Known::new(config.checkpoint.then(|| checkpoint.clone()));
         let node = Arc::new(Node {
             capacity,
@@ -264,13 +277,14 @@ impl Agent {
         tasks.spawn(pressure::watch(node.clone(), manager.clone()));
         let router = server::router(node.clone(), manager.clone());
         let stop_serving = feeds.clone();
-        tasks.spawn(async move {
+        let serve = async move {
             let served =
                 euston_tls::serve(listener, tls, router, ServeLimits::default(), stop_serving);
             if let Err(error) = served.await {
                 tracing::error!(%error, "the node's API has stopped");
             }
-        });
+        };
+        tasks.spawn_on(serve, &beside_guests);
         Ok(Self {
             node,
             manager,

@@ -4,8 +4,8 @@
 //! another one ends. When all are paused, the last one fails, so that the others can finish.
 
 use parking_lot::Mutex;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -40,6 +40,8 @@ struct State {
     expected: u64,
     /// Running sandboxes that wait to grow.
     paused: usize,
+    /// The component whose request waits at the head of the queue.
+    blocked: Weak<Estimate>,
 }
 
 impl State {
@@ -90,16 +92,32 @@ impl Admission {
         demand: &Demand<'_>,
         memory: impl Fn() -> Memory,
     ) -> Ticket {
-        let _head = self.head.lock().await;
+        let _head = Head {
+            admission: self,
+            _lock: self.head.lock().await,
+        };
         loop {
             let released = self.released.notified();
             let bytes = demand.estimate.bytes() + demand.reserve_bytes;
             if self.state.lock().admits(bytes, memory()) {
                 return self.bypass(demand);
             }
+            self.state.lock().blocked = Arc::downgrade(demand.estimate);
             self.pressure.notify_waiters();
             released.await;
         }
+    }
+}
+
+/// Held by the request at the head of the queue.
+struct Head<'a> {
+    admission: &'a Admission,
+    _lock: tokio::sync::MutexGuard<'a, ()>,
+}
+
+impl Drop for Head<'_> {
+    fn drop(&mut self) {
+        self.admission.state.lock().blocked = Weak::new();
     }
 }
 
@@ -143,6 +161,18 @@ impl Ticket {
             let woken = tokio::time::timeout_at(deadline, released).await;
             woken.map_err(|_| Stalled::Contended)?;
         }
+    }
+
+    /// The container's admitted sandboxes, including this one.
+    pub(crate) fn running(&self) -> u64 {
+        self.admission.state.lock().running as u64
+    }
+
+    /// Whether a request waits for memory and cannot use this sandbox instead.
+    pub(crate) fn blocks_others(&self) -> bool {
+        let state = self.admission.state.lock();
+        let blocked = state.blocked.upgrade();
+        state.paused > 0 || blocked.is_some_and(|other| !Arc::ptr_eq(&other, &self.estimate))
     }
 
     /// Records the size that the sandbox reached.

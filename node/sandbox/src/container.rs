@@ -10,6 +10,7 @@ use crate::host::open_files::FileAccounts;
 use crate::host::services::Extensions;
 use crate::http::body::Body;
 use crate::http::gate::{Gate, Origin};
+use crate::http::p2::idle::IdleInstances;
 use crate::http::reuse::warm::Warm;
 use crate::http::serve;
 use crate::image::{Image, Linked};
@@ -85,6 +86,9 @@ pub(crate) struct Shared {
     /// Sandboxes of WASI 0.3 that have room, and how much each may have.
     pub(crate) warm: Warm,
     pub(crate) reuse: Reuse,
+    /// Requests that one WASI 0.2 instance may handle.
+    pub(crate) p2_requests: usize,
+    pub(crate) idle_instances: IdleInstances,
     pub(crate) request_timeout: Duration,
     pub(crate) response_bytes_max: u64,
     pub(crate) requests: AtomicU64,
@@ -140,6 +144,12 @@ pub(crate) fn start(
     for (mut spec, extensions) in components {
         all.push(Shared {
             host: Arc::clone(host),
+            p2_requests: if extensions.reuse_p2 {
+                spec.reuse.requests
+            } else {
+                1
+            },
+            idle_instances: IdleInstances::default(),
             template: Template::new(&mut spec, extensions, accounts.clone())?,
             estimate: Estimate::new(spec.image.initial_bytes),
             image: spec.image,
@@ -250,6 +260,7 @@ impl Container {
                 for component in shared.components() {
                     component.closing.store(true, Ordering::SeqCst);
                     component.warm.close();
+                    component.idle_instances.close();
                 }
                 shared.guests.close();
                 let drained = tokio::time::timeout(grace, shared.idle()).await;
@@ -278,7 +289,7 @@ impl Container {
             .end(Exit::stopped(CODE_INTERRUPTED, "interrupted"));
     }
 
-    /// Answers a request in a fresh sandbox. Returns when the response's head is there; its body
+    /// Handles a request. Returns when the response's head is there; its body
     /// streams. If the sandbox fails later, the body ends in an error.
     ///
     /// # Errors
@@ -423,6 +434,8 @@ impl Shared {
             holder: Holder::new(),
             warm: Warm::default(),
             reuse: self.reuse,
+            p2_requests: self.p2_requests,
+            idle_instances: IdleInstances::default(),
             request_timeout: self.request_timeout,
             response_bytes_max: self.response_bytes_max,
             requests: AtomicU64::new(0),
@@ -465,8 +478,8 @@ impl Shared {
     /// Waits for the end of all requests and sandboxes; there must be no new ones.
     async fn idle(&self) {
         self.guests.wait().await;
-        self.warm.gone().await;
-        for component in &self.others {
+        for component in self.components() {
+            component.idle_instances.close();
             component.warm.gone().await;
         }
     }

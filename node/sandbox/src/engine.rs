@@ -4,6 +4,8 @@ use crate::SandboxError;
 use crate::error::wasmtime_chain;
 use crate::limits::{MEMORIES_MAX, TABLE_ELEMENTS_MAX};
 use crate::plan::PoolPlan;
+use cranelift_codegen::isa::OwnedTargetIsa;
+use cranelift_codegen::settings::{self, Flags};
 use std::num::NonZeroUsize;
 use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
@@ -56,12 +58,42 @@ pub(crate) fn build(mut plan: PoolPlan) -> Result<(Engine, PoolPlan), SandboxErr
     }
 }
 
-/// An engine that only compiles, for those that [`build`] makes.
+/// This machine's instruction set, as Cranelift sees it.
+fn native_isa() -> Result<OwnedTargetIsa, String> {
+    let isa = cranelift_native::builder()?.finish(Flags::new(settings::builder()));
+    isa.map_err(|error| error.to_string())
+}
+
+/// The features of this CPU that compiled code may use, separated by commas.
+pub(crate) fn cpu_features() -> String {
+    let flags = native_isa().map(|isa| isa.isa_flags()).unwrap_or_default();
+    let enabled = flags.iter().filter(|flag| flag.as_bool() == Some(true));
+    enabled.map(|flag| flag.name).collect::<Vec<_>>().join(",")
+}
+
+/// An engine that only compiles: for this machine, or for one of the same architecture with these [`cpu_features`].
 ///
 /// # Errors
-/// wasmtime's words.
-pub(crate) fn without_sandboxes() -> Result<Engine, String> {
-    Engine::new(&code()).map_err(|error| wasmtime_chain(&error))
+/// A feature is unknown, or wasmtime rejects the configuration.
+#[allow(unsafe_code)] // see SAFETY
+pub(crate) fn without_sandboxes(cpu_features: Option<&str>) -> Result<Engine, String> {
+    let mut config = code();
+    if let Some(features) = cpu_features {
+        let isa = native_isa()?;
+        // An explicit target turns off the detection of this CPU's features.
+        let triple = isa.triple().to_string();
+        config.target(&triple).map_err(|e| wasmtime_chain(&e))?;
+        let known = isa.isa_flags();
+        for feature in features.split(',').filter(|name| !name.is_empty()) {
+            if !known.iter().any(|flag| flag.name == feature) {
+                return Err(format!("{triple} has no CPU feature {feature:?}"));
+            }
+            // SAFETY: the flag selects instructions and disables no check. This engine runs nothing, and the one that loads the
+            // code rejects features that its CPU lacks.
+            unsafe { config.cranelift_flag_enable(feature) };
+        }
+    }
+    Engine::new(&config).map_err(|error| wasmtime_chain(&error))
 }
 
 fn config(plan: &PoolPlan) -> Config {

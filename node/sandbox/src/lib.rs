@@ -7,8 +7,8 @@
 //!    once, cached on disk, mapped, and linked. Nothing is compiled after that. What may take long is
 //!    compiled by another process ([`Compiler`]).
 //! 3. [`Runtime::start`] makes a [`Container`] from an image and a [`ContainerSpec`].
-//! 4. An HTTP container answers [`Container::handle`], in a fresh sandbox per request (WASI 0.2) or
-//!    in one that is used again within bounds (0.3, [`Reuse`]); a command runs until it ends, and
+//! 4. An HTTP container answers [`Container::handle`], in a new sandbox per request or
+//!    in one that is reused within bounds ([`Reuse`]); a command runs until it ends, and
 //!    [`Container::exec`] runs another one beside it. [`Container::wait`] tells how it ended.
 //!
 //! What a guest needs from outside comes in through small traits: [`Output`] (stdout, stderr and
@@ -57,6 +57,7 @@ pub use image::check::{check, unsupported_imports};
 pub use image::compiler::{Compiler, compile_for_parent};
 pub use image::compose::{Dependency, Inherit, compose};
 pub use image::inspect::{ImageInfo, ImageKind, inspect};
+pub use image::shared::{CodeKey, CodeRequest, CodeSource, CodeStore, StoredCode};
 pub use image::{Entries, Image};
 pub use plan::PoolPlan;
 pub use runtime::{Runtime, RuntimeConfig};

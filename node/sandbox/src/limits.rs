@@ -16,6 +16,9 @@ const TABLES_MAX: usize = 256;
 /// Elements of one table. A Go program has one for each function. Beyond it, `table.grow` returns -1.
 pub(crate) const TABLE_ELEMENTS_MAX: usize = 500_000;
 
+/// The address space of a 32-bit guest.
+const ADDRESS_SPACE: u64 = 1 << 32;
+
 /// Bytes held against a bound, by a container or by the whole node.
 #[derive(Debug)]
 pub(crate) struct MemoryAccount {
@@ -153,6 +156,16 @@ impl Drop for Reservation {
     }
 }
 
+/// A sandbox's memory at one moment, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Memory {
+    pub(crate) held: u64,
+    /// The most that it may hold.
+    pub(crate) limit: u64,
+    /// The container's free memory, divided by its sandboxes.
+    pub(crate) free_share: u64,
+}
+
 /// The limiter of one sandbox. What it holds goes back when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Limits {
@@ -225,6 +238,24 @@ impl Limits {
     /// Whether it ran out of memory only because of concurrent requests.
     pub(crate) fn contended(&self) -> bool {
         self.contended
+    }
+
+    pub(crate) fn memory(&self) -> Memory {
+        let container = &self.accounts.container;
+        let instances = self.ticket.as_ref().map_or(1, Ticket::running);
+        Memory {
+            held: self.held,
+            limit: self.own_limit.min(container.limit()).min(ADDRESS_SPACE),
+            free_share: container.left() / instances.max(1),
+        }
+    }
+
+    /// Whether the sandbox's memory is exhausted, or is needed elsewhere.
+    pub(crate) fn is_under_pressure(&self) -> bool {
+        self.refused
+            || self.denied.is_some()
+            || self.accounts.node.is_filling()
+            || self.ticket.as_ref().is_some_and(Ticket::blocks_others)
     }
 
     pub(crate) fn accounts(&self) -> MemoryAccounts {

@@ -90,6 +90,11 @@ impl Pool {
         self.0.lock().free
     }
 
+    /// Whether a container waits for slots.
+    pub(crate) fn has_waiters(&self) -> bool {
+        !self.0.lock().waiting.is_empty()
+    }
+
     /// Takes slots for a sandbox, unless the container has enough for now or others come first.
     pub(crate) fn try_take(self: &Arc<Self>, holder: &Arc<Holder>, slots: u32) -> Option<Room> {
         let mut state = self.0.lock();

@@ -13,9 +13,10 @@ use crate::image::check;
 use crate::image::code_cache::{Code, CodeCache};
 use crate::image::compile::{self, Job, Need, Queues};
 use crate::image::compiler::Compiler;
-use crate::image::cost::CompileCost;
+use crate::image::cost::{CompileCost, LITTLE_BYTES};
 use crate::image::failure_cache::CompileFailureCache;
 use crate::image::inspect::{ImageInfo, ImageKind};
+use crate::image::shared::{CodeKey, CodeRequest, CodeSource};
 use crate::limits::MemoryAccount;
 use crate::plan::{Machine, PoolPlan};
 use crate::pool::Pool;
@@ -66,6 +67,7 @@ impl RuntimeConfig {
 #[derive(Clone)]
 pub struct Runtime {
     inner: Arc<Host>,
+    source: Option<Arc<dyn CodeSource>>,
 }
 
 /// What containers need of the runtime.
@@ -112,6 +114,7 @@ impl Runtime {
         let threads = Threads::start(plan.workers)?;
         tracing::info!("sandboxes of this node: {plan}");
         Ok(Self {
+            source: None,
             inner: Arc::new(Host {
                 node_memory: Arc::new(MemoryAccount::new(Some(plan.memory_budget_bytes))),
                 node_files: Arc::new(NodeFiles::detect()),
@@ -132,6 +135,20 @@ impl Runtime {
                 threads,
             }),
         })
+    }
+
+    /// The same runtime, which asks `source` before it compiles anything expensive.
+    #[must_use]
+    pub fn with_code_source(&self, source: Arc<dyn CodeSource>) -> Self {
+        Self {
+            inner: Arc::clone(&self.inner),
+            source: Some(source),
+        }
+    }
+
+    /// Images whose code came from a [`CodeSource`].
+    pub fn code_fetched(&self) -> u64 {
+        self.inner.tally.fetched.load(Ordering::Relaxed)
     }
 
     /// How the pools were sized, and why.
@@ -185,11 +202,7 @@ impl Runtime {
         };
         let code = match self.inner.blocking(find).await? {
             Some(code) => code,
-            None => {
-                self.inner
-                    .compile(wasm, digest, component, Need::Now)
-                    .await?
-            }
+            None => self.obtain(wasm, digest, component, Need::Now).await?,
         };
         let host = Arc::clone(&self.inner);
         let link = move || Image::link(&host.linkers, code, info, digest).map(Arc::new);
@@ -212,13 +225,46 @@ impl Runtime {
         let lacks = move || Ok(host.cache.bytes(&digest) == 0 && host.cache.has_ample_room());
         if self.inner.blocking(lacks).await? {
             let component = info.kind == ImageKind::Component;
-            let compiled = self
-                .inner
-                .compile(wasm, digest, component, Need::Later)
-                .await;
-            drop(compiled?);
+            drop(self.obtain(wasm, digest, component, Need::Later).await?);
         }
         Ok(())
+    }
+
+    /// Fetches or compiles the code of a binary, and stores it. `digest` is that of the binary before it was adapted.
+    async fn obtain(
+        &self,
+        wasm: Bytes,
+        digest: blake3::Hash,
+        component: bool,
+        need: Need,
+    ) -> Result<Code, ImageError> {
+        let host = &self.inner;
+        if let Some(error) = host.refusals.of(&digest) {
+            return Err(error);
+        }
+        let remote = match &self.source {
+            Some(source) => Some((source, host.code_request(wasm.clone()).await?)),
+            None => None,
+        };
+        // Before the estimate, which takes a tenth of a second for an interpreter.
+        if let Some((source, request)) = remote.as_ref().filter(|_| wasm.len() > LITTLE_BYTES)
+            && let Some(code) = host
+                .adopt(source.find(request).await, digest, component)
+                .await
+        {
+            return Ok(code);
+        }
+        let binary = wasm.clone();
+        let effort = host.blocking(move || Ok(CompileCost::of(&binary))).await?;
+        let is_costly = matches!(effort, CompileCost::Some | CompileCost::Much);
+        if let Some((source, request)) = remote.as_ref().filter(|_| is_costly)
+            && let Some(code) = host
+                .adopt(source.compile(request).await, digest, component)
+                .await
+        {
+            return Ok(code);
+        }
+        host.compile(wasm, digest, component, effort, need).await
     }
 
     /// Bytes on disk of the compiled code of the binary with this digest ([`Image::digest`]); 0 if there is
@@ -308,21 +354,49 @@ impl Host {
         self.blocking(admit).await
     }
 
+    async fn code_request(&self, wasm: Bytes) -> Result<CodeRequest, ImageError> {
+        let engine = self.cache.fingerprint;
+        let request = move || {
+            Ok(CodeRequest {
+                key: CodeKey {
+                    engine,
+                    wasm: blake3::hash(&wasm),
+                },
+                cpu_features: engine::cpu_features(),
+                wasm,
+            })
+        };
+        self.blocking(request).await
+    }
+
+    /// Stores and loads code from a [`CodeSource`].
+    async fn adopt(
+        self: &Arc<Self>,
+        code: Option<Bytes>,
+        digest: blake3::Hash,
+        component: bool,
+    ) -> Option<Code> {
+        let (host, code) = (Arc::clone(self), code?);
+        let keep = move || {
+            let in_use = |digest: &str| host.in_use(digest);
+            host.cache
+                .keep(&host.engine, &digest, &mut &code[..], component, &in_use)
+        };
+        let warn = |error: &_| tracing::warn!(%error, "cannot use fetched code; compiling locally");
+        let code = self.blocking(keep).await.inspect_err(warn).ok()?;
+        self.tally.fetched.fetch_add(1, Ordering::Relaxed);
+        Some(code)
+    }
+
     /// Compiles a binary when it is its turn.
     async fn compile(
         self: &Arc<Self>,
         wasm: Bytes,
         digest: blake3::Hash,
         component: bool,
+        effort: CompileCost,
         need: Need,
     ) -> Result<Code, ImageError> {
-        if let Some(error) = self.refusals.of(&digest) {
-            return Err(error);
-        }
-        let looked_at = wasm.clone();
-        let effort = self
-            .blocking(move || Ok(CompileCost::of(&looked_at)))
-            .await?;
         let _turn = self.compiling.turn(effort).await;
         let host = Arc::clone(self);
         let compile = move || {
@@ -331,6 +405,7 @@ impl Host {
                 component,
                 effort,
                 need,
+                cpu_features: None,
             };
             host.tally.compiled.fetch_add(1, Ordering::Relaxed);
             let mut code = compile::compile(&host.engine, host.compiler.as_ref(), &job)?;

@@ -22,8 +22,8 @@ pub enum Entry {
 }
 
 /// How far a sandbox that serves `wasi:http/handler@0.3` is used again. Its handlers are `async` and
-/// may run beside one another, and what one leaves in memory is there for the next. (A server of
-/// WASI 0.2 gets a fresh sandbox for every request.)
+/// may run beside one another, and what one leaves in memory is there for the next. For WASI 0.2, see
+/// [`Extensions::reuse_p2`](crate::Extensions::reuse_p2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reuse {
     /// Requests that one sandbox is given in its life; 1 isolates each from all others.

@@ -272,6 +272,11 @@ impl Guest {
         !all.any(|entry| entry.is::<HostOutgoingBody>())
     }
 
+    /// Whether earlier requests left so much open that a later one could reach a limit.
+    pub(crate) fn is_leaking_handles(&mut self) -> bool {
+        self.table.iter_mut().count() > HANDLES_MAX / 8 || self.hooks.is_leaking_exchanges()
+    }
+
     pub(crate) fn socket_view(&mut self) -> SocketsView<'_> {
         SocketsView::new(&mut self.sockets, &mut self.table, HANDLES_MAX)
     }

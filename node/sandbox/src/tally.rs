@@ -73,6 +73,8 @@ pub(crate) struct Tally {
     pub(crate) loaded: AtomicU64,
     /// Images that were compiled.
     pub(crate) compiled: AtomicU64,
+    /// Images whose code came from another machine.
+    pub(crate) fetched: AtomicU64,
 }
 
 impl Tally {

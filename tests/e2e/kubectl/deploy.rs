@@ -115,6 +115,39 @@ fn a_spin_project_gets_its_variables_and_stores() {
 }
 
 #[test]
+fn instance_reuse_is_suggested_for_large_guests_and_works() {
+    let Some(session) = Session::start(&[]) else {
+        return;
+    };
+    let (dir, hello) = (&session.cluster.dir, &*guest("hello.wasm"));
+    let mut large = fs::read(hello).unwrap();
+    // A custom section of 2^22 bytes.
+    large.extend([0, 0x80, 0x80, 0x80, 2]);
+    large.resize(large.len() + (1 << 22), 0);
+    fs::write(dir.join("large.wasm"), large).unwrap();
+    for (path, flags, hints) in [
+        ("large.wasm", "--dry-run", true),
+        ("large.wasm", "--dry-run --sandbox-requests 1", false),
+        (hello, "--dry-run", false),
+    ] {
+        let output = finish(command(dir, path, flags).spawn().unwrap(), "euston deploy");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(
+            stderr.contains("--sandbox-requests 128"),
+            hints,
+            "{path} {flags}: {stderr}"
+        );
+    }
+    let url = deploy(dir, hello, "--sandbox-requests 8 --node-port 30069");
+    let url = format!("{}/count", url.trim_end_matches(['/', '\n']));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(euston_tests::wait::until("a sandbox is reused", || async {
+        let count = web::get_once(&url).await?;
+        (count == "8\n").then_some(()).ok_or(count)
+    }));
+}
+
+#[test]
 fn a_rejected_deployment_changes_nothing() {
     let Some(session) = Session::start(&[]) else {
         return;
@@ -128,6 +161,7 @@ fn a_rejected_deployment_changes_nothing() {
         ("project", "", "token (SPIN_VARIABLE_TOKEN)"),
         ("project", "--variable tokn=1", "declares only [\"token\"]"),
         (hello, "--scale-to-zero 1s", "from 2s to 1h"),
+        (hello, "--sandbox-requests 0", "not in 1..=1000000"),
         (hello, "-n absent", "\"absent\" not found"),
         (hello, "--node-port 80", "nodePort"),
         (hello, "--volume absent:/data", "absent does not exist"),

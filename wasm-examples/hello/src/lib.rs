@@ -3,6 +3,7 @@
 mod grpc;
 
 use std::io::{self, BufReader, Read, Write};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use wasip2::exports::http::incoming_handler::Guest;
 use wasip2::http::types::{IncomingRequest, ResponseOutparam};
@@ -14,6 +15,8 @@ const SLOW_MS_MAX: u64 = 60_000;
 const BYTES_MAX: u64 = 1 << 30;
 /// Bytes that go to and fro at once. Each piece is a call of the host, whatever its size.
 const PIECE: usize = 64 << 10;
+
+static ASKED_ONCE: AtomicBool = AtomicBool::new(false);
 
 struct Hello;
 
@@ -27,6 +30,8 @@ impl Guest for Hello {
             "/upload" => upload(&request).send(out),
             "/bytes" => bytes(&request, out),
             "/drip" => drip(&request, out),
+            "/once" if ASKED_ONCE.swap(true, Ordering::Relaxed) => {}
+            "/once" => Reply::text(200, "once\n").send(out),
             grpc::CHECK => grpc::check(&request, out),
             _ => reply(&request).send(out),
         }
@@ -68,6 +73,13 @@ fn reply(request: &Request) -> Reply {
                 .filter(|byte| **byte == 1)
                 .count();
             Reply::text(200, format!("{mib} MiB in {touched} pages\n"))
+        }
+        "/count" => {
+            static REQUESTS: AtomicU64 = AtomicU64::new(0);
+            let asked = request.param("leak_kib").and_then(|kib| kib.parse().ok());
+            std::hint::black_box(vec![1_u8; asked.unwrap_or(0) << 10].leak());
+            let count = REQUESTS.fetch_add(1, Ordering::Relaxed) + 1;
+            Reply::text(200, format!("{count}\n"))
         }
         "/panic" => panic!("asked to"),
         path => match path.strip_prefix("/status/").map(str::parse) {

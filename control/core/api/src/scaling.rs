@@ -20,3 +20,7 @@ pub const SCALED_BY: &str = "euston.dev/scaled-by";
 pub const ANSWERED_BY: &str = "euston.dev/answered-by";
 /// Annotation on a Service, and on pods: how many requests one pod works on at a time, at most. More wait for their turn.
 pub const REQUESTS_AT_ONCE: &str = "euston.dev/requests-at-once";
+/// Annotation on pods: the requests that one sandbox handles in its life. `1` isolates every request from all others.
+pub const SANDBOX_REQUESTS: &str = "euston.dev/sandbox-requests";
+/// Its largest value.
+pub const SANDBOX_REQUESTS_MAX: usize = 1_000_000;

@@ -115,7 +115,7 @@ impl Certificate {
         self.x509().is_some_and(|parsed| parsed.is_ca())
     }
 
-    fn x509(&self) -> Option<X509Certificate<'_>> {
+    pub(crate) fn x509(&self) -> Option<X509Certificate<'_>> {
         let parsed = x509_parser::parse_x509_certificate(&self.der);
         parsed.ok().map(|(_, certificate)| certificate)
     }

@@ -27,7 +27,7 @@ mod serve;
 mod throwaway;
 mod trust;
 
-pub use authority::{Authority, Phase, Rotation, loopback_sans};
+pub use authority::{Authority, Phase, Rotation, loopback_sans, verify_statement};
 pub use certificate::Certificate;
 pub use client::{ClientBody, H2_CONNECTION_WINDOW, H2_STREAM_WINDOW, HttpsClient, SendError};
 pub use config::{ClientAuth, client_config, server_config};

@@ -83,6 +83,7 @@ impl Backends<'_> {
                 .then(|| self.blobstore())
                 .transpose()?,
             tls: uses(imports, Provider::Tls).then(|| self.trust.tls()),
+            reuse_p2: super::reuse::is_requested(self.pod),
             ..Extensions::default()
         })
     }

@@ -1,14 +1,17 @@
-//! Annotations that limit how an instance is reused for several requests (WASI 0.3).
+//! Annotations that limit how an instance is reused for several requests.
 
+use euston_api::scaling::{SANDBOX_REQUESTS as REQUESTS, SANDBOX_REQUESTS_MAX as REQUESTS_MAX};
 use euston_sandbox::Reuse;
 use k8s_openapi::api::core::v1::Pod;
 
-/// Requests that one sandbox answers in its life. `1` isolates every request from all others.
-const REQUESTS: &str = "euston.dev/sandbox-requests";
-/// Of them, how many at a time.
+/// Requests that a WASI 0.3 sandbox handles at a time.
 const AT_ONCE: &str = "euston.dev/sandbox-requests-at-once";
-/// More is no bound: a leak would not show before the memory limit does.
-const REQUESTS_MAX: usize = 1_000_000;
+
+/// Whether the pod opts in to reuse, which WASI 0.2 handlers do not get by default.
+pub(crate) fn is_requested(pod: &Pod) -> bool {
+    let annotations = pod.metadata.annotations.as_ref();
+    annotations.is_some_and(|all| all.contains_key(REQUESTS))
+}
 
 /// Reads the pod's annotations.
 ///

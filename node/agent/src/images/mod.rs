@@ -13,6 +13,7 @@ mod pull;
 mod ready;
 mod room;
 pub(crate) mod secrets;
+mod shared_code;
 mod spin;
 mod store;
 #[cfg(test)]
@@ -21,7 +22,7 @@ mod turns;
 mod unpacked;
 
 pub(crate) use ready::{Launch, Programs, Ready};
-pub(crate) use spin::SpinImage;
+pub(crate) use shared_code::SharedCode;
 pub use spin::compose_spin_component;
 pub(crate) use spin::{SpinComponent, SpinImage};
 pub(crate) use unpacked::Unpacked;

@@ -128,7 +128,8 @@ impl Shared {
         };
         let downloaded = Instant::now();
         if size >= LONG_BYTES {
-            let message = format!("Compiling image {name:?} of {size} bytes for this node, once");
+            let message =
+                format!("Compiling image {name:?} of {size} bytes, unless a server has its code");
             pod.tell("Compiling", message);
         }
         let _room = self.room.take(size).await;

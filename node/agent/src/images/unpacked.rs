@@ -133,7 +133,7 @@ impl Unpacked {
         if let Some(pod) = pod.filter(|_| size >= LONG_BYTES) {
             pod.tell(
                 "Compiling",
-                format!("Compiling a program of {size} bytes for this node, once"),
+                format!("Compiling a program of {size} bytes, unless a server has its code"),
             );
         }
         // A separate task, so that a deleted pod or an expired probe does not cancel the work.

@@ -119,6 +119,7 @@ pub(super) fn text(node: &Node, pods: &[PodMetrics]) -> prometheus::Result<Strin
     let code = [
         ("cache", usage.code_loaded),
         ("compiler", usage.code_compiled),
+        ("server", node.runtime.code_fetched()),
     ];
     text.counter(
         "euston_image_code_total",

@@ -14,6 +14,7 @@ use axum::Router;
 use axum::body::Body as AxumBody;
 use axum::extract::{Extension, Path, Query, Request, State};
 use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use euston_network::sockets::{LINK_PATH, LINK_PROTOCOL};
@@ -27,7 +28,9 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 /// Those who may read logs and reach into pods: the API server and administrators.
 pub(crate) const MASTERS: &str = "system:masters";
@@ -41,21 +44,30 @@ pub(crate) struct Api {
     pub(crate) sessions: Sessions,
 }
 
+/// To be served on the guests' threads. Only requests for pods stay there; the other handlers run on the caller's runtime.
 pub(crate) fn router(node: Arc<Node>, manager: Manager) -> Router {
     Router::new()
         .route("/healthz", get(|| async { "ok" }))
         .route("/containerLogs/{namespace}/{pod}/{container}", get(logs))
-        .route(tunnel::PATH, post(tunnel_in))
         .route(LINK_PATH, get(link_in))
         .merge(remote::routes())
         .merge(metrics::routes())
         .merge(demand::routes())
         .merge(certificates::routes())
+        .route_layer(from_fn_with_state(Handle::current(), run_on))
+        .route(tunnel::PATH, post(tunnel_in))
         .with_state(Api {
             node,
             manager,
             sessions: Sessions::default(),
         })
+}
+
+async fn run_on(State(runtime): State<Handle>, request: Request, next: Next) -> Response {
+    let handler = AbortOnDropHandle::new(runtime.spawn(next.run(request)));
+    handler
+        .await
+        .unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
 }
 
 /// The refusal, for a caller who is not in the group.

@@ -4,7 +4,8 @@
 use crate::cpu::budget::Budget;
 use crate::cpu::credit::CpuCredit;
 use crate::cpu::scheduler::{Share, Ticket};
-use crate::cpu::threads::Lanes;
+use crate::cpu::start::{HOLD_MAX, StartPermit, StartQueue};
+use crate::cpu::threads::{Lanes, MAY_RUN_INLINE};
 use crate::cpu::ticker::Pulse;
 use crate::spec::Permission;
 use euston_platform::clock::thread_cpu_time;
@@ -13,7 +14,7 @@ use std::cell::Cell;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::time::Sleep;
@@ -33,6 +34,9 @@ pub(crate) struct CpuAccount {
     share: Arc<Share>,
     lanes: Arc<Lanes>,
     permission: Option<Arc<dyn Permission>>,
+    pub(crate) starts: StartQueue,
+    /// Whether other containers had run recently at the end of its last slice.
+    has_company: AtomicBool,
 }
 
 impl CpuAccount {
@@ -51,6 +55,8 @@ impl CpuAccount {
             share: Arc::new(Share::new(request_millis)),
             lanes: Arc::clone(lanes),
             permission,
+            starts: StartQueue::new(lanes.workers),
+            has_company: AtomicBool::new(true),
         }
     }
 
@@ -85,10 +91,18 @@ impl CpuAccount {
         let nanos = u64::try_from(used.as_nanos()).unwrap_or(u64::MAX);
         self.used_nanos.fetch_add(nanos, Ordering::Relaxed);
         let has_company = self.lanes.company.meets(self.share.id(), now);
+        self.has_company.store(has_company, Ordering::Relaxed);
         self.appetite.eat(now, used, is_long || has_company);
         if let Some(budget) = &*self.budget.read() {
             budget.charge(now, used);
         }
+    }
+
+    /// Whether its guests need short slices: to keep a lease or a limit, or to let other containers on the prompt threads respond.
+    fn needs_short_slices(&self, in_turn: bool) -> bool {
+        self.permission.is_some()
+            || self.budget.read().is_some()
+            || !in_turn && self.has_company.load(Ordering::Relaxed)
     }
 
     /// Adds CPU time that a host interface used on another thread.
@@ -130,6 +144,7 @@ pub(crate) struct Metered<F> {
     ticket: Option<Arc<Ticket>>,
     /// CPU time since it last paused by itself.
     unbroken: Duration,
+    start: Option<StartPermit>,
 }
 
 impl<F: Future> Metered<F> {
@@ -141,7 +156,14 @@ impl<F: Future> Metered<F> {
             throttled: None,
             ticket: None,
             unbroken: Duration::ZERO,
+            start: None,
         }
+    }
+
+    /// Holds `permit` until the guest first blocks, or has computed for long.
+    pub(crate) fn starting(mut self, permit: Option<StartPermit>) -> Self {
+        self.start = permit;
+        self
     }
 
     /// Resolves when the guest may run. `true` if that is a turn, which ends with [`FairScheduler::ran`].
@@ -212,8 +234,11 @@ impl<F: Future> Future for Metered<F> {
         INTERRUPTED.set(false);
         let before = thread_cpu_time();
         let result = {
-            let _running = this.pulse.running();
-            this.guest.as_mut().poll(cx)
+            let _running = this.pulse.running(this.account.needs_short_slices(in_turn));
+            let may_run_inline = MAY_RUN_INLINE.replace(false);
+            let result = this.guest.as_mut().poll(cx);
+            MAY_RUN_INLINE.set(may_run_inline);
+            result
         };
         let used = thread_cpu_time().saturating_sub(before);
         let now = Instant::now();
@@ -224,6 +249,9 @@ impl<F: Future> Future for Metered<F> {
         } else {
             Duration::ZERO
         };
+        if !is_interrupted || unbroken > HOLD_MAX {
+            this.start = None;
+        }
         this.account.charge(now, used, unbroken > LONG);
         if let Some(turn) = &mut turn {
             turn.used = used;

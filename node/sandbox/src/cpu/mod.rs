@@ -4,5 +4,6 @@ pub(crate) mod budget;
 pub(crate) mod credit;
 pub(crate) mod meter;
 pub(crate) mod scheduler;
+pub(crate) mod start;
 pub(crate) mod threads;
 pub(crate) mod ticker;

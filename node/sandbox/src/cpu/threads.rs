@@ -5,18 +5,20 @@ use crate::cpu::credit::Contention;
 use crate::cpu::meter::CpuAccount;
 use crate::cpu::scheduler::FairScheduler;
 use crate::error::SandboxError;
+use std::cell::Cell;
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::{JoinError, JoinHandle};
 
 /// Threads for file calls of guests, and for compiling. Calls beyond that wait for a thread.
 const BLOCKING_THREADS: usize = 64;
-/// Tasks that a worker polls before it looks at timers and sockets. A guest keeps it for a tick of
-/// a millisecond at most, so that timers are late by a few milliseconds even among spinning guests.
+/// Tasks that a worker polls before it looks at timers and sockets. A guest keeps it for one tick at most,
+/// so timers are late by a few ticks even among spinning guests.
 const EVENT_INTERVAL: u32 = 5;
 /// Tasks that a worker polls from its own queue before it takes a new one from outside: a request
 /// must not wait behind a row of spinning guests.
@@ -25,11 +27,17 @@ const GLOBAL_QUEUE_INTERVAL: u32 = 3;
 /// nine times as much where the machine is full, and they still get on.
 const NICENESS: i32 = 10;
 
+thread_local! {
+    /// Set on the prompt threads, except while a guest runs there.
+    pub(super) static MAY_RUN_INLINE: Cell<bool> = const { Cell::new(false) };
+}
+
 /// Where tasks are given to the threads.
 #[derive(Debug)]
 pub(crate) struct Lanes {
     prompt: Handle,
     patient: Handle,
+    pub(super) workers: usize,
     pub(crate) turns: FairScheduler,
     pub(crate) company: Contention,
 }
@@ -56,7 +64,7 @@ impl Threads {
                 .build()
                 .map_err(|source| SandboxError::Threads { source })
         };
-        let prompt = start("wasm-guest", || {})?;
+        let prompt = start("wasm-guest", || MAY_RUN_INLINE.set(true))?;
         let patient = start("wasm-patient", || {
             euston_platform::process::set_thread_niceness(NICENESS);
         })?;
@@ -64,6 +72,7 @@ impl Threads {
             lanes: Arc::new(Lanes {
                 prompt: prompt.handle().clone(),
                 patient: patient.handle().clone(),
+                workers,
                 turns: FairScheduler::new(workers),
                 company: Contention::new(Instant::now()),
             }),
@@ -99,6 +108,44 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     enter(cpu, Box::pin(task))
+}
+
+/// A task that [`start`] has started.
+pub(crate) enum Started {
+    Finished { panicked: bool },
+    Spawned(JoinHandle<Left>),
+}
+
+impl Started {
+    /// Waits for the task's end.
+    pub(crate) async fn panicked(self) -> bool {
+        match self {
+            Self::Finished { panicked } => panicked,
+            Self::Spawned(task) => ended(task).await.is_err(),
+        }
+    }
+}
+
+/// Like [`spawn`], but runs the first slice right here if this is a thread that the task would get. Most requests need no second
+/// slice, and then no task.
+pub(crate) fn start<F>(cpu: &Arc<CpuAccount>, task: F) -> Started
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let mut task = Box::pin(task);
+    if MAY_RUN_INLINE.get() && !cpu.takes_turns() {
+        // If it is pending, the spawned task polls it again and registers its own waker.
+        let poll = || task.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        match catch_unwind(AssertUnwindSafe(poll)) {
+            Ok(Poll::Pending) => {}
+            done => {
+                return Started::Finished {
+                    panicked: done.is_err(),
+                };
+            }
+        }
+    }
+    Started::Spawned(enter(Arc::clone(cpu), task))
 }
 
 /// Waits for its end, on whichever side that is.

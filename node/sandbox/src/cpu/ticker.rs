@@ -11,9 +11,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use wasmtime::Engine;
 
-/// How long a guest runs before others get a turn. Short, since it is what a request waits behind
-/// a spinning guest; a yield costs about a microsecond, a thousandth of it.
+/// How long a guest runs before it yields, while any guest needs short slices. A request may wait this long behind a spinning guest.
 const TICK: Duration = Duration::from_millis(1);
+/// The same otherwise. A yield can move a guest to another CPU, and with short slices an interpreter loses a sixth of its speed.
+const LONG_TICK: Duration = Duration::from_millis(4);
+/// Ticks stay short for this many after a guest needed that.
+const SHORT_TICKS: u32 = 50;
 /// Ticks without a running guest after which the thread goes to sleep; not at once, since waking
 /// it is a system call and requests come in rows.
 const IDLE_TICKS: u32 = 50;
@@ -24,6 +27,9 @@ pub(crate) struct Pulse {
     /// Guests that are being polled right now.
     running: AtomicUsize,
     asleep: AtomicBool,
+    /// A guest has needed short slices since the last tick.
+    wants_short: AtomicBool,
+    in_long_tick: AtomicBool,
     stopped: Mutex<bool>,
     wake: Condvar,
 }
@@ -39,11 +45,15 @@ impl Drop for Running<'_> {
 
 impl Pulse {
     /// A guest goes on a CPU: from here on the epoch moves.
-    pub(crate) fn running(&self) -> Running<'_> {
+    pub(crate) fn running(&self, needs_short_slices: bool) -> Running<'_> {
         // Sequentially consistent with the ticker's store to `asleep` and its load of `running`:
         // either we see that it sleeps, or it sees that we run.
         self.running.fetch_add(1, Ordering::SeqCst);
-        if self.asleep.load(Ordering::SeqCst) {
+        // The same holds for `wants_short` and `in_long_tick`.
+        let cuts_tick = needs_short_slices
+            && !self.wants_short.swap(true, Ordering::SeqCst)
+            && self.in_long_tick.load(Ordering::SeqCst);
+        if cuts_tick || self.asleep.load(Ordering::SeqCst) {
             let _stopped = self.stopped.lock();
             self.wake.notify_one();
         }
@@ -62,6 +72,8 @@ impl Ticker {
         let pulse = Arc::new(Pulse {
             running: AtomicUsize::new(0),
             asleep: AtomicBool::new(false),
+            wants_short: AtomicBool::new(false),
+            in_long_tick: AtomicBool::new(false),
             stopped: Mutex::new(false),
             wake: Condvar::new(),
         });
@@ -70,7 +82,7 @@ impl Ticker {
         std::thread::Builder::new()
             .name("wasm-ticker".to_owned())
             .spawn(move || {
-                let mut idle = 0;
+                let (mut idle, mut short_left) = (0, 0_u32);
                 loop {
                     {
                         let mut stopped = shared.stopped.lock();
@@ -85,7 +97,13 @@ impl Ticker {
                             shared.asleep.store(false, Ordering::SeqCst);
                             idle = 0;
                         } else {
-                            shared.wake.wait_for(&mut stopped, TICK);
+                            shared.in_long_tick.store(short_left <= 1, Ordering::SeqCst);
+                            short_left = match shared.wants_short.swap(false, Ordering::SeqCst) {
+                                true => SHORT_TICKS,
+                                false => short_left.saturating_sub(1),
+                            };
+                            let tick = if short_left == 0 { LONG_TICK } else { TICK };
+                            shared.wake.wait_for(&mut stopped, tick);
                         }
                     }
                     if shared.running.load(Ordering::SeqCst) == 0 {

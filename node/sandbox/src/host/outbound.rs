@@ -34,7 +34,7 @@ type Done = Box<dyn Future<Output = Result<()>> + Send>;
 pub(crate) struct Hooks {
     network: Arc<dyn OutboundHttp>,
     open: Arc<AtomicUsize>,
-    /// Of the request that the sandbox was made for.
+    /// Of the current request.
     trace: Vec<(HeaderName, HeaderValue)>,
     pub(crate) hoard: HttpMemoryBudget,
 }
@@ -49,8 +49,14 @@ impl Hooks {
         }
     }
 
-    /// Has what the guest sends belong to the trace of this request, unless it says something else.
-    pub(crate) fn follow(&mut self, request: &HeaderMap) {
+    pub(crate) fn is_leaking_exchanges(&self) -> bool {
+        self.open.load(Ordering::Relaxed) > EXCHANGES_MAX / 8
+    }
+
+    /// Begins a request. What the guest sends belongs to its trace, unless the guest names another.
+    pub(crate) fn begin(&mut self, request: &HeaderMap) {
+        self.hoard.reset_bodies();
+        self.trace.clear();
         let names = [&TRACEPARENT, &TRACESTATE].into_iter();
         let found = names.filter_map(|name| Some((name.clone(), request.get(name)?.clone())));
         self.trace.extend(found);

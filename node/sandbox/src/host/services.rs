@@ -22,6 +22,8 @@ pub struct Extensions {
     pub tls: Option<Arc<rustls::ClientConfig>>,
     /// A memory limit for each sandbox, in addition to the container's.
     pub instance_memory_bytes: Option<u64>,
+    /// Applies [`Reuse::requests`](crate::Reuse::requests) to a WASI 0.2 handler, which otherwise gets a new sandbox for each request.
+    pub reuse_p2: bool,
 }
 
 /// Shared by all sandboxes of a container.

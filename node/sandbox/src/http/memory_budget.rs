@@ -61,6 +61,11 @@ impl HttpMemoryBudget {
         self.bodies += 1;
     }
 
+    /// Call it when no body is open.
+    pub(crate) fn reset_bodies(&mut self) {
+        self.bodies = 0;
+    }
+
     /// The buffer of the newest body.
     pub(crate) fn buffer(&self) -> Buffer {
         if self.bodies <= LARGE_BODIES {

@@ -4,5 +4,10 @@ pub(crate) mod body;
 pub(crate) mod gate;
 pub(crate) mod gather;
 pub(crate) mod memory_budget;
+pub(crate) mod p2;
 pub(crate) mod reuse;
 pub(crate) mod serve;
+
+/// How long an idle sandbox is kept. A longer time gains little for a container that is rarely called, and ten thousand such
+/// containers would fill the node's pool.
+const IDLE: std::time::Duration = std::time::Duration::from_secs(1);

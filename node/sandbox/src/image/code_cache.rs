@@ -33,6 +33,7 @@ pub(crate) enum Code {
     Module(Module),
 }
 
+#[derive(Clone)]
 pub(crate) struct CodeCache {
     dir: PathBuf,
     /// Disk that compiled code may take. When it is more, the files that were used longest ago go;
@@ -40,7 +41,7 @@ pub(crate) struct CodeCache {
     bytes_max: u64,
     key: [u8; KEY_BYTES],
     /// Hash of everything in the engine that compiled code depends on.
-    fingerprint: blake3::Hash,
+    pub(crate) fingerprint: blake3::Hash,
 }
 
 impl CodeCache {
@@ -66,6 +67,14 @@ impl CodeCache {
             key,
             fingerprint: fingerprint(engine),
         })
+    }
+
+    /// The same directory, for the code of another engine.
+    pub(crate) fn of_engine(&self, fingerprint: blake3::Hash) -> Self {
+        Self {
+            fingerprint,
+            ..self.clone()
+        }
     }
 
     /// Where the code of a binary is, if it is there.
@@ -96,8 +105,7 @@ impl CodeCache {
         tally: &Tally,
     ) -> Option<Code> {
         let artifact_path = self.artifact(digest);
-        let mac_path = artifact_path.with_extension("mac");
-        match self.load(engine, digest, &artifact_path, &mac_path, component) {
+        match self.load(engine, digest, component) {
             Ok(Some(code)) => {
                 tally.loaded.fetch_add(1, Ordering::Relaxed);
                 Some(code)
@@ -127,30 +135,39 @@ impl CodeCache {
         component: bool,
         in_use: &dyn Fn(&str) -> bool,
     ) -> Result<Code, ImageError> {
-        let artifact_path = self.artifact(digest);
-        let mac_path = artifact_path.with_extension("mac");
-        let stored = self
-            .store(&artifact_path, code, self.hasher(digest))
-            .and_then(|mac| self.store(&mac_path, &mut &mac.as_bytes()[..], blake3::Hasher::new()));
-        if let Err(error) = stored {
-            return Err(ImageError::Io {
-                reason: format!("writing {}: {error}", artifact_path.display()),
-            });
-        }
-        self.prune(&artifact_path, in_use);
-        match self.load(engine, digest, &artifact_path, &mac_path, component) {
+        self.insert(digest, code, in_use)?;
+        match self.load(engine, digest, component) {
             Ok(Some(code)) => Ok(code),
             Ok(None) => Err(ImageError::Io {
-                reason: format!("{} vanished after it was written", artifact_path.display()),
+                reason: format!(
+                    "{} vanished after it was written",
+                    self.artifact(digest).display()
+                ),
             }),
             Err(reason) => {
-                // Good code that the engine will not have: a bound of its pools, which it checks
-                // only here. Not kept, as it would be found and refused again.
-                let _ = fs::remove_file(&artifact_path);
-                let _ = fs::remove_file(&mac_path);
+                // The engine checks the bounds of its pools only here. If kept, the code would be found and rejected again.
+                self.forget(digest);
                 Err(ImageError::TooLarge { reason })
             }
         }
+    }
+
+    /// The same without loading the code.
+    pub(crate) fn insert(
+        &self,
+        digest: &blake3::Hash,
+        code: &mut dyn Read,
+        in_use: &dyn Fn(&str) -> bool,
+    ) -> Result<(), ImageError> {
+        let path = self.artifact(digest);
+        let mac_path = path.with_extension("mac");
+        self.store(&path, code, self.hasher(digest))
+            .and_then(|mac| self.store(&mac_path, &mut &mac.as_bytes()[..], blake3::Hasher::new()))
+            .map_err(|error| ImageError::Io {
+                reason: format!("writing {}: {error}", path.display()),
+            })?;
+        self.prune(&path, in_use);
+        Ok(())
     }
 
     /// Loads an artifact if it is there. `Err` says why one that is there cannot be used.
@@ -158,11 +175,18 @@ impl CodeCache {
         &self,
         engine: &Engine,
         digest: &blake3::Hash,
-        artifact_path: &Path,
-        mac_path: &Path,
         component: bool,
     ) -> Result<Option<Code>, String> {
-        let mut file = match File::open(artifact_path) {
+        let file = self.open_verified(digest)?;
+        file.map(|file| deserialize(engine, &file, component))
+            .transpose()
+    }
+
+    /// Opens an artifact, if it is there, and checks its keyed hash.
+    pub(crate) fn open_verified(&self, digest: &blake3::Hash) -> Result<Option<File>, String> {
+        let path = self.artifact(digest);
+        let mac_path = path.with_extension("mac");
+        let mut file = match File::open(path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error.to_string()),
@@ -181,7 +205,7 @@ impl CodeCache {
         }
         // Recently used, for `prune`. Not being able to say so is no reason not to run it.
         let _ = file.set_modified(SystemTime::now());
-        deserialize(engine, &file, component).map(Some)
+        Ok(Some(file))
     }
 
     fn hasher(&self, digest: &blake3::Hash) -> blake3::Hasher {
@@ -285,7 +309,7 @@ fn deserialize(engine: &Engine, file: &File, component: bool) -> Result<Code, St
 }
 
 /// 256 bits over all that the compiled code depends on: compiler version, settings, CPU features.
-fn fingerprint(engine: &Engine) -> blake3::Hash {
+pub(crate) fn fingerprint(engine: &Engine) -> blake3::Hash {
     struct Wide(blake3::Hasher);
     impl Hasher for Wide {
         fn write(&mut self, bytes: &[u8]) {

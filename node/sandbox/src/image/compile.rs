@@ -40,6 +40,8 @@ pub(crate) struct Job<'a> {
     pub(crate) component: bool,
     pub(crate) effort: CompileCost,
     pub(crate) need: Need,
+    /// Set if the code is for another machine. The engine must have been made for it.
+    pub(crate) cpu_features: Option<&'a str>,
 }
 
 /// Where images wait until they may be compiled.
@@ -102,7 +104,11 @@ pub(crate) fn compile(
     if let Some(compiler) = compiler
         && job.effort != CompileCost::Little
     {
-        return Ok(Box::new(compiler.compile(job.wasm, job.component)?));
+        return Ok(Box::new(compiler.compile(
+            job.wasm,
+            job.component,
+            job.cpu_features,
+        )?));
     }
     let compiled = apart(job, || precompile(engine, job.wasm, job.component));
     let code = compiled.map_err(|reason| ImageError::Compile { reason })?;

@@ -12,7 +12,7 @@ const VALUES_MAX: u64 = 10_000_000;
 /// Values of all functions that are counted: enough is known then, and counting takes time too.
 const COUNTED_MAX: u64 = 20 * VALUES_MAX;
 /// Binaries that take a moment, whatever is in them: their bytes, those of their longest function, and the values of all functions.
-const LITTLE_BYTES: usize = 512 << 10;
+pub(crate) const LITTLE_BYTES: usize = 512 << 10;
 const LITTLE_FUNCTION_BYTES: usize = 48 << 10;
 const LITTLE_VALUES: u64 = 500_000;
 /// From here on it takes minutes or gigabytes, or might: the bytes of a binary, and the values of a single function. What a function

@@ -10,6 +10,7 @@ pub(crate) mod cost;
 pub(crate) mod failure_cache;
 pub(crate) mod inspect;
 mod redis_handler;
+pub(crate) mod shared;
 
 use crate::error::{ImageError, wasmtime_chain};
 use crate::host::Linkers;

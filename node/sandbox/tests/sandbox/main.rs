@@ -19,5 +19,6 @@ mod keyvalue;
 mod loopback;
 mod memory_queue;
 mod proposals;
+mod reuse;
 mod sockets;
 mod wasi03;

@@ -3,6 +3,7 @@
 mod managed;
 mod rotation;
 mod signer;
+mod statement;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -16,6 +17,7 @@ use crate::{Certificate, Fingerprint, Identity, TlsError, Trust};
 use managed::Managed;
 pub use rotation::{Phase, Rotation};
 use signer::{Signer, parse_key};
+pub use statement::verify_statement;
 
 pub(crate) const LEAF_LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 

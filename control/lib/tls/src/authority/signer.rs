@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
+    Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SigningKey,
 };
 
 use super::{Usage, issue};
@@ -80,6 +80,11 @@ impl Signer {
 
     pub(super) fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
+    }
+
+    pub(super) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TlsError> {
+        let signature = self.issuer.key().sign(message);
+        signature.map_err(|e| TlsError::unusable("the CA's key", e))
     }
 
     /// A CA certificate for the key of `next`, in PEM: the proof that `next` succeeds this CA.

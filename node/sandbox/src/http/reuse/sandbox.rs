@@ -8,6 +8,7 @@ use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::meter::Metered;
 use crate::error::HandleError;
+use crate::http::IDLE;
 use crate::http::body::{Body, BoxError};
 use crate::http::gather::Gathered;
 use crate::http::serve::{broken_off, refused};
@@ -21,7 +22,6 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
-use std::time::Duration;
 use tokio::time::{Instant, Sleep};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use wasmtime::component::Accessor;
@@ -29,10 +29,6 @@ use wasmtime_wasi_http::WasiHttpView;
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 use wasmtime_wasi_http::p3::Request;
 use wasmtime_wasi_http::p3::bindings::{Service, ServicePre};
-
-/// How long a sandbox without work waits for some. A container that is called every now and then
-/// gains nothing by a longer time, and ten thousand of them would hold the node's pool.
-const IDLE: Duration = Duration::from_secs(1);
 
 /// What the guest answered: its body still streams.
 type Head = Result<http::Response<HyperOutgoingBody>, HandleError>;

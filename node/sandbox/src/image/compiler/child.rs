@@ -29,6 +29,7 @@ fn answer() -> io::Result<()> {
     let mut parent = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let request = Request::read(&mut parent)?;
     confine(request.bounds)?;
+    let cpu_features = request.read_cpu_features(&mut parent)?;
     let mut wasm = Vec::new();
     let read = (&mut parent)
         .take(request.wasm_bytes)
@@ -36,7 +37,7 @@ fn answer() -> io::Result<()> {
     if read as u64 != request.wasm_bytes {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    let compiled = engine::without_sandboxes()
+    let compiled = engine::without_sandboxes(cpu_features.as_deref())
         .and_then(|engine| precompile(&engine, &wasm, request.component));
     let (is_code, bytes) = match compiled {
         Ok(code) => (1, code),

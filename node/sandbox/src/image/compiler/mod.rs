@@ -70,7 +70,12 @@ impl Compiler {
     ///
     /// # Errors
     /// [`ImageError::Io`] if it may work the next time; others are about the image.
-    pub(crate) fn compile(&self, wasm: &[u8], component: bool) -> Result<Answer, ImageError> {
+    pub(crate) fn compile(
+        &self,
+        wasm: &[u8],
+        component: bool,
+        cpu_features: Option<&str>,
+    ) -> Result<Answer, ImageError> {
         let bounds = self.bounds(wasm.len(), Machine::detect().memory_bytes);
         let (socket, theirs) = UnixStream::pair().map_err(cannot_start)?;
         // In one expression, as the command holds their end of the socket for as long as it lives.
@@ -93,7 +98,7 @@ impl Compiler {
             socket,
             left: 0,
         };
-        match answer.begin(wasm, component, bounds) {
+        match answer.begin(wasm, component, cpu_features, bounds) {
             Ok(Ok(())) => Ok(answer),
             Ok(Err(reason)) => Err(ImageError::Compile { reason }),
             Err(error) => {
@@ -167,6 +172,8 @@ struct Request {
     component: bool,
     bounds: Bounds,
     wasm_bytes: u64,
+    /// The length of the CPU features, which follow the request. `None` compiles for this machine.
+    features_bytes: Option<u64>,
 }
 
 impl Request {
@@ -178,12 +185,13 @@ impl Request {
                 self.bounds.cpu_seconds,
                 self.bounds.memory_bytes,
                 self.wasm_bytes,
+                self.features_bytes.map_or(0, |bytes| bytes + 1),
             ],
         )
     }
 
     fn read(from: &mut impl Read) -> io::Result<Self> {
-        let [component, cpu_seconds, memory_bytes, wasm_bytes] = read_numbers(from)?;
+        let [component, cpu_seconds, memory_bytes, wasm_bytes, features] = read_numbers(from)?;
         Ok(Self {
             component: component != 0,
             bounds: Bounds {
@@ -191,7 +199,13 @@ impl Request {
                 memory_bytes,
             },
             wasm_bytes,
+            features_bytes: features.checked_sub(1),
         })
+    }
+
+    fn read_cpu_features(&self, from: &mut impl Read) -> io::Result<Option<String>> {
+        let read = |bytes| io::read_to_string(from.take(bytes));
+        self.features_bytes.map(read).transpose()
     }
 }
 
@@ -220,6 +234,7 @@ impl Answer {
         &mut self,
         wasm: &[u8],
         component: bool,
+        cpu_features: Option<&str>,
         bounds: Bounds,
     ) -> io::Result<Result<(), String>> {
         let patience = Duration::from_secs(bounds.cpu_seconds) * PATIENCE;
@@ -229,8 +244,11 @@ impl Answer {
             component,
             bounds,
             wasm_bytes: wasm.len() as u64,
+            features_bytes: cpu_features.map(|text| text.len() as u64),
         };
         request.write(&mut self.socket)?;
+        self.socket
+            .write_all(cpu_features.unwrap_or_default().as_bytes())?;
         self.socket.write_all(wasm)?;
         let [compiled, bytes] = read_numbers(&mut self.socket)?;
         self.left = bytes;

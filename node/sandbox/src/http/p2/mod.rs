@@ -1,0 +1,267 @@
+//! Handles requests with WASI 0.2. An instance handles one request at a time, and by default only one in its life.
+
+pub(crate) mod idle;
+mod request_body;
+mod response;
+mod wear;
+
+use crate::admission::Ticket;
+use crate::container::Shared;
+use crate::cpu::meter::Metered;
+use crate::cpu::start::StartPermit;
+use crate::cpu::threads;
+use crate::error::HandleError;
+use crate::http::body::Body;
+use crate::http::gate::{Origin, Place};
+use crate::http::serve::{broken_off, deadline, refused, with_authority};
+use crate::pool::Room;
+use crate::state::{Guest, Limited};
+use http_body_util::BodyExt;
+use request_body::BodyGuard;
+use response::{Head, HeadRelay};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::time::Instant;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+use wasmtime::Store;
+use wasmtime_wasi_http::WasiHttpView;
+use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
+use wasmtime_wasi_http::p2::bindings::{Proxy, ProxyPre};
+use wear::Wear;
+
+struct Instance {
+    store: Store<Guest>,
+    /// `None` until it is instantiated.
+    proxy: Option<Proxy>,
+    wear: Wear,
+    /// Released after the store.
+    _room: Room,
+}
+
+/// Where a request runs.
+enum Placement {
+    Reused(Box<Instance>),
+    New(Room, Option<Ticket>),
+}
+
+/// Handles a request. `token` keeps the container from ending meanwhile.
+pub(crate) async fn handle(
+    shared: &Arc<Shared>,
+    pre: &ProxyPre<Guest>,
+    token: TaskTrackerToken,
+    request: http::Request<Body>,
+    origin: Origin,
+) -> Result<http::Response<Body>, HandleError> {
+    let request = with_authority(request)?;
+    let deadline = deadline(shared);
+    let (entered, start, placement) = tokio::select! {
+        biased;
+        admitted = admit(shared, origin, deadline) => admitted?,
+        () = shared.kill.cancelled() => return Err(HandleError::Stopped),
+    };
+    shared.requests.fetch_add(1, Ordering::Relaxed);
+
+    let (head_sender, head) = oneshot::channel::<Head>();
+    // Dropped with this future, which ends a sandbox whose response is no longer awaited.
+    let (caller, caller_left) = oneshot::channel::<()>();
+    let failure = Arc::new(OnceLock::new());
+    let task = {
+        let (shared, failure, pre) = (Arc::clone(shared), Arc::clone(&failure), pre.clone());
+        async move {
+            let _held = (entered, token);
+            let guest = run(&shared, &pre, request, placement, head_sender, &failure);
+            let mut guest =
+                Metered::new(guest, Arc::clone(&shared.cpu), shared.host.pulse()).starting(start);
+            let error = tokio::select! {
+                biased;
+                () = shared.kill.cancelled() => HandleError::Stopped,
+                () = &mut guest => return,
+                () = async { tokio::time::sleep_until(deadline).await } => {
+                    HandleError::Timeout(shared.request_timeout)
+                }
+                () = left(caller_left) => HandleError::Stopped,
+            };
+            // Before the sandbox is dropped, so that the reader of its body finds the reason.
+            fail(&shared, &failure, error);
+        }
+    };
+    let task = threads::start(&shared.cpu, task);
+    let Ok(head) = head.await else {
+        let panicked = task.panicked().await;
+        return Err(match failure.get() {
+            Some(error) => error.clone(),
+            None if panicked => HandleError::BadResponse(
+                "the host failed on this request; see the node's log".to_owned(),
+            ),
+            None => bad_response(
+                shared,
+                "the guest returned without setting a response".to_owned(),
+            ),
+        });
+    };
+    // The guest may go on after its response.
+    let _ = caller.send(());
+    match head {
+        Ok(head) => Ok(head.map(|body| response::body(body, shared, failure))),
+        Err(code) => Err(bad_response(
+            shared,
+            format!("the guest responded with an error: {code}"),
+        )),
+    }
+}
+
+/// Waits for the concurrency limit, a CPU, and an idle instance or the resources for a new one.
+async fn admit(
+    shared: &Shared,
+    origin: Origin,
+    deadline: Instant,
+) -> Result<(OwnedSemaphorePermit, Option<StartPermit>, Placement), HandleError> {
+    let gate = &shared.gate;
+    let entered = gate.enter(deadline).await?;
+    let start = shared.cpu.starts.acquire(deadline).await;
+    let new = async {
+        let ticket = gate.memory(shared, origin, deadline).await?;
+        Ok(Placement::New(gate.room(shared, deadline).await?, ticket))
+    };
+    let placement = match (shared.p2_requests > 1).then(|| shared.idle_instances.take()) {
+        None => new.await?,
+        Some(Ok(instance)) => Placement::Reused(instance),
+        Some(Err(returned)) => tokio::select! {
+            biased;
+            Ok(instance) = returned => Placement::Reused(instance),
+            new = new => new?,
+        },
+    };
+    Ok((entered, start, placement))
+}
+
+/// Resolves if the caller goes away before it has a response.
+async fn left(caller: oneshot::Receiver<()>) {
+    if caller.await.is_ok() {
+        std::future::pending::<()>().await;
+    }
+}
+
+async fn run(
+    shared: &Arc<Shared>,
+    pre: &ProxyPre<Guest>,
+    mut request: http::Request<Body>,
+    placement: Placement,
+    head: oneshot::Sender<Head>,
+    failure: &OnceLock<HandleError>,
+) {
+    let _place = Place::take(&shared.host.answering, usize::MAX);
+    let mut instance = match placement {
+        Placement::Reused(instance) => instance,
+        Placement::New(room, ticket) => match Instance::new(shared, room, ticket).await {
+            Ok(instance) => instance,
+            Err(error) => return fail(shared, failure, error),
+        },
+    };
+    let may_reuse = shared.p2_requests > 1;
+    let _body = may_reuse.then(|| BodyGuard::attach(request.body_mut()));
+    let (mut relay, head) = HeadRelay::new(head);
+    if let Err(error) = relay.run(instance.call(pre, request, head)).await {
+        let guest = instance.store.data_mut();
+        let error = refused(&error, guest.limits());
+        if guest.has_sent_all() && relay.forward() {
+            // A complete response stands.
+            log(shared, &error);
+        } else {
+            // Before the store is dropped, and with it the sender of the response's body.
+            fail(shared, failure, error);
+        }
+    } else if may_reuse && instance.is_reusable(shared, relay.forward()) {
+        idle::put(shared, instance);
+    } else if shared.host.answering.load(Ordering::Relaxed) == 1 {
+        // Dropping the store takes a fifth of a request's time, so the caller sends the response first. Concurrent requests gain
+        // more from the warm memory that it frees.
+        tokio::task::yield_now().await;
+    }
+}
+
+impl Instance {
+    async fn new(
+        shared: &Shared,
+        room: Room,
+        ticket: Option<Ticket>,
+    ) -> Result<Box<Self>, HandleError> {
+        let store = shared.template.component_store(&shared.host.engine).await;
+        let mut store = store.map_err(|error| HandleError::Unprepared(error.to_string()))?;
+        store.data_mut().limits().admit(ticket);
+        Ok(Box::new(Self {
+            store,
+            proxy: None,
+            wear: Wear::default(),
+            _room: room,
+        }))
+    }
+
+    async fn call(
+        &mut self,
+        pre: &ProxyPre<Guest>,
+        request: http::Request<Body>,
+        head: oneshot::Sender<Head>,
+    ) -> wasmtime::Result<()> {
+        let store = &mut self.store;
+        store.set_epoch_deadline(1);
+        store.data_mut().hooks().begin(request.headers());
+        let request = request.map(|body| body.map_err(|error| broken_off(&error)));
+        let mut http = store.data_mut().http();
+        let request = http.new_incoming_request(Scheme::Http, request)?;
+        let head = http.new_response_outparam(head)?;
+        let proxy = match &mut self.proxy {
+            Some(proxy) => proxy,
+            none => {
+                let proxy = pre.instantiate_async(&mut *store).await?;
+                self.wear = Wear::new(store.data().limits.memory().held);
+                none.insert(proxy)
+            }
+        };
+        let handler = proxy.wasi_http_incoming_handler();
+        handler.call_handle(store, request, head).await
+    }
+
+    /// Whether it may be kept after its handler has returned.
+    fn is_reusable(&mut self, shared: &Shared, responded: bool) -> bool {
+        if !self.wear.is_new() && shared.idle_instances.disable_if_unsupported(responded) {
+            shared.note(
+                "sandbox reuse is now off for this container, because the guest did not respond to a second request; \
+                 JavaScript that listens for fetch events cannot be reused",
+            );
+        }
+        let guest = self.store.data_mut();
+        responded && self.wear.record(guest.limits.memory(), shared.p2_requests)
+            // Only dropping the store ends a body that the guest left unfinished.
+            && guest.has_sent_all()
+            && !guest.is_leaking_handles()
+            && !guest.limits.is_under_pressure()
+            && !shared.host.pool.has_waiters()
+    }
+}
+
+fn bad_response(shared: &Shared, reason: String) -> HandleError {
+    let error = HandleError::BadResponse(reason);
+    log(shared, &error);
+    error
+}
+
+fn fail(shared: &Shared, failure: &OnceLock<HandleError>, error: HandleError) {
+    log(shared, &error);
+    let _ = failure.set(error);
+}
+
+/// Writes an error to the container's output, if the guest caused it.
+fn log(shared: &Shared, error: &HandleError) {
+    if matches!(
+        error,
+        HandleError::Trap(_)
+            | HandleError::OutOfMemory(_)
+            | HandleError::Timeout(_)
+            | HandleError::BadResponse(_)
+            | HandleError::Unprepared(_)
+    ) {
+        shared.note(&error.to_string());
+    }
+}

@@ -1,0 +1,155 @@
+//! The head and the body of a response, on their way from the guest to the caller.
+
+use crate::container::Shared;
+use crate::error::HandleError;
+use crate::http::body::{Body, BoxError};
+use crate::http::gather::Gathered;
+use crate::http::serve::Allowance;
+use bytes::Bytes;
+use http_body::{Frame, SizeHint};
+use http_body_util::BodyExt;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
+use tokio::sync::oneshot;
+use wasmtime_wasi_http::p2::bindings::http::types::ErrorCode;
+use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
+
+/// The head of the guest's response.
+pub(super) type Head = Result<http::Response<HyperOutgoingBody>, ErrorCode>;
+
+/// Passes the head of a response from the guest to its caller.
+pub(super) struct HeadRelay {
+    from_guest: oneshot::Receiver<Head>,
+    caller: Option<oneshot::Sender<Head>>,
+}
+
+impl HeadRelay {
+    /// Also returns the guest's end.
+    pub(super) fn new(caller: oneshot::Sender<Head>) -> (Self, oneshot::Sender<Head>) {
+        let (sender, from_guest) = oneshot::channel();
+        let caller = Some(caller);
+        (Self { from_guest, caller }, sender)
+    }
+
+    /// Passes the head on. False if the guest has not set one.
+    pub(super) fn forward(&mut self) -> bool {
+        if let Ok(head) = self.from_guest.try_recv()
+            && let Some(caller) = self.caller.take()
+        {
+            // A caller that has gone has also ended the sandbox.
+            let _ = caller.send(head);
+        }
+        self.caller.is_none()
+    }
+
+    /// Runs a guest, and forwards the head when it pauses or returns. Most responses are complete by then, so they wake the caller
+    /// once and reach the client in one piece. A guest that keeps computing is interrupted at the next tick. If it fails before
+    /// then, nothing has been sent and the caller gets the failure instead.
+    pub(super) async fn run<T>(
+        &mut self,
+        guest: impl Future<Output = wasmtime::Result<T>>,
+    ) -> wasmtime::Result<T> {
+        let mut guest = pin!(guest);
+        poll_fn(|cx| {
+            let outcome = guest.as_mut().poll(cx);
+            if !matches!(outcome, Poll::Ready(Err(_))) {
+                self.forward();
+            }
+            outcome
+        })
+        .await
+    }
+}
+
+/// The body for the caller. It ends in an error if `failure` is set before its end.
+pub(super) fn body(
+    body: HyperOutgoingBody,
+    shared: &Arc<Shared>,
+    failure: Arc<OnceLock<HandleError>>,
+) -> Body {
+    let body = GuestBody {
+        body,
+        left: Allowance::new(shared),
+        shared: Arc::clone(shared),
+        failure,
+    };
+    Gathered::begin(body).boxed_unsync()
+}
+
+/// wasmtime ends a body in the same way whether the guest finished it or failed. This tells the two apart.
+struct GuestBody {
+    body: HyperOutgoingBody,
+    shared: Arc<Shared>,
+    failure: Arc<OnceLock<HandleError>>,
+    left: Allowance,
+}
+
+impl http_body::Body for GuestBody {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let this = self.get_mut();
+        match Pin::new(&mut this.body).poll_frame(cx) {
+            Poll::Ready(Some(Ok(frame))) => match this.left.count(&frame, &this.shared) {
+                Ok(()) => Poll::Ready(Some(Ok(frame))),
+                Err(error) => {
+                    let _ = this.failure.set(error.clone());
+                    Poll::Ready(Some(Err(Box::new(error))))
+                }
+            },
+            Poll::Ready(Some(Err(error))) => Poll::Ready(Some(Err(error.into()))),
+            Poll::Ready(None) => match this.failure.get() {
+                Some(error) => Poll::Ready(Some(Err(Box::new(error.clone())))),
+                None => Poll::Ready(None),
+            },
+            Poll::Pending => Poll::Pending,
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_response_begins_when_its_guest_pauses() {
+        let (caller, mut head) = oneshot::channel();
+        let (mut relay, given) = HeadRelay::new(caller);
+        let guest = async {
+            assert!(given.send(Err(ErrorCode::HttpProtocolError)).is_ok());
+            assert!(head.try_recv().is_err(), "its body may come with it");
+            tokio::task::yield_now().await;
+            assert!(head.try_recv().is_ok(), "it may take long from here on");
+            Ok(())
+        };
+        assert!(relay.run(guest).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn the_head_of_a_guest_that_fails_before_a_pause_is_held_back() {
+        let (caller, mut head) = oneshot::channel();
+        let (mut relay, given) = HeadRelay::new(caller);
+        let guest = async {
+            assert!(given.send(Err(ErrorCode::HttpProtocolError)).is_ok());
+            Err::<(), _>(wasmtime::Error::msg("it trapped"))
+        };
+        assert!(relay.run(guest).await.is_err());
+        assert!(head.try_recv().is_err(), "the caller can get the failure");
+        assert!(relay.forward(), "or the response, if that was complete");
+        assert!(head.try_recv().is_ok());
+    }
+}
