@@ -20,6 +20,19 @@ pub(crate) struct Setting<'a> {
     pub(crate) scratch: &'a Path,
 }
 
+impl Setting<'_> {
+    /// Another example from the guest's folder.
+    pub(crate) fn example(&self, name: &str) -> anyhow::Result<PathBuf> {
+        let file = self.guest.with_file_name(format!("{name}.wasm"));
+        anyhow::ensure!(
+            file.is_file(),
+            "there is no {}; docs/benchmarks.md says how to build it",
+            file.display()
+        );
+        Ok(file)
+    }
+}
+
 /// The name under which the guest is pushed.
 pub(crate) const IMAGE: &str = "hello:bench";
 
@@ -84,6 +97,10 @@ impl Cluster {
     /// Pushes the guest as [`IMAGE`], with the command that users run.
     pub(crate) async fn push(&self, at: &Setting<'_>) -> anyhow::Result<()> {
         push(at, &self.kubeconfig, at.guest, IMAGE).await
+    }
+
+    pub(crate) fn pid(&self) -> anyhow::Result<u32> {
+        self.process.id()
     }
 
     pub(crate) fn kubeconfig(&self) -> &Path {
@@ -249,7 +266,7 @@ async fn connect(kubeconfig: &Path) -> anyhow::Result<Client> {
     Client::try_from(config).with_context(|| format!("cannot make a client from {shown}"))
 }
 
-fn is_ready(node: &Node) -> bool {
+pub(crate) fn is_ready(node: &Node) -> bool {
     let conditions = node.status.as_ref().and_then(|s| s.conditions.as_ref());
     conditions
         .into_iter()

@@ -2,12 +2,10 @@
 //! that they share, how long after its binding a pod is Ready, and how soon all are back when the node's process is killed.
 
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use euston_tests::process::Process;
 use futures::{Stream, TryStreamExt};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
@@ -17,15 +15,13 @@ use kube::api::{
 use kube::{Api, Client};
 use serde::Serialize;
 use serde_json::json;
-use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{self, Setting, call, free_port};
+use crate::apart::{Apart, NODE};
+use crate::cluster::{self, Setting, call};
 use crate::load::{Latency, histogram};
-use crate::machine::resident_bytes;
 use crate::scale::is_ready;
 
-const NODE: &str = "worker";
 /// For what is left to do after the last pod is Ready, before memory is read.
 const SETTLE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
@@ -72,76 +68,6 @@ pub(crate) struct Comeback {
     pub(crate) told_seconds: f64,
 }
 
-/// A server and an agent, each by itself.
-struct Apart {
-    server: Process,
-    agent: Process,
-    /// Of server and agent.
-    ports: [String; 2],
-    client: Client,
-    kubeconfig: PathBuf,
-}
-
-/// A command of the binary that keeps its data in a folder of its name.
-fn command(at: &Setting<'_>, what: &str, name: &str) -> Command {
-    let mut command = Command::new(at.euston);
-    command
-        .env_clear()
-        .env("HOME", at.scratch)
-        .args([what, "--name", name, "--address", "127.0.0.1", "--data-dir"])
-        .arg(data(at).join(name));
-    command
-}
-
-fn data(at: &Setting<'_>) -> PathBuf {
-    at.scratch.join("density")
-}
-
-fn start_agent(
-    at: &Setting<'_>,
-    [server_port, agent_port]: &[String; 2],
-    log: &Path,
-) -> anyhow::Result<Process> {
-    let mut agent = command(at, "agent", NODE);
-    agent
-        .args(["--agent-port", agent_port])
-        .args(["--server", &format!("https://127.0.0.1:{server_port}")])
-        .arg("--token")
-        .arg(data(at).join("server/tokens/agent"));
-    Process::start(agent, "`euston agent`", log)
-}
-
-impl Apart {
-    async fn start(at: &Setting<'_>) -> anyhow::Result<Self> {
-        let data = data(at);
-        std::fs::create_dir_all(&data).context("cannot make a folder")?;
-        let ports = [free_port()?.to_string(), free_port()?.to_string()];
-        let mut server = command(at, "server", "server");
-        server.args(["--no-agent", "--api-port", &ports[0]]);
-        let mut server = Process::start(server, "`euston server`", &at.scratch.join("server.log"))?;
-        let kubeconfig = data.join("server/kubeconfig");
-        let client = cluster::connected(&kubeconfig, || server.still_runs()).await?;
-        let token = data.join("server/tokens/agent");
-        cluster::written(&token, || server.still_runs()).await?;
-        let mut agent = start_agent(at, &ports, &at.scratch.join("agent.log"))?;
-        cluster::node_ready(&client, || agent.still_runs()).await?;
-        Ok(Self {
-            server,
-            agent,
-            ports,
-            client,
-            kubeconfig,
-        })
-    }
-
-    fn resident_bytes(&self) -> anyhow::Result<(u64, u64)> {
-        Ok((
-            resident_bytes(self.agent.id()?)?,
-            resident_bytes(self.server.id()?)?,
-        ))
-    }
-}
-
 pub(crate) async fn measure(
     at: &Setting<'_>,
     pods: u32,
@@ -149,7 +75,7 @@ pub(crate) async fn measure(
     limit: Duration,
 ) -> anyhow::Result<Density> {
     let images = images.min(pods);
-    let mut apart = Apart::start(at).await?;
+    let mut apart = Apart::start(at, "density").await?;
     let deployments: Api<Deployment> = Api::default_namespaced(apart.client.clone());
     for image in 0..images {
         let file = at.scratch.join(format!("app-{image}.wasm"));
@@ -354,8 +280,7 @@ async fn comeback(at: &Setting<'_>, apart: &mut Apart) -> anyhow::Result<Comebac
     let all = left.len();
     apart.agent.kill().await?;
     let begun = Instant::now();
-    let log = at.scratch.join("agent-again.log");
-    apart.agent = start_agent(at, &apart.ports, &log)?;
+    apart.restart_agent(at)?;
     // Lists of all, one after the other, would keep the server from hearing of them.
     let params = WatchParams::default();
     let events = call("watching pods", pods.watch(&params, &since)).await?;

@@ -21,7 +21,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// A request that takes longer is a failure, and its connection is given up.
 const REQUEST_MAX: Duration = Duration::from_secs(10);
 /// Not measured: the server's caches and pools fill, all connections open.
-const WARM_UP: Duration = Duration::from_secs(1);
+pub(crate) const WARM_UP: Duration = Duration::from_secs(1);
 /// Connections that one slot opens before its server is taken to be broken.
 const RECONNECTS_MAX: u32 = 100;
 /// The guest answers with one line, or a megabyte.

@@ -98,7 +98,7 @@ fn profile(binary: &Path) -> &'static str {
     let folder = binary.parent().and_then(Path::file_name);
     match folder.and_then(|name| name.to_str()) {
         Some("release") => "release",
-        Some("debug") => "dev (own code opt-level 1, dependencies 2)",
+        Some("debug") => "dev",
         _ => "unknown",
     }
 }

@@ -8,9 +8,12 @@
 //! The load generator runs on one thread of this process, on the same machine as what it measures:
 //! the figures compare, and are no limits.
 
+mod apart;
 mod calls;
 mod cluster;
+mod code;
 mod density;
+mod guests;
 mod hostile;
 mod load;
 mod machine;
@@ -73,6 +76,19 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     apps: u32,
 
+    /// Give them a Secret, a key-value bucket, a token and an outgoing call
+    #[arg(long)]
+    ordinary: bool,
+
+    /// Guests of the part `guests`
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "rust-p2,rust-p3,spin,javascript,javascript-handler,python"
+    )]
+    guests: Vec<guests::Guest>,
+
     /// Replicas to scale to
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     replicas: u32,
@@ -106,6 +122,10 @@ enum Part {
     Scale,
     /// Requests through a port of the node, beside `wasmtime serve`
     Load,
+    /// Guests of several SDKs, with new and reused instances, beside `wasmtime serve`
+    Guests,
+    /// A JavaScript pod on nodes that have never seen its image
+    Code,
     /// Memory and start of many pods of many images
     Density,
     /// What a spinning pod does to requests of another
@@ -218,6 +238,14 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
             report.wasmtime = Some(load.into());
         }
     }
+    if wants(Part::Guests) {
+        let rows = guests::measure(&at, &args.guests, wasmtime.as_deref(), seconds);
+        report.guests = Some(Box::pin(rows).await.into());
+    }
+    if wants(Part::Code) {
+        progress("a JavaScript pod on new nodes");
+        report.code = Some(Box::pin(code::measure(&at)).await.into());
+    }
     if wants(Part::Density) {
         progress(&format!("{} pods of {} images", args.pods, args.images));
         let density = Box::pin(density::measure(&at, args.pods, args.images, limit)).await;
@@ -247,7 +275,7 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
     }
     if wants(Part::Zero) {
         progress(&format!("first bytes of {} idle applications", args.apps));
-        let zero = Box::pin(zero::measure(&at, args.apps, limit)).await;
+        let zero = Box::pin(zero::measure(&at, args.apps, args.ordinary, limit)).await;
         report.zero = Some(zero.into());
     }
     Ok(report)

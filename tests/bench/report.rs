@@ -5,7 +5,9 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use crate::calls::Calls;
+use crate::code::Code;
 use crate::density::Density;
+use crate::guests;
 use crate::load::{Latency, Load};
 use crate::machine::Facts;
 use crate::neighbours::Neighbours;
@@ -58,6 +60,8 @@ pub(crate) struct Report {
     /// By the number of replicas.
     pub(crate) euston: Option<Outcome<Vec<Throughput>>>,
     pub(crate) wasmtime: Option<Outcome<Throughput>>,
+    pub(crate) guests: Option<Outcome<Vec<guests::Row>>>,
+    pub(crate) code: Option<Outcome<Code>>,
     pub(crate) density: Option<Outcome<Density>>,
     pub(crate) neighbours: Option<Outcome<Neighbours>>,
     pub(crate) zero: Option<Outcome<Zero>>,
@@ -80,6 +84,8 @@ impl Report {
             scale: None,
             euston: None,
             wasmtime: None,
+            guests: None,
+            code: None,
             density: None,
             neighbours: None,
             zero: None,
@@ -100,6 +106,8 @@ impl Report {
                 d.available >= d.pods && d.comeback.back >= d.comeback.pods
             })
             && whole(self.neighbours.as_ref(), |_| true)
+            && whole(self.guests.as_ref(), |_| true)
+            && whole(self.code.as_ref(), |_| true)
             && whole(self.zero.as_ref(), |_| true)
             && whole(self.calls.as_ref(), |_| true)
             && whole(self.sandboxes.as_ref(), |_| true)
@@ -180,6 +188,14 @@ impl Report {
                 );
                 out.row("sandbox per request", &line);
             });
+        }
+        if let Some(rows) = &self.guests {
+            rows.row(&mut out, "guests", |out, rows| {
+                guests::table(rows).iter().for_each(|line| out.line(line))
+            });
+        }
+        if let Some(code) = &self.code {
+            code.row(&mut out, "compile once", show_code);
         }
         if let Some(zero) = &self.zero {
             zero.row(&mut out, "scale from zero", show_zero);
@@ -330,6 +346,19 @@ fn show_neighbours(out: &mut Table, found: &Neighbours) {
     }
 }
 
+fn show_code(out: &mut Table, code: &Code) {
+    out.row(
+        "first node",
+        &format!("Ready after {:.2} s", code.first_seconds),
+    );
+    out.row(
+        "new nodes",
+        &format!("Ready after {:.2?} s", code.new_node_seconds),
+    );
+    out.row("writes, idle", &show_latency(&code.idle_writes));
+    out.row("writes, compiling", &show_latency(&code.compiling_writes));
+}
+
 fn show_zero(out: &mut Table, zero: &Zero) {
     let apps = format!(
         "{} idle applications, {:.1} KiB each",
@@ -339,6 +368,7 @@ fn show_zero(out: &mut Table, zero: &Zero) {
     out.row("scale from zero", &apps);
     for (name, latency) in [
         ("first byte, code there", &zero.code_there),
+        ("with a running pod", &zero.warm),
         ("first byte, pod made", &zero.pod_made),
     ] {
         let failed = latency.failures;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use euston_tests::process::Process;
 use k8s_openapi::api::core::v1::Service;
 use kube::Api;
@@ -23,7 +23,7 @@ const CONNECTIONS: [usize; 2] = [1, 64];
 /// What is asked for: a line; a megabyte down, up, and both.
 const PATHS: [&str; 4] = ["/", "/bytes?n=1000000", "/upload", "/echo"];
 /// Until the first answer: the guest is compiled first.
-const ANSWER_MAX: Duration = Duration::from_secs(60);
+const ANSWER_MAX: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(50);
 const CALM_MAX: Duration = Duration::from_secs(60);
 
@@ -78,7 +78,7 @@ pub(crate) async fn serve(at: &Setting<'_>, cluster: &mut Cluster) -> anyhow::Re
     .await?;
 
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    answers(address, || cluster.still_runs()).await?;
+    responds(address, || cluster.still_runs()).await?;
     Ok(address)
 }
 
@@ -95,6 +95,22 @@ pub(crate) async fn wasmtime(
         .await
         .context("`wasmtime --version` did not end")?
         .context("cannot start wasmtime")?;
+    let (process, address) = start_wasmtime(at, wasmtime, at.guest, &[]).await?;
+    let loads = under_load(address, seconds).await?;
+    process.stop().await?;
+    Ok(Throughput {
+        server: String::from_utf8_lossy(&version.stdout).trim().to_owned(),
+        loads,
+    })
+}
+
+/// Starts `wasmtime serve`, and returns when it responds.
+pub(crate) async fn start_wasmtime(
+    at: &Setting<'_>,
+    wasmtime: &Path,
+    guest: &Path,
+    flags: &[&str],
+) -> anyhow::Result<(Process, SocketAddr)> {
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
     let mut command = Command::new(wasmtime);
     command
@@ -103,16 +119,12 @@ pub(crate) async fn wasmtime(
         // The guest asks for its environment, which is no part of the proxy world.
         .args(["serve", "-Scli", "--addr", &address.to_string()])
         .args(["--env", &format!("POD_NAME={POD_NAME}")])
-        .arg(at.guest);
-    let log = at.scratch.join("wasmtime.log");
+        .args(flags)
+        .arg(guest);
+    let log = at.scratch.join(format!("wasmtime-{}.log", address.port()));
     let mut process = Process::start(command, "`wasmtime serve`", &log)?;
-    answers(address, || process.still_runs()).await?;
-    let loads = under_load(address, seconds).await?;
-    process.stop().await?;
-    Ok(Throughput {
-        server: String::from_utf8_lossy(&version.stdout).trim().to_owned(),
-        loads,
-    })
+    responds(address, || process.still_runs()).await?;
+    Ok((process, address))
 }
 
 async fn under_load(address: SocketAddr, seconds: Duration) -> anyhow::Result<Vec<Load>> {
@@ -126,8 +138,8 @@ async fn under_load(address: SocketAddr, seconds: Duration) -> anyhow::Result<Ve
     Ok(loads)
 }
 
-/// Waits for the guest's own first answer.
-async fn answers(
+/// Waits for the first successful response.
+pub(crate) async fn responds(
     address: SocketAddr,
     mut still_runs: impl FnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
@@ -135,11 +147,7 @@ async fn answers(
     loop {
         still_runs()?;
         match load::get_once(address).await {
-            Ok(body) if body.starts_with(b"Hello") => return Ok(()),
-            Ok(body) if started.elapsed() > ANSWER_MAX => bail!(
-                "http://{address}/ answers, but is not the guest: {}",
-                String::from_utf8_lossy(&body)
-            ),
+            Ok(_) => return Ok(()),
             Err(e) if started.elapsed() > ANSWER_MAX => {
                 return Err(e.context(format!(
                     "no answer from http://{address}/ within {ANSWER_MAX:?}"

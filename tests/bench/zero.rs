@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{Node, Service};
+use k8s_openapi::api::core::v1::{Node, Secret, Service};
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::Api;
 use kube::api::{ListParams, PostParams};
@@ -14,9 +14,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, IMAGE, Setting, call};
+use crate::cluster::{self, Cluster, IMAGE, Setting, call};
 use crate::load::{Connection, Latency, histogram};
 
+const ORDINARY_IMAGE: &str = "tally:bench";
+/// An application is asked again this many requests later, when it has a pod.
+const WARM_AFTER: usize = 10;
 /// How long nobody must have asked for an application before its pod goes: the shortest that there is.
 const IDLE: &str = "2s";
 /// Applications whose first byte is measured, spread over all; and those of them that cannot be answered without a pod.
@@ -45,13 +48,30 @@ pub(crate) struct Zero {
     pub(crate) bytes_per_app: f64,
     /// Where the node that had the last pod answers.
     pub(crate) code_there: Latency,
-    /// Where a pod has to be made first, since the application has a volume.
+    /// The next request of those applications, once they have a pod again.
+    pub(crate) warm: Latency,
+    /// Where a pod has to be made first, since the application has a volume with a size limit.
     pub(crate) pod_made: Latency,
 }
 
-pub(crate) async fn measure(at: &Setting<'_>, apps: u32, limit: Duration) -> anyhow::Result<Zero> {
+pub(crate) async fn measure(
+    at: &Setting<'_>,
+    apps: u32,
+    ordinary: bool,
+    limit: Duration,
+) -> anyhow::Result<Zero> {
     let mut cluster = Cluster::start(at, "zero").await?;
-    cluster.push(at).await?;
+    crate::throughput::serve(at, &mut cluster).await?;
+    if ordinary {
+        cluster::push(
+            at,
+            cluster.kubeconfig(),
+            &at.example("tally")?,
+            ORDINARY_IMAGE,
+        )
+        .await?;
+    }
+    let path = if ordinary { "/visit" } else { "/" };
     let gateway = gateway(&cluster).await?;
     cluster.calm(SETTLE).await?;
     let before = cluster.resident_bytes()?;
@@ -59,7 +79,7 @@ pub(crate) async fn measure(at: &Setting<'_>, apps: u32, limit: Duration) -> any
     let names = || (0..apps).map(|n| format!("app-{n}"));
     let with_volume = (0..HELD).map(|n| format!("disk-{n}"));
     let all: Vec<String> = names().chain(with_volume.clone()).collect();
-    let created = stream::iter(all.iter().map(|name| create(&cluster, name)));
+    let created = stream::iter(all.iter().map(|name| create(&cluster, name, ordinary)));
     let created = created.buffer_unordered(CREATES);
     Box::pin(created.try_collect::<Vec<()>>()).await?;
     for rules in all.chunks(RULES) {
@@ -83,8 +103,8 @@ pub(crate) async fn measure(at: &Setting<'_>, apps: u32, limit: Duration) -> any
         asked.len(),
         (PACE * u32::try_from(asked.len())?).as_secs_f64(),
     ));
-    let code_there = ask(gateway, asked).await?;
-    let pod_made = ask(gateway, with_volume).await?;
+    let [code_there, warm] = ask(gateway, path, asked.collect()).await?;
+    let [pod_made, _] = ask(gateway, path, with_volume.collect()).await?;
     cluster.stop().await?;
     #[allow(clippy::cast_precision_loss)] // far below 2^52
     let bytes_per_app = after.saturating_sub(before) as f64 / all.len() as f64;
@@ -92,6 +112,7 @@ pub(crate) async fn measure(at: &Setting<'_>, apps: u32, limit: Duration) -> any
         apps,
         bytes_per_app,
         code_there,
+        warm,
         pod_made,
     })
 }
@@ -110,10 +131,22 @@ async fn gateway(cluster: &Cluster) -> anyhow::Result<SocketAddr> {
 }
 
 /// An application that sleeps: a Deployment and a Service.
-async fn create(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
+async fn create(cluster: &Cluster, name: &str, ordinary: bool) -> anyhow::Result<()> {
+    let params = PostParams::default();
+    let (mut image, mut env_from, mut annotations) = (IMAGE, Value::Null, Value::Null);
+    if ordinary {
+        let data = json!({"NAME": name, "BACKEND_URL": "http://hello/"});
+        let secret: Secret =
+            serde_json::from_value(json!({"metadata": {"name": name}, "stringData": data}))?;
+        let secrets = Api::default_namespaced(cluster.client.clone());
+        call("creating a Secret", secrets.create(&params, &secret)).await?;
+        image = ORDINARY_IMAGE;
+        env_from = json!([{"secretRef": {"name": name}}]);
+        annotations = json!({"euston.dev/keyvalue": "default"});
+    }
     let (volumes, mounts) = match name.starts_with("disk") {
         true => (
-            json!([{"name": "data", "emptyDir": {}}]),
+            json!([{"name": "data", "emptyDir": {"sizeLimit": "1Gi"}}]),
             json!([{"name": "data", "mountPath": "/data"}]),
         ),
         false => (Value::Null, Value::Null),
@@ -123,11 +156,12 @@ async fn create(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
         "spec": {
             "selector": {"matchLabels": {"app": name}},
             "template": {
-                "metadata": {"labels": {"app": name}},
+                "metadata": {"labels": {"app": name}, "annotations": annotations},
                 // As Knative has it: otherwise each is given variables about all others, several thousand.
                 "spec": {"enableServiceLinks": false, "volumes": volumes, "containers": [{
                     "name": "web",
-                    "image": IMAGE,
+                    "image": image,
+                    "envFrom": env_from,
                     "ports": [{"containerPort": 8080}],
                     "volumeMounts": mounts,
                 }]},
@@ -138,7 +172,6 @@ async fn create(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
         "metadata": {"name": name},
         "spec": {"selector": {"app": name}, "ports": [{"port": 80, "targetPort": 8080}]},
     }))?;
-    let params = PostParams::default();
     let services: Api<Service> = Api::default_namespaced(cluster.client.clone());
     let what = format!("creating the Service {name}");
     call(&what, services.create(&params, &service)).await?;
@@ -202,26 +235,29 @@ async fn asleep(cluster: &mut Cluster, apps: usize, limit: Duration) -> anyhow::
     }
 }
 
-/// Asks each application once.
-async fn ask(gateway: SocketAddr, names: impl Iterator<Item = String>) -> anyhow::Result<Latency> {
-    let (mut micros, mut failures) = (histogram()?, 0);
+/// The latencies of each application's first request, and of its second.
+async fn ask(gateway: SocketAddr, path: &str, names: Vec<String>) -> anyhow::Result<[Latency; 2]> {
+    let mut samples = [(histogram()?, 0), (histogram()?, 0)];
     let mut connection = Connection::open(gateway).await?;
     let begun = Instant::now();
-    for (count, name) in names.enumerate() {
+    for (index, cold) in names.iter().enumerate() {
         if begun.elapsed() > ASKING_MAX {
-            crate::progress(&format!("{count} were asked within {ASKING_MAX:?}"));
+            crate::progress(&format!("{index} were asked within {ASKING_MAX:?}"));
             break;
         }
-        sleep(PACE).await;
-        let sent = Instant::now();
-        match connection.get(&format!("{name}.example"), "/").await {
-            Ok(_) => micros.saturating_record(u64::try_from(sent.elapsed().as_micros())?),
-            Err(error) => {
-                eprintln!("bench: {name}: {error:#}");
-                failures += 1;
-                connection = Connection::open(gateway).await?;
+        let warm = index.checked_sub(WARM_AFTER).map(|earlier| &names[earlier]);
+        for (name, (micros, failures)) in [cold].into_iter().chain(warm).zip(&mut samples) {
+            sleep(PACE / 2).await;
+            let sent = Instant::now();
+            match connection.get(&format!("{name}.example"), path).await {
+                Ok(_) => micros.saturating_record(u64::try_from(sent.elapsed().as_micros())?),
+                Err(error) => {
+                    eprintln!("bench: {name}: {error:#}");
+                    *failures += 1;
+                    connection = Connection::open(gateway).await?;
+                }
             }
         }
     }
-    Ok(Latency::of(&micros, failures))
+    Ok(samples.map(|(micros, failures)| Latency::of(&micros, failures)))
 }
