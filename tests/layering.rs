@@ -684,7 +684,7 @@ fn a_forbidden_dependency_is_reported_with_its_rule() {
         ("euston-model", "axum", false, &["no I/O"]),
         ("euston-kinds", "tokio", false, &["no I/O"]),
         ("euston-kinds", "euston-tls", true, &["it may use only"]),
-        ("euston-model", "raft-store", true, &["it may use only"]),
+        ("euston-kinds", "raft-store", true, &["it may use only"]),
         ("euston-scheduler", "raft", false, &["consensus"]),
         ("newcomer", "euston-api", true, &["no row in ALLOWED"]),
     ];
