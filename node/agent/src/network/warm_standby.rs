@@ -2,7 +2,7 @@
 //! (`euston_network::StandIns`).
 //!
 //! It must respond as a new pod would. One that depends on nothing but its code and plain variables is a copy of the pod's
-//! container. One that uses configuration, buckets or a token is started anew, and serves only under a grant
+//! container. One that uses configuration, buckets or a token gets a new container, and serves only under a grant
 //! ([`euston_api::standby`]), which is revoked when any of that changes.
 
 use crate::host::adapters::{Listener, ToLog};
@@ -149,7 +149,7 @@ pub(crate) struct Remaining {
     pub(crate) _address: Option<Arc<Address>>,
     /// Keeps its pod in the checkpoint.
     pub(crate) _saved: Option<Arc<[u8]>>,
-    /// Its own volumes, if it was started anew, and when they expire.
+    /// Its own volumes, if it has a new container, and when they expire.
     pub(crate) volumes: Option<(StandbyDir, Instant)>,
 }
 

@@ -34,7 +34,7 @@ fn wanted(node: &Node, pod: &BoundPod, running: &Running) -> Option<(SetKey, u16
         .then_some((set, port))
 }
 
-/// A standby that needs a grant. It is started anew, while the node may still read the pod's configuration.
+/// A standby that needs a grant. It gets a new container, while the node may still read the pod's configuration.
 pub(super) struct Granted {
     pod: Arc<BoundPod>,
     ready: Arc<Ready>,

@@ -30,7 +30,7 @@ pub(super) struct Running {
     pub(super) log: Arc<LogWriter>,
     /// What of the pod it would need to go on answering without it.
     pub(super) needs: Needs,
-    /// Its program, if a warm standby would start that anew.
+    /// Its program, if a warm standby would run that in a new container.
     pub(super) ready: Option<Arc<Ready>>,
     /// Commands only: an HTTP container does not end by itself.
     pub(super) last_words: Option<LastWords>,

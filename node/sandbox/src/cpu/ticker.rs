@@ -13,7 +13,7 @@ use wasmtime::Engine;
 
 /// How long a guest runs before it yields, while any guest needs short slices. A request may wait this long behind a spinning guest.
 const TICK: Duration = Duration::from_millis(1);
-/// The same otherwise. A yield can move a guest to another CPU, and with short slices an interpreter loses a sixth of its speed.
+/// The same otherwise. A yield can move a guest to another CPU, so short slices cost throughput.
 const LONG_TICK: Duration = Duration::from_millis(4);
 /// Ticks stay short for this many after a guest needed that.
 const SHORT_TICKS: u32 = 50;
