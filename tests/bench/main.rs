@@ -80,6 +80,10 @@ pub(crate) struct Args {
     #[arg(long)]
     ordinary: bool,
 
+    /// Read their memory again after this many idle seconds; the history of changes expires within 420
+    #[arg(long, default_value_t = 0)]
+    idle_seconds: u64,
+
     /// Guests of the part `guests`
     #[arg(
         long,
@@ -275,7 +279,8 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
     }
     if wants(Part::Zero) {
         progress(&format!("first bytes of {} idle applications", args.apps));
-        let zero = Box::pin(zero::measure(&at, args.apps, args.ordinary, limit)).await;
+        let idle = Duration::from_secs(args.idle_seconds);
+        let zero = Box::pin(zero::measure(&at, args.apps, args.ordinary, idle, limit)).await;
         report.zero = Some(zero.into());
     }
     Ok(report)

@@ -366,6 +366,12 @@ fn show_zero(out: &mut Table, zero: &Zero) {
         zero.bytes_per_app / 1024.0
     );
     out.row("scale from zero", &apps);
+    if let Some(bytes) = zero.idle_bytes_per_app {
+        out.line(&format!(
+            "  after the idle time  {:.1} KiB each",
+            bytes / 1024.0
+        ));
+    }
     for (name, latency) in [
         ("first byte, code there", &zero.code_there),
         ("with a running pod", &zero.warm),

@@ -46,6 +46,8 @@ pub(crate) struct Zero {
     pub(crate) apps: u32,
     /// Of all objects and whatever a node, controllers and server keep for an idle application.
     pub(crate) bytes_per_app: f64,
+    /// The same after `--idle-seconds`.
+    pub(crate) idle_bytes_per_app: Option<f64>,
     /// Where the node that had the last pod answers.
     pub(crate) code_there: Latency,
     /// The next request of those applications, once they have a pod again.
@@ -58,6 +60,7 @@ pub(crate) async fn measure(
     at: &Setting<'_>,
     apps: u32,
     ordinary: bool,
+    idle: Duration,
     limit: Duration,
 ) -> anyhow::Result<Zero> {
     let mut cluster = Cluster::start(at, "zero").await?;
@@ -95,6 +98,8 @@ pub(crate) async fn measure(
     let slept = begun.elapsed();
     cluster.calm(SETTLE).await?;
     let after = cluster.resident_bytes()?;
+    sleep(idle).await;
+    let after_idle = cluster.resident_bytes()?;
     let step = apps.div_ceil(ASKED_MAX).max(1);
     let asked = names().step_by(usize::try_from(step)?);
     crate::progress(&format!(
@@ -107,10 +112,11 @@ pub(crate) async fn measure(
     let [pod_made, _] = ask(gateway, path, with_volume.collect()).await?;
     cluster.stop().await?;
     #[allow(clippy::cast_precision_loss)] // far below 2^52
-    let bytes_per_app = after.saturating_sub(before) as f64 / all.len() as f64;
+    let per_app = |bytes: u64| bytes.saturating_sub(before) as f64 / all.len() as f64;
     Ok(Zero {
         apps,
-        bytes_per_app,
+        bytes_per_app: per_app(after),
+        idle_bytes_per_app: (!idle.is_zero()).then(|| per_app(after_idle)),
         code_there,
         warm,
         pod_made,

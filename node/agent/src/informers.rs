@@ -26,11 +26,11 @@ pub(crate) struct Informers {
 impl Informers {
     /// Follows pods until the node shuts down, and the rest until `stop`.
     pub(crate) fn start(node: &Node, stop: &CancellationToken) -> Self {
-        let client = || node.config.client.clone();
+        let client = || lean(&node.config.client);
         let mine = Selection::fields(format!("spec.nodeName={}", node.config.node_name));
         let (by_claim, claims_of) = local_path::pod_index();
         Self {
-            pods: Informer::builder(Api::all(lean(&client())))
+            pods: Informer::builder(Api::all(client()))
                 .select(mine)
                 .index(by_claim, claims_of)
                 .start(node.shutdown.clone()),

@@ -74,6 +74,9 @@ pub async fn run(
                 marks.push_back(registry.storage().revision());
                 // Every server counts, so that a new leader need not begin.
                 let due = if marks.len() > marks_max { marks.pop_front() } else { None };
+                for row in registry.table().now().iter() {
+                    row.cache.expire(due.unwrap_or(0));
+                }
                 if let Some(revision) = due
                     && registry.storage().leads()
                     && revision > 0

@@ -31,6 +31,9 @@ const CHANGES_MAX: usize = 16_384;
 /// Bytes of objects kept by the ring, so that many large objects do not pile up.
 const CHANGE_BYTES_MAX: usize = 24 << 20;
 
+/// Changes that stay however old they are, so that the watcher of a quiet kind can always resume.
+const CHANGES_MIN: usize = 100;
+
 /// Of how many changes the events are kept as they were sent. Watchers follow within a few; one that is further behind
 /// makes them again, and ten thousand pods do not stand in memory once more.
 const FRAMED_MAX: u64 = 1024;
@@ -182,6 +185,8 @@ fn line(event: &str, object: &Entry, write: fn(&Entry, &mut Vec<u8>)) -> Bytes {
     out.extend_from_slice(b"\",\"object\":");
     write(object, &mut out);
     out.extend_from_slice(b"}\n");
+    // Without managed fields, it is half the size of the object.
+    out.shrink_to_fit();
     out.into()
 }
 
@@ -206,6 +211,14 @@ impl State {
     /// The sequence number of the next change.
     fn next(&self) -> u64 {
         self.first + self.changes.len() as u64
+    }
+
+    fn drop_oldest(&mut self) {
+        if let Some(gone) = self.changes.pop_front() {
+            self.change_bytes -= gone.size();
+            self.forgotten = gone.revision;
+            self.first += 1;
+        }
     }
 }
 
@@ -423,6 +436,23 @@ impl ResourceCache {
         self.revision.store(revision, Ordering::Release);
     }
 
+    /// Drops the changes up to the revision `expired`, and the encoded events of the others. Otherwise the last burst of
+    /// writes would stay in memory until the next.
+    pub(crate) fn expire(&self, expired: u64) {
+        let mut state = self.state.write();
+        while state.changes.len() > CHANGES_MIN && state.changes[0].revision <= expired {
+            state.drop_oldest();
+        }
+        state.changes.shrink_to_fit();
+        let from = state.framed.saturating_sub(state.first) as usize;
+        state
+            .changes
+            .iter()
+            .skip(from)
+            .for_each(|change| change.forget_frames());
+        state.framed = state.next();
+    }
+
     /// Takes in the changes of one batch of the store's watch; `revision` is the
     /// batch's.
     pub(crate) fn apply(&self, writes: Vec<(ObjectKey, Option<Arc<Entry>>, u64)>, revision: u64) {
@@ -453,12 +483,7 @@ impl ResourceCache {
         while state.changes.len() > CHANGES_MAX
             || (state.change_bytes > CHANGE_BYTES_MAX && state.changes.len() > 1)
         {
-            let Some(gone) = state.changes.pop_front() else {
-                break;
-            };
-            state.change_bytes -= gone.size();
-            state.forgotten = gone.revision;
-            state.first += 1;
+            state.drop_oldest();
         }
         let head = state.next();
         let from = state.framed.max(state.first);

@@ -91,10 +91,14 @@ pub fn any_version(import: &str) -> impl Iterator<Item = &'static Interface> {
 
 /// Whether `provider` implements one of the imports.
 pub fn uses(imports: &[String], provider: Provider) -> bool {
-    imports
-        .iter()
-        .filter_map(|import| find(import))
-        .any(|row| row.provider == provider)
+    // Called several times for each container that starts, so only the provider's rows are searched.
+    let mut rows = TABLE.iter().filter(|row| row.provider == provider);
+    rows.any(|row| {
+        imports.iter().any(|import| {
+            let (name, version) = split(import);
+            row.names.contains(&name) && row.versions.iter().any(|range| contains(range, version))
+        })
+    })
 }
 
 fn contains(range: &str, version: &str) -> bool {

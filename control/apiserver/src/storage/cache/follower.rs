@@ -325,6 +325,22 @@ mod tests {
         soon.await.is_ok()
     }
 
+    #[test]
+    fn old_changes_expire_except_for_the_latest() {
+        let mut pods = Pods::new();
+        let mut idle = pods.follow(Topic::Value("n2".to_owned()));
+        for _ in 0..500 {
+            pods.write("a", Some("n1"));
+        }
+        for (expired, oldest) in [(0, 0), (250, 250), (500, 400)] {
+            pods.cache.expire(expired);
+            let resumable = (0..500).find(|at| pods.cache.cursor_after(*at).is_ok());
+            assert_eq!(resumable, Some(oldest), "{expired}");
+        }
+        pods.write("b", Some("n2"));
+        assert_eq!(names(&mut idle), (vec!["b".to_owned()], 501));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_watcher_is_told_of_what_concerns_it() {
         let mut pods = Pods::new();
