@@ -26,7 +26,7 @@ use crate::cluster::Cluster;
 /// The name that clients ask for.
 const SHOP: &str = "shop.example";
 
-async fn create<K>(client: &Client, object: Value)
+pub async fn create<K>(client: &Client, object: Value)
 where
     K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
         + Clone

@@ -3,10 +3,10 @@
 //! Who sends a request is noted on it where it enters the pod network, and stays with it until it arrives: also when it
 //! is offered to several endpoints, and on the way to another node.
 
+use crate::message::strip_hop_by_hop;
 use crate::netpolicy::{Flow, Peer, Protocol, guarded, unless_revoked};
 use crate::outside::Limits;
 use crate::standin::InPlaceOf;
-use crate::tunnel::strip_hop_by_hop;
 use crate::{Body, PodNet, SendError, Undelivered, policy};
 use http::uri::Scheme;
 use http::{Request, Response, StatusCode};

@@ -16,6 +16,7 @@
 //! - [`NodePorts`] serves the node ports of Services on the node's own address.
 //! - [`Gateway`] serves Ingresses, on the node's own address too.
 //! - `wire` is HTTP on connections from outside, for node ports and for forwarded ports of pods.
+//! - `message` has the rules for forwarding a message, and `protocol` selects the HTTP version to a backend.
 //! - [`sockets`] are the connections, datagrams and names of guests that use sockets.
 //! - [`tunnel`] is the wire form of a request that travels between two nodes.
 //!
@@ -33,12 +34,14 @@ mod gateway;
 mod handler;
 mod ipam;
 mod lend;
+mod message;
 pub mod names;
 pub mod netpolicy;
 mod nodeport;
 mod outside;
 mod podnet;
 pub mod policy;
+mod protocol;
 mod route;
 mod shares;
 pub mod sockets;
@@ -60,9 +63,11 @@ pub use gateway::{
 };
 pub use handler::{HttpHandler, RemoteTransport, Undelivered};
 pub use ipam::{IpPool, PoolExhausted};
+pub use message::restore_scheme;
 pub use nodeport::{NodePortEvent, NodePorts, NodePortsConfig};
 pub use outside::{OutsideClient, OutsideConfig, PodRoots, PodTls, TlsSetupError};
 pub use podnet::{PodNet, PodNetConfig, PortInUse};
+pub use protocol::BackendProtocol;
 pub use route::{Caller, SendOptions};
 pub use standin::{SetKey, StandIn, StandIns};
 pub use table::{

@@ -6,9 +6,9 @@
 
 use crate::accept::ConnectionLimit;
 use crate::gateway::{Calm, arriving, closing};
+use crate::message::normalize_response;
 use crate::sockets::carry;
 use crate::table::{Service, Use};
-use crate::tunnel::strip_hop_by_hop;
 use crate::{Body, PodNet, SendError, plain, wire};
 use ahash::{AHashMap, AHashSet};
 use euston_platform::descriptors::{self, Class};
@@ -282,14 +282,11 @@ async fn serve(
                 Ok(request) => {
                     let request = request.map(arriving);
                     match net.send_node_port(at, client, request).await {
-                        Ok(mut response) => {
-                            strip_hop_by_hop(response.headers_mut());
-                            response
-                        }
+                        Ok(response) => normalize_response(response),
                         Err(error) => failure(&error),
                     }
                 }
-                Err(why) => plain(StatusCode::BAD_REQUEST, why),
+                Err(response) => response,
             };
             Ok::<_, Infallible>(if chunked { closing(response) } else { response })
         }

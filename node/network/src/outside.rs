@@ -9,8 +9,9 @@ mod trust;
 pub use trust::{PodRoots, TlsSetupError};
 
 use crate::error::chain;
+use crate::message::{RESPONSE_HEAD_BYTES_MAX, nominate_te};
 use crate::policy::Gates;
-use crate::{Body, SendError, policy};
+use crate::{BackendProtocol, Body, SendError, policy};
 use bytes::Bytes;
 use endpoints::EndpointClients;
 use euston_platform::descriptors::{self, Class};
@@ -19,10 +20,10 @@ use http::uri::{Authority, Parts, PathAndQuery, Scheme};
 use http::{HeaderValue, Request, Response, Uri, Version, header};
 use http_body_util::BodyExt;
 use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::Connect;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::{GaiResolver, Name};
+use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use proxy::Proxies;
@@ -85,6 +86,7 @@ pub struct OutsideClient {
 
 struct Clients {
     policed: Client<HttpsConnector<Policed>, Body>,
+    policed_h2c: Client<HttpsConnector<Policed>, Body>,
     proxied: Client<HttpsConnector<Proxies>, Body>,
     trusted: EndpointClients,
     pinned: Client<HttpsConnector<pinned::Pinned>, Body>,
@@ -158,6 +160,11 @@ impl OutsideClient {
         let clients = self.clients(&mut request).await?;
         let response = match self.proxies.prepare(&mut request) {
             true => clients.proxied.request(plain_version(request)),
+            false if is_h2c(&request) => {
+                // It may differ from `:authority`, which HTTP/2 forbids.
+                request.headers_mut().remove(header::HOST);
+                clients.policed_h2c.request(plain_version(request))
+            }
             false => clients.policed.request(plain_version(request)),
         };
         exchange(response, to, limits).await
@@ -171,9 +178,8 @@ impl OutsideClient {
         limits: Limits,
     ) -> Result<Response<Body>, SendError> {
         let to = addr.to_string();
-        let client = self.clients(&mut request).await?.trusted.get(request.uri());
-        let request = redirect(request, &to)?;
-        exchange(client.request(plain_version(request)), to, limits).await
+        let clients = self.clients(&mut request).await?;
+        exchange(clients.trusted.request(addr, request)?, to, limits).await
     }
 }
 
@@ -248,7 +254,16 @@ fn display_host(uri: &Uri) -> String {
 /// the request came from would make it refuse.
 fn plain_version(mut request: Request<Body>) -> Request<Body> {
     *request.version_mut() = Version::HTTP_11;
+    // Over HTTP/2, which TLS may negotiate, hyper removes the fields that `Connection` names.
+    if request.uri().scheme() != Some(&Scheme::HTTPS) && !is_h2c(&request) {
+        nominate_te(request.headers_mut());
+    }
     request
+}
+
+fn is_h2c(request: &Request<Body>) -> bool {
+    request.uri().scheme() != Some(&Scheme::HTTPS)
+        && BackendProtocol::of(request) == BackendProtocol::H2c
 }
 
 /// Points a request to another authority and keeps the one it was meant for in `Host`.
@@ -278,12 +293,19 @@ pub(crate) fn redirect(
 }
 
 fn pooled<C: Connect + Clone>(connector: C) -> Client<C, Body> {
-    Client::builder(TokioExecutor::new())
+    pool(false).build(connector)
+}
+
+fn pool(h2c: bool) -> Builder {
+    let mut builder = Client::builder(TokioExecutor::new());
+    builder
+        .http2_only(h2c)
+        .http2_max_header_list_size(RESPONSE_HEAD_BYTES_MAX)
         .pool_idle_timeout(IDLE_TIMEOUT)
         .pool_max_idle_per_host(IDLE_PER_HOST_MAX)
         .pool_timer(TokioTimer::new())
-        .timer(TokioTimer::new())
-        .build(connector)
+        .timer(TokioTimer::new());
+    builder
 }
 
 impl Clients {
@@ -299,9 +321,11 @@ impl Clients {
                 .enable_http1()
                 .enable_http2()
         };
+        let policed = https().wrap_connector(Policed(policed, gates.clone()));
         Self {
             trusted: EndpointClients::new(tls.clone()),
-            policed: pooled(https().wrap_connector(Policed(policed, gates.clone()))),
+            policed_h2c: pool(true).build(policed.clone()),
+            policed: pooled(policed),
             proxied: pooled(https().wrap_connector(proxies.clone())),
             pinned: pinned::client(tls, gates, proxies),
         }

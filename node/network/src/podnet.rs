@@ -10,10 +10,10 @@ use crate::handler::{HttpHandler, RemoteTransport, Undelivered};
 use crate::names::{self, Resolved};
 use crate::netpolicy::{NetPolicies, Peer};
 use crate::outside::{Limits, OutsideClient, PodRoots, PodTls, redirect};
-use crate::route::{Caller, SendOptions};
+use crate::route::{Caller, POD_RESPONSE_MAX, SendOptions};
 use crate::sockets::{Behind, Sockets, Wire};
 use crate::table::{Endpoint, InFlight, Place, Scope, Service, ServiceTable, Tried, Use};
-use crate::{Body, Cidr, SendError};
+use crate::{BackendProtocol, Body, Cidr, SendError};
 use ahash::{AHashSet, RandomState};
 use arc_swap::ArcSwap;
 use http::uri::Scheme;
@@ -272,6 +272,7 @@ impl PodNet {
                 Resolved::Service(service) => match &service.def.external_name {
                     Some(name) => {
                         alias = Some(name.trim_end_matches('.').to_owned());
+                        BackendProtocol::declare(service.def.protocol_of(port), &mut request);
                         continue;
                     }
                     None => {
@@ -293,7 +294,7 @@ impl PodNet {
                 }
                 Resolved::Ip(ip) if self.is_pod(ip) => {
                     let to = SocketAddr::new(ip, port);
-                    settle(self.to_pod(to, request, options).await, to)
+                    settle(self.to_pod(to, request).await, to)
                 }
                 Resolved::Ip(ip) if self.config.service_cidr.contains(ip) => {
                     Err(SendError::Refused {
@@ -368,6 +369,7 @@ impl PodNet {
             return Err(refused("there is no such Service".into()));
         };
         if let (Some(host), PortRef::Number(port)) = (&service.def.external_name, port) {
+            BackendProtocol::declare(service.def.protocol_of(*port), &mut request);
             let request = redirect(request, &format!("{}:{port}", host.trim_end_matches('.')))?;
             let limits = limits(SendOptions::default());
             return Box::pin(self.leave_cluster(request, limits)).await;
@@ -417,7 +419,7 @@ impl PodNet {
         service: &Service,
         port: u16,
         client: Option<IpAddr>,
-        request: Request<Body>,
+        mut request: Request<Body>,
         options: SendOptions,
     ) -> Result<Response<Body>, SendError> {
         let index = service.port_index(port);
@@ -427,6 +429,7 @@ impl PodNet {
                 why: "the Service has no such port".into(),
             });
         }
+        BackendProtocol::declare(service.def.protocol_of(port), &mut request);
         // A headless name stands for the pods, so the port is the pod's own.
         let (index, override_port) = match service.def.headless {
             true => (None, Some(port)),
@@ -463,6 +466,10 @@ impl PodNet {
             Some((service, port)) => (&**service, Some(*port)),
             None => (service, port),
         };
+        // The port of a split's target takes precedence over that of the Service that was asked for.
+        if let Some(protocol) = port.and_then(|index| service.def.ports.get(index)?.protocol) {
+            request.extensions_mut().insert(protocol);
+        }
         if override_port.is_none()
             && let Some(stay) = Stay::begin(service, &self.table)
         {
@@ -520,9 +527,9 @@ impl PodNet {
                 deny_tls(is_tls(&request), to).map_err(Undelivered::Failed)?;
                 self.deliver(to, request).await
             }
-            Place::Node(node) => self.to_remote(node, to, request, options).await,
+            Place::Node(node) => self.to_remote(node, to, request).await,
             // Somebody has written down a pod's address, and not whose it is.
-            Place::Outside if self.is_pod(to.ip()) => self.to_pod(to, request, options).await,
+            Place::Outside if self.is_pod(to.ip()) => self.to_pod(to, request).await,
             Place::Outside => Box::pin(self.to_program(to, request, limits(options)))
                 .await
                 .map_err(Undelivered::Failed),
@@ -533,14 +540,13 @@ impl PodNet {
         &self,
         to: SocketAddr,
         request: Request<Body>,
-        options: SendOptions,
     ) -> Result<Response<Body>, Undelivered> {
         match self.node_of(to.ip()) {
             Some(node) if *node == *self.config.node_name => {
                 deny_tls(is_tls(&request), to).map_err(Undelivered::Failed)?;
                 self.deliver(to, request).await
             }
-            Some(node) => self.to_remote(&node, to, request, options).await,
+            Some(node) => self.to_remote(&node, to, request).await,
             None => Err(Undelivered::Refused {
                 request: Box::new(request),
                 why: "no node has pods in this range",
@@ -553,12 +559,10 @@ impl PodNet {
         node: &str,
         to: SocketAddr,
         request: Request<Body>,
-        options: SendOptions,
     ) -> Result<Response<Body>, Undelivered> {
         deny_tls(is_tls(&request), to).map_err(Undelivered::Failed)?;
-        let after = options
-            .connect_timeout
-            .saturating_add(options.first_byte_timeout);
+        // The transport detects a lost node, and a guest's own timeouts are enforced by its sandbox.
+        let after = POD_RESPONSE_MAX;
         match tokio::time::timeout(after, self.remote.send(node, to, request)).await {
             Ok(outcome) => outcome,
             Err(_) => Err(Undelivered::Failed(SendError::Timeout {

@@ -23,7 +23,10 @@ impl Caller {
     }
 }
 
-/// The time limits of one request.
+/// The longest wait for a pod's response: above the largest request timeout that a pod can have, which its own node enforces.
+pub(crate) const POD_RESPONSE_MAX: Duration = Duration::from_secs(86_400 + 60);
+
+/// The time limits of a request to a host outside the cluster.
 #[derive(Debug, Clone, Copy)]
 pub struct SendOptions {
     /// Until there is a connection.
@@ -36,7 +39,7 @@ impl Default for SendOptions {
     fn default() -> Self {
         Self {
             connect_timeout: Duration::from_secs(10),
-            first_byte_timeout: Duration::from_secs(60),
+            first_byte_timeout: Duration::from_secs(600),
         }
     }
 }

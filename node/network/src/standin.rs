@@ -11,7 +11,7 @@ use crate::handler::{HttpHandler, Undelivered};
 use crate::netpolicy::{Peer, PodIdentity};
 use crate::podnet::PodNet;
 use crate::table::{Endpoint, Place, Service};
-use crate::{Body, SendOptions, body};
+use crate::{Body, body};
 use ahash::AHashMap;
 use http::{Request, Response};
 use parking_lot::Mutex;
@@ -162,7 +162,6 @@ impl PodNet {
         &self,
         who: &Substitute,
         mut request: Request<Body>,
-        options: SendOptions,
     ) -> Result<Response<Body>, Undelivered> {
         let (key, last) = match who {
             Substitute::Here(one, port) => return self.stand_in(one, *port, request).await,
@@ -172,7 +171,7 @@ impl PodNet {
             return Err(nobody(request));
         };
         request.extensions_mut().insert(InPlaceOf(key.clone()));
-        match self.to_remote(node, last.addr, request, options).await {
+        match self.to_remote(node, last.addr, request).await {
             Err(Undelivered::Refused { mut request, why }) => {
                 // From now on it is for whoever has the address that it is sent to.
                 request.extensions_mut().remove::<InPlaceOf>();

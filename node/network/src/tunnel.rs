@@ -4,16 +4,20 @@
 use crate::doors::Sender;
 use crate::error::chain;
 use crate::lend::lend;
+use crate::message::ClientTls;
 use crate::netpolicy::Peer;
 use crate::standin::InPlaceOf;
-use crate::{Body, BoxError, SendError, Undelivered, full, plain};
+use crate::{BackendProtocol, Body, BoxError, SendError, Undelivered, empty, full, plain};
 use bytes::Bytes;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header,
 };
+use http_body::Body as _;
 use http_body_util::BodyExt;
 use std::future::Future;
 use std::net::SocketAddr;
+
+pub use crate::message::strip_hop_by_hop;
 
 /// The path on the agent that takes requests from other nodes.
 pub const PATH: &str = "/tunnel/http";
@@ -29,30 +33,18 @@ static FROM: HeaderName = HeaderName::from_static("euston-tunnel-from");
 static IN_PLACE_OF: HeaderName = HeaderName::from_static("euston-tunnel-in-place-of");
 static METHOD: HeaderName = HeaderName::from_static("euston-tunnel-method");
 static URI: HeaderName = HeaderName::from_static("euston-tunnel-uri");
+/// Present if the client used TLS.
+static TLS: HeaderName = HeaderName::from_static("euston-tunnel-tls");
+/// `h2c` or `http1`, if the Service declares it.
+static PROTOCOL: HeaderName = HeaderName::from_static("euston-tunnel-protocol");
+/// On a response without content: the pod's `Content-Length`, or empty. HTTP/2 would compare it with the tunnel's content.
+static LENGTH: HeaderName = HeaderName::from_static("euston-tunnel-length");
 /// On a response: the pod did not answer, for this reason. Pods cannot set it.
 static OUTCOME: HeaderName = HeaderName::from_static("euston-tunnel-outcome");
 
 const REFUSED: HeaderValue = HeaderValue::from_static("refused");
 const FAILED: HeaderValue = HeaderValue::from_static("failed");
 const DENIED: HeaderValue = HeaderValue::from_static("denied");
-
-/// Headers that belong to one connection and must not travel on (RFC 9110, 7.6.1).
-const HOP_BY_HOP: [HeaderName; 7] = [
-    header::CONNECTION,
-    HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"),
-    header::TRANSFER_ENCODING,
-    header::UPGRADE,
-    header::TE,
-    HeaderName::from_static("http2-settings"),
-];
-
-/// Removes the headers that belong to one connection only.
-pub fn strip_hop_by_hop(headers: &mut HeaderMap) {
-    for name in &HOP_BY_HOP {
-        headers.remove(name);
-    }
-}
 
 /// How the exchange with the other agent broke.
 #[derive(Debug)]
@@ -98,7 +90,10 @@ where
         Err(WireError::Broken(why)) => return Err(failed(why)),
         Err(WireError::NotConnected(_)) => "the node cannot be reached",
         Ok(mut response) => match response.headers_mut().remove(&OUTCOME) {
-            None => return Ok(response),
+            None => {
+                restore_length(response.headers_mut());
+                return Ok(response);
+            }
             Some(outcome) if outcome == REFUSED => "the destination is not accepting requests",
             Some(outcome) if outcome == DENIED => {
                 return Err(Undelivered::Failed(SendError::Denied {
@@ -124,6 +119,14 @@ where
     }
 }
 
+fn restore_length(headers: &mut HeaderMap) {
+    match headers.remove(&LENGTH) {
+        Some(length) if length.is_empty() => headers.remove(header::CONTENT_LENGTH),
+        Some(length) => headers.insert(header::CONTENT_LENGTH, length),
+        None => None,
+    };
+}
+
 /// How much of an error's text is read.
 const TEXT_BYTES_MAX: usize = 8 * 1024;
 
@@ -141,31 +144,40 @@ async fn limited_text(mut body: Body) -> String {
 }
 
 enum Kept {
-    Bytes(Bytes),
+    /// The content and the trailers.
+    Bytes(Bytes, Option<HeaderMap>),
     Lent(crate::lend::Lender),
 }
 
 impl Kept {
     fn give_back(self) -> Option<Body> {
         match self {
-            Kept::Bytes(bytes) => Some(full(bytes)),
+            Kept::Bytes(bytes, trailers) => Some(replay(bytes, trailers)),
             Kept::Lent(lender) => lender.take_back(),
         }
     }
 }
 
+fn replay(bytes: Bytes, trailers: Option<HeaderMap>) -> Body {
+    match trailers {
+        Some(trailers) => full(bytes)
+            .with_trailers(std::future::ready(Some(Ok(trailers))))
+            .boxed_unsync(),
+        None => full(bytes),
+    }
+}
+
 async fn keep(body: Body) -> Result<(Body, Kept), BoxError> {
-    use http_body::Body as _;
     if body.is_end_stream() {
-        return Ok((body, Kept::Bytes(Bytes::new())));
+        return Ok((body, Kept::Bytes(Bytes::new(), None)));
     }
     match body.size_hint().exact() {
         Some(length) if length <= REPLAY_BYTES_MAX => {
-            let bytes = match body.collect().await {
-                Ok(collected) => collected.to_bytes(),
-                Err(error) => return Err(error),
-            };
-            Ok((full(bytes.clone()), Kept::Bytes(bytes)))
+            let collected = body.collect().await?;
+            let trailers = collected.trailers().cloned();
+            let bytes = collected.to_bytes();
+            let body = replay(bytes.clone(), trailers.clone());
+            Ok((body, Kept::Bytes(bytes, trailers)))
         }
         _ => {
             let (body, lender) = lend(body);
@@ -188,6 +200,17 @@ fn encode(to: SocketAddr, request: Request<Body>) -> Result<Request<Body>, http:
         let set = format!("{namespace}/{name}");
         headers.insert(&IN_PLACE_OF, HeaderValue::try_from(set)?);
     }
+    match head.extensions.get() {
+        Some(ClientTls) => headers.insert(&TLS, HeaderValue::from_static("1")),
+        None => headers.remove(&TLS),
+    };
+    match head.extensions.get() {
+        Some(BackendProtocol::H2c) => headers.insert(&PROTOCOL, HeaderValue::from_static("h2c")),
+        Some(BackendProtocol::Http1) => {
+            headers.insert(&PROTOCOL, HeaderValue::from_static("http1"))
+        }
+        None => headers.remove(&PROTOCOL),
+    };
     headers.insert(&TO, HeaderValue::try_from(to.to_string())?);
     headers.insert(&METHOD, HeaderValue::from_str(head.method.as_str())?);
     headers.insert(&URI, HeaderValue::try_from(head.uri.to_string())?);
@@ -209,10 +232,14 @@ pub fn decode(wire: Request<Body>) -> Result<(SocketAddr, Request<Body>), Respon
     let from = from.as_ref().and_then(|value| value.to_str().ok());
     let from = from.and_then(Peer::from_wire);
     let set = head.headers.remove(&IN_PLACE_OF);
+    let tls = head.headers.remove(&TLS).is_some();
+    let protocol = head.headers.remove(&PROTOCOL);
+    let protocol = protocol.and_then(|value| BackendProtocol::from_port_name(value.to_str().ok()?));
     let mut take = |name: &HeaderName| {
         head.headers
             .remove(name)
-            .and_then(|value| value.to_str().ok().map(str::to_owned))
+            // A path may be UTF-8.
+            .and_then(|value| String::from_utf8(value.as_bytes().to_vec()).ok())
             .ok_or_else(|| bad_request(name))
     };
     let to = take(&TO)?.parse().map_err(|_| bad_request(&TO))?;
@@ -225,6 +252,10 @@ pub fn decode(wire: Request<Body>) -> Result<(SocketAddr, Request<Body>), Respon
     *request.method_mut() = method;
     *request.uri_mut() = uri;
     *request.headers_mut() = head.headers;
+    if tls {
+        request.extensions_mut().insert(ClientTls);
+    }
+    BackendProtocol::declare(protocol, &mut request);
     if let Some(from) = from {
         request.extensions_mut().insert(Sender(from));
     }
@@ -244,11 +275,42 @@ fn bad_request(name: &HeaderName) -> Response<Body> {
     )
 }
 
+/// Serves a request from another node. `deliver` passes it to a pod of this node.
+pub async fn serve<F>(
+    wire: Request<Body>,
+    deliver: impl FnOnce(SocketAddr, Request<Body>) -> F,
+) -> Response<Body>
+where
+    F: Future<Output = Result<Response<Body>, Undelivered>>,
+{
+    let (to, request) = match decode(wire) {
+        Ok(decoded) => decoded,
+        Err(invalid) => return invalid,
+    };
+    let is_head = request.method() == Method::HEAD;
+    let mut response = answer(deliver(to, request).await);
+    let has_no_content = is_head || response.status() == StatusCode::NOT_MODIFIED;
+    if !has_no_content || response.headers().contains_key(&OUTCOME) {
+        return response;
+    }
+    let produced = response
+        .body()
+        .size_hint()
+        .exact()
+        .filter(|length| *length > 0);
+    let length = response.headers_mut().remove(header::CONTENT_LENGTH);
+    let length = length.or(produced.filter(|_| is_head).map(HeaderValue::from));
+    let length = length.unwrap_or(HeaderValue::from_static(""));
+    response.headers_mut().insert(&LENGTH, length);
+    response.map(|_| empty())
+}
+
 /// The response to send back for what a pod of this node did with a request.
 pub fn answer(outcome: Result<Response<Body>, Undelivered>) -> Response<Body> {
     let (value, text) = match outcome {
         Ok(mut response) => {
             response.headers_mut().remove(&OUTCOME);
+            response.headers_mut().remove(&LENGTH);
             strip_hop_by_hop(response.headers_mut());
             return response;
         }
@@ -264,7 +326,6 @@ pub fn answer(outcome: Result<Response<Body>, Undelivered>) -> Response<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::empty;
 
     fn to() -> SocketAddr {
         "10.128.64.7:8080".parse().unwrap()

@@ -36,7 +36,7 @@ impl PodNet {
                 let refused = !tried.is_empty();
                 tried.clear();
                 if !refused && let Some(who) = self.may_stand_in(service, port, &mut stay) {
-                    match self.ask_substitute(&who, request, options).await {
+                    match self.ask_substitute(&who, request).await {
                         Ok(answer) => return Ok(stay.until_sent(answer, None)),
                         Err(Undelivered::Failed(error)) => return Err(error),
                         Err(Undelivered::Refused { request: back, .. }) => request = *back,

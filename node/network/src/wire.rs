@@ -1,10 +1,10 @@
 //! HTTP as it comes from outside on a connection, in front of the pod network.
 
-use crate::tunnel::strip_hop_by_hop;
+use crate::message::{self, HEAD_BYTES_MAX};
 use crate::{Body, PodNet, Undelivered, plain};
 use euston_tls::Outward;
-use http::uri::{Authority, Parts, PathAndQuery, Scheme};
-use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri, header, request};
+use http::uri::Authority;
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
@@ -48,6 +48,7 @@ pub(crate) async fn serve<S>(
     builder
         .http2()
         .timer(TokioTimer::new())
+        .max_header_list_size(HEAD_BYTES_MAX)
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
         .keep_alive_interval(HEADER_READ_TIMEOUT);
     let service = service_fn(move |request: Request<Incoming>| {
@@ -78,7 +79,7 @@ impl PodNet {
             async move {
                 Ok::<_, Infallible>(match inward(request, to.port(), None) {
                     Ok(request) => net.answer_at(to, request).await,
-                    Err(why) => plain(StatusCode::BAD_REQUEST, why),
+                    Err(response) => response,
                 })
             }
         });
@@ -88,89 +89,42 @@ impl PodNet {
 
     async fn answer_at(&self, to: SocketAddr, request: Request<Body>) -> Response<Body> {
         match self.deliver_local(to, request).await {
-            Ok(mut response) => {
-                strip_hop_by_hop(response.headers_mut());
-                response
-            }
+            Ok(response) => message::normalize_response(response),
             Err(Undelivered::Refused { why, .. }) => plain(StatusCode::SERVICE_UNAVAILABLE, why),
             Err(Undelivered::Failed(error)) => plain(StatusCode::BAD_GATEWAY, &error.to_string()),
         }
     }
 }
 
-/// Whom a request is for, if it says so. Two answers to that are how requests get past a rule, so they are refused.
-pub(crate) fn authority(head: &request::Parts) -> Result<Option<Authority>, &'static str> {
-    let mut hosts = head.headers.get_all(header::HOST).iter();
-    let host = hosts.next();
-    if hosts.next().is_some() {
-        return Err("a request has one Host header, not several");
-    }
-    let host = host
-        .map(|host| Authority::try_from(host.as_bytes()))
-        .transpose()
-        .map_err(|_| "the Host header is not a host and port")?;
-    let authority = match (head.uri.authority().cloned(), host) {
-        (Some(target), Some(host)) if !target.host().eq_ignore_ascii_case(host.host()) => {
-            return Err("the Host header and the request target name different hosts");
-        }
-        (Some(target), _) => Some(target),
-        (None, host) => host,
-    };
-    if authority
-        .as_ref()
-        .is_some_and(|one| one.as_str().contains('@'))
-    {
-        return Err("the host must not include a user name");
-    }
-    Ok(authority)
-}
-
-/// Makes what came from the wire into a request as pods get it: an absolute URI, no headers of the
-/// connection, and who it came from where that is to be said. `port` stands in for a missing host.
+/// Turns a request from a connection into the form that pods get, with its client's address if one is given. `port`
+/// replaces a missing host. The error is the response to send instead.
+#[allow(clippy::result_large_err)]
 pub(crate) fn inward(
     request: Request<Incoming>,
     port: u16,
     forwarded_for: Option<&HeaderValue>,
-) -> Result<Request<Body>, &'static str> {
+) -> Result<Request<Body>, Response<Body>> {
+    let invalid = |why| plain(StatusCode::BAD_REQUEST, why);
     let (mut head, body) = request.into_parts();
-    let named = authority(&head)?;
-    if head.uri.authority().is_none() {
-        let authority = match named {
-            Some(authority) => authority,
-            // HTTP/1.0 knows no Host header; the node port is all that is known.
-            None if head.version < http::Version::HTTP_11 => {
-                Authority::try_from(format!("localhost:{port}"))
-                    .map_err(|_| "the node port cannot be written as a host")?
-            }
-            None => return Err("HTTP/1.1 requires a Host header"),
-        };
-        let mut parts = Parts::default();
-        parts.scheme = Some(Scheme::HTTP);
-        parts.authority = Some(authority);
-        parts.path_and_query = Some(
-            head.uri
-                .path_and_query()
-                .cloned()
-                .unwrap_or_else(|| PathAndQuery::from_static("/")),
-        );
-        head.uri = Uri::from_parts(parts).map_err(|_| "the request target is not a path")?;
-    }
-    strip_hop_by_hop(&mut head.headers);
-    if let Some(forwarded_for) = forwarded_for {
-        let from = match head.headers.get(&FORWARDED_FOR) {
-            None => forwarded_for.clone(),
-            Some(before) => {
-                let mut list = before.as_bytes().to_vec();
-                list.extend_from_slice(b", ");
-                list.extend_from_slice(forwarded_for.as_bytes());
-                HeaderValue::try_from(list).map_err(|_| "X-Forwarded-For cannot be extended")?
-            }
-        };
-        head.headers.insert(&FORWARDED_FOR, from);
-        if !head.headers.contains_key(&FORWARDED_PROTO) {
-            head.headers
-                .insert(&FORWARDED_PROTO, HeaderValue::from_static("http"));
+    let authority = match message::authority(&head).map_err(invalid)? {
+        Some(authority) => authority,
+        // HTTP/1.0 knows no Host header; the node port is all that is known.
+        None if head.version < http::Version::HTTP_11 => {
+            Authority::try_from(format!("localhost:{port}"))
+                .map_err(|_| invalid("the node port cannot be written as a host"))?
         }
+        None => return Err(invalid("HTTP/1.1 requires a Host header")),
+    };
+    if let Some(response) = message::own_response(&head) {
+        return Err(response);
+    }
+    message::normalize_request(&mut head, authority).map_err(invalid)?;
+    if let Some(forwarded_for) = forwarded_for {
+        let headers = &mut head.headers;
+        headers.append(&FORWARDED_FOR, forwarded_for.clone());
+        message::join(headers, &FORWARDED_FOR, ", ");
+        let http = HeaderValue::from_static("http");
+        headers.entry(&FORWARDED_PROTO).or_insert(http);
     }
     let body = body.map_err(Into::into).boxed_unsync();
     Ok(Request::from_parts(head, body))

@@ -166,7 +166,7 @@ impl Template {
                 tls: None,
                 wasi: self.wasi()?,
                 http,
-                hooks: Hooks::new(&self.services.network),
+                hooks: Hooks::new(&self.services.network, self.services.request_timeout),
                 sockets: GuestSockets {
                     net: Arc::clone(&self.services.sockets),
                     open: 0,

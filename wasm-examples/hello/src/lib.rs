@@ -55,6 +55,11 @@ fn reply(request: &Request) -> Reply {
             lines.sort();
             Reply::text(200, lines.concat())
         }
+        "/client" => {
+            let scheme = if request.is_https() { "https" } else { "http" };
+            let cookie = request.header("cookie").unwrap_or_default();
+            Reply::text(200, format!("{scheme} {cookie}\n"))
+        }
         "/file" => file(request.param("path").unwrap_or_default()),
         "/slow" => {
             let asked = request.param("ms").and_then(|ms| ms.parse().ok());

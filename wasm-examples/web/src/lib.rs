@@ -10,7 +10,7 @@ pub use client::{Fetched, get};
 use std::io::{self, Write};
 use wasip2::http::types::{
     ErrorCode, Fields, IncomingBody, IncomingRequest, Method, OutgoingBody, OutgoingResponse,
-    ResponseOutparam,
+    ResponseOutparam, Scheme,
 };
 
 /// An incoming request; its body is read only when asked for.
@@ -44,6 +44,11 @@ impl Request {
             .split('&')
             .filter_map(|pair| pair.split_once('='))
             .find_map(|(key, value)| (key == name).then_some(value))
+    }
+
+    /// Whether the client used HTTPS.
+    pub fn is_https(&self) -> bool {
+        matches!(self.raw.scheme(), Some(Scheme::Https))
     }
 
     /// The first value of a header, if it is text.

@@ -34,6 +34,9 @@ pub const H2_STREAM_WINDOW: u32 = 1 << 20;
 /// See [`H2_STREAM_WINDOW`].
 pub const H2_CONNECTION_WINDOW: u32 = 32 << 20;
 
+/// The header of one response. Tunnels carry those of applications, for which the default of 16 KiB is too small.
+const H2_HEADER_BYTES_MAX: u32 = 400 << 10;
+
 /// TCP connect and TLS handshake together. A peer inside one cluster answers in milliseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Under the server's idle limit, so that the client closes first and no request meets a closing
@@ -183,6 +186,7 @@ impl HttpsClient {
             .pool_max_idle_per_host(IDLE_PER_HOST)
             .http2_keep_alive_interval(PING_INTERVAL)
             .http2_keep_alive_timeout(PING_TIMEOUT)
+            .http2_max_header_list_size(H2_HEADER_BYTES_MAX)
             .http2_initial_stream_window_size(H2_STREAM_WINDOW)
             .http2_initial_connection_window_size(H2_CONNECTION_WINDOW)
             .build(BoundedConnect(tls));

@@ -35,9 +35,9 @@ const H2_PING_INTERVAL: Duration = Duration::from_secs(20);
 const H2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Streams per connection: Go clients multiplex every watch and request over one connection.
 const H2_MAX_STREAMS: u32 = 1000;
-/// The header of one request. Long selectors fit; together with the streams of a connection it
+/// The header of one request. Long selectors fit, and so does an application's request of 64 KiB in a tunnel; together with the streams of a connection it
 /// bounds what a peer can make us hold before any request is answered.
-const H2_HEADER_BYTES_MAX: u32 = 64 << 10;
+const H2_HEADER_BYTES_MAX: u32 = 80 << 10;
 /// Frames that a stream's answer may wait in, beyond what its window takes.
 const H2_SEND_BUFFER: usize = 128 << 10;
 /// Streams that a peer opens and takes back before they are served. Past this it is attacking

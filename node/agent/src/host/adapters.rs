@@ -6,7 +6,7 @@ use crate::logs::writer::LogWriter;
 use crate::remote::pipe::Taps;
 use crate::spin::Application;
 use async_trait::async_trait;
-use euston_network::{Body, HttpHandler, SendError, Undelivered, plain};
+use euston_network::{Body, HttpHandler, SendError, Undelivered, plain, restore_scheme};
 use euston_sandbox::{Container, HandleError, Output, StdStream};
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, StreamBody};
@@ -77,7 +77,8 @@ impl Listener {
         Self::new(container, None, self.pace)
     }
 
-    async fn ask(&self, request: Request<Body>) -> Result<Response<Body>, HandleError> {
+    async fn ask(&self, mut request: Request<Body>) -> Result<Response<Body>, HandleError> {
+        restore_scheme(&mut request);
         let answering = async {
             match &self.application {
                 // Boxed, so that other containers' requests do not carry its state.

@@ -164,10 +164,7 @@ async fn tunnel_in(
         return refusal;
     }
     let wire = request.map(|body| body.map_err(Into::into).boxed_unsync());
-    let response = match tunnel::decode(wire) {
-        Ok((to, request)) => tunnel::answer(api.node.net.deliver(to, request).await),
-        Err(bad) => bad,
-    };
+    let response = tunnel::serve(wire, |to, request| api.node.net.deliver(to, request)).await;
     response.map(AxumBody::new)
 }
 

@@ -3,12 +3,12 @@
 use super::calm::arriving;
 use super::routes::{Backend, Route, Routes};
 use crate::doors::Admitted;
+use crate::message::{self, ClientTls};
 use crate::nodeport::failure;
 use crate::table::Use;
-use crate::tunnel::strip_hop_by_hop;
-use crate::{Body, PodNet, empty, plain, wire};
-use http::uri::{self, Authority, PathAndQuery, Scheme};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use crate::{Body, PodNet, empty, plain};
+use http::uri::{Authority, PathAndQuery};
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http::{Version, header, request};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -80,11 +80,15 @@ impl Connection {
         let upgrade = wanted_upgrade(&request);
         let later = upgrade.is_some().then(|| hyper::upgrade::on(&mut request));
         let (mut head, body) = request.into_parts();
-        let named = wire::authority(&head).and_then(|one| one.ok_or("the request names no host"));
+        let named =
+            message::authority(&head).and_then(|one| one.ok_or("the request names no host"));
         let authority = match named {
             Ok(authority) => authority,
             Err(why) => return closing(plain(StatusCode::BAD_REQUEST, why)),
         };
+        if let Some(response) = message::own_response(&head) {
+            return response;
+        }
         if self.routes.is_loading() {
             let why = "the gateway is starting and has not loaded its routes yet";
             let mut answer = plain(StatusCode::SERVICE_UNAVAILABLE, why);
@@ -111,15 +115,14 @@ impl Connection {
         }
         let body = arriving(body.map_err(Into::into).boxed_unsync());
         let request = Request::from_parts(head, body);
-        let mut answer = match self.send(found, request).await {
+        let answer = match self.send(found, request).await {
             Ok(answer) => answer,
             Err(answer) => return answer,
         };
         if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
             return self.switch(answer, later);
         }
-        strip_hop_by_hop(answer.headers_mut());
-        answer
+        message::normalize_response(answer)
     }
 
     #[allow(clippy::result_large_err)] // the error is the answer
@@ -175,24 +178,16 @@ impl Connection {
     /// Makes a request's head into what a pod gets: an absolute URI, no headers of the connection, and who the client
     /// is.
     fn dress(&self, head: &mut request::Parts, authority: &Authority) -> Result<(), &'static str> {
-        let path = head.uri.path_and_query().cloned();
-        let mut uri = uri::Parts::default();
-        uri.scheme = Some(Scheme::HTTP);
-        uri.authority = Some(authority.clone());
-        uri.path_and_query = Some(path.unwrap_or_else(|| PathAndQuery::from_static("/")));
-        head.uri = Uri::from_parts(uri).map_err(|_| "the request target is not a path")?;
-        let headers = &mut head.headers;
-        // What a client calls a header of the connection goes no further, before ours are added.
-        for name in nominated(headers) {
-            headers.remove(name);
+        // First, so that a client cannot remove the fields below by naming them in `Connection`.
+        message::normalize_request(head, authority.clone())?;
+        if self.tls {
+            head.extensions.insert(ClientTls);
         }
-        strip_hop_by_hop(headers);
+        let headers = &mut head.headers;
         let value = |text: String| HeaderValue::try_from(text).map_err(|_| "the host is invalid");
         let Client { text, node, .. } = &self.client;
         let proto = if self.tls { "https" } else { "http" };
-        let named = headers.get(header::HOST).cloned();
-        let named = named.filter(|host| host.as_bytes() == authority.as_str().as_bytes());
-        let host = match named {
+        let host = match headers.get(header::HOST).cloned() {
             Some(host) => host,
             None => value(authority.as_str().to_owned())?,
         };
@@ -258,19 +253,11 @@ pub(crate) fn closing(mut answer: Response<Body>) -> Response<Body> {
 
 /// The protocol that a request asks to change to.
 fn wanted_upgrade(request: &Request<Incoming>) -> Option<HeaderValue> {
-    let asks = nominated(request.headers()).any(|name| name == header::UPGRADE);
+    let asks = message::elements(request.headers(), &header::CONNECTION)
+        .any(|name| name.eq_ignore_ascii_case("upgrade"));
     let possible = request.version() == Version::HTTP_11 && request.method() == Method::GET;
     let protocol = request.headers().get(header::UPGRADE);
     // HTTP/2 without TLS is not offered this way.
     let protocol = protocol.filter(|value| !value.as_bytes().eq_ignore_ascii_case(b"h2c"));
     protocol.filter(|_| asks && possible).cloned()
-}
-
-/// The headers that `Connection` names: they are for one hop only.
-fn nominated(headers: &HeaderMap) -> impl Iterator<Item = HeaderName> + use<> {
-    let values = headers.get_all(header::CONNECTION).iter();
-    let names = values.filter_map(|value| value.to_str().ok());
-    let names = names.flat_map(|text| text.split(','));
-    let names: Vec<_> = names.filter_map(|name| name.trim().parse().ok()).collect();
-    names.into_iter()
 }

@@ -6,6 +6,7 @@ use super::forward::{Client, Connection};
 use super::routes::Routes;
 use crate::PodNet;
 use crate::accept::ConnectionLimit;
+use crate::message::HEAD_BYTES_MAX;
 use ahash::AHashMap;
 use euston_tls::Outward;
 use http::Request;
@@ -29,8 +30,6 @@ use tokio_util::task::TaskTracker;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// For the head of a request, and how long a connection may idle between two.
 const HEAD_MAX: Duration = Duration::from_secs(60);
-/// Bytes of a request's head. Browsers with many cookies send 16 KiB.
-const HEAD_BYTES_MAX: usize = 64 << 10;
 /// Headers of a request.
 const HEADERS_MAX: usize = 100;
 /// Requests of one HTTP/2 connection at a time; more wait in the client.
@@ -258,12 +257,12 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
         .http1()
         .timer(TokioTimer::new())
         .max_headers(HEADERS_MAX)
-        .max_buf_size(HEAD_BYTES_MAX)
+        .max_buf_size(HEAD_BYTES_MAX as usize)
         .header_read_timeout(HEAD_MAX);
     builder
         .http2()
         .timer(TokioTimer::new())
-        .max_header_list_size(HEAD_BYTES_MAX as u32)
+        .max_header_list_size(HEAD_BYTES_MAX)
         .max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(RESETS_MAX)
         .keep_alive_interval(HEAD_MAX);

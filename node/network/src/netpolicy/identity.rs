@@ -86,6 +86,13 @@ impl PodIdentity {
         Some(port.port)
     }
 
+    /// The name of this TCP port.
+    pub(crate) fn tcp_port_name(&self, number: u16) -> Option<&str> {
+        let mut ports = self.ports.iter();
+        let port = ports.find(|port| port.port == number && port.protocol == Protocol::Tcp)?;
+        Some(&port.name)
+    }
+
     /// The same pod with other labels.
     pub(super) fn relabelled<'a>(
         &self,

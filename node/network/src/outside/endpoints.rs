@@ -2,28 +2,38 @@
 //! endpoint's IP address; its certificate may be for the requested host name or for that address.
 
 use super::connector::Tcp;
-use super::pooled;
 use super::trust::rejection;
-use crate::{Body, BoxError};
+use super::{is_h2c, plain_version, pool, redirect};
+use crate::{Body, BoxError, SendError};
 use ahash::AHashMap;
 use futures::future::BoxFuture;
-use http::Uri;
-use http::uri::Scheme;
+use http::uri::{Authority, Scheme};
+use http::{Request, Uri, header};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::{Client, ResponseFuture};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
+use std::net::SocketAddr;
 use std::task::{Context, Poll};
 use tower::{Service, ServiceExt};
 
-/// Host names with a pool. Beyond that, all idle connections are dropped.
-const NAMES_MAX: usize = 256;
+/// Routes with a pool of their own. Beyond that, all idle connections are dropped.
+const ROUTES_MAX: usize = 256;
+
+/// What the connections of one pool are for. TLS verifies one name, and HTTP/2 takes `:authority` from the URI, so
+/// these requests keep their URI and the connector supplies the address.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Route {
+    address: SocketAddr,
+    authority: Authority,
+    tls: bool,
+}
 
 pub(super) struct EndpointClients {
     tls: ClientConfig,
-    /// One pool per name, because a connection is verified for one name. Plain HTTP has none.
-    clients: Mutex<AHashMap<Option<ServerName<'static>>, Client<Connector, Body>>>,
+    /// `None` is the pool for plain HTTP/1.1, whose requests carry the address in their URI.
+    clients: Mutex<AHashMap<Option<Route>, Client<Connector, Body>>>,
 }
 
 impl EndpointClients {
@@ -34,18 +44,41 @@ impl EndpointClients {
         }
     }
 
-    /// The client for a request whose original URI is `uri`.
-    pub(super) fn get(&self, uri: &Uri) -> Client<Connector, Body> {
-        let host = uri.host().filter(|_| uri.scheme() == Some(&Scheme::HTTPS));
-        let name = host.and_then(|host| ServerName::try_from(host.to_owned()).ok());
+    /// Sends a request to the endpoint at `address`.
+    pub(super) fn request(
+        &self,
+        address: SocketAddr,
+        mut request: Request<Body>,
+    ) -> Result<ResponseFuture, SendError> {
+        let tls = request.uri().scheme() == Some(&Scheme::HTTPS);
+        let authority = request.uri().authority();
+        let authority = authority.filter(|_| tls || is_h2c(&request)).cloned();
+        let route = authority.map(|authority| Route {
+            address,
+            authority,
+            tls,
+        });
+        match route {
+            // Over HTTP/1.1, the client derives it from the URI again.
+            Some(_) => drop(request.headers_mut().remove(header::HOST)),
+            None => request = redirect(request, &address.to_string())?,
+        }
+        Ok(self.client(route).request(plain_version(request)))
+    }
+
+    fn client(&self, route: Option<Route>) -> Client<Connector, Body> {
         let mut clients = self.clients.lock();
-        if clients.len() > NAMES_MAX {
+        if clients.len() > ROUTES_MAX {
             clients.clear();
         }
-        let client = clients.entry(name).or_insert_with_key(|name| {
-            pooled(Connector {
-                by_name: self.connector(name.clone()),
+        let client = clients.entry(route).or_insert_with_key(|route| {
+            let route = route.as_ref();
+            let name =
+                route.and_then(|to| ServerName::try_from(to.authority.host().to_owned()).ok());
+            pool(route.is_some_and(|route| !route.tls)).build(Connector {
+                by_name: self.connector(name),
                 by_address: self.connector(None),
+                address: route.map(|route| route.address),
             })
         });
         client.clone()
@@ -69,6 +102,8 @@ impl EndpointClients {
 pub(super) struct Connector {
     by_name: HttpsConnector<Tcp>,
     by_address: HttpsConnector<Tcp>,
+    /// Replaces the authority of the URI.
+    address: Option<SocketAddr>,
 }
 
 impl Service<Uri> for Connector {
@@ -84,8 +119,15 @@ impl Service<Uri> for Connector {
         let Self {
             by_name,
             by_address,
+            address,
         } = self.clone();
         Box::pin(async move {
+            let uri: Uri = match address {
+                Some(address) => {
+                    format!("{}://{address}", uri.scheme_str().unwrap_or("http")).parse()?
+                }
+                None => uri,
+            };
             match by_name.oneshot(uri.clone()).await {
                 Err(error) if rejection(&*error).is_some() => {
                     by_address.oneshot(uri).await.map_err(|_| error)

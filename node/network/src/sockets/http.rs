@@ -3,9 +3,11 @@
 
 use super::connect::Client;
 use crate::error::chain;
+use crate::message::{RESPONSE_HEAD_BYTES_MAX, nominate_te};
 use crate::netpolicy::Peer;
+use crate::route::POD_RESPONSE_MAX;
 use crate::table::{Scope, Service};
-use crate::{Body, PodNet, SendError, SendOptions, Undelivered};
+use crate::{BackendProtocol, Body, PodNet, SendError, SendOptions, Undelivered};
 use http::{HeaderValue, Request, Response, Uri, Version, header};
 use http_body_util::BodyExt;
 use hyper::client::conn::{http1, http2};
@@ -21,7 +23,7 @@ impl PodNet {
     pub(crate) async fn ask_listener(
         &self,
         to: SocketAddr,
-        request: Request<Body>,
+        mut request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
         let client = Client::node();
         let entered = match self.door(to, true) {
@@ -40,20 +42,29 @@ impl PodNet {
                 why: chain(&error),
             })
         };
-        // gRPC needs HTTP/2; what the request came in by says nothing about who answers it.
-        let response = if is_grpc(&request) {
+        if let Peer::Pod(pod) = self.policies().peer(to.ip()) {
+            let name = pod.tcp_port_name(to.port());
+            BackendProtocol::declare(name.and_then(BackendProtocol::from_port_name), &mut request);
+        }
+        let after = POD_RESPONSE_MAX;
+        let response = if BackendProtocol::of(&request) == BackendProtocol::H2c {
             let (mut sender, connection) = http2::Builder::new(TokioExecutor::new())
                 .timer(TokioTimer::new())
+                .max_header_list_size(RESPONSE_HEAD_BYTES_MAX)
                 .handshake(stream)
                 .await
                 .map_err(failed)?;
             self.sockets.spawn(drive(connection));
-            sender.send_request(request).await
+            request.headers_mut().remove(header::HOST);
+            timeout(after, sender.send_request(request)).await
         } else {
             let (mut sender, connection) = http1::handshake(stream).await.map_err(failed)?;
             self.sockets.spawn(drive(connection));
-            sender.send_request(origin_form(request)).await
+            timeout(after, sender.send_request(origin_form(request))).await
         };
+        let what = "the response of a pod";
+        let response =
+            response.map_err(|_| Undelivered::Failed(SendError::Timeout { what, after }))?;
         let response = response.map_err(failed)?;
         Ok(response.map(|body| body.map_err(Into::into).boxed_unsync()))
     }
@@ -104,11 +115,6 @@ fn unconnected(service: &Service, error: &io::Error) -> SendError {
     }
 }
 
-fn is_grpc(request: &Request<Body>) -> bool {
-    let kind = request.headers().get(header::CONTENT_TYPE);
-    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
-}
-
 /// Carries a connection until its answer is read. What breaks is seen by who reads it.
 async fn drive(connection: impl Future<Output = Result<(), hyper::Error>>) {
     let _ = connection.await;
@@ -130,5 +136,6 @@ fn origin_form(mut request: Request<Body>) -> Request<Body> {
     if !headers.contains_key(header::UPGRADE) {
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
+    nominate_te(headers);
     request
 }

@@ -1,7 +1,7 @@
 //! What the table keeps of a Service and an EndpointSlice: the decoded, checked part.
 
-use crate::Cidr;
 use crate::standin::SetKey;
+use crate::{BackendProtocol, Cidr};
 use euston_api::scaling::{ANSWERED_BY, REQUESTS_AT_ONCE, SCALED_BY};
 use euston_api::split::{self, SPLIT};
 use euston_api::standby;
@@ -31,6 +31,8 @@ pub struct PortDef {
     pub host_port: Option<u16>,
     /// The only address of nodes that `host_port` is for, if there is one.
     pub host_ip: Option<IpAddr>,
+    /// The HTTP version of its endpoints, from `appProtocol` or else its name.
+    pub protocol: Option<BackendProtocol>,
 }
 
 /// The part of a Service that routing depends on.
@@ -121,8 +123,13 @@ impl ServiceDef {
             .flatten()
             .filter_map(|port| {
                 let udp = is_udp(port.protocol.as_deref())?;
+                let name = port.name.as_deref().unwrap_or_default();
                 Some(PortDef {
-                    name: port.name.as_deref().unwrap_or_default().into(),
+                    name: name.into(),
+                    protocol: match &port.app_protocol {
+                        Some(value) => BackendProtocol::from_app_protocol(value),
+                        None => BackendProtocol::from_port_name(name),
+                    },
                     port: u16::try_from(port.port).ok()?,
                     host_port: u16::try_from(port.port).ok().filter(|_| balances),
                     host_ip: None,
@@ -186,6 +193,14 @@ impl ServiceDef {
 }
 
 impl ServiceDef {
+    /// The HTTP version that the port with this number declares.
+    pub(crate) fn protocol_of(&self, number: u16) -> Option<BackendProtocol> {
+        let mut ports = self.ports.iter();
+        ports
+            .find(|port| port.port == number && !port.udp)?
+            .protocol
+    }
+
     /// Whether a client outside of the cluster may ask it.
     pub(crate) fn admits(&self, client: IpAddr) -> bool {
         let among = |all: &[Cidr]| all.iter().any(|range| range.contains(client));

@@ -193,6 +193,7 @@ impl ServiceTable {
             udp: port.udp,
             host_port: Some(port.port),
             host_ip: port.at,
+            protocol: None,
         };
         self.put_service(ServiceDef {
             ports: ports.iter().enumerate().map(port).collect(),

@@ -33,6 +33,7 @@ type Done = Box<dyn Future<Output = Result<()>> + Send>;
 /// The policy of one sandbox's `wasi:http`.
 pub(crate) struct Hooks {
     network: Arc<dyn OutboundHttp>,
+    request_timeout: Duration,
     open: Arc<AtomicUsize>,
     /// Of the current request.
     trace: Vec<(HeaderName, HeaderValue)>,
@@ -40,9 +41,10 @@ pub(crate) struct Hooks {
 }
 
 impl Hooks {
-    pub(crate) fn new(network: &Arc<dyn OutboundHttp>) -> Self {
+    pub(crate) fn new(network: &Arc<dyn OutboundHttp>, request_timeout: Duration) -> Self {
         Self {
             network: Arc::clone(network),
+            request_timeout,
             open: Arc::new(AtomicUsize::new(0)),
             trace: Vec::new(),
             hoard: HttpMemoryBudget::default(),
@@ -95,9 +97,16 @@ impl WasiHttpHooks for Hooks {
         }
         let network = Arc::clone(&self.network);
         let exchange = Exchange::open(&self.open);
+        // A call is not cut short while the request that caused it may still wait.
+        let default = self
+            .request_timeout
+            .max(OutboundOptions::default().first_byte_timeout);
+        let mut options = options.unwrap_or_default();
+        options.first_byte_timeout.get_or_insert(default);
+        options.between_bytes_timeout.get_or_insert(default);
         Box::new(async move {
             let exchange = exchange.ok_or(Error::ConnectionLimitReached)?;
-            let response = send(network, request, options, exchange).await?;
+            let response = send(network, request, Some(options), exchange).await?;
             let done: Done = Box::new(async { Ok(()) });
             Ok((response, done))
         })
@@ -258,6 +267,21 @@ mod tests {
                 futures::stream::pending(),
             );
             Ok(http::Response::new(Body::new(StreamBody::new(stuck))))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_without_timeouts_may_take_as_long_as_its_containers_requests() {
+        let network: Arc<dyn OutboundHttp> = Arc::new(Stuck);
+        for (request_timeout, expect) in [(30, 600), (3600, 3600)] {
+            let mut hooks = Hooks::new(&network, Duration::from_secs(request_timeout));
+            let body = empty().map_err(|_| Error::HttpProtocolError).boxed_unsync();
+            let request = http::Request::get("http://a/stuck").body(body).unwrap();
+            let call = hooks.send_request(request, None, Box::new(async { Ok(()) }));
+            let (response, _) = Box::into_pin(call).await.unwrap();
+            let start = Instant::now();
+            assert!(response.into_body().collect().await.is_err());
+            assert_eq!(start.elapsed().as_secs(), expect);
         }
     }
 

@@ -8,6 +8,7 @@ use crate::spec::{ContainerSpec, OutboundHttp, Output, Settings};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 /// Optional additions to a [`ContainerSpec`]. Fill in the rest with `..Default::default()`: fields are added with new interfaces.
 #[derive(Clone, Default)]
@@ -31,6 +32,8 @@ pub struct Extensions {
 pub(crate) struct HostServices {
     pub(crate) output: Arc<dyn Output>,
     pub(crate) network: Arc<dyn OutboundHttp>,
+    /// The default timeouts of outgoing requests are at least this long.
+    pub(crate) request_timeout: Duration,
     pub(crate) sockets: Arc<dyn Sockets>,
     pub(crate) settings: Arc<dyn Settings>,
     pub(crate) key_value: Option<Arc<dyn KeyValue>>,
@@ -47,6 +50,7 @@ impl HostServices {
         Self {
             output: Arc::clone(&spec.output),
             network: Arc::clone(&spec.network),
+            request_timeout: spec.request_timeout,
             sockets: Arc::clone(&spec.sockets),
             settings: Arc::clone(&spec.settings),
             key_value: spec.key_value.clone(),

@@ -208,8 +208,12 @@ impl Instance {
         store.set_epoch_deadline(1);
         store.data_mut().hooks().begin(request.headers());
         let request = request.map(|body| body.map_err(|error| broken_off(&error)));
+        let scheme = match request.uri().scheme_str() {
+            Some("https") => Scheme::Https,
+            _ => Scheme::Http,
+        };
         let mut http = store.data_mut().http();
-        let request = http.new_incoming_request(Scheme::Http, request)?;
+        let request = http.new_incoming_request(scheme, request)?;
         let head = http.new_response_outparam(head)?;
         let proxy = match &mut self.proxy {
             Some(proxy) => proxy,

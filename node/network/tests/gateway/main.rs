@@ -3,6 +3,9 @@
 // A test crate: the exemption of tests in clippy.toml does not reach its helpers.
 #![allow(clippy::unwrap_used)]
 
+mod paths;
+mod two_nodes;
+
 use async_trait::async_trait;
 use euston_network::{
     Body, Certificates, Gateway, GatewayConfig, HttpHandler, OutsideClient, OutsideConfig, PodNet,
