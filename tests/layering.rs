@@ -61,6 +61,11 @@ const ALLOWED: &[Rule] = &[
         "Spin's formats are shared by nodes, controllers and the CLI",
     ),
     (
+        "euston-knative",
+        &["euston-api"],
+        "Knative's rules are shared by admission and the controllers",
+    ),
+    (
         "euston-platform",
         &[],
         "the platform layer is the lowest layer",
@@ -130,6 +135,7 @@ const ALLOWED: &[Rule] = &[
             "euston-custom",
             "euston-fields",
             "euston-kinds",
+            "euston-knative",
             "euston-model",
             "euston-protobuf",
             "euston-streams",
@@ -162,6 +168,7 @@ const ALLOWED: &[Rule] = &[
             "euston-access",
             "euston-client",
             "euston-heartbeat",
+            "euston-knative",
             "euston-spin",
         ],
         "controllers are ordinary API clients",
@@ -298,6 +305,7 @@ const NEVER: &[Rule] = &[
         ],
         "field management is pure and independent of kinds",
     ),
+    ("euston-knative", IO_PACKAGES, "Knative's rules do no I/O"),
     ("euston-model", IO_PACKAGES, "the model does no I/O"),
     ("euston-kinds", IO_PACKAGES, "the built-in kinds do no I/O"),
     (

@@ -11,6 +11,7 @@ mod deploy;
 mod drain;
 mod keyvalue;
 mod knative;
+mod knative_contract;
 mod life;
 mod objects;
 mod placing;

@@ -122,6 +122,7 @@ impl ApiServer {
             namespaces,
             addresses,
             plugins,
+            admission::Knative::new(cache("", "configmaps")?, &*cache("", "podtemplates")?),
             quotas,
             DynamicAdmission {
                 policies,

@@ -62,6 +62,40 @@ async fn a_data_directory_of_format_1_opens_whole() {
 }
 
 #[tokio::test]
+async fn a_knative_service_of_format_1_is_pinned_and_can_be_updated() {
+    let site = Site::new(119);
+    unpack(&site);
+    fs::rename(site.data("data"), site.data("s1")).unwrap();
+    let server = serves_everything(&site).await;
+    let client = server.client().await;
+    let shows = async |path: &str, pointer: &str, prefix: &str| {
+        let request = http::Request::get(path).body(Vec::new()).unwrap();
+        let object: Value = client.request(request).await.map_err(|e| e.to_string())?;
+        let value = object.pointer(pointer).and_then(Value::as_str);
+        let found = value.is_some_and(|value| value.starts_with(prefix));
+        found.then_some(()).ok_or_else(|| object.to_string())
+    };
+    let deployment = "/apis/apps/v1/namespaces/default/deployments/hello-00001-deployment";
+    let image = "/spec/template/spec/containers/0/image";
+    until("the image is pinned", || {
+        shows(deployment, image, "hello@sha256:")
+    })
+    .await;
+
+    let service = "/apis/serving.knative.dev/v1/namespaces/default/services/hello";
+    let patch = br#"{"spec": {"template": {"metadata": {"labels": {"app": "shop"}}}}}"#;
+    let request =
+        http::Request::patch(service).header("content-type", "application/merge-patch+json");
+    let patched = client.request::<Value>(request.body(patch.to_vec()).unwrap());
+    patched.await.unwrap();
+    let target = "/status/traffic/0/revisionName";
+    until("the new revision has the traffic", || {
+        shows(service, target, "hello-00002")
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_snapshot_of_format_1_restores_whole() {
     let site = Site::new(75);
     unpack(&site);

@@ -6,6 +6,7 @@ mod bound;
 mod cel_authorizer;
 mod defaults;
 mod escalation;
+mod knative;
 mod limit_ranger;
 mod matching;
 mod mutations;
@@ -36,6 +37,7 @@ use k8s_openapi::api::core::v1::Service;
 use serde::Serialize;
 
 pub use attributes::{AdmissionAttributes, Connection};
+pub use knative::Knative;
 pub use mutations::Mutations;
 pub use plugin::{Plugin, Request};
 pub use policies::Policies;
@@ -107,6 +109,7 @@ pub struct Admission {
     namespaces: Arc<ResourceCache>,
     addresses: Arc<ServiceAddresses>,
     plugins: Vec<Box<dyn Plugin>>,
+    knative: Knative,
     quotas: Quotas,
     dynamic: DynamicAdmission,
 }
@@ -178,6 +181,7 @@ impl Admission {
         namespaces: Arc<ResourceCache>,
         addresses: Arc<ServiceAddresses>,
         plugins: Vec<Box<dyn Plugin>>,
+        knative: Knative,
         quotas: Quotas,
         dynamic: DynamicAdmission,
     ) -> Self {
@@ -185,6 +189,7 @@ impl Admission {
             namespaces,
             addresses,
             plugins,
+            knative,
             quotas,
             dynamic,
         }
@@ -259,6 +264,7 @@ impl Admission {
         object: &mut BoxObject,
     ) -> Result<Vec<String>> {
         self.fill(request, object.as_mut())?;
+        let mut warnings = self.knative.mutate(request, object)?;
         let DynamicAdmission {
             mutations,
             webhooks,
@@ -269,7 +275,7 @@ impl Admission {
             self.fill(request, object.as_mut())?;
         }
         if !webhooks.may_care(ask) {
-            return Ok(Vec::new());
+            return Ok(warnings);
         }
         let mut round = Box::pin(webhooks.change(ask, object)).await?;
         if round.changed {
@@ -279,7 +285,8 @@ impl Admission {
             }
             Box::pin(webhooks.change_again(ask, object, &mut round)).await?;
         }
-        Ok(round.warnings)
+        warnings.extend(round.warnings);
+        Ok(warnings)
     }
 
     fn fill(&self, request: &Request<'_>, object: &mut dyn AnyObject) -> Result<()> {
@@ -305,6 +312,7 @@ impl Admission {
         for plugin in &self.plugins {
             plugin.validate(request, object)?;
         }
+        self.knative.validate(request, object)?;
         if request.part == Part::Main {
             self.quotas.settle(object, at).await?;
         }

@@ -4,6 +4,7 @@
 //! ([`feed`]), and who decides ([`decider`], which knows no Deployment: whatever else is to scale with requests can use it
 //! with a controller of its own). A Service is counted once it names the workload that it scales with.
 
+pub(crate) mod annotations;
 mod decider;
 mod feed;
 mod marks;

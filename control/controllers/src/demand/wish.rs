@@ -6,6 +6,9 @@ use euston_api::cron::duration;
 use euston_api::scaling::{REPLICAS_MAX, REPLICAS_MIN, REQUESTS_PER_POD, SCALE_TO_ZERO};
 use k8s_openapi::api::apps::v1::Deployment;
 
+use super::annotations::{
+    ACTIVATION, DOWN_DELAY, DOWN_RATE, METRIC, PANIC_THRESHOLD, PANIC_WINDOW, RETENTION, UP_RATE,
+};
 use super::decider::Settings;
 
 /// Requests at a time that one pod is meant for, unless told otherwise: Knative's 70 % of 100.
@@ -14,15 +17,6 @@ const PER_POD: f64 = 70.0;
 const IDLE_MIN: Duration = Duration::from_secs(2);
 /// As long as Knative allows; a longer window would be kept in memory second by second.
 const IDLE_MAX: Duration = Duration::from_secs(3600);
-
-/// Annotations of Knative that refine how its autoscaler decides
-/// (<https://knative.dev/docs/serving/autoscaling/kpa-specific/>). They mean the same on any Deployment.
-const PANIC_WINDOW: &str = "autoscaling.knative.dev/panic-window-percentage";
-const PANIC_THRESHOLD: &str = "autoscaling.knative.dev/panic-threshold-percentage";
-const DOWN_DELAY: &str = "autoscaling.knative.dev/scale-down-delay";
-const LINGER: &str = "autoscaling.knative.dev/scale-to-zero-pod-retention-period";
-const ACTIVATION: &str = "autoscaling.knative.dev/activation-scale";
-const METRIC: &str = "autoscaling.knative.dev/metric";
 
 /// What is measured of the requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +41,8 @@ pub(super) struct Wish {
     down_delay: Duration,
     linger: Duration,
     activation: u32,
+    up_rate: Option<f64>,
+    down_rate: Option<f64>,
 }
 
 impl Wish {
@@ -83,6 +79,13 @@ impl Wish {
                 )),
             },
         };
+        let rate = |name: &str| match text(name) {
+            None => Ok(None),
+            Some(text) => match text.parse::<f64>() {
+                Ok(rate) if rate.is_finite() && rate > 1.0 => Ok(Some(rate)),
+                _ => Err(format!("{name}: {text:?} is not a number greater than 1")),
+            },
+        };
         let measure = match text(METRIC) {
             None | Some("concurrency") => Measure::Concurrency,
             Some("rps") => Measure::Rate,
@@ -117,8 +120,10 @@ impl Wish {
             panic_window: percentage(PANIC_WINDOW, 10.0, 1.0, 100.0)?,
             panic_threshold: percentage(PANIC_THRESHOLD, 200.0, 110.0, 1000.0)?,
             down_delay: time(DOWN_DELAY)?,
-            linger: time(LINGER)?,
+            linger: time(RETENTION)?,
             activation: number(ACTIVATION, 1)?.unwrap_or(1),
+            up_rate: rate(UP_RATE)?,
+            down_rate: rate(DOWN_RATE)?,
         }))
     }
 
@@ -138,6 +143,8 @@ impl Wish {
             panic_threshold: self.panic_threshold,
             down_delay: self.down_delay,
             linger: self.linger,
+            up_max: self.up_rate.unwrap_or(usual.up_max),
+            down_max: self.down_rate.unwrap_or(usual.down_max),
             ..usual
         }
     }
@@ -185,6 +192,10 @@ mod tests {
         check(
             json!({(SCALE_TO_ZERO): "true"}),
             Err("\"true\" is not a duration"),
+        );
+        check(
+            json!({(SCALE_TO_ZERO): "60s", (UP_RATE): "1"}),
+            Err("greater than 1"),
         );
         check(json!({(SCALE_TO_ZERO): "1s"}), Err("from 2s to 1h"));
         check(

@@ -64,11 +64,15 @@ pub(super) fn route(app: &App) -> Route {
 
 /// What another object says of itself, if it has seen its newest specification.
 fn said<S: Spec>(
-    object: Option<&Object<S>>,
+    object: Result<&Object<S>, &Verdict>,
     conditions: impl Fn(&S::Status) -> (i64, Verdict),
 ) -> Verdict {
     let unseen = || Verdict::not_yet("OutOfDate", "reconciliation is in progress");
-    let Some((object, status)) = object.and_then(|one| Some((one, one.status.as_ref()?))) else {
+    let object = match object {
+        Ok(object) => object,
+        Err(refused) => return refused.clone(),
+    };
+    let Some(status) = &object.status else {
         return unseen();
     };
     match conditions(status) {
@@ -80,8 +84,8 @@ fn said<S: Spec>(
 /// What is known of a Service.
 pub(super) fn status(
     app: &App,
-    configuration: Option<&Configuration>,
-    route: Option<&Route>,
+    configuration: Result<&Configuration, &Verdict>,
+    route: Result<&Route, &Verdict>,
     now: &Time,
 ) -> AppStatus {
     let before = app.status.as_ref().map(|status| &status.conditions[..]);
@@ -89,19 +93,33 @@ pub(super) fn status(
         let verdict = Verdict::of(&status.conditions, READY, "Deploying");
         (status.observed_generation, verdict)
     });
-    let routed = said(route, |status| {
+    let mut routed = said(route, |status| {
         let verdict = Verdict::of(&status.conditions, READY, "Deploying");
         (status.observed_generation, verdict)
     });
+    let configuration = configuration.ok().and_then(|one| one.status.clone());
+    let configuration = configuration.unwrap_or_default();
+    let route = route
+        .ok()
+        .and_then(|one| one.status.clone())
+        .unwrap_or_default();
+    let mut latest = route
+        .traffic
+        .iter()
+        .filter(|one| one.latest_revision == Some(true));
+    let is_behind = latest.any(|one| one.revision_name != configuration.latest_ready_revision_name);
+    if routed == Verdict::Yes && is_behind {
+        routed = Verdict::not_yet(
+            "TrafficNotMigrated",
+            "Traffic is not yet migrated to the latest revision.",
+        );
+    }
     let conditions = sum_up(
         before.unwrap_or_default(),
         &[("ConfigurationsReady", configured), ("RoutesReady", routed)],
         &[],
         now,
     );
-    let configuration = configuration.and_then(|one| one.status.clone());
-    let configuration = configuration.unwrap_or_default();
-    let route = route.and_then(|one| one.status.clone()).unwrap_or_default();
     AppStatus {
         observed_generation: app.generation(),
         conditions,
@@ -182,7 +200,7 @@ mod tests {
                 serde_json::from_value(part.clone()).unwrap(),
                 serde_json::from_value(part).unwrap(),
             );
-            let status = status(&given, Some(&configuration), Some(&route), &now);
+            let status = status(&given, Ok(&configuration), Ok(&route), &now);
             assert_eq!(status.observed_generation, 3);
             let all: Vec<_> = status
                 .conditions
@@ -191,9 +209,23 @@ mod tests {
                 .collect();
             assert_eq!(all, [expect; 3], "{generation} {ready}");
         }
-        assert_eq!(
-            status(&given, None, None, &now).conditions[1].status,
-            "Unknown"
-        );
+    }
+
+    #[test]
+    fn it_is_not_ready_before_its_route_has_the_latest_revision() {
+        let now = Time(Timestamp::UNIX_EPOCH);
+        let status_of_both = json!({"conditions": [{"type": "Ready", "status": "True"}], "latestReadyRevisionName": "shop-00002",
+            "traffic": [{"revisionName": "shop-00001", "latestRevision": true}]});
+        let part = json!({"metadata": {}, "status": status_of_both});
+        let configuration = serde_json::from_value(part.clone()).unwrap();
+        let route = serde_json::from_value(part).unwrap();
+        let conflict = Verdict::no("NotOwned", "");
+        for (route, reason) in [
+            (Ok(&route), "TrafficNotMigrated"),
+            (Err(&conflict), "NotOwned"),
+        ] {
+            let status = status(&app(json!({})), Ok(&configuration), route, &now);
+            assert_eq!(status.conditions[1].reason.as_deref(), Some(reason));
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::kinds::Condition;
+use super::kinds::{Condition, Revision};
 
 /// The condition that sums up the others.
 pub(super) const READY: &str = "Ready";
@@ -45,6 +45,18 @@ impl Verdict {
 /// Whether `Ready` is true.
 pub(super) fn is_ready(conditions: &[Condition]) -> bool {
     Verdict::of(conditions, READY, "") == Verdict::Yes
+}
+
+impl Revision {
+    /// Its `Ready` condition.
+    pub(super) fn readiness(&self) -> Verdict {
+        let conditions = self.status.as_ref().map(|status| &status.conditions[..]);
+        Verdict::of(conditions.unwrap_or_default(), READY, "Deploying")
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.readiness() == Verdict::Yes
+    }
 }
 
 /// The conditions of an object: those that count, those that merely tell, and `Ready`. A condition whose status is as

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use euston_api::names::LABEL_BYTES_MAX;
+use euston_knative::names::{NO_GC, child};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
-use super::conditions::{READY, Verdict, is_ready, sum_up};
+use super::conditions::{READY, Verdict, sum_up};
 use super::kinds::{Configuration, ConfigurationStatus, Revision, labels};
 use crate::claim::controller_reference;
 
@@ -15,31 +17,37 @@ const KEPT: usize = 20;
 const KEPT_FOR: SignedDuration = SignedDuration::from_hours(48);
 /// However young they are, no more are kept.
 const KEPT_MAX: usize = 1_000;
-/// Annotation on a revision that is never to be deleted.
-const KEEP: &str = "serving.knative.dev/no-gc";
-/// Longer names would leave no room for those of Deployments and pods.
-const NAME_MAX: usize = 63 - "-deployment".len();
 
-/// The name of the revision that the template of now is, or becomes.
-pub(super) fn revision_name(configuration: &Configuration) -> String {
-    let own = configuration.spec.template.metadata.name.as_deref();
-    if let Some(name) = own.filter(|name| !name.is_empty()) {
-        return name.to_owned();
-    }
-    let end = format!("-{:05}", configuration.generation());
-    let mut name = configuration.name().to_owned();
-    name.truncate(NAME_MAX.saturating_sub(end.len()));
-    name + &end
+fn given_name(configuration: &Configuration) -> Option<&str> {
+    let name = configuration.spec.template.metadata.name.as_deref();
+    name.filter(|name| !name.is_empty())
 }
 
-/// What is wrong with the name that a template gives its revision.
+/// The name for a new revision of the current template.
+fn revision_name(configuration: &Configuration) -> String {
+    let suffix = format!("-{:05}", configuration.generation());
+    given_name(configuration).map_or_else(|| child(configuration.name(), &suffix), str::to_owned)
+}
+
+/// The revision of the current template among the Configuration's own. Older versions shortened long names differently,
+/// so one with a generated name is found by its generation.
+pub(super) fn current<'a>(
+    configuration: &Configuration,
+    all: &'a [Arc<Revision>],
+) -> Option<&'a Arc<Revision>> {
+    all.iter().find(|one| match given_name(configuration) {
+        Some(name) => one.name() == name,
+        None => generation_of(one) == configuration.generation(),
+    })
+}
+
+/// What is wrong with the name in a template that was stored without validation.
 pub(super) fn bad_name(configuration: &Configuration) -> Option<String> {
-    let own = configuration.spec.template.metadata.name.as_deref();
-    let own = own.filter(|name| !name.is_empty())?;
+    let own = given_name(configuration)?;
     let begins = format!("{}-", configuration.name());
-    let fits = own.len() <= NAME_MAX && own.len() > begins.len() && own.starts_with(&begins);
+    let fits = own.len() <= LABEL_BYTES_MAX && own.len() > begins.len() && own.starts_with(&begins);
     (!fits).then(|| {
-        format!("metadata.name: {own:?} has to begin with {begins:?} and have at most {NAME_MAX} characters")
+        format!("metadata.name: {own:?} has to begin with {begins:?} and have at most {LABEL_BYTES_MAX} characters")
     })
 }
 
@@ -83,24 +91,25 @@ pub(super) fn status(
     now: &Time,
 ) -> ConfigurationStatus {
     let before = configuration.status.clone().unwrap_or_default();
-    let ready = all.iter().filter(|one| {
-        let status = one.status.as_ref();
-        status.is_some_and(|status| is_ready(&status.conditions))
-    });
-    let latest_ready = ready.max_by_key(|one| generation_of(one));
+    // A template may name an older revision again.
+    let latest_ready = newest
+        .as_ref()
+        .ok()
+        .copied()
+        .filter(|newest| newest.is_ready())
+        .or_else(|| {
+            let ready = all.iter().map(AsRef::as_ref).filter(|one| one.is_ready());
+            ready.max_by_key(|one| generation_of(one))
+        });
     let verdict = match &newest {
         Err(why) => Verdict::no("RevisionFailed", why.as_str()),
-        Ok(newest) => {
-            let status = newest.status.as_ref();
-            let conditions = status.map(|status| &status.conditions[..]);
-            match Verdict::of(conditions.unwrap_or_default(), READY, "Deploying") {
-                Verdict::No(_, why) => Verdict::no(
-                    "RevisionFailed",
-                    format!("Revision {:?} failed with message: {why}.", newest.name()),
-                ),
-                other => other,
-            }
-        }
+        Ok(newest) => match newest.readiness() {
+            Verdict::No(_, why) => Verdict::no(
+                "RevisionFailed",
+                format!("Revision {:?} failed with message: {why}.", newest.name()),
+            ),
+            other => other,
+        },
     };
     let created = newest.ok().map(|newest| newest.name().to_owned());
     ConfigurationStatus {
@@ -121,7 +130,7 @@ pub(super) fn surplus(
     now: Timestamp,
 ) -> Vec<Arc<Revision>> {
     let is_kept = |rank: usize, revision: &Revision| {
-        let keep = |all: &BTreeMap<String, String>| all.get(KEEP).is_some_and(|v| v == "true");
+        let keep = |all: &BTreeMap<String, String>| all.get(NO_GC).is_some_and(|v| v == "true");
         let created = revision.metadata.creation_timestamp.as_ref();
         let is_young = || created.is_none_or(|at| now.duration_since(at.0) < KEPT_FOR);
         revision.metadata.annotations.as_ref().is_some_and(keep) || rank < KEPT_MAX && is_young()
@@ -168,9 +177,13 @@ mod tests {
             "shop-blue"
         );
         let long = revision_name(&configuration(&"x".repeat(63), 1, None));
-        assert_eq!((long.len(), long.ends_with("x-00001")), (NAME_MAX, true));
+        assert_eq!((long.len(), long.ends_with("-00001")), (63, true));
+        // A revision with a name from an older version is not created again.
+        let stored = [made(7, "True", 0)];
+        assert!(current(&configuration(&"x".repeat(63), 7, None), &stored).is_some());
+        assert!(current(&configuration("shop", 8, None), &stored).is_none());
         assert_eq!(bad_name(&configuration("shop", 7, Some("shop-blue"))), None);
-        for name in ["blue", "shop-", &format!("shop-{}", "x".repeat(50))] {
+        for name in ["blue", "shop-", &format!("shop-{}", "x".repeat(59))] {
             let why = bad_name(&configuration("shop", 7, Some(name))).unwrap();
             assert!(why.contains(name), "{why}");
         }

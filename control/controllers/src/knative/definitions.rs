@@ -111,7 +111,7 @@ fn definition<S: Spec>(
                         "kind": {"type": "string"},
                         "metadata": {"type": "object"},
                         "spec": spec,
-                        "status": {"type": "object", (open): true},
+                        "status": {"type": "object", (open): true, "properties": {"conditions": conditions()}},
                     },
                 }},
             }],
@@ -119,7 +119,15 @@ fn definition<S: Spec>(
     })
 }
 
-/// What a revision says beside its pod specification, which is checked where it becomes a pod's.
+/// The specification requires these fields in the OpenAPI document.
+fn conditions() -> Value {
+    let text = json!({"type": "string"});
+    json!({"type": "array", "items": {"type": "object", "properties": {
+        "type": text, "status": text, "reason": text, "message": text, "severity": text, "lastTransitionTime": text,
+    }}})
+}
+
+/// Admission validates the fields of the pod, and applies the defaults and limits of `config-defaults`.
 fn revision_fields() -> Value {
     // What is often mistyped is said at once, where it stands: numbers and `true` without quotation marks.
     let texts = json!({"type": "array", "items": {"type": "string"}});
@@ -136,12 +144,18 @@ fn revision_fields() -> Value {
     });
     json!({
         "containerConcurrency": {
-            "type": "integer", "format": "int64", "minimum": 0, "maximum": 1000, "default": 0,
+            "type": "integer", "format": "int64",
             "description": "Maximum concurrent requests per pod; 0 for no limit.",
         },
         "timeoutSeconds": {
-            "type": "integer", "format": "int64", "minimum": 1, "maximum": 86_400, "default": 300,
+            "type": "integer", "format": "int64",
             "description": "Request timeout in seconds.",
+        },
+        "responseStartTimeoutSeconds": {
+            "type": "integer", "format": "int64", "description": "Seconds until the response must start.",
+        },
+        "idleTimeoutSeconds": {
+            "type": "integer", "format": "int64", "description": "Maximum seconds between two parts of a response.",
         },
         "containers": {"type": "array", "minItems": 1, "items": container},
     })
@@ -228,7 +242,7 @@ fn traffic(of_service: bool) -> Value {
             "message": "the percentages have to sum up to 100",
         }],
         "items": {"type": "object", "properties": {
-            "tag": {"type": "string", "maxLength": 30, "pattern": "^[a-z]([-a-z0-9]*[a-z0-9])?$"},
+            "tag": {"type": "string", "maxLength": 63, "pattern": "^[a-z]([-a-z0-9]*[a-z0-9])?$"},
             "revisionName": {"type": "string", "maxLength": 63},
             "configurationName": {"type": "string", "maxLength": 63},
             "latestRevision": {"type": "boolean"},

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::conditions::{Verdict, sum_up};
 use super::kinds::{Address, Condition, GROUP, Object, Spec, labels};
-use super::{BY_TARGET, WORKERS, World, route, write};
+use super::{BY_TARGET, RETRY_REFUSED, WORKERS, World, route, write};
 use crate::claim::controller_reference;
 use crate::error::Error;
 use crate::run::{Reconcile, run_controller};
@@ -300,12 +300,16 @@ impl Reconcile for Domains {
             })
         });
         let current = self.ingresses.get_key(key);
+        let mut next = Next::Done;
         let led = match (&service, current) {
             (Ok(service), current) if claimed == Verdict::Yes => {
                 let wanted = ingress(&mapping, service.clone());
                 match world.keep(&*mapping, current, wanted).await? {
-                    Some(_) => Verdict::Yes,
-                    None => Verdict::no("NotOwned", "there is another Ingress of this name"),
+                    Ok(_) => Verdict::Yes,
+                    Err(refused) => {
+                        next = Next::After(RETRY_REFUSED);
+                        refused
+                    }
                 }
             }
             (_, current) => {
@@ -318,7 +322,7 @@ impl Reconcile for Domains {
         let resolved = service.err().unwrap_or(Verdict::Yes);
         let status = status(&mapping, claimed, resolved, led, &world.now());
         world.tell(&mapping, status).await?;
-        Ok(Next::Done)
+        Ok(next)
     }
 }
 

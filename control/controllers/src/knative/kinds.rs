@@ -6,15 +6,14 @@
 
 use std::fmt::Debug;
 
+pub(super) use euston_knative::GROUP;
+pub(super) use euston_knative::names::labels;
+pub(super) use euston_knative::template::{RevisionSpec, Template};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::PodSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::{Metadata, NamespaceResourceScope, Resource};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-/// The group.
-pub(super) const GROUP: &str = "serving.knative.dev";
 
 /// What one kind has that the others have not.
 pub(super) trait Spec:
@@ -134,32 +133,6 @@ pub(super) struct RouteSpec {
     pub(super) traffic: Vec<Traffic>,
 }
 
-/// What a revision is made of.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
-pub(super) struct Template {
-    #[serde(default)]
-    pub(super) metadata: ObjectMeta,
-    #[serde(default)]
-    pub(super) spec: RevisionSpec,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct RevisionSpec {
-    /// Requests that a pod may work on at a time; 0 for any number.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) container_concurrency: Option<i64>,
-    /// How long an answer may take.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) timeout_seconds: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) response_start_timeout_seconds: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) idle_timeout_seconds: Option<i64>,
-    #[serde(flatten)]
-    pub(super) pod: PodSpec,
-}
-
 /// A share of a Route's requests.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -241,6 +214,32 @@ pub(super) struct RevisionStatus {
     pub(super) conditions: Vec<Condition>,
     pub(super) actual_replicas: i32,
     pub(super) desired_replicas: i32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) log_url: Option<String>,
+    /// That of the serving container.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) image_digest: Option<String>,
+    #[serde(flatten)]
+    pub(super) images: Images,
+}
+
+/// The resolved images of a revision; empty until all are resolved.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Images {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) container_statuses: Vec<ImageStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) init_container_statuses: Vec<ImageStatus>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct ImageStatus {
+    pub(super) name: String,
+    /// `REPOSITORY@DIGEST`; absent if the container keeps its tag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) image_digest: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
@@ -279,26 +278,6 @@ impl Spec for RouteSpec {
     const KIND: &'static str = "Route";
     const PLURAL: &'static str = "routes";
     type Status = RouteStatus;
-}
-
-/// Labels by which the objects of an application find one another.
-pub(super) mod labels {
-    /// The Service that something belongs to.
-    pub(in super::super) const SERVICE: &str = "serving.knative.dev/service";
-    /// The Configuration of a revision.
-    pub(in super::super) const CONFIGURATION: &str = "serving.knative.dev/configuration";
-    /// The generation of the Configuration that a revision was made of.
-    pub(in super::super) const GENERATION: &str = "serving.knative.dev/configurationGeneration";
-    /// The revision that something belongs to.
-    pub(in super::super) const REVISION: &str = "serving.knative.dev/revision";
-    /// Its uid, which selects its pods.
-    pub(in super::super) const REVISION_UID: &str = "serving.knative.dev/revisionUID";
-    /// The Route that something belongs to.
-    pub(in super::super) const ROUTE: &str = "serving.knative.dev/route";
-    /// The uid of the DomainMapping that an Ingress belongs to.
-    pub(in super::super) const DOMAIN: &str = "serving.knative.dev/domainMappingUID";
-    /// `cluster-local` on a Service or Route that nobody outside is to reach.
-    pub(in super::super) const VISIBILITY: &str = "networking.knative.dev/visibility";
 }
 
 #[cfg(test)]

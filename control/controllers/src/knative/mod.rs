@@ -1,9 +1,9 @@
 //! Knative Serving: `kubectl apply` of an unchanged `serving.knative.dev/v1` Service runs it, scaled by its requests.
 //!
-//! A Service ([`app`]) is a Configuration and a Route. A [`configuration`] makes a [`revision`] of each state of its
-//! template, and a revision is a Deployment with a Service; the Deployment follows its requests as any other can
-//! (`demand/`). A [`route`] shares requests among revisions (`euston_api::split`). These files are pure; here is what reads
-//! and writes. A [`domain`] is another name for an application.
+//! A Service ([`app`]) owns a Configuration and a Route. A [`configuration`] creates a [`revision`] for each version of its
+//! template. [`revisions`] resolves its images ([`digests`]) and writes its [`workload`], which `demand/` or a
+//! HorizontalPodAutoscaler scales. A [`route`] splits requests between revisions (`euston_api::split`), and a [`domain`] is
+//! another host name for an application. `euston_knative` has the rules that admission shares.
 //!
 //! Follows <https://github.com/knative/specs/blob/main/specs/serving/overview.md>.
 
@@ -11,24 +11,29 @@ mod app;
 mod conditions;
 mod configuration;
 mod definitions;
+mod digests;
 mod domain;
 mod kinds;
-mod probes;
 mod reach;
 mod revision;
+mod revisions;
 mod rollout;
 mod route;
+mod workload;
 mod write;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
 use euston_api::ingress::GATEWAY_PORTS;
+use euston_api::owners::is_controlled_by;
 use euston_client::{
     EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, reference,
 };
-use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
+use euston_knative::settings::{DOMAIN, NAMESPACE as CONFIG, Settings};
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use k8s_openapi::api::networking::v1::Ingress;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::Api;
@@ -39,17 +44,15 @@ use crate::error::{Attempt, Error, unless_gone};
 use crate::informers::BY_CONTROLLER;
 use crate::run::{Reconcile, run_controller};
 use crate::statuses::write_status;
-use conditions::{READY, Verdict};
+use conditions::Verdict;
 use kinds::{App, Configuration, Object, Revision, Route, Spec, labels};
-use write::{Kept, Onto, create_missing, keep};
+use revisions::Revisions;
+use write::{Onto, create_missing, keep, refusal};
 
 /// Objects of one kind reconciled at once.
 const WORKERS: usize = 4;
-/// Where Knative's ConfigMaps are.
-const CONFIG: &str = "knative-serving";
-/// The one that names the domain of applications, and the one that says how requests move to new revisions.
-const DOMAIN: &str = "config-domain";
-const NETWORK: &str = "config-network";
+/// The delay after a write was refused or a name was taken. No watched object changes when the cause disappears.
+const RETRY_REFUSED: Duration = Duration::from_secs(10);
 
 /// Index of revisions by `namespace/name` of their Configuration.
 const BY_CONFIGURATION: &str = "configuration";
@@ -200,6 +203,8 @@ impl World {
         let informers = &self.shared.informers;
         owner(&informers.deployments, labels::REVISION, &queues.revisions);
         owner(&informers.pods, labels::REVISION, &queues.revisions);
+        owner(&informers.services, labels::REVISION, &queues.revisions);
+        owner(&informers.autoscalers, labels::REVISION, &queues.revisions);
         owner(&informers.services, labels::ROUTE, &queues.routes);
         reach::wake(&self.routes, &queues.revisions);
         // Which Routes mean an object they say themselves.
@@ -234,7 +239,33 @@ impl World {
         };
         self.config.on_change({
             let everybody = everybody.clone();
-            move |_| everybody()
+            let (revisions, queue) = (self.revisions.clone(), queues.revisions.clone());
+            move |_| {
+                everybody();
+                for revision in revisions.list() {
+                    queue.add(ObjectKey::of(&revision.metadata));
+                }
+            }
+        });
+        // Whether a revision is reached depends on its being the latest.
+        let queue = queues.revisions.clone();
+        self.configurations.on_change(move |delta| {
+            for configuration in delta.old.into_iter().chain(delta.new) {
+                let namespace = configuration
+                    .metadata
+                    .namespace
+                    .as_deref()
+                    .unwrap_or_default();
+                let latest = configuration.status.iter().flat_map(|status| {
+                    [
+                        &status.latest_ready_revision_name,
+                        &status.latest_created_revision_name,
+                    ]
+                });
+                for name in latest.flatten() {
+                    queue.add(ObjectKey::new(namespace, name));
+                }
+            }
         });
         informers.nodes.on_change(move |delta| {
             let gate = |node: Option<&Arc<Node>>| {
@@ -245,6 +276,10 @@ impl World {
                 everybody();
             }
         });
+    }
+
+    fn settings(&self) -> Settings {
+        Settings::load(|name| self.config.get(CONFIG, name))
     }
 
     fn now(&self) -> Time {
@@ -259,31 +294,48 @@ impl World {
         Ok(())
     }
 
-    /// Makes an object of `owner` what it has to be; `None` if somebody else has its name, which the owner's events say.
+    /// Creates or updates an object of `owner`. If it has another owner or the API refuses it, records an event and returns
+    /// the condition to report.
     async fn keep<K, O>(
         &self,
         owner: &O,
         current: Option<Arc<K>>,
         wanted: K,
-    ) -> Result<Option<Arc<K>>, Error>
+    ) -> Result<Result<Arc<K>, Verdict>, Error>
     where
         K: Onto,
         O: kube::Resource<DynamicType = ()>,
     {
         let name = wanted.meta().name.clone().unwrap_or_default();
         let uid = owner.meta().uid.as_deref().unwrap_or_default();
-        match keep(&self.shared.client, uid, current, wanted).await? {
-            Kept::There(object) => Ok(Some(object)),
-            Kept::Foreign => {
-                let message = format!(
-                    "{} {name:?} already exists and has another owner; delete it or choose another name",
-                    K::kind(&())
-                );
-                self.recorder
-                    .event(&reference(owner), EventType::Warning, "NotOwned", message);
-                Ok(None)
-            }
+        let kept = refusal(Box::pin(keep(&self.shared.client, uid, current, wanted)).await)?;
+        let kept = kept.and_then(|kept| {
+            kept.ok_or_else(|| {
+                let kind = K::kind(&());
+                let advice = "delete it or choose another name";
+                Verdict::no(
+                    "NotOwned",
+                    format!("{kind} {name:?} already exists and has another owner; {advice}"),
+                )
+            })
+        });
+        if let Err(Verdict::No(reason, message)) = &kept {
+            self.recorder.event(
+                &reference(owner),
+                EventType::Warning,
+                reason,
+                message.clone(),
+            );
         }
+        Ok(kept)
+    }
+}
+
+fn retry_if(refused: bool) -> Next {
+    if refused {
+        Next::After(RETRY_REFUSED)
+    } else {
+        Next::Done
     }
 }
 
@@ -318,7 +370,7 @@ impl Reconcile for Apps {
             &world.now(),
         );
         world.tell(&app, status).await?;
-        Ok(Next::Done)
+        Ok(retry_if(configuration.is_err() || route.is_err()))
     }
 }
 
@@ -329,6 +381,7 @@ impl Configurations {
     async fn newest(
         &self,
         configuration: &Configuration,
+        own: &[Arc<Revision>],
     ) -> Result<Result<Arc<Revision>, String>, Error> {
         let world = &self.0;
         if let Some(why) = configuration::bad_name(configuration) {
@@ -336,16 +389,19 @@ impl Configurations {
         }
         let wanted = configuration::revision(configuration);
         let key = ObjectKey::of(&wanted.metadata);
-        let there = match world.revisions.get_key(&key) {
+        let current = configuration::current(configuration, own).cloned();
+        let there = match current.or_else(|| world.revisions.get_key(&key)) {
             Some(there) => there,
-            None => match create_missing(&world.shared.client, &wanted).await? {
-                Some(made) => Arc::new(made),
-                None => return Err(Error::NotYet(format!("Revision {key} is new"))),
+            None => match refusal(create_missing(&world.shared.client, &wanted).await)? {
+                Ok(Some(made)) => Arc::new(made),
+                Err(Verdict::No(_, why)) => {
+                    return Ok(Err(format!("Revision creation failed with message: {why}")));
+                }
+                _ => return Err(Error::NotYet(format!("Revision {key} is new"))),
             },
         };
         let uid = configuration.metadata.uid.as_deref().unwrap_or_default();
-        if !euston_api::owners::is_controlled_by(&there.metadata, uid) || there.spec != wanted.spec
-        {
+        if !is_controlled_by(&there.metadata, uid) || there.spec != wanted.spec {
             // A revision never changes. Another template needs another name.
             return Ok(Err(format!(
                 "Revision {:?} already exists with a different spec",
@@ -365,8 +421,11 @@ impl Reconcile for Configurations {
         if configuration.metadata.deletion_timestamp.is_some() {
             return Ok(Next::Done);
         }
-        let newest = self.newest(&configuration).await?;
-        let all = world.revisions.by_index(BY_CONFIGURATION, &key.to_string());
+        let mut all = world.revisions.by_index(BY_CONFIGURATION, &key.to_string());
+        let uid = configuration.metadata.uid.as_deref().unwrap_or_default();
+        all.retain(|revision| is_controlled_by(&revision.metadata, uid));
+        let newest = self.newest(&configuration, &all).await?;
+        let next = retry_if(newest.is_err());
         let (newest, now) = (newest.as_deref().map_err(Clone::clone), world.now());
         let status = configuration::status(&configuration, newest, &all, &now);
         world.tell(&configuration, status.clone()).await?;
@@ -387,54 +446,7 @@ impl Reconcile for Configurations {
             unless_gone(api.delete(old.name(), &params).await)
                 .attempting(|| format!("delete old Revision {}/{}", key.namespace, old.name()))?;
         }
-        Ok(Next::Done)
-    }
-}
-
-struct Revisions(Arc<World>);
-
-impl Reconcile for Revisions {
-    async fn reconcile(&self, key: &ObjectKey) -> Result<Next, Error> {
-        let world = &self.0;
-        let Some(revision) = world.revisions.get_key(key) else {
-            return Ok(Next::Done);
-        };
-        if revision.metadata.deletion_timestamp.is_some() {
-            return Ok(Next::Done);
-        }
-        let informers = &world.shared.informers;
-        let name = revision::deployment_name(&key.name);
-        let deployment = informers.deployments.get(&key.namespace, &name);
-        if deployment.is_none() {
-            create_missing(&world.shared.client, &revision::deployment(&revision)).await?;
-        }
-        if informers.services.get_key(key).is_none() {
-            create_missing(&world.shared.client, &revision::service(&revision)).await?;
-        }
-        if let Some(deployment) = &deployment {
-            let is_reached = reach::is_reached(world, key, &revision);
-            reach::keep_pods(world, &revision, deployment, is_reached).await?;
-        }
-        let conditions = revision
-            .status
-            .as_ref()
-            .map(|status| &status.conditions[..]);
-        let pods: Vec<Arc<Pod>> = if conditions::is_ready(conditions.unwrap_or_default()) {
-            Vec::new()
-        } else {
-            // Owned by a ReplicaSet of the Deployment.
-            let uid = deployment
-                .as_ref()
-                .and_then(|one| one.metadata.uid.as_deref());
-            let sets = uid.map(|uid| informers.replica_sets.by_index(BY_CONTROLLER, uid));
-            let sets = sets.into_iter().flatten();
-            sets.filter_map(|set| set.metadata.uid.clone())
-                .flat_map(|uid| informers.pods.by_index(BY_CONTROLLER, &uid))
-                .collect()
-        };
-        let status = revision::status(&revision, deployment.as_deref(), &pods, &world.now());
-        world.tell(&revision, status).await?;
-        Ok(Next::Done)
+        Ok(next)
     }
 }
 
@@ -456,21 +468,14 @@ impl Reconcile for Routes {
                 let status = found.status.as_ref();
                 Some(status.and_then(|status| status.latest_ready_revision_name.clone()))
             },
-            |name| {
-                let found = world.revisions.get(&key.namespace, name)?;
-                let conditions = found.status.as_ref().map(|status| &status.conditions[..]);
-                Some(Verdict::of(
-                    conditions.unwrap_or_default(),
-                    READY,
-                    "Deploying",
-                ))
-            },
+            |name| Some(world.revisions.get(&key.namespace, name)?.readiness()),
         );
         let informers = &world.shared.informers;
         let domain = world.config.get(CONFIG, DOMAIN);
         let place = route::place(&informers.nodes.list(), domain.as_deref());
         let mut next = Next::Done;
         let mut shown = Vec::new();
+        let mut refused = None;
         if let Ok(targets) = &targets {
             let current = informers.services.get_key(key);
             let annotations = current
@@ -482,7 +487,7 @@ impl Reconcile for Routes {
                 targets.clone(),
                 said.unwrap_or_default(),
                 moving.and_then(|text| rollout::Move::read(text)),
-                rollout::takes(&route, world.config.get(CONFIG, NETWORK).as_deref()),
+                rollout::takes(&route, world.settings().rollout_duration),
                 world.shared.clock.now(),
             );
             next = step.again.map_or(Next::Done, Next::After);
@@ -490,31 +495,53 @@ impl Reconcile for Routes {
             let under_way = step.under_way.as_ref().map(rollout::Move::write);
             let note = under_way.or_else(|| moving.map(|_| String::new()));
             let targets = step.targets;
-            let mut names = BTreeSet::new();
-            for service in route::services(&route, &targets, note) {
+            let protocol = |name: &str| {
+                world
+                    .revisions
+                    .get(&key.namespace, name)?
+                    .spec
+                    .app_protocol()
+            };
+            let mut names = Vec::new();
+            for service in route::services(&route, &targets, note, protocol) {
                 let name = service.metadata.name.clone().unwrap_or_default();
                 let current = informers.services.get(&key.namespace, &name);
-                world.keep(&*route, current, service).await?;
-                names.insert(name);
+                let uid = route.metadata.uid.as_deref().unwrap_or_default();
+                let was_owned = current
+                    .as_ref()
+                    .is_some_and(|one| is_controlled_by(&one.metadata, uid));
+                let kept = world.keep(&*route, current, service).await?;
+                // A host must not lead to the Service of another owner.
+                if kept.is_ok() || was_owned {
+                    names.push(name);
+                }
+                refused = refused.or(kept.err());
             }
             let client = &world.shared.client;
             let uid = route.metadata.uid.as_deref().unwrap_or_default();
             for service in informers.services.by_index(BY_CONTROLLER, uid) {
                 let name = service.metadata.name.as_deref().unwrap_or_default();
-                if !names.contains(name) {
+                if !names.iter().any(|kept| kept == name) {
                     write::delete(client, &*route, &*service).await?;
                 }
             }
             let current = world.ingresses.get_key(key);
-            match (route::ingress(&route, &targets, &place), current) {
-                (Some(wanted), current) => drop(world.keep(&*route, current, wanted).await?),
+            match (route::ingress(&route, &names, &place), current) {
+                (Some(wanted), current) => {
+                    let kept = world.keep(&*route, current, wanted).await?;
+                    refused = refused.or(kept.err());
+                }
                 (None, Some(current)) => write::delete(client, &*route, &*current).await?,
                 (None, None) => {}
             }
             shown = targets;
         }
         let targets = targets.map(|_| shown);
-        let status = route::status(&route, &targets, &place, &world.now());
+        if matches!(next, Next::Done) {
+            next = retry_if(refused.is_some());
+        }
+        let ingress = refused.unwrap_or(Verdict::Yes);
+        let status = route::status(&route, &targets, ingress, &place, &world.now());
         world.tell(&route, status).await?;
         Ok(next)
     }

@@ -6,17 +6,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use euston_api::cron::duration;
+use euston_knative::names::ROLLOUT_DURATION;
+use euston_knative::settings::rollout_duration;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::ConfigMap;
 use serde::{Deserialize, Serialize};
 
 use super::kinds::{Route, Traffic};
 use super::route::Target;
 
-/// Annotation on a Route, and key in Knative's ConfigMap `config-network`: how long the move takes.
-const DURATION: &str = "serving.knative.dev/rollout-duration";
-const DURATION_FOR_ALL: &str = "rollout-duration";
 /// Annotation on a Route's Service: the move that is under way. Empty when it is over.
 pub(super) const MOVE: &str = "euston.dev/rollout";
 
@@ -58,16 +55,12 @@ pub(super) struct Step {
     pub(super) again: Option<Duration>,
 }
 
-/// How long a Route's moves take; zero for those that are done at once.
-pub(super) fn takes(route: &Route, network: Option<&ConfigMap>) -> Duration {
-    let own = route.metadata.annotations.as_ref();
-    let own = own.and_then(|all| all.get(DURATION));
-    let data = network.and_then(|config| config.data.as_ref());
-    let text = own.or_else(|| data?.get(DURATION_FOR_ALL));
-    let nanos = text.and_then(|text| duration(text.trim()).ok());
-    nanos
-        .and_then(|nanos| u64::try_from(nanos).ok())
-        .map_or(Duration::ZERO, Duration::from_nanos)
+/// The duration of a Route's rollouts; zero if traffic switches immediately.
+pub(super) fn takes(route: &Route, default: Duration) -> Duration {
+    let annotations = route.metadata.annotations.as_ref();
+    let own = annotations.and_then(|all| all.get(ROLLOUT_DURATION));
+    own.and_then(|text| rollout_duration(text.trim()))
+        .unwrap_or(default)
 }
 
 /// Shares the requests for the latest revision with those that had them before. `said` is what the Route's status says,
@@ -251,11 +244,9 @@ mod tests {
         let route = |annotations| -> Route {
             serde_json::from_value(json!({"metadata": {"annotations": annotations}})).unwrap()
         };
-        let network = json!({"metadata": {}, "data": {"rollout-duration": "1m"}});
-        let network = serde_json::from_value(network).unwrap();
-        let own = route(json!({DURATION: "380s"}));
-        assert_eq!(takes(&own, Some(&network)).as_secs(), 380);
-        assert_eq!(takes(&route(json!({})), Some(&network)).as_secs(), 60);
-        assert_eq!(takes(&route(json!({})), None), Duration::ZERO);
+        let default = Duration::from_secs(60);
+        let own = route(json!({ROLLOUT_DURATION: "380s"}));
+        assert_eq!(takes(&own, default).as_secs(), 380);
+        assert_eq!(takes(&route(json!({})), default), default);
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use euston_api::ingress::{self, GATEWAY_PORTS};
 use euston_api::split::{self, SPLIT};
+use euston_knative::names::tagged;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::networking::v1::{
     HTTPIngressPath, HTTPIngressRuleValue, Ingress, IngressBackend, IngressRule,
@@ -107,31 +108,26 @@ pub(super) fn targets(
     Ok(found)
 }
 
-/// The names that a Route answers to, with the revisions behind each: its own first, then one for each tag.
-fn names(route: &Route, targets: &[Target]) -> Vec<(String, String)> {
+/// The names of a Route, with the weights of the revisions behind each: its own first, then one for each tag.
+fn names<'a>(route: &Route, targets: &'a [Target]) -> Vec<(String, BTreeMap<&'a str, u32>)> {
     let mut shares: BTreeMap<&str, u32> = BTreeMap::new();
     for target in targets {
         *shares.entry(&target.revision).or_default() += target.percent;
     }
-    let whole = split::write(shares);
-    let tagged = targets.iter().filter_map(|target| {
-        let tag = target.tag.as_ref()?;
-        let whole = split::write([(target.revision.as_str(), 100)]);
-        Some((format!("{tag}-{}", route.name()), whole))
+    let tags = targets.iter().filter_map(|target| {
+        let name = tagged(target.tag.as_ref()?, route.name());
+        Some((name, [(target.revision.as_str(), 100)].into()))
     });
-    std::iter::once((route.name().to_owned(), whole))
-        .chain(tagged)
+    std::iter::once((route.name().to_owned(), shares))
+        .chain(tags)
         .collect()
 }
 
 fn meta(route: &Route, name: &str) -> ObjectMeta {
-    let mut own = BTreeMap::from([(labels::ROUTE.to_owned(), route.name().to_owned())]);
-    let service = route
-        .metadata
-        .labels
-        .as_ref()
-        .and_then(|all| all.get(labels::SERVICE));
-    own.extend(service.map(|service| (labels::SERVICE.to_owned(), service.clone())));
+    let mut own = route.metadata.labels.clone().unwrap_or_default();
+    // It would be stale after its removal, because labels are only ever added here.
+    own.remove(labels::VISIBILITY);
+    own.insert(labels::ROUTE.to_owned(), route.name().to_owned());
     ObjectMeta {
         name: Some(name.to_owned()),
         namespace: route.metadata.namespace.clone(),
@@ -142,12 +138,25 @@ fn meta(route: &Route, name: &str) -> ObjectMeta {
 }
 
 /// The Services that stand for the Route and its tags. The first notes which requests are moving, if that is to be said.
-pub(super) fn services(route: &Route, targets: &[Target], moving: Option<String>) -> Vec<Service> {
+/// `protocol` gives the `appProtocol` of a revision; a Service has one if all its revisions agree.
+pub(super) fn services(
+    route: &Route,
+    targets: &[Target],
+    moving: Option<String>,
+    protocol: impl Fn(&str) -> Option<&'static str>,
+) -> Vec<Service> {
+    let common_protocol = |shares: &BTreeMap<&str, u32>| {
+        let used = shares.iter().filter(|(_, weight)| **weight > 0);
+        let mut all = used.map(|(revision, _)| protocol(revision));
+        let first = all.next()??;
+        all.all(|other| other == Some(first))
+            .then(|| first.to_owned())
+    };
     let mut moving = moving.map(|text| (MOVE.to_owned(), text));
-    let service = |(name, shares): (String, String)| Service {
+    let service = |(name, shares): (String, BTreeMap<&str, u32>)| Service {
         metadata: ObjectMeta {
             annotations: Some(
-                [(SPLIT.to_owned(), shares)]
+                [(SPLIT.to_owned(), split::write(shares.clone()))]
                     .into_iter()
                     .chain(moving.take())
                     .collect(),
@@ -159,6 +168,7 @@ pub(super) fn services(route: &Route, targets: &[Target], moving: Option<String>
             ports: Some(vec![ServicePort {
                 name: Some("http".to_owned()),
                 port: 80,
+                app_protocol: common_protocol(&shares),
                 ..ServicePort::default()
             }]),
             ..ServiceSpec::default()
@@ -213,16 +223,17 @@ pub(super) fn place(nodes: &[Arc<Node>], config: Option<&ConfigMap>) -> Place {
     Place { domain, port }
 }
 
-fn is_local(route: &Route) -> bool {
+fn is_local(route: &Route, place: &Place) -> bool {
     let labels = route.metadata.labels.as_ref();
-    labels
-        .and_then(|all| all.get(labels::VISIBILITY))
-        .is_some_and(|v| v == "cluster-local")
+    place.domain == "svc.cluster.local"
+        || labels
+            .and_then(|all| all.get(labels::VISIBILITY))
+            .is_some_and(|v| v == "cluster-local")
 }
 
 fn host(route: &Route, name: &str, place: &Place) -> String {
     let namespace = route.metadata.namespace.as_deref().unwrap_or_default();
-    if is_local(route) {
+    if is_local(route, place) {
         format!("{name}.{namespace}.svc.cluster.local")
     } else {
         format!("{name}.{namespace}.{}", place.domain)
@@ -231,7 +242,7 @@ fn host(route: &Route, name: &str, place: &Place) -> String {
 
 fn url(route: &Route, name: &str, place: &Place) -> String {
     let host = host(route, name, place);
-    match place.port.filter(|_| !is_local(route)) {
+    match place.port.filter(|_| !is_local(route, place)) {
         Some(port) => format!("http://{host}:{port}"),
         None => format!("http://{host}"),
     }
@@ -261,17 +272,17 @@ pub(super) fn rule(host: String, service: String) -> IngressRule {
     }
 }
 
-/// The Ingress that leads to the Route; `None` if it is not for those outside.
-pub(super) fn ingress(route: &Route, targets: &[Target], place: &Place) -> Option<Ingress> {
-    if is_local(route) {
+/// The Ingress for the `services` that the Route owns; `None` if it has no external hosts.
+pub(super) fn ingress(route: &Route, services: &[String], place: &Place) -> Option<Ingress> {
+    if is_local(route, place) || services.is_empty() {
         return None;
     }
-    let rule = |(name, _): (String, String)| rule(host(route, &name, place), name);
+    let rule = |name: &String| rule(host(route, name, place), name.clone());
     Some(Ingress {
         metadata: meta(route, route.name()),
         spec: Some(IngressSpec {
             ingress_class_name: Some(ingress::CLASS.to_owned()),
-            rules: Some(names(route, targets).into_iter().map(rule).collect()),
+            rules: Some(services.iter().map(rule).collect()),
             ..IngressSpec::default()
         }),
         status: None,
@@ -282,6 +293,7 @@ pub(super) fn ingress(route: &Route, targets: &[Target], place: &Place) -> Optio
 pub(super) fn status(
     route: &Route,
     targets: &Result<Vec<Target>, Verdict>,
+    ingress: Verdict,
     place: &Place,
     now: &Time,
 ) -> RouteStatus {
@@ -294,10 +306,10 @@ pub(super) fn status(
                 configuration_name: None,
                 latest_revision: Some(target.latest),
                 percent: Some(i64::from(target.percent)).filter(|percent| *percent > 0),
-                url: target.tag.as_ref().map(|tag| {
-                    let name = format!("{tag}-{}", route.name());
-                    url(route, &name, place)
-                }),
+                url: target
+                    .tag
+                    .as_ref()
+                    .map(|tag| url(route, &tagged(tag, route.name()), place)),
             };
             (Verdict::Yes, targets.iter().map(said).collect())
         }
@@ -308,10 +320,7 @@ pub(super) fn status(
         observed_generation: route.generation(),
         conditions: sum_up(
             &before.conditions,
-            &[
-                ("AllTrafficAssigned", assigned),
-                ("IngressReady", Verdict::Yes),
-            ],
+            &[("AllTrafficAssigned", assigned), ("IngressReady", ingress)],
             &[],
             now,
         ),
@@ -374,7 +383,13 @@ mod tests {
         );
         let targets = find(&given);
         let found = targets.as_ref().unwrap();
-        let services = services(&given, found, None);
+        let services = services(&given, found, None, |name| {
+            (name == "shop-00002").then_some("h2c")
+        });
+        let protocols = services
+            .iter()
+            .map(|one| json!(one.spec)["ports"][0]["appProtocol"].clone());
+        assert_eq!(Value::from_iter(protocols), json!([null, "h2c", null]));
         let shares: Vec<_> = services
             .iter()
             .map(|one| {
@@ -393,7 +408,8 @@ mod tests {
                 ("old-shop", "shop-00001=100"),
             ]
         );
-        let ingress = ingress(&given, found, &outside()).unwrap();
+        let names: Vec<_> = shares.iter().map(|(name, _)| name.to_string()).collect();
+        let ingress = ingress(&given, &names, &outside()).unwrap();
         let hosts: Vec<_> = ingress
             .spec
             .unwrap()
@@ -410,7 +426,13 @@ mod tests {
                 "old-shop.default.example.com"
             ]
         );
-        let status = status(&given, &targets, &outside(), &Time(Timestamp::UNIX_EPOCH));
+        let status = status(
+            &given,
+            &targets,
+            Verdict::Yes,
+            &outside(),
+            &Time(Timestamp::UNIX_EPOCH),
+        );
         let status = serde_json::to_value(status).unwrap();
         assert_eq!(status["url"], "http://shop.default.example.com");
         assert_eq!(
@@ -506,6 +528,6 @@ mod tests {
             url(&inside, "shop", &outside()),
             "http://shop.default.svc.cluster.local"
         );
-        assert_eq!(ingress(&inside, &[], &outside()), None);
+        assert_eq!(ingress(&inside, &["shop".to_owned()], &outside()), None);
     }
 }

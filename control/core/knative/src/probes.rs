@@ -1,17 +1,18 @@
-//! Probes as Knative has them: one that names no port asks the port that the container serves on, and who has none gets one
-//! for its start. Pure.
+//! Defaults for the probes of the serving container.
 
 use k8s_openapi::api::core::v1::{Container, Probe, TCPSocketAction};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-/// Seconds that a container may take until it serves, as Knative's `progress-deadline` has it.
+use crate::template::PORT_NAME;
+
+/// Seconds that a container may take until it serves: Knative's default `progress-deadline`.
 const START_MAX: i32 = 600;
 
-/// Gives the probes of a container that serves on `port` what they leave out.
+/// Completes the probes of a container that serves on `port`, which the template calls `port_name`.
 ///
-/// A revision whose container ends before it serves, or never does, must not get the requests of one that works. So one without a
-/// probe that could tell is ready when something listens on its port. That is asked at its start only, since pods are many.
-pub(super) fn complete(container: &mut Container, port: i32) {
+/// A revision that never serves must not become ready, so a container without a suitable probe is ready when it listens on its
+/// port. This is a startup probe, which costs nothing once the pod runs.
+pub(crate) fn complete(container: &mut Container, port: i32, port_name: Option<&str>) {
     if container.readiness_probe.is_none() && container.startup_probe.is_none() {
         container.startup_probe = Some(Probe {
             period_seconds: Some(1),
@@ -25,16 +26,21 @@ pub(super) fn complete(container: &mut Container, port: i32) {
         &mut container.startup_probe,
     ];
     for probe in all.into_iter().flatten() {
-        fill(probe, port);
+        fill(probe, port, port_name);
     }
 }
 
-fn fill(probe: &mut Probe, port: i32) {
-    let asks = probe.exec.is_some()
+/// Whether a probe's port name means the serving port. Knative calls an unnamed port `http`.
+pub(crate) fn names_serving_port(name: &str, port_name: Option<&str>) -> bool {
+    ["", PORT_NAME, port_name.unwrap_or("http")].contains(&name)
+}
+
+fn fill(probe: &mut Probe, port: i32, port_name: Option<&str>) {
+    let has_handler = probe.exec.is_some()
         || probe.grpc.is_some()
         || probe.http_get.is_some()
         || probe.tcp_socket.is_some();
-    if !asks {
+    if !has_handler {
         probe.tcp_socket = Some(TCPSocketAction::default());
     }
     let http = probe.http_get.as_mut().map(|get| &mut get.port);
@@ -42,7 +48,7 @@ fn fill(probe: &mut Probe, port: i32) {
     for named in http.into_iter().chain(tcp) {
         let is_missing = match &*named {
             IntOrString::Int(number) => *number == 0,
-            IntOrString::String(name) => name.is_empty(),
+            IntOrString::String(name) => names_serving_port(name, port_name),
         };
         if is_missing {
             *named = IntOrString::Int(port);
@@ -61,11 +67,11 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn a_probe_without_a_port_asks_where_the_container_serves() {
+    fn a_probe_without_a_port_uses_the_serving_port() {
         let check = |probe: Value, expect: Value| {
             let container = json!({"name": "a", "readinessProbe": probe});
             let mut container = serde_json::from_value(container).unwrap();
-            complete(&mut container, 8080);
+            complete(&mut container, 8080, None);
             let got = serde_json::to_value(container.readiness_probe).unwrap();
             assert_eq!(got, expect, "{probe}");
         };
@@ -86,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_probe_is_ready_when_it_listens() {
+    fn a_container_without_a_probe_is_ready_when_it_listens() {
         let listens =
             json!({"tcpSocket": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 600});
         let own = json!({"httpGet": {"path": "/", "port": 9090}});
@@ -97,7 +103,7 @@ mod tests {
             (json!({"name": "a", "readinessProbe": own}), Value::Null),
         ] {
             let mut given = serde_json::from_value(container.clone()).unwrap();
-            complete(&mut given, 8080);
+            complete(&mut given, 8080, None);
             let got = serde_json::to_value(given.startup_probe).unwrap();
             assert_eq!(got, expect, "{container}");
         }
