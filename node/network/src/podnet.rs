@@ -598,7 +598,7 @@ impl PodNet {
         match self.handler(to) {
             Some(handler) => handler.handle(request).await,
             // A guest that listens on a socket, or nobody.
-            None => Box::pin(self.ask_listener(to, request)).await,
+            None => Box::pin(self.in_flight(to.ip(), self.ask_listener(to, request))).await,
         }
     }
 }

@@ -405,6 +405,31 @@ async fn policies_hold_for_connections_that_are_open_and_for_new_ones() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_listener_is_not_idle_while_it_works_on_a_request() {
+    let cluster = cluster();
+    let port = listen(&cluster.one, NEAR, 81);
+    let request = Request::get("http://oven/").body(euston_network::empty());
+    let response = async {
+        let sent = cluster
+            .one
+            .deliver_local(at("10.128.0.2:81"), request.unwrap());
+        sent.await.ok().unwrap().into_body().collect().await
+    };
+    let server = async {
+        let mut server = accept(&port).await;
+        let mut idle = Box::pin(cluster.one.quiet(NEAR.parse().unwrap(), LONG));
+        for part in ["HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\n", "warm"] {
+            let waited = tokio::time::timeout(LONG / 10, &mut idle).await;
+            assert!(waited.is_err(), "idle before {part:?}");
+            server.write_all(part.as_bytes()).await.unwrap();
+        }
+        tokio::time::timeout(LONG / 10, idle).await.unwrap();
+    };
+    let (body, ()) = tokio::join!(response, server);
+    assert_eq!(body.unwrap().to_bytes(), "warm");
+}
+
 #[tokio::test]
 async fn datagrams_find_their_way_and_answers_come_from_who_was_asked() {
     let cluster = cluster();

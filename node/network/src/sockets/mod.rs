@@ -65,6 +65,8 @@ pub(crate) struct Budget {
     bytes: AtomicUsize,
     /// Counts what has come, to see whether anything does.
     moved: AtomicUsize,
+    /// HTTP requests that the node has passed to the pod's listeners, and whose responses have not ended.
+    requests: AtomicUsize,
 }
 
 impl Budget {

@@ -1,7 +1,11 @@
 //! When a pod that ends has nothing under way any more.
 
-use crate::PodNet;
+use super::Budget;
+use crate::{Body, PodNet, Undelivered};
+use http::Response;
+use http_body_util::BodyExt;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -9,9 +13,38 @@ use std::time::Duration;
 /// say, as they must whenever a server ends.
 const QUIET: Duration = Duration::from_millis(200);
 
+/// Counts a request until it is dropped.
+struct InFlight(Arc<Budget>);
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        self.0.requests.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl PodNet {
-    /// Waits until nothing moves on the connections of a pod of this node, at most this long. New connections have gone
-    /// elsewhere since its Services withdrew it. Returns at once if it has none.
+    /// Keeps a pod from counting as idle until the body of `response` is dropped: a slow request moves no data.
+    pub(crate) async fn in_flight(
+        &self,
+        pod: IpAddr,
+        response: impl Future<Output = Result<Response<Body>, Undelivered>>,
+    ) -> Result<Response<Body>, Undelivered> {
+        let guard = self.sockets.find(pod).map(|ports| {
+            ports.budget.requests.fetch_add(1, Ordering::Relaxed);
+            InFlight(ports.budget.clone())
+        });
+        // Unlike `map_frame`, this adapter keeps the body's length.
+        let hold = move |error| {
+            let _held = &guard;
+            error
+        };
+        Ok(response
+            .await?
+            .map(|body| body.map_err(hold).boxed_unsync()))
+    }
+
+    /// Waits until a pod of this node has no request in flight and nothing moves on its connections, at most this long. New
+    /// connections have gone elsewhere since its Services withdrew it. Returns at once if it has none.
     pub async fn quiet(&self, pod: IpAddr, at_most: Duration) {
         let Some(ports) = self.sockets.find(pod) else {
             return;
@@ -19,9 +52,10 @@ impl PodNet {
         let wait = async {
             let moved = || ports.budget.moved.load(Ordering::Relaxed);
             let mut before = moved();
-            while ports.is_connected() {
+            let has_requests = || ports.budget.requests.load(Ordering::Relaxed) > 0;
+            while ports.is_connected() || has_requests() {
                 tokio::time::sleep(QUIET).await;
-                if moved() == before {
+                if moved() == before && !has_requests() {
                     return;
                 }
                 before = moved();
