@@ -152,6 +152,11 @@ const ALLOWED: &[Rule] = &[
         "clients reach the control plane only through the API",
     ),
     (
+        "euston-acme",
+        &["euston-api", "euston-client", "euston-tls"],
+        "the ACME controller is an ordinary API client",
+    ),
+    (
         "euston-join",
         &["euston-api", "euston-client", "euston-tls"],
         "joining needs certificates and the API; cluster membership is behind a trait",

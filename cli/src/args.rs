@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use euston_agent::HollowNodes;
 
+use crate::acme::AcmeArgs;
 use crate::backup::BackupArgs;
 use crate::certificate::CertificateCommand;
 use crate::config_file::ConfigFile;
@@ -140,6 +141,8 @@ pub(crate) struct DevArgs {
     pub(crate) gateway: GatewayArgs,
     #[command(flatten)]
     pub(crate) scheduling: SchedulingArgs,
+    #[command(flatten)]
+    pub(crate) acme: AcmeArgs,
 }
 
 impl DevArgs {
@@ -212,6 +215,8 @@ pub(crate) struct ServerArgs {
     pub(crate) gateway: GatewayArgs,
     #[command(flatten)]
     pub(crate) scheduling: SchedulingArgs,
+    #[command(flatten)]
+    pub(crate) acme: AcmeArgs,
 }
 
 #[derive(Args, Debug, Clone)]

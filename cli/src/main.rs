@@ -1,5 +1,6 @@
 //! The `euston` command: parses arguments, wires the crates together, shuts them down.
 
+mod acme;
 mod agent;
 mod args;
 mod backup;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // here a failed unwrap is a failed test
 
+mod acme;
 mod browser;
 mod clients;
 mod cluster;

@@ -64,6 +64,7 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
         listener,
         advertise: (IpAddr::V4(Ipv4Addr::LOCALHOST), args.api_port),
         profiles: args.scheduling.profiles()?,
+        issuer: args.acme.issuer()?,
         terms: Terms::one_process(),
     };
     let plane = Box::pin(Plane::start(config, &mut parts, |_| Router::new())).await?;

@@ -20,7 +20,11 @@ const HAND_OVER: Duration = Duration::from_secs(5);
 const PUBLISH_RETRY: Duration = Duration::from_secs(5);
 
 /// What controllers and scheduler are started with, each time.
-type Options = (euston_controllers::Options, Vec<Profile>);
+type Options = (
+    euston_controllers::Options,
+    Vec<Profile>,
+    Option<euston_acme::Issuer>,
+);
 
 /// Runs controllers and scheduler whenever this server's store leads its group, until `shutdown`.
 ///
@@ -114,12 +118,17 @@ async fn publish_client_ca(api: &ApiServer, bundle: &str) {
     }
 }
 
-/// Both, until `working` is cancelled or one fails.
+/// Runs the controllers and the scheduler until `working` is cancelled or one fails.
 async fn work(api: &ApiServer, options: Options, working: CancellationToken) -> anyhow::Result<()> {
-    let (options, profiles) = options;
+    let (options, profiles, issuer) = options;
     let controllers = api.client("system:kube-controller-manager", &[MASTERS]);
     let scheduler = api.client("system:kube-scheduler", &[MASTERS]);
     let pods = all_pods(&controllers, working.clone());
+    let certificates = euston_acme::run(controllers.clone(), issuer, working.clone());
+    let certificates = async {
+        certificates.await;
+        Ok(())
+    };
     let controllers = async {
         euston_controllers::run(controllers, pods.clone(), options, working.clone())
             .await
@@ -134,5 +143,5 @@ async fn work(api: &ApiServer, options: Options, working: CancellationToken) -> 
             .await
             .context("the scheduler failed")
     };
-    tokio::try_join!(Box::pin(controllers), Box::pin(scheduler)).map(|_| ())
+    tokio::try_join!(Box::pin(controllers), Box::pin(scheduler), certificates).map(|_| ())
 }

@@ -45,6 +45,8 @@ pub(crate) struct Config<'a> {
     pub(crate) advertise: (IpAddr, u16),
     /// The schedulers that pods can ask for.
     pub(crate) profiles: Vec<euston_scheduler::Profile>,
+    /// The CA for the certificates of Ingresses.
+    pub(crate) issuer: Option<euston_acme::Issuer>,
     /// How soon nodes are missed.
     pub(crate) terms: Terms,
 }
@@ -119,7 +121,7 @@ impl Plane {
             leading::run(
                 config.store.clone(),
                 api.clone(),
-                (options, config.profiles),
+                (options, config.profiles, config.issuer),
                 config.pki.authority.trust().clone(),
                 working.clone(),
             ),

@@ -104,6 +104,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         listener,
         advertise: (address, args.api_port),
         profiles: args.scheduling.profiles()?,
+        issuer: args.acme.issuer()?,
         terms: args.liveness.terms(),
     };
     let operations = Operations {

@@ -14,6 +14,7 @@ use k8s_openapi::{ClusterResourceScope, Metadata, Resource};
 use kube::Api;
 use serde::{Deserialize, Serialize};
 
+use super::certificate;
 use super::conditions::{Verdict, sum_up};
 use super::kinds::{Address, Condition, GROUP, Object, Spec, labels};
 use super::{BY_TARGET, RETRY_REFUSED, WORKERS, World, route, write};
@@ -178,15 +179,16 @@ fn ingress(mapping: &DomainMapping, service: String) -> Ingress {
 
 fn status(
     mapping: &DomainMapping,
+    has_automatic_tls: bool,
     claimed: Verdict,
     resolved: Verdict,
     led: Verdict,
     now: &Time,
 ) -> DomainStatus {
     let before = mapping.status.as_ref().map(|status| &status.conditions[..]);
-    let scheme = match mapping.spec.tls {
-        Some(_) => "https",
-        None => "http",
+    let scheme = match has_automatic_tls || mapping.spec.tls.is_some() {
+        true => "https",
+        false => "http",
     };
     let url = format!("{scheme}://{}", mapping.name());
     DomainStatus {
@@ -268,6 +270,12 @@ impl Domains {
                 own(ingress.metadata.name.as_deref().unwrap_or_default());
             }
         });
+        let (mappings, all) = (self.mappings.clone(), queue.clone());
+        self.world.config.on_change(move |_| {
+            for mapping in mappings.list() {
+                all.add(ObjectKey::of(&mapping.metadata));
+            }
+        });
         let leading = all_of(BY_TARGET);
         let services = &self.world.shared.informers.services;
         services.on_change(move |delta| {
@@ -299,11 +307,17 @@ impl Reconcile for Domains {
                 Verdict::no("ResolveFailed", format!("there is no Service {service}"))
             })
         });
+        let is_automatic = mapping.spec.tls.is_none()
+            && world.settings().external_domain_tls
+            && !certificate::is_exempt(&mapping.metadata);
         let current = self.ingresses.get_key(key);
         let mut next = Next::Done;
         let led = match (&service, current) {
             (Ok(service), current) if claimed == Verdict::Yes => {
-                let wanted = ingress(&mapping, service.clone());
+                let mut wanted = ingress(&mapping, service.clone());
+                if is_automatic {
+                    certificate::request(&mut wanted, mapping.name().to_owned());
+                }
                 match world.keep(&*mapping, current, wanted).await? {
                     Ok(_) => Verdict::Yes,
                     Err(refused) => {
@@ -320,7 +334,7 @@ impl Reconcile for Domains {
             }
         };
         let resolved = service.err().unwrap_or(Verdict::Yes);
-        let status = status(&mapping, claimed, resolved, led, &world.now());
+        let status = status(&mapping, is_automatic, claimed, resolved, led, &world.now());
         world.tell(&mapping, status).await?;
         Ok(next)
     }
@@ -383,7 +397,7 @@ mod tests {
         assert_eq!(claimed(&first, None, &all), Verdict::Yes);
         let refused = claimed(&second, None, &all);
         let now = Time(Timestamp::UNIX_EPOCH);
-        let told = status(&second, refused, Verdict::Yes, Verdict::Yes, &now);
+        let told = status(&second, false, refused, Verdict::Yes, Verdict::Yes, &now);
         let told = serde_json::to_value(told).unwrap();
         assert_eq!(told["url"], "https://shop.example");
         let ready = told["conditions"].as_array().unwrap().iter();

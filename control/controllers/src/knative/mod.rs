@@ -8,6 +8,7 @@
 //! Follows <https://github.com/knative/specs/blob/main/specs/serving/overview.md>.
 
 mod app;
+mod certificate;
 mod conditions;
 mod configuration;
 mod definitions;
@@ -472,7 +473,9 @@ impl Reconcile for Routes {
         );
         let informers = &world.shared.informers;
         let domain = world.config.get(CONFIG, DOMAIN);
-        let place = route::place(&informers.nodes.list(), domain.as_deref());
+        let mut place = route::place(&informers.nodes.list(), domain.as_deref());
+        place.tls =
+            world.settings().external_domain_tls && !certificate::is_exempt(&route.metadata);
         let mut next = Next::Done;
         let mut shown = Vec::new();
         let mut refused = None;

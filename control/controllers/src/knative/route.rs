@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use euston_api::ingress::{self, GATEWAY_PORTS};
 use euston_api::split::{self, SPLIT};
-use euston_knative::names::tagged;
+use euston_knative::names::{child, tagged};
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::networking::v1::{
     HTTPIngressPath, HTTPIngressRuleValue, Ingress, IngressBackend, IngressRule,
@@ -17,6 +17,7 @@ use k8s_openapi::api::networking::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
+use super::certificate;
 use super::conditions::{Verdict, sum_up};
 use super::kinds::{Address, Route, RouteStatus, Traffic, labels};
 use super::rollout::MOVE;
@@ -185,6 +186,10 @@ pub(super) struct Place {
     domain: String,
     /// Unless it is 80.
     port: Option<u16>,
+    /// Unless it is 443.
+    tls_port: Option<u16>,
+    /// Whether the Route gets a certificate.
+    pub(super) tls: bool,
 }
 
 /// Reads it off the nodes and off Knative's ConfigMap `config-domain`, which names the domain where there is one.
@@ -193,12 +198,12 @@ pub(super) struct Place {
 pub(super) fn place(nodes: &[Arc<Node>], config: Option<&ConfigMap>) -> Place {
     let gate = |node: &Node| {
         let ports = node.metadata.annotations.as_ref()?.get(GATEWAY_PORTS)?;
-        let (port, _) = ingress::read_ports(ports);
+        let (port, tls_port) = ingress::read_ports(ports);
         let addresses = node.status.as_ref()?.addresses.iter().flatten();
         let address: IpAddr = addresses
             .filter(|one| one.type_ == "InternalIP")
             .find_map(|one| one.address.parse().ok())?;
-        Some((node.metadata.name.clone(), address, port?))
+        Some((node.metadata.name.clone(), address, port?, tls_port))
     };
     // Always the same one as long as it is there.
     let gate = nodes.iter().filter_map(|node| gate(node)).min();
@@ -210,17 +215,26 @@ pub(super) fn place(nodes: &[Arc<Node>], config: Option<&ConfigMap>) -> Place {
     });
     let port = gate
         .as_ref()
-        .map(|(_, _, port)| *port)
+        .map(|(_, _, port, _)| *port)
         .filter(|port| *port != 80);
+    let tls_port = gate
+        .as_ref()
+        .and_then(|(.., port)| *port)
+        .filter(|port| *port != 443);
     let domain = match (named, gate) {
         (Some((name, _)), _) => name.clone(),
-        (None, Some((_, address, _))) if !address.is_loopback() => {
+        (None, Some((_, address, ..))) if !address.is_loopback() => {
             let address = address.to_string().replace(':', "-");
             format!("{address}.sslip.io")
         }
         _ => "localhost".to_owned(),
     };
-    Place { domain, port }
+    Place {
+        domain,
+        port,
+        tls_port,
+        tls: false,
+    }
 }
 
 fn is_local(route: &Route, place: &Place) -> bool {
@@ -242,9 +256,14 @@ fn host(route: &Route, name: &str, place: &Place) -> String {
 
 fn url(route: &Route, name: &str, place: &Place) -> String {
     let host = host(route, name, place);
-    match place.port.filter(|_| !is_local(route, place)) {
-        Some(port) => format!("http://{host}:{port}"),
-        None => format!("http://{host}"),
+    let (scheme, port) = match (is_local(route, place), place.tls) {
+        (true, _) => ("http", None),
+        (false, false) => ("http", place.port),
+        (false, true) => ("https", place.tls_port),
+    };
+    match port {
+        Some(port) => format!("{scheme}://{host}:{port}"),
+        None => format!("{scheme}://{host}"),
     }
 }
 
@@ -278,7 +297,7 @@ pub(super) fn ingress(route: &Route, services: &[String], place: &Place) -> Opti
         return None;
     }
     let rule = |name: &String| rule(host(route, name, place), name.clone());
-    Some(Ingress {
+    let mut ingress = Ingress {
         metadata: meta(route, route.name()),
         spec: Some(IngressSpec {
             ingress_class_name: Some(ingress::CLASS.to_owned()),
@@ -286,7 +305,11 @@ pub(super) fn ingress(route: &Route, services: &[String], place: &Place) -> Opti
             ..IngressSpec::default()
         }),
         status: None,
-    })
+    };
+    if place.tls {
+        certificate::request(&mut ingress, child(route.name(), "-route-tls"));
+    }
+    Some(ingress)
 }
 
 /// What is known of a Route. While its targets are not to be used, requests go where they went before.
@@ -366,6 +389,8 @@ mod tests {
 
     fn outside() -> Place {
         Place {
+            tls_port: None,
+            tls: false,
             domain: "example.com".to_owned(),
             port: None,
         }

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use euston_api::ingress::TLS_ACME;
 use euston_api::owners::is_controlled_by;
 use euston_api::scaling::{ANSWERED_BY, REPLICAS_MIN, REQUESTS_AT_ONCE, SCALED_BY};
 use euston_api::split::SPLIT;
@@ -156,6 +157,7 @@ impl Onto for Ingress {
     fn onto(&self, current: &Self) -> Self {
         let mut object = current.clone();
         add_labels(&self.metadata, &mut object.metadata);
+        sync_annotations(&[TLS_ACME], &self.metadata, &mut object.metadata);
         if let (Some(wanted), Some(spec)) = (&self.spec, &mut object.spec) {
             spec.rules = wanted.rules.clone();
             spec.tls = wanted.tls.clone();

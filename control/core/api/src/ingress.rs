@@ -11,6 +11,12 @@ pub const CONTROLLER: &str = "euston.dev/gateway";
 pub const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 /// Annotation on a Node: the ports of its gateway, as in `http=80,https=443`.
 pub const GATEWAY_PORTS: &str = "euston.dev/gateway";
+/// Annotation on an Ingress: `true` asks for its certificates to be obtained through ACME.
+pub const TLS_ACME: &str = "kubernetes.io/tls-acme";
+/// The API group of [`ACME_CHALLENGE_KIND`].
+pub const ACME_CHALLENGE_GROUP: &str = "euston.dev";
+/// The kind of a `resource` backend whose name is the response to an HTTP-01 challenge. No such object exists.
+pub const ACME_CHALLENGE_KIND: &str = "AcmeChallenge";
 
 /// The class that an Ingress is of, if it names one. The field counts before the annotation.
 pub fn class_of(ingress: &Ingress) -> Option<&str> {

@@ -25,6 +25,8 @@ pub mod labels {
 
 /// Annotation of a Service or Route: the duration of a gradual rollout.
 pub const ROLLOUT_DURATION: &str = "serving.knative.dev/rollout-duration";
+/// Annotation of a Service, Route or DomainMapping: `true` exempts it from automatic certificates.
+pub const DISABLE_TLS: &str = "networking.knative.dev/disable-external-domain-tls";
 /// Annotation of a revision: the time that its first pod may take to become ready.
 pub const PROGRESS_DEADLINE: &str = "serving.knative.dev/progress-deadline";
 /// Annotation of a revision: `true` exempts it from garbage collection.

@@ -37,6 +37,8 @@ pub struct Settings {
     pub(crate) progress_deadline: Option<Duration>,
     /// The duration of rollouts of Routes that set none.
     pub rollout_duration: Duration,
+    /// Whether Routes and DomainMappings ask for certificates.
+    pub external_domain_tls: bool,
     /// The template of a revision's `status.logUrl`, with `${REVISION_UID}`.
     pub log_url: Option<String>,
 }
@@ -114,6 +116,17 @@ impl Settings {
             NETWORK => {
                 let duration = keys.parse("rollout-duration", "a duration", rollout_duration);
                 self.rollout_duration = duration.unwrap_or_default();
+                // The second is the older name.
+                let [new, old] = ["external-domain-tls", "auto-tls"].map(|key| {
+                    keys.parse(key, "Enabled or Disabled", |text| {
+                        match &*text.to_ascii_lowercase() {
+                            "enabled" => Some(true),
+                            "disabled" => Some(false),
+                            _ => None,
+                        }
+                    })
+                });
+                self.external_domain_tls = new.or(old).unwrap_or(false);
             }
             OBSERVABILITY => {
                 let url = keys.parse("logging.revision-url-template", "", Some);
@@ -260,6 +273,7 @@ mod tests {
             (DEFAULTS, "container-name-template", "{{.UID}}"),
             (DEPLOYMENT, "progress-deadline", "600"),
             (NETWORK, "rollout-duration", "-1s"),
+            (NETWORK, "external-domain-tls", "yes"),
             (DOMAIN, "Example_com", ""),
         ] {
             let report = check(name, &[(key, value)]);

@@ -6,7 +6,7 @@ use crate::doors::Admitted;
 use crate::message::{self, ClientTls};
 use crate::nodeport::failure;
 use crate::table::Use;
-use crate::{Body, PodNet, empty, plain};
+use crate::{Body, PodNet, empty, full, plain};
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http::{Version, header, request};
@@ -139,6 +139,14 @@ impl Connection {
             }) => {
                 let to = (&*namespace, &*service, &port);
                 self.net.send_ingress(to, self.client.ip, request).await
+            }
+            Some(Route {
+                backend: Backend::AcmeChallenge(key_authorization),
+                ..
+            }) => {
+                let mut response = plain(StatusCode::OK, "");
+                *response.body_mut() = full(key_authorization.to_string());
+                Ok(response)
             }
             Some(Route { ingress, .. }) => {
                 let why = format!("the backend of the Ingress {ingress} is not a Service");

@@ -7,6 +7,7 @@
 
 use ahash::{AHashMap, RandomState};
 use arc_swap::ArcSwap;
+use euston_api::ingress::{ACME_CHALLENGE_GROUP, ACME_CHALLENGE_KIND};
 use k8s_openapi::api::networking::v1::{Ingress, IngressBackend};
 use parking_lot::Mutex;
 use std::borrow::Cow;
@@ -41,6 +42,8 @@ impl fmt::Display for PortRef {
 pub enum Backend {
     /// To a Service of the Ingress's namespace.
     Service(Arc<str>, PortRef),
+    /// To the gateway itself, which responds to an ACME challenge with this key authorization.
+    AcmeChallenge(Arc<str>),
     /// To an object that no gateway of ours knows how to ask.
     Unknown,
 }
@@ -48,7 +51,15 @@ pub enum Backend {
 impl Backend {
     fn read(backend: &IngressBackend) -> Self {
         let Some(service) = &backend.service else {
-            return Self::Unknown;
+            return match &backend.resource {
+                Some(resource)
+                    if resource.kind == ACME_CHALLENGE_KIND
+                        && resource.api_group.as_deref() == Some(ACME_CHALLENGE_GROUP) =>
+                {
+                    Self::AcmeChallenge(resource.name.as_str().into())
+                }
+                _ => Self::Unknown,
+            };
         };
         let port = service.port.clone().unwrap_or_default();
         let number = port.number.and_then(|number| u16::try_from(number).ok());

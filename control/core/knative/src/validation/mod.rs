@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::names::{NO_GC, PROGRESS_DEADLINE, ROLLOUT_DURATION, labels};
+use crate::names::{DISABLE_TLS, NO_GC, PROGRESS_DEADLINE, ROLLOUT_DURATION, labels};
 use crate::scaling::{self, Metric, Scaling};
 use crate::settings::{Settings, rollout_duration};
 use crate::template::{REQUEST_TIMEOUT, RevisionSpec, Template, read_progress_deadline};
@@ -76,10 +76,16 @@ pub fn validate(object: &Value, settings: &Settings) -> Report {
         let is_valid = |value: &str| ["", "cluster-local"].contains(&value).then_some(());
         keys.parse(labels::VISIBILITY, "cluster-local", is_valid);
         report.extend(keys.report);
-        unused_annotations(&meta, &[ROLLOUT_DURATION], &annotations, &mut report);
+        unused_annotations(
+            &meta,
+            &[ROLLOUT_DURATION, DISABLE_TLS],
+            &annotations,
+            &mut report,
+        );
         traffic::validate(&object["spec"]["traffic"], kind, name, &mut report.errors);
     } else {
-        unused_annotations(&meta, &[], &annotations, &mut report);
+        let used = (kind == "DomainMapping").then_some(DISABLE_TLS);
+        unused_annotations(&meta, used.as_slice(), &annotations, &mut report);
     }
     if matches!(kind, "Service" | "Configuration") {
         template(&object["spec"]["template"], name, settings, &mut report);

@@ -1,0 +1,48 @@
+//! The temporary Ingress whose paths are the challenges of one order. Gateways respond with the name of the backend.
+
+use euston_api::ingress::{ACME_CHALLENGE_GROUP, ACME_CHALLENGE_KIND, CLASS};
+use k8s_openapi::api::networking::v1::Ingress;
+use serde_json::{Value, json};
+
+/// Annotation on a solver: the Secret that its order is for.
+const SOLVER_FOR: &str = "euston.dev/acme-solver-for";
+
+pub(crate) struct Challenge {
+    pub(crate) host: String,
+    pub(crate) token: String,
+    pub(crate) key_authorization: String,
+}
+
+/// The Secret that an Ingress is a solver for.
+pub(crate) fn secret_of(ingress: &Ingress) -> Option<&String> {
+    ingress.metadata.annotations.as_ref()?.get(SOLVER_FOR)
+}
+
+/// The solver for `secret`. It is deleted with `owner` at the latest.
+pub(crate) fn ingress(
+    owner: &Ingress,
+    secret: &str,
+    challenges: &[Challenge],
+) -> serde_json::Result<Ingress> {
+    let rule = |challenge: &Challenge| {
+        let resource = json!({
+            "apiGroup": ACME_CHALLENGE_GROUP,
+            "kind": ACME_CHALLENGE_KIND,
+            "name": challenge.key_authorization,
+        });
+        json!({"host": challenge.host, "http": {"paths": [{
+            "path": format!("/.well-known/acme-challenge/{}", challenge.token),
+            "pathType": "Exact",
+            "backend": {"resource": resource},
+        }]}})
+    };
+    let meta = &owner.metadata;
+    serde_json::from_value(json!({
+        "metadata": {
+            "generateName": "acme-solver-",
+            "annotations": {SOLVER_FOR: secret},
+            "ownerReferences": [{"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": meta.name, "uid": meta.uid}],
+        },
+        "spec": {"ingressClassName": CLASS, "rules": challenges.iter().map(rule).collect::<Value>()},
+    }))
+}
