@@ -5,7 +5,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, Waker};
 
-use futures::Stream;
+use futures::stream::Fuse;
+use futures::{Stream, StreamExt};
 use raft_store::{Error, Revision, WatchError};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::{Status, Streaming};
@@ -31,7 +32,7 @@ struct Entry {
 /// What a client watches on one stream, as the stream of what it is told.
 pub(super) struct Watches {
     context: Arc<Context>,
-    requests: Streaming<WatchRequest>,
+    requests: Fuse<Streaming<WatchRequest>>,
     entries: HashMap<i64, Entry>,
     ready: Arc<ReadyList>,
     /// The next id that may be given to a watch.
@@ -51,7 +52,7 @@ impl Watches {
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             context,
-            requests,
+            requests: requests.fuse(),
             entries: HashMap::new(),
             ready: Arc::default(),
             next_id: 0,
@@ -268,9 +269,8 @@ impl Stream for Watches {
                     continue;
                 }
                 Poll::Ready(Some(Err(status))) => return Poll::Ready(Some(Err(status))),
-                // As in etcd: a client that has no more to ask wants no more answers.
-                Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Pending => {}
+                // As in etcd, the watches outlive the client's half of the stream.
+                Poll::Ready(None) | Poll::Pending => {}
             }
             this.ready.register(task.waker());
             while this.out.is_empty()

@@ -354,16 +354,6 @@ async fn a_thousand_watches_on_one_stream_all_see_a_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_has_no_more_to_ask_ends_the_stream() {
-    let server = Server::start().await;
-    let mut stream = server.stream().await;
-    stream.create(all()).await;
-    drop(stream.requests);
-    let ended = soon("the end", stream.answers.message()).await;
-    assert_eq!(ended.unwrap(), None);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn watches_end_with_the_store() {
     let server = Server::start().await;
     let mut stream = server.stream().await;
@@ -375,4 +365,22 @@ async fn watches_end_with_the_store() {
         (status.code(), status.message()),
         (Code::Unavailable, "etcdserver: server stopped")
     );
+}
+
+#[tokio::test]
+async fn a_half_closed_stream_keeps_delivering_events() {
+    let server = Server::start().await;
+    let mut stream = server.stream().await;
+    let request = WatchCreateRequest {
+        key: "a".into(),
+        ..WatchCreateRequest::default()
+    };
+    stream.ask(Request::Create(request)).await;
+    // Dropping the only sender ends the client's half of the stream.
+    stream.requests = mpsc::channel(1).0;
+    assert!(stream.next().await.created);
+    for value in ["1", "2", "3"] {
+        server.put("a", value).await;
+        assert_eq!(stream.events(1).await, [format!("0 put a={value}")]);
+    }
 }
