@@ -1,8 +1,10 @@
 //! State that the pods of a node share, and the Node object and its lease.
 //!
-//! [`health`] has the node's conditions, [`allocations`] its pods' resource requests, and [`shutdown`] the graceful stop.
+//! [`health`] has the node's conditions, [`allocations`] its pods' resource requests, [`extended`] its extended resources,
+//! and [`shutdown`] the graceful stop.
 
 pub(crate) mod allocations;
+pub(crate) mod extended;
 pub(crate) mod health;
 pub(crate) mod shutdown;
 
@@ -309,14 +311,19 @@ async fn write_status(
     let patch = Patch::Strategic(json!({"status": patch}));
     let name = &node.config.node_name;
     let params = PatchParams::default();
-    match api.patch_status(name, &params, &patch).await {
+    let stored = match api.patch_status(name, &params, &patch).await {
         // The Node was deleted. Registration creates it as not Ready, so the status is still needed.
         Err(error) if errors::is_not_found(&error) => {
             register(node, api, times).await?;
-            api.patch_status(name, &params, &patch).await.map(|_| ())
+            api.patch_status(name, &params, &patch).await?
         }
-        other => other.map(|_| ()),
+        other => other?,
+    };
+    if let Some(patch) = extended::allocatable_patch(&stored) {
+        api.patch_status(name, &params, &Patch::Strategic(patch))
+            .await?;
     }
+    Ok(())
 }
 
 pub(crate) fn architecture() -> &'static str {

@@ -3,6 +3,7 @@
 use crate::informers::Informers;
 use crate::network::transport::Transport;
 use crate::node::Node;
+use crate::node::extended::allocatable_patch;
 use euston_api::labels::TOPOLOGY_ZONE;
 use euston_heartbeat::{Knock, agent_address, announced_stop, knock};
 use euston_network::NodePortEvent;
@@ -40,7 +41,10 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Inf
                     let labels = node.metadata.labels.as_ref();
                     let zone = labels.and_then(|labels| labels.get(TOPOLOGY_ZONE));
                     me.net.table().set_zone(zone.map(String::as_str));
-                    if me.heartbeat.is_on() && is_given_up(node) {
+                    if me.heartbeat.is_on() && is_given_up(node)
+                        || allocatable_patch(node).is_some()
+                    {
+                        // Makes the agent write the status again.
                         me.health.send_modify(|_| {});
                     }
                 }
