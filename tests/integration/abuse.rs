@@ -151,7 +151,7 @@ async fn a_body_that_is_a_trap_is_refused_in_a_sentence() {
             MAPS,
             YAML,
             "---\na: 1\n".repeat(100_000),
-            &[400],
+            &[422],
         ),
         (
             "a deep merge",

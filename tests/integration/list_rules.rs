@@ -403,10 +403,7 @@ async fn a_list_comes_in_the_form_that_is_accepted() {
     }
     let bad = ask(TABLE, "&includeObject=Everything").await;
     assert_eq!(bad.outcome(), (400, "BadRequest"));
-    for accept in [
-        "text/html",
-        "application/json;as=Table;v=v1beta1;g=meta.k8s.io",
-    ] {
+    for accept in ["text/html", "application/json;as=Table;v=v2;g=meta.k8s.io"] {
         let bad = ask(accept, "").await;
         assert_eq!(bad.outcome(), (406, "NotAcceptable"), "{accept}");
     }

@@ -11,6 +11,7 @@ mod limit_ranger;
 mod matching;
 mod mutations;
 mod namespace;
+pub mod no_effect;
 mod node_restriction;
 mod params;
 mod plugin;

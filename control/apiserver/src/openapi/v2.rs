@@ -7,6 +7,7 @@ use super::definitions::{self, INT_OR_STRING, KINDS, QUANTITY, kind_json};
 use super::operations::{self, Answer, Body, Operation, Parameter};
 use super::{API_VERSION, ResourceDoc};
 
+const PRESERVE_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
 const REFERENCE: &str = "#/definitions/";
 
 /// The document of these kinds.
@@ -39,9 +40,11 @@ fn definition(name: &str, schema: Value) -> Value {
             json!({ "description": description, "type": "string", "format": "int-or-string" })
         }
         QUANTITY => json!({ "description": description, "type": "string" }),
+        // A custom resource that accepts any field is published without its schema.
+        _ if schema[PRESERVE_UNKNOWN] == true => json!({ "type": "object", KINDS: schema[KINDS] }),
         _ => {
             let mut schema = rewrite(schema);
-            simplify(&mut schema, true);
+            simplify(&mut schema);
             schema
         }
     }
@@ -50,7 +53,7 @@ fn definition(name: &str, schema: Value) -> Value {
 /// Drops what 2.0 has no words for, or what kubectl misreads in it: combined schemas, nullable values, defaults, and
 /// the fields of objects that keep unknown ones. Schemas of custom resources have these
 /// (`apiextensions-apiserver/pkg/controller/openapi/v2`).
-fn simplify(schema: &mut Value, whole: bool) {
+fn simplify(schema: &mut Value) {
     let Some(schema) = schema.as_object_mut() else {
         return;
     };
@@ -58,25 +61,28 @@ fn simplify(schema: &mut Value, whole: bool) {
         schema.remove(word);
     }
     let set = |word: &str| schema.get(word) == Some(&Value::Bool(true));
-    let (nullable, open) = (set("nullable"), set("x-kubernetes-preserve-unknown-fields"));
+    let (nullable, open) = (set("nullable"), set(PRESERVE_UNKNOWN));
     if nullable {
         schema.remove("nullable");
     }
-    if nullable || open && !whole {
-        schema.remove("type");
-    }
     if nullable || open {
-        for word in ["properties", "items", "additionalProperties", "required"] {
+        for word in [
+            "type",
+            "properties",
+            "items",
+            "additionalProperties",
+            "required",
+        ] {
             schema.remove(word);
         }
     }
     if let Some(Value::Object(properties)) = schema.get_mut("properties") {
         let fields = properties.values_mut();
-        fields.for_each(|field| simplify(field, false));
+        fields.for_each(simplify);
     }
     for word in ["items", "additionalProperties"] {
         let below = schema.get_mut(word).into_iter();
-        below.for_each(|below| simplify(below, false));
+        below.for_each(simplify);
     }
 }
 

@@ -8,7 +8,7 @@ use euston_model::options::WriteOptions;
 
 use super::ownership::{self, Owners};
 use super::{ATTEMPTS_MAX, Registry, Saved, admission_precondition, is_final};
-use crate::admission::{AdmissionAttributes, Request, Reservation};
+use crate::admission::{AdmissionAttributes, Request, Reservation, no_effect};
 use crate::resources::{Resource, metadata};
 use crate::storage::ObjectKey;
 
@@ -137,20 +137,15 @@ impl Registry {
             .await?;
         warnings.extend(judged);
         warnings.extend(rules.warnings(object.as_ref()));
-        // The object as it is to be stored, where it is known already.
-        let mut encoded = None;
+        // Without the addresses that the server allocated, which no field manager owns.
+        let json = resource.encode(bare.as_ref().unwrap_or(&object))?;
+        warnings.extend(no_effect::warnings(&resource.kind.names, namespace, &json));
         let owners = match owners {
             Some(owners) => owners,
-            None => {
-                // What the server gave out is nobody's.
-                let own = bare.as_ref().unwrap_or(&object);
-                let json = resource.encode(own)?;
-                let owners =
-                    ownership::written(resource.kind, Part::Main, options, None, &json, &asked)?;
-                encoded = Some(json).filter(|_| bare.is_none());
-                owners
-            }
+            None => ownership::written(resource.kind, Part::Main, options, None, &json, &asked)?,
         };
+        // The object as it is to be stored, if that is the same.
+        let mut encoded = bare.is_none().then_some(json);
 
         let attempts = if base.is_some() {
             GENERATED_NAMES_MAX

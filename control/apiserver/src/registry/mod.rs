@@ -184,6 +184,20 @@ impl Registry {
         json: &[u8],
         validation: FieldValidation,
     ) -> Result<(BoxObject, Vec<String>)> {
+        self.decode_after(Vec::new(), resource, json, validation)
+    }
+
+    /// As [`decode`](Self::decode), with the `findings` of the YAML or patch that the JSON was made from.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn decode_after(
+        &self,
+        mut findings: Vec<String>,
+        resource: Resource<'_>,
+        json: &[u8],
+        validation: FieldValidation,
+    ) -> Result<(BoxObject, Vec<String>)> {
         let names = &resource.kind.names;
         let cannot = |why: String| {
             ApiError::bad_request(format!(
@@ -191,7 +205,8 @@ impl Registry {
                 names.kind, names.version, names.kind
             ))
         };
-        let (object, findings) = resource.kind.rules.decode(json).map_err(cannot)?;
+        let (object, own) = resource.kind.rules.decode(json).map_err(cannot)?;
+        findings.extend(own);
         match validation {
             FieldValidation::Ignore => Ok((object, Vec::new())),
             FieldValidation::Strict if !findings.is_empty() => Err(cannot(format!(

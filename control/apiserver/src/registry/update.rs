@@ -11,7 +11,7 @@ use euston_model::options::WriteOptions;
 
 use super::ownership::{self, Owners};
 use super::{ATTEMPTS_MAX, Registry, Saved, admission_precondition, is_final};
-use crate::admission::{AdmissionAttributes, Request, Reservation};
+use crate::admission::{AdmissionAttributes, Request, Reservation, no_effect};
 use crate::resources::{Resource, metadata, name_of};
 use crate::storage::{Claims, Entry, ObjectKey};
 
@@ -220,6 +220,10 @@ impl Registry {
         }
         warnings.extend(resource.kind.rules.warnings(new.as_ref()));
         let lean = resource.encode(&new)?;
+        if !matches!(part, Part::Status | Part::Computed) {
+            let namespace = new.meta().namespace.as_deref();
+            warnings.extend(no_effect::warnings(&resource.kind.names, namespace, &lean));
+        }
         // Where others convert, owners are of fields as the client's version has them.
         let converts = resource.kind.conversion.is_some();
         let shown = converts.then(|| split(&entry.value));

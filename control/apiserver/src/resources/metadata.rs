@@ -34,7 +34,7 @@ pub fn generated_name(base: &str) -> String {
     name
 }
 
-/// Puts the request's namespace into the object, or says that they differ.
+/// Puts the request's namespace into the object, or fails if they differ. A cluster-scoped object loses its namespace.
 pub fn settle_namespace(
     resource: Resource<'_>,
     meta: &mut ObjectMeta,
@@ -48,13 +48,7 @@ pub fn settle_namespace(
                 "the namespace of the provided object does not match the namespace sent on the request ({given:?}, {namespace:?})"
             )));
         }
-        None if given.is_empty() => meta.namespace = None,
-        None if !resource.kind.names.namespaced => {
-            return Err(ApiError::bad_request(format!(
-                "namespace {given:?} is set on a {}, which is cluster-scoped",
-                resource.kind.names.kind
-            )));
-        }
+        None if given.is_empty() || !resource.kind.names.namespaced => meta.namespace = None,
         _ => {}
     }
     Ok(())

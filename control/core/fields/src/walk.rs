@@ -91,11 +91,13 @@ pub(crate) fn item<'a>(
     };
     let mut keys = Map::default();
     for name in (0..).map_while(|nth| schema.key(at, nth)) {
-        let value = match map
-            .get(name)
-            .cloned()
-            .or_else(|| schema.key_default(at, name))
-        {
+        // A null key gets its default when the item is stored, and must still name that item.
+        let value = match map.get(name) {
+            None => schema.key_default(at, name),
+            Some(Tree::Null) => schema.key_default(at, name).or(Some(Tree::Null)),
+            Some(value) => Some(value.clone()),
+        };
+        let value = match value {
             Some(value) => value,
             None => {
                 return Err(format!(

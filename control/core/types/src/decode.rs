@@ -7,14 +7,15 @@
 use serde::de::DeserializeOwned;
 
 use crate::locate::path_of;
-use crate::scan::{FINDINGS_MAX, scan, without_empties};
+use crate::normalize::normalize;
+use crate::scan::{FINDINGS_MAX, scan};
 use crate::schema::TypeId;
 
 /// What decoding noticed that is no type error.
 pub type Findings = Vec<String>;
 
 /// Decodes JSON into `T` and lists duplicate fields and, where the schema knows the type,
-/// unknown ones. Empty values that may as well be absent are absent in the object.
+/// unknown ones. Nulls and empty values are treated as in Kubernetes.
 ///
 /// The type's own decoder is the one that reads stored objects, without a wrapper that would
 /// keep track of paths: with a hundred kinds, every wrapper is as much code again.
@@ -27,11 +28,11 @@ pub fn decode<T: DeserializeOwned>(
     of: Option<TypeId>,
 ) -> Result<(T, Findings), String> {
     let scanned = scan(json, of)?;
-    let lean;
+    let normalized;
     let json = match of {
-        Some(of) if scanned.empties => {
-            lean = without_empties(json, of).map_err(|e| e.to_string())?;
-            &lean
+        Some(of) if scanned.irregular => {
+            normalized = normalize(json, of).map_err(|e| e.to_string())?;
+            &normalized
         }
         _ => json,
     };

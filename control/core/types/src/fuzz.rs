@@ -11,12 +11,13 @@ use serde_json::Value;
 use crate::paging::Continue;
 use crate::patch::{json_patch, merge_patch, strategic_merge};
 use crate::schema::{TypeId, types};
-use crate::{decode, yaml};
+use crate::{decode, manifest, yaml};
 
 /// All targets of this crate.
 pub const TARGETS: &[Target] = &[
     ("continue_token", continue_token),
     ("json_body", json_body),
+    ("manifest_file", manifest_file),
     ("patches", patches),
     ("yaml_body", yaml_body),
 ];
@@ -74,7 +75,7 @@ pub fn json_body(data: &[u8]) {
 /// # Panics
 /// Where it does not.
 pub fn yaml_body(data: &[u8]) {
-    if let Ok(json) = yaml::to_json(data) {
+    if let Ok((json, _)) = yaml::read(data) {
         let read: Value = serde_json::from_slice(&json)
             .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&json)));
         // What is JSON is YAML too.
@@ -82,6 +83,22 @@ pub fn yaml_body(data: &[u8]) {
         if let Ok(again) = again {
             assert_eq!(serde_json::from_slice::<Value>(&again).unwrap(), read);
         }
+    }
+}
+
+/// The documents of a file are valid JSON, and the file has the same documents in UTF-16.
+///
+/// # Panics
+/// If not.
+pub fn manifest_file(data: &[u8]) {
+    let read = manifest::read(data);
+    for document in read.iter().flat_map(|file| &file.documents) {
+        serde_json::from_str::<Value>(&document.value.to_string()).unwrap();
+    }
+    if let Ok(text) = std::str::from_utf8(data) {
+        let units = std::iter::once(0xfeff).chain(text.encode_utf16());
+        let utf16: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
+        assert_eq!(manifest::read(&utf16), read);
     }
 }
 
@@ -144,7 +161,10 @@ mod tests {
             "kind: Pod\nmetadata: {name: a, labels: &l {b: 'c'}}\nspec:\n  x: *l\n  y: [1, 2.5, ~, yes]\n",
             "a: &a [x, x]\nb: &b [*a, *a]\nc: [*b, *b]\n",
             "- |\n  text\n- >-\n  more\n- \"\\u00e9\"\n",
+            "a: &a {0644: !!binary aGk=}\nb: {<<: [*a], b: 1, b: 0x1F}\n---\nc: 1_0.5",
+            "{\"a\": 1.0}\n{\"b\": [null]}",
         ] {
+            seeds.push(("manifest_file", text.as_bytes().to_vec()));
             seeds.push(("yaml_body", text.as_bytes().to_vec()));
         }
         for patch in [

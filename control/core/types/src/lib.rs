@@ -4,6 +4,7 @@
 //! schema    which fields a type has, what tells the items of its lists apart
 //! decode    from a body to a typed object: unknown, duplicate and mistyped fields by their paths
 //! yaml      a body in YAML as JSON, and the other way
+//! manifest  the documents of a file, as kubectl reads them
 //! patch     JSON patch, merge patch, strategic merge patch
 //! paging    where a list goes on
 //! ```
@@ -13,6 +14,8 @@ pub mod decode;
 #[doc(hidden)]
 pub mod fuzz;
 mod locate;
+pub mod manifest;
+mod normalize;
 pub mod paging;
 pub mod patch;
 mod scan;

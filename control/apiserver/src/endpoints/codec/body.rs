@@ -3,6 +3,7 @@
 use axum::body::Body;
 use bytes::Bytes;
 use euston_model::error::{ApiError, Result};
+use euston_model::object::BoxObject;
 use euston_model::options::FieldValidation;
 use http::HeaderMap;
 use http_body::Body as _;
@@ -10,6 +11,8 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 
 use super::negotiate::{self, Encoding};
 use super::{delivery, protobuf};
+use crate::registry::Registry;
+use crate::resources::Resource;
 
 /// The largest body of a request, in bytes: kube-apiserver's bound.
 pub const BODY_BYTES_MAX: usize = 3 << 20;
@@ -21,15 +24,28 @@ pub struct Object {
     /// As JSON, whatever it came in.
     pub json: Bytes,
     encoding: Encoding,
+    /// What strict decoding objects to in a YAML body, and the JSON no longer shows.
+    yaml_finding: Option<String>,
 }
 
 impl Object {
-    /// How strictly it is decoded: protobuf names no fields, so there is nothing to find in it.
-    pub fn validation(&self, asked: FieldValidation) -> FieldValidation {
-        match self.encoding {
-            Encoding::Json => asked,
+    /// Decodes it as an object of the resource's kind, and returns the warnings for the client.
+    ///
+    /// # Errors
+    /// As [`Registry::decode`].
+    pub fn decode(
+        self,
+        registry: &Registry,
+        resource: Resource<'_>,
+        validation: FieldValidation,
+    ) -> Result<(BoxObject, Vec<String>)> {
+        // Protobuf has no field names to validate.
+        let validation = match self.encoding {
+            Encoding::Json => validation,
             Encoding::Protobuf => FieldValidation::Ignore,
-        }
+        };
+        let earlier = Vec::from_iter(self.yaml_finding);
+        registry.decode_after(earlier, resource, &self.json, validation)
     }
 }
 
@@ -63,10 +79,14 @@ pub async fn read_object(
     body: Body,
     expected: (&str, &str, &str),
 ) -> Result<Object> {
+    let mut yaml_finding = None;
     let (json, encoding) = match negotiate::content_type(headers).as_str() {
         "application/json" | "*/*" => (read(body).await?, Encoding::Json),
         "application/yaml" | "application/x-yaml" | "text/yaml" => {
-            (yaml_to_json(&read(body).await?)?, Encoding::Json)
+            let converted = euston_types::yaml::read(&read(body).await?);
+            let (json, finding) = converted.map_err(ApiError::bad_request)?;
+            yaml_finding = finding;
+            (json.into(), Encoding::Json)
         }
         euston_protobuf::envelope::MEDIA_TYPE => {
             let json = protobuf::to_json(&read(body).await?, expected)?;
@@ -74,14 +94,9 @@ pub async fn read_object(
         }
         other => return Err(ApiError::unsupported_media_type(other, READABLE)),
     };
-    Ok(Object { json, encoding })
-}
-
-/// Turns one YAML document into JSON.
-///
-/// # Errors
-/// 400 with the place where it breaks, also for alias bombs.
-pub fn yaml_to_json(yaml: &[u8]) -> Result<Bytes> {
-    let json = euston_types::yaml::to_json(yaml);
-    json.map(Bytes::from).map_err(ApiError::bad_request)
+    Ok(Object {
+        json,
+        encoding,
+        yaml_finding,
+    })
 }

@@ -12,6 +12,10 @@ pub const YAML: &str = "application/yaml";
 /// Group of the forms that Kubernetes knows.
 const META: &str = "meta.k8s.io";
 
+/// The versions of tables and partial metadata. Their JSON is the same.
+const META_V1: &str = "meta.k8s.io/v1";
+const META_V1BETA1: &str = "meta.k8s.io/v1beta1";
+
 /// What we can make.
 const SUPPORTED: &str = "application/json, application/yaml, application/json;as=Table;v=v1;g=meta.k8s.io, application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io, application/vnd.kubernetes.protobuf (built-in kinds)";
 
@@ -48,6 +52,8 @@ pub struct Accepted {
     pub encoding: Encoding,
     /// What is made as JSON is sent as YAML ([`response_format`](super::response_format)).
     pub yaml: bool,
+    /// The `apiVersion` of tables and partial metadata.
+    pub meta_version: &'static str,
 }
 
 /// True if the client likes YAML best.
@@ -100,6 +106,7 @@ fn choose_of(
             form: Form::Object,
             encoding: Encoding::Json,
             yaml: false,
+            meta_version: META_V1,
         });
     }
     let mut clauses: Vec<Clause<'_>> = all
@@ -167,7 +174,11 @@ impl<'a> Clause<'a> {
             return None;
         }
         let is_json = self.encoding == Encoding::Json;
-        let form = match (self.convert, self.group, self.version) {
+        let (version, meta_version) = match (self.group, self.version) {
+            (Some(META), Some("v1beta1")) if is_json => (Some("v1"), META_V1BETA1),
+            (_, version) => (version, META_V1),
+        };
+        let form = match (self.convert, self.group, version) {
             (None, _, _) => Form::Object,
             (Some("Table"), Some(META), Some("v1")) if is_json => Form::Table,
             (
@@ -182,6 +193,7 @@ impl<'a> Clause<'a> {
             form,
             encoding: self.encoding,
             yaml: self.yaml,
+            meta_version,
         })
     }
 }
@@ -250,7 +262,7 @@ mod tests {
             Some((Table, Json)),
         );
         check(
-            "application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json",
+            "application/json;as=Table;v=v2;g=meta.k8s.io,application/json",
             Some((Object, Json)),
         );
         check(&format!("{protobuf};as=Table;v=v1;g=meta.k8s.io"), None);

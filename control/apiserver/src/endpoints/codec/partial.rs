@@ -6,9 +6,6 @@ use euston_model::error::{ApiError, Result};
 
 use crate::storage::Entry;
 
-/// `apiVersion` of such an object.
-pub const API_VERSION: &str = "meta.k8s.io/v1";
-
 /// `kind` of such an object.
 pub const KIND: &str = "PartialObjectMetadata";
 
@@ -19,10 +16,10 @@ pub const LIST_KIND: &str = "PartialObjectMetadataList";
 ///
 /// # Errors
 /// 500 if the stored object is broken.
-pub fn write(entry: &Entry, out: &mut Vec<u8>) -> Result<()> {
-    out.extend_from_slice(
-        br#"{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":"#,
-    );
+pub fn write(entry: &Entry, api_version: &str, out: &mut Vec<u8>) -> Result<()> {
+    out.extend_from_slice(br#"{"kind":"PartialObjectMetadata","apiVersion":""#);
+    out.extend_from_slice(api_version.as_bytes());
+    out.extend_from_slice(br#"","metadata":"#);
     if !entry.write_metadata(out) {
         return Err(ApiError::internal("a stored object has no metadata"));
     }
@@ -34,8 +31,8 @@ pub fn write(entry: &Entry, out: &mut Vec<u8>) -> Result<()> {
 ///
 /// # Errors
 /// As [`write`].
-pub fn object(entry: &Entry) -> Result<Bytes> {
+pub fn object(entry: &Entry, api_version: &str) -> Result<Bytes> {
     let mut out = Vec::new();
-    write(entry, &mut out)?;
+    write(entry, api_version, &mut out)?;
     Ok(out.into())
 }

@@ -90,17 +90,17 @@ pub fn object(
         }
         Form::Lean => Ok(json(status, entry.lean_json())),
         Form::Metadata => {
-            let json = partial::object(entry)?;
+            let json = partial::object(entry, accepted.meta_version)?;
             encoded(
                 status,
                 accepted.encoding,
-                (partial::API_VERSION, partial::KIND),
+                (accepted.meta_version, partial::KIND),
                 json,
             )
         }
         Form::Table => Ok(json(
             status,
-            table::one(resource.kind, entry, include, true)?,
+            table::one(resource.kind, accepted.meta_version, entry, include, true)?,
         )),
     }
 }

@@ -44,7 +44,12 @@ impl IncludeObject {
 ///
 /// # Errors
 /// 500 if a part has no JSON form.
-pub fn head(kind: &Kind, meta: &serde_json::Value, columns: bool) -> Result<Vec<u8>> {
+pub fn head(
+    kind: &Kind,
+    api_version: &str,
+    meta: &serde_json::Value,
+    columns: bool,
+) -> Result<Vec<u8>> {
     let definitions: Vec<_> = kind
         .rules
         .columns()
@@ -61,7 +66,9 @@ pub fn head(kind: &Kind, meta: &serde_json::Value, columns: bool) -> Result<Vec<
         })
         .collect();
     let mut out = Vec::new();
-    out.extend_from_slice(br#"{"kind":"Table","apiVersion":"meta.k8s.io/v1","metadata":"#);
+    out.extend_from_slice(br#"{"kind":"Table","apiVersion":""#);
+    out.extend_from_slice(api_version.as_bytes());
+    out.extend_from_slice(br#"","metadata":"#);
     serde_json::to_writer(&mut out, meta).map_err(ApiError::internal)?;
     out.extend_from_slice(br#","columnDefinitions":"#);
     let definitions = if columns {
@@ -83,6 +90,7 @@ pub const TAIL: &[u8] = b"]}";
 /// 500 if the stored object is broken.
 pub fn row(
     kind: &Kind,
+    api_version: &str,
     entry: &Entry,
     include: IncludeObject,
     now: jiff::Timestamp,
@@ -96,7 +104,7 @@ pub fn row(
         IncludeObject::None => {}
         IncludeObject::Metadata => {
             out.extend_from_slice(br#","object":"#);
-            partial::write(entry, out)?;
+            partial::write(entry, api_version, out)?;
         }
         IncludeObject::Object => {
             out.extend_from_slice(br#","object":"#);
@@ -111,10 +119,23 @@ pub fn row(
 ///
 /// # Errors
 /// As [`row`].
-pub fn one(kind: &Kind, entry: &Entry, include: IncludeObject, columns: bool) -> Result<Bytes> {
+pub fn one(
+    kind: &Kind,
+    api_version: &str,
+    entry: &Entry,
+    include: IncludeObject,
+    columns: bool,
+) -> Result<Bytes> {
     let meta = json!({ "resourceVersion": entry.revision.to_string() });
-    let mut out = head(kind, &meta, columns)?;
-    row(kind, entry, include, jiff::Timestamp::now(), &mut out)?;
+    let mut out = head(kind, api_version, &meta, columns)?;
+    row(
+        kind,
+        api_version,
+        entry,
+        include,
+        jiff::Timestamp::now(),
+        &mut out,
+    )?;
     out.extend_from_slice(TAIL);
     Ok(out.into())
 }

@@ -173,8 +173,7 @@ pub async fn finalize(
     let mut options = write::options(headers, query, "UpdateOptions")?;
     options.subresource = Subresource::Finalize.name();
     let body = body::read_object(headers, request, resource.kind.names.gvk()).await?;
-    let validation = body.validation(options.validation);
-    let (mut object, _) = registry.decode(resource, &body.json, validation)?;
+    let (mut object, _) = body.decode(registry, resource, options.validation)?;
     let precondition = Precondition::of(object.as_ref());
     let finalizers = typed::<Namespace>(&mut object)?
         .spec

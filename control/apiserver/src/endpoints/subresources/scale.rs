@@ -54,8 +54,16 @@ fn respond_with(resource: Resource<'_>, entry: &Entry, headers: &HeaderMap) -> R
         .decode_stored(&entry.value)
         .map_err(ApiError::internal)?;
     let scale = view(resource, object.as_ref(), entry)?;
-    if negotiate::accepted(headers, resource.kind).is_ok_and(|a| a.form == Form::Table) {
-        let table = table(resource, object.as_ref(), entry, &scale)?;
+    if let Ok(accepted) = negotiate::accepted(headers, resource.kind)
+        && accepted.form == Form::Table
+    {
+        let table = table(
+            resource,
+            object.as_ref(),
+            entry,
+            &scale,
+            accepted.meta_version,
+        )?;
         return Ok(respond::json(StatusCode::OK, table.to_string()));
     }
     respond::serialized(StatusCode::OK, negotiate::plain(headers), &scale)
@@ -67,6 +75,7 @@ fn table(
     object: &dyn AnyObject,
     entry: &Entry,
     scale: &Scale,
+    api_version: &str,
 ) -> Result<Value> {
     let rules = &resource.kind.rules;
     let (columns, row) = (rules.columns(), rules.row(object, jiff::Timestamp::now()));
@@ -78,11 +87,11 @@ fn table(
     let column = |name: &str, kind: &str, format: &str, description: &str| json!({"name": name, "type": kind, "format": format, "description": description, "priority": 0});
     let desired = scale.spec.as_ref().and_then(|spec| spec.replicas);
     let available = scale.status.as_ref().map(|status| status.replicas);
-    let meta: Value =
-        serde_json::from_slice(&partial::object(entry)?).map_err(ApiError::internal)?;
+    let meta: Value = serde_json::from_slice(&partial::object(entry, api_version)?)
+        .map_err(ApiError::internal)?;
     Ok(json!({
         "kind": "Table",
-        "apiVersion": "meta.k8s.io/v1",
+        "apiVersion": api_version,
         "metadata": {"resourceVersion": entry.revision.to_string()},
         "columnDefinitions": [
             column("Name", "string", "name", "The name of the scaled object."),

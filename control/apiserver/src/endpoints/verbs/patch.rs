@@ -188,6 +188,8 @@ pub async fn patch(
         (&names.group, &names.version, &names.kind),
     )
     .await?;
+    // A body that is not JSON is reported when it is applied.
+    let duplicates = euston_types::decode::duplicates(&patch.body).unwrap_or_default();
     let done = registry
         .update(resource, key, part, &options, |_, entry| {
             let json = if patch.reaches_owners() {
@@ -196,7 +198,8 @@ pub async fn patch(
                 entry.lean_json()
             };
             let json = patch.apply_to(&json)?;
-            let (object, findings) = registry.decode(resource, &json, options.validation)?;
+            let (object, findings) =
+                registry.decode_after(duplicates.clone(), resource, &json, options.validation)?;
             let mut precondition = Precondition::of(object.as_ref());
             // The version that the server put in itself is no wish of the client's:
             // a patch without one is applied again to whatever is there.

@@ -29,8 +29,7 @@ pub async fn answer(
     let encoding = negotiate::accepted_whole(headers, resource.kind)?;
     let names = &resource.kind.names;
     let body = body::read_object(headers, request, names.gvk()).await?;
-    let validation = body.validation(options.validation);
-    let (mut object, findings) = registry.decode(resource, &body.json, validation)?;
+    let (mut object, findings) = body.decode(registry, resource, options.validation)?;
     if object.meta().namespace.as_deref().is_none_or(str::is_empty) {
         object.meta_mut().namespace = namespace.map(str::to_owned);
     }

@@ -110,8 +110,7 @@ pub async fn create(
     let options = options(headers, query, "CreateOptions")?;
     negotiate::accepted(headers, resource.kind)?;
     let body = body::read_object(headers, request, resource.kind.names.gvk()).await?;
-    let validation = body.validation(options.validation);
-    let (object, findings) = registry.decode(resource, &body.json, validation)?;
+    let (object, findings) = body.decode(registry, resource, options.validation)?;
     let mut done = registry
         .create(resource, namespace, object, &options)
         .await?;
@@ -135,8 +134,7 @@ pub async fn replace(
     let options = options(headers, query, "UpdateOptions")?;
     negotiate::accepted(headers, resource.kind)?;
     let body = body::read_object(headers, request, resource.kind.names.gvk()).await?;
-    let validation = body.validation(options.validation);
-    let (object, findings) = registry.decode(resource, &body.json, validation)?;
+    let (object, findings) = body.decode(registry, resource, options.validation)?;
     let given = object.meta().name.as_deref().unwrap_or_default();
     if given != name_of(key) {
         return Err(name_mismatch(given, name_of(key)));

@@ -15,6 +15,10 @@ pub struct ControllerRevisionStrategy;
 impl Strategy for ControllerRevisionStrategy {
     type Object = ControllerRevision;
 
+    fn default(&self, revision: &mut ControllerRevision) {
+        revision.revision.get_or_insert(0);
+    }
+
     fn validate(&self, revision: &ControllerRevision) -> ErrorList {
         let mut errors = ErrorList::new();
         if revision.data.0.is_null() {

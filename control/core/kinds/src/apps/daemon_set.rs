@@ -99,6 +99,7 @@ impl Strategy for DaemonSetStrategy {
 
     fn prepare_for_status_update(&self, new: &mut DaemonSet, old: &DaemonSet) {
         new.spec.clone_from(&old.spec);
+        new.status.get_or_insert_default();
     }
 
     fn validate_status_update(&self, new: &DaemonSet, old: &DaemonSet) -> ErrorList {

@@ -89,6 +89,7 @@ impl Strategy for DeploymentStrategy {
 
     fn prepare_for_status_update(&self, new: &mut Deployment, old: &Deployment) {
         new.spec.clone_from(&old.spec);
+        new.status.get_or_insert_default();
         new.metadata.labels.clone_from(&old.metadata.labels);
     }
 
@@ -390,10 +391,10 @@ mod tests {
             &["spec.template.spec.containers: Required value"],
         );
         let warnings = DeploymentStrategy.warnings(&object(&deployment(
-            json!({"template": {"spec": {"hostPID": true}}}),
+            json!({"template": {"spec": {"imagePullSecrets": [{"name": ""}]}}}),
         )));
         assert!(
-            warnings[0].starts_with("spec.template.spec.hostPID: has no effect"),
+            warnings[0].starts_with("spec.template.spec.imagePullSecrets[0].name: invalid"),
             "{warnings:?}"
         );
     }

@@ -69,7 +69,7 @@ impl Strategy for StatefulSetStrategy {
     }
 
     fn prepare_for_create(&self, set: &mut StatefulSet) {
-        set.status = Some(StatefulSetStatus::default());
+        complete_status(set.status.insert(StatefulSetStatus::default()));
     }
 
     fn validate(&self, set: &StatefulSet) -> ErrorList {
@@ -94,7 +94,7 @@ impl Strategy for StatefulSetStrategy {
         errors
     }
 
-    keeps_status_apart!();
+    keeps_status_apart!(complete_status);
 
     fn validate_update(&self, new: &StatefulSet, old: &StatefulSet) -> ErrorList {
         let mut errors = ErrorList::new();
@@ -191,6 +191,10 @@ impl Strategy for StatefulSetStrategy {
     fn set_replicas(&self, set: &mut StatefulSet, replicas: i32) {
         set.spec.replicas = Some(replicas);
     }
+}
+
+fn complete_status(status: &mut StatefulSetStatus) {
+    status.available_replicas.get_or_insert(0);
 }
 
 /// The defaults of a claim that becomes a PersistentVolumeClaim for each pod.
@@ -380,7 +384,7 @@ mod tests {
                 "/spec/volumeClaimTemplates/0/spec/volumeMode",
                 json!("Filesystem"),
             ),
-            ("/status", json!({"replicas": 0})),
+            ("/status", json!({"replicas": 0, "availableReplicas": 0})),
         ] {
             assert_eq!(made.pointer(pointer), Some(&value), "{pointer}");
         }

@@ -15,15 +15,19 @@ macro_rules! counts_spec_changes {
 pub(crate) use counts_spec_changes;
 
 /// Methods of a `Strategy` whose kind has its `status` changed through the subresource alone,
-/// and its `spec` never through that.
+/// and its `spec` never through that. The status is never absent. `$complete` adds the zero values that Kubernetes
+/// always writes but the Rust type may omit; older generated clients require them.
 macro_rules! keeps_status_apart {
-    () => {
+    ($($complete:path)?) => {
         fn prepare_for_update(&self, new: &mut Self::Object, old: &Self::Object) {
             new.status.clone_from(&old.status);
+            $($complete(new.status.get_or_insert_default());)?
         }
 
         fn prepare_for_status_update(&self, new: &mut Self::Object, old: &Self::Object) {
             new.spec.clone_from(&old.spec);
+            new.status.get_or_insert_default();
+            $($complete(new.status.get_or_insert_default());)?
         }
     };
 }

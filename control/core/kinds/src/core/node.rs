@@ -37,6 +37,10 @@ impl Strategy for NodeStrategy {
         }
     }
 
+    fn prepare_for_create(&self, node: &mut Node) {
+        node.status.get_or_insert_default();
+    }
+
     fn validate(&self, node: &Node) -> ErrorList {
         let mut errors = ErrorList::new();
         if let Some(spec) = &node.spec {

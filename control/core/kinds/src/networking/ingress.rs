@@ -43,7 +43,7 @@ impl Strategy for IngressStrategy {
     type Object = Ingress;
 
     fn prepare_for_create(&self, ingress: &mut Ingress) {
-        ingress.status = Some(IngressStatus::default());
+        complete_status(ingress.status.insert(IngressStatus::default()));
     }
 
     fn validate(&self, ingress: &Ingress) -> ErrorList {
@@ -54,7 +54,7 @@ impl Strategy for IngressStrategy {
         errors
     }
 
-    keeps_status_apart!();
+    keeps_status_apart!(complete_status);
 
     fn validate_status_update(&self, new: &Ingress, _old: &Ingress) -> ErrorList {
         let mut errors = ErrorList::new();
@@ -118,6 +118,10 @@ impl Strategy for IngressStrategy {
             cells::age(&ingress.metadata, now),
         ]
     }
+}
+
+fn complete_status(status: &mut IngressStatus) {
+    status.load_balancer.get_or_insert_default();
 }
 
 fn points(
@@ -471,7 +475,7 @@ mod tests {
             ],
         );
         let made = created(&IngressStrategy, &status(json!({"ip": "10.0.0.1"})));
-        assert_eq!(made.status, Some(IngressStatus::default()));
+        assert_eq!(json!(made.status), json!({"loadBalancer": {}}));
     }
 
     #[test]

@@ -28,7 +28,7 @@ impl Strategy for BudgetStrategy {
     }
 
     fn prepare_for_create(&self, budget: &mut PodDisruptionBudget) {
-        budget.status = Some(PodDisruptionBudgetStatus::default());
+        complete_status(budget.status.insert(PodDisruptionBudgetStatus::default()));
     }
 
     fn validate(&self, budget: &PodDisruptionBudget) -> ErrorList {
@@ -39,7 +39,7 @@ impl Strategy for BudgetStrategy {
         errors
     }
 
-    keeps_status_apart!();
+    keeps_status_apart!(complete_status);
 
     fn validate_status_update(
         &self,
@@ -92,6 +92,13 @@ impl Strategy for BudgetStrategy {
             cells::age(&budget.metadata, now),
         ]
     }
+}
+
+fn complete_status(status: &mut PodDisruptionBudgetStatus) {
+    status.current_healthy.get_or_insert(0);
+    status.desired_healthy.get_or_insert(0);
+    status.disruptions_allowed.get_or_insert(0);
+    status.expected_pods.get_or_insert(0);
 }
 
 fn validate_spec(spec: &PodDisruptionBudgetSpec, path: &Path, errors: &mut ErrorList) {

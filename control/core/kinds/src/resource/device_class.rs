@@ -17,6 +17,10 @@ pub struct DeviceClassStrategy;
 impl Strategy for DeviceClassStrategy {
     type Object = DeviceClass;
 
+    fn default(&self, class: &mut DeviceClass) {
+        class.spec.get_or_insert_default();
+    }
+
     fn validate(&self, class: &DeviceClass) -> ErrorList {
         let mut errors = ErrorList::new();
         let Some(spec) = &class.spec else {

@@ -55,9 +55,26 @@ pub enum PatchError {
 /// # Errors
 /// [`PatchError::Malformed`] if `patch` is not JSON, is nested too deeply, or is not an object.
 pub fn merge_patch(mut original: Value, patch: &[u8]) -> Result<Value, PatchError> {
-    let patch = object(patch)?;
+    let mut patch = object(patch)?;
+    remove_nulls_in_lists(&mut patch, false);
     json_patch::merge(&mut original, &patch);
     Ok(original)
+}
+
+/// Unlike the RFC, Kubernetes also drops the null fields of objects inside lists. They would otherwise become zeros.
+fn remove_nulls_in_lists(value: &mut Value, in_list: bool) {
+    match value {
+        Value::Object(map) => map.retain(|_, value| {
+            remove_nulls_in_lists(value, in_list);
+            !(in_list && value.is_null())
+        }),
+        Value::Array(items) => {
+            for item in items {
+                remove_nulls_in_lists(item, true);
+            }
+        }
+        _ => {}
+    }
 }
 
 /// A body that has to be a JSON object. serde_json refuses what exceeds [`DEPTH_MAX`].

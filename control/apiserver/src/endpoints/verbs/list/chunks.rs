@@ -39,7 +39,7 @@ pub async fn respond(
     let deadline = Instant::now() + REQUEST_TIMEOUT;
     let names = &resource.kind.names;
     let (version, kind) = match accepted.form {
-        Form::Metadata => (partial::API_VERSION.to_owned(), partial::LIST_KIND),
+        Form::Metadata => (accepted.meta_version.to_owned(), partial::LIST_KIND),
         _ => (names.api_version(), names.list_kind.as_str()),
     };
     let gvk = (version.as_str(), kind);
@@ -49,7 +49,7 @@ pub async fn respond(
         let bytes: usize = page.entries.iter().map(|entry| entry.value.len()).sum();
         let held = (bytes > PIECE_BYTES).then(|| budget.hold(bytes));
         let held = held.transpose()?;
-        let pieces = Pieces::new(resource.kind, page, accepted.form, include, gvk)?;
+        let pieces = Pieces::new(resource.kind, page, accepted, include, gvk)?;
         let whole = sealed(pieces, gvk).await?;
         let media_type = envelope::MEDIA_TYPE;
         let Some(held) = held else {
@@ -59,7 +59,7 @@ pub async fn respond(
         let body = delivery::body(whole, held, deadline, Late::Breaks);
         return Ok(respond::streamed(media_type, body));
     }
-    let mut pieces = Pieces::new(resource.kind, page, accepted.form, include, gvk)?;
+    let mut pieces = Pieces::new(resource.kind, page, accepted, include, gvk)?;
     // An error in the first piece is still an error of the request.
     let first = pieces.next().transpose()?.unwrap_or_default();
     let media_type = "application/json";
@@ -97,6 +97,7 @@ async fn sealed(mut pieces: Pieces, (version, kind): (&str, &str)) -> Result<Vec
 struct Pieces {
     kind: Arc<Kind>,
     form: Form,
+    meta_version: &'static str,
     include: IncludeObject,
     now: jiff::Timestamp,
     /// Written, not yet sent.
@@ -112,7 +113,9 @@ impl Pieces {
     fn new(
         kind: &Arc<Kind>,
         page: Page,
-        form: Form,
+        Accepted {
+            form, meta_version, ..
+        }: Accepted,
         include: IncludeObject,
         (version, list_kind): (&str, &str),
     ) -> Result<Self> {
@@ -124,7 +127,7 @@ impl Pieces {
             meta["remainingItemCount"] = json!(remaining);
         }
         let out = if form == Form::Table {
-            table::head(kind, &meta, true)?
+            table::head(kind, meta_version, &meta, true)?
         } else {
             let head = format!(
                 r#"{{"kind":"{list_kind}","apiVersion":"{version}","metadata":{meta},"items":["#
@@ -134,6 +137,7 @@ impl Pieces {
         Ok(Pieces {
             kind: kind.clone(),
             form,
+            meta_version,
             include,
             now: jiff::Timestamp::now(),
             out,
@@ -158,8 +162,15 @@ impl Pieces {
                 entry.write_lean_json(out);
                 Ok(())
             }
-            Form::Metadata => partial::write(entry, out),
-            Form::Table => table::row(&self.kind, entry, self.include, self.now, out),
+            Form::Metadata => partial::write(entry, self.meta_version, out),
+            Form::Table => table::row(
+                &self.kind,
+                self.meta_version,
+                entry,
+                self.include,
+                self.now,
+                out,
+            ),
         }
     }
 }

@@ -55,13 +55,19 @@ impl Show {
                 protobuf::frame(event, &names.api_version(), &names.kind, &entry.json())
             }
             (Form::Metadata, _) => {
-                let object = partial::object(entry)?;
-                let gvk = (partial::API_VERSION, partial::KIND);
+                let object = partial::object(entry, self.accepted.meta_version)?;
+                let gvk = (self.accepted.meta_version, partial::KIND);
                 wrap(encoding, event, gvk, &object)
             }
             (Form::Table, _) => {
                 let columns = std::mem::take(&mut self.columns_due);
-                let table = table::one(kind, entry, self.include, columns)?;
+                let table = table::one(
+                    kind,
+                    self.accepted.meta_version,
+                    entry,
+                    self.include,
+                    columns,
+                )?;
                 Ok(wrap_json(event, &table))
             }
         }
@@ -78,8 +84,8 @@ impl Show {
         let names = &kind.names;
         let (api_version, name) = match self.accepted.form {
             Form::Object | Form::Lean => (names.api_version(), names.kind.as_str()),
-            Form::Metadata => (partial::API_VERSION.to_owned(), partial::KIND),
-            Form::Table => (partial::API_VERSION.to_owned(), "Table"),
+            Form::Metadata => (self.accepted.meta_version.to_owned(), partial::KIND),
+            Form::Table => (self.accepted.meta_version.to_owned(), "Table"),
         };
         let object = match self.accepted.form {
             Form::Object | Form::Lean | Form::Metadata => {
@@ -91,7 +97,7 @@ impl Show {
                 if self.include != IncludeObject::None || initial_end {
                     row["object"] = json!({
                         "kind": partial::KIND,
-                        "apiVersion": partial::API_VERSION,
+                        "apiVersion": self.accepted.meta_version,
                         "metadata": meta,
                     });
                 }

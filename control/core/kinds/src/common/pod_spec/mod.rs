@@ -1,4 +1,4 @@
-//! Pods and pod templates: defaults, rules, and what has no effect here. A file per
+//! Pods and pod templates: defaults, rules and warnings. A file per
 //! concept; the order of errors is that of Kubernetes' `ValidatePodSpec`.
 
 mod affinity;

@@ -207,42 +207,7 @@ fn what_has_no_effect_is_told() {
         pod_warnings(&spec, &Path::new("spec"))
     };
     assert_eq!(warnings(json!({})), Vec::<String>::new());
-    let hardened = json!({"securityContext": {"runAsNonRoot": true, "runAsUser": 1000, "seccompProfile": {"type": "RuntimeDefault"}}});
-    assert_eq!(
-        warnings(hardened),
-        Vec::<String>::new(),
-        "what a sandbox grants anyway"
-    );
     let cases = [
-        (
-            json!({"hostPID": true}),
-            "spec.hostPID: has no effect on a WebAssembly pod: ",
-        ),
-        (json!({"hostIPC": true}), "spec.hostIPC: has no effect"),
-        (
-            json!({"hostNetwork": true}),
-            "spec.hostNetwork: has no effect",
-        ),
-        (
-            json!({"shareProcessNamespace": true}),
-            "spec.shareProcessNamespace: has no effect",
-        ),
-        (
-            json!({"securityContext": {"sysctls": [{"name": "a", "value": "b"}]}}),
-            "spec.securityContext.sysctls: has no effect",
-        ),
-        (
-            json!({"securityContext": {"windowsOptions": {"hostProcess": true}}}),
-            "spec.securityContext.windowsOptions.hostProcess: has no effect",
-        ),
-        (
-            json!({"resourceClaims": [{"name": "gpu", "resourceClaimName": "x"}]}),
-            "spec.resourceClaims: has no effect",
-        ),
-        (
-            json!({"containers": [{"name": "a", "securityContext": {"procMount": "Unmasked"}}]}),
-            "spec.containers[0].securityContext.procMount: has no effect",
-        ),
         (
             json!({"imagePullSecrets": [{"name": "a"}, {"name": "a"}]}),
             "spec.imagePullSecrets[1].name: duplicate name \"a\"",
@@ -266,14 +231,6 @@ fn what_has_no_effect_is_told() {
         (
             json!({"volumes": [{"name": "v", "gitRepo": {"repository": "x"}}]}),
             "spec.volumes[0].gitRepo: deprecated in v1.11",
-        ),
-        (
-            json!({"containers": [{"name": "a", "securityContext": {"privileged": true}}]}),
-            "spec.containers[0].securityContext.privileged: has no effect",
-        ),
-        (
-            json!({"containers": [{"name": "a", "securityContext": {"capabilities": {"add": ["X"]}}}]}),
-            "spec.containers[0].securityContext.capabilities.add: has no effect",
         ),
         (
             json!({"containers": [{"name": "a", "env": [{"name": "A"}, {"name": "A"}]}]}),

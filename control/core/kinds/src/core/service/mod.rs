@@ -75,6 +75,8 @@ impl Strategy for ServiceStrategy {
 
     fn prepare_for_status_update(&self, new: &mut Service, old: &Service) {
         new.spec.clone_from(&old.spec);
+        let status = new.status.get_or_insert_default();
+        status.load_balancer.get_or_insert_default();
     }
 
     fn validate_status_update(&self, new: &Service, _old: &Service) -> ErrorList {

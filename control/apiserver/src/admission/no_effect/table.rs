@@ -1,0 +1,475 @@
+//! The settings and kinds that have no effect. Default values are never listed, and neither are restrictions that every
+//! sandbox meets, such as `runAsNonRoot` and dropped capabilities.
+
+use euston_fields::Tree;
+
+/// Settings of some kinds.
+pub(super) struct Section {
+    /// Group, kind, and the path at which the patterns start.
+    pub(super) kinds: &'static [(&'static str, &'static str, &'static str)],
+    /// Restricts it to one namespace. Objects of others are not parsed.
+    pub(super) namespace: Option<&'static str>,
+    /// False for objects that another controller may act on.
+    pub(super) applies: fn(&Tree<'_>) -> bool,
+    pub(super) effect: &'static str,
+    /// [Patterns](super::pattern), and the reason that they share.
+    pub(super) rows: &'static [(&'static [&'static str], &'static str)],
+}
+
+const DEFAULT: Section = Section {
+    kinds: &[],
+    namespace: None,
+    applies: |_| true,
+    effect: "has no effect",
+    rows: &[],
+};
+
+const ADMISSION: &str = "admissionregistration.k8s.io";
+
+const PODS: &[(&str, &str, &str)] = &[
+    ("", "Pod", ""),
+    ("", "PodTemplate", "template"),
+    ("", "ReplicationController", "spec.template"),
+    ("apps", "DaemonSet", "spec.template"),
+    ("apps", "Deployment", "spec.template"),
+    ("apps", "ReplicaSet", "spec.template"),
+    ("apps", "StatefulSet", "spec.template"),
+    ("batch", "CronJob", "spec.jobTemplate.spec.template"),
+    ("batch", "Job", "spec.template"),
+];
+
+fn spec<'a>(object: &'a Tree<'_>, field: &str) -> Option<&'a str> {
+    object.get("spec")?.get(field)?.as_str()
+}
+
+pub(super) const SECTIONS: &[Section] = &[
+    Section {
+        kinds: PODS,
+        effect: "has no effect on a WebAssembly pod",
+        rows: &[
+            (
+                &["spec.hostPID", "spec.hostIPC", "spec.shareProcessNamespace"],
+                "a sandbox has no processes or shared memory",
+            ),
+            (
+                &["spec.hostNetwork"],
+                "the pod is in the pod network, and only its declared ports are opened on the node",
+            ),
+            (
+                &[
+                    "spec.dnsConfig",
+                    "spec.dnsPolicy: Default",
+                    "spec.dnsPolicy: None",
+                ],
+                "the node resolves cluster names first, and others with its own resolver",
+            ),
+            (
+                &[
+                    "spec.securityContext.runAsUser",
+                    "spec.containers[].securityContext.runAsUser",
+                    "spec.securityContext.runAsGroup",
+                    "spec.containers[].securityContext.runAsGroup",
+                    "spec.securityContext.fsGroup*",
+                    "spec.securityContext.supplementalGroups*",
+                ],
+                "a sandbox has no users or groups, and files belong to the agent's user",
+            ),
+            (
+                &[
+                    "spec.volumes[].*.defaultUser",
+                    "spec.volumes[].*.items[].user",
+                    "spec.volumes[].projected.sources[].*.user",
+                    "spec.volumes[].projected.sources[].*.items[].user",
+                    "spec.volumes[].emptyDir.mode",
+                ],
+                "a sandbox sees no file owners or modes",
+            ),
+            (
+                &[
+                    "spec.containers[].securityContext.privileged",
+                    "spec.containers[].securityContext.capabilities.add",
+                    "spec.containers[].securityContext.procMount: Unmasked",
+                ],
+                "a sandbox cannot be given privileges",
+            ),
+            (
+                &[
+                    "spec.securityContext.sysctls",
+                    "spec.securityContext.seLinux*",
+                    "spec.containers[].securityContext.seLinuxOptions",
+                    "spec.securityContext.*Profile.type: not RuntimeDefault",
+                    "spec.containers[].securityContext.*Profile.type: not RuntimeDefault",
+                    "spec.securityContext.windowsOptions",
+                    "spec.containers[].securityContext.windowsOptions",
+                    "spec.os.name: windows",
+                    "metadata.annotations[*seccomp.security.alpha.kubernetes.io/*]",
+                    "metadata.annotations[container.apparmor.security.beta.kubernetes.io/*]",
+                ],
+                "a sandbox has no operating system to configure",
+            ),
+            (
+                &[
+                    "spec.resourceClaims",
+                    "spec.containers[].resources.claims",
+                    "spec.containers[].volumeDevices",
+                ],
+                "a sandbox has no devices",
+            ),
+            (
+                &[
+                    "spec.containers[].volumeMounts[].mountPropagation: not None",
+                    "spec.containers[].volumeMounts[].bindMountOptions",
+                    "spec.volumes[].emptyDir.medium: HugePages*",
+                ],
+                "volumes are directories, not kernel mounts",
+            ),
+            (
+                &["spec.containers[].lifecycle.stopSignal"],
+                "WebAssembly has no signals",
+            ),
+            (
+                &[
+                    "spec.containers[].*Probe.*.host",
+                    "spec.containers[].lifecycle.*.httpGet.host",
+                ],
+                "probes and hooks always go to the pod; httpGet only sends it as the Host header",
+            ),
+            (
+                &[
+                    "spec.containers[].*Probe.httpGet.protocol",
+                    "spec.containers[].*Probe.grpc.mode: TLS",
+                ],
+                "the node selects the protocol of a probe",
+            ),
+            (
+                &["spec.containers[].ports[].protocol: SCTP"],
+                "the pod network has only TCP and UDP",
+            ),
+            (
+                &["spec.resources.limits"],
+                "only the limits of containers are enforced",
+            ),
+            (&["spec.schedulingGroup"], "pods are scheduled individually"),
+            (
+                &["spec.evictionResponders"],
+                "evictions do not wait for responders",
+            ),
+            (
+                &[
+                    "metadata.annotations[kubernetes.io/ingress-bandwidth]",
+                    "metadata.annotations[kubernetes.io/egress-bandwidth]",
+                    "metadata.annotations[k8s.v1.cni.cncf.io/networks]",
+                ],
+                "the pod network has no CNI plugins",
+            ),
+        ],
+        ..DEFAULT
+    },
+    Section {
+        kinds: PODS,
+        effect: "is not supported",
+        rows: &[(
+            &[
+                "spec.volumes[].csi",
+                "spec.volumes[].nfs",
+                "spec.volumes[].iscsi",
+                "spec.volumes[].fc",
+                "spec.volumes[].rbd",
+                "spec.volumes[].cephfs",
+                "spec.volumes[].glusterfs",
+                "spec.volumes[].cinder",
+                "spec.volumes[].awsElasticBlockStore",
+                "spec.volumes[].azure*",
+                "spec.volumes[].*PersistentDisk",
+                "spec.volumes[].flexVolume",
+                "spec.volumes[].flocker",
+                "spec.volumes[].portworxVolume",
+                "spec.volumes[].quobyte",
+                "spec.volumes[].scaleIO",
+                "spec.volumes[].storageos",
+                "spec.volumes[].vsphereVolume",
+                "spec.volumes[].projected.sources[].clusterTrustBundle",
+                "spec.volumes[].projected.sources[].podCertificate",
+            ],
+            "nodes cannot mount it, so a container that uses it does not start",
+        )],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[
+            ("batch", "Job", ""),
+            ("batch", "CronJob", "spec.jobTemplate"),
+        ],
+        rows: &[(&["spec.scheduling"], "pods are scheduled individually")],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("", "Service", "")],
+        rows: &[
+            (
+                &["spec.ports[].protocol: SCTP"],
+                "the pod network has only TCP and UDP",
+            ),
+            (
+                &["metadata.annotations[service.alpha.kubernetes.io/tolerate-unready-endpoints]"],
+                "use spec.publishNotReadyAddresses",
+            ),
+            (
+                &["metadata.labels[service.kubernetes.io/service-proxy-name]"],
+                "nodes route every Service",
+            ),
+        ],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("", "Service", "")],
+        applies: |service| spec(service, "loadBalancerClass").is_none(),
+        rows: &[
+            (
+                &["spec.loadBalancerIP"],
+                "the load balancer's addresses are those of the nodes; use spec.externalIPs for others",
+            ),
+            (
+                &[
+                    "metadata.annotations[service.beta.kubernetes.io/*]",
+                    "metadata.annotations[networking.gke.io/*]",
+                    "metadata.annotations[cloud.google.com/*]",
+                    "metadata.annotations[metallb.*]",
+                ],
+                "the nodes are the load balancer, and follow only the spec",
+            ),
+        ],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("networking.k8s.io", "Ingress", "")],
+        effect: "has no effect on the built-in gateway",
+        rows: &[
+            (
+                &[
+                    "spec.defaultBackend.resource",
+                    "spec.rules[].http.paths[].backend.resource",
+                ],
+                "backends must be Services",
+            ),
+            (
+                &[
+                    "metadata.annotations[*ingress.kubernetes.io/*]",
+                    "metadata.annotations[kubernetes.io/ingress.allow-http]",
+                    "metadata.annotations[kubernetes.io/ingress.global-static-ip-name]",
+                    "metadata.annotations[nginx.org/*]",
+                    "metadata.annotations[haproxy.org/*]",
+                    "metadata.annotations[konghq.com/*]",
+                    "metadata.annotations[projectcontour.io/*]",
+                ],
+                "it configures another ingress controller",
+            ),
+        ],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("networking.k8s.io", "IngressClass", "")],
+        applies: |class| spec(class, "controller") == Some("euston.dev/gateway"),
+        rows: &[(&["spec.parameters"], "the gateway has no parameters")],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("", "Namespace", "")],
+        rows: &[
+            (
+                &[
+                    "metadata.labels[pod-security.kubernetes.io/enforce]: not privileged",
+                    "metadata.labels[pod-security.kubernetes.io/audit]: not privileged",
+                    "metadata.labels[pod-security.kubernetes.io/warn]: not privileged",
+                ],
+                "there is no Pod Security admission; use a ValidatingAdmissionPolicy",
+            ),
+            (
+                &["metadata.annotations[scheduler.alpha.kubernetes.io/*]"],
+                "namespaces add no node selectors or tolerations; use a MutatingAdmissionPolicy",
+            ),
+        ],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("", "Node", "")],
+        rows: &[
+            (
+                &["spec.providerID", "spec.externalID"],
+                "there is no cloud provider integration",
+            ),
+            (
+                &["spec.configSource", "spec.podPreemptionPolicy"],
+                "nodes are configured by their flags",
+            ),
+            (
+                &["metadata.labels[node.kubernetes.io/exclude-from-external-load-balancers]"],
+                "every node serves LoadBalancer Services",
+            ),
+        ],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("", "ServiceAccount", "")],
+        rows: &[(
+            &["metadata.annotations[kubernetes.io/enforce-mountable-secrets]: true"],
+            "a pod can mount any Secret of its namespace",
+        )],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("", "PersistentVolume", "")],
+        rows: &[(
+            &["spec.mountOptions", "spec.local.fsType"],
+            "volumes are directories, not kernel mounts",
+        )],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("", "PersistentVolume", "")],
+        effect: "is not supported",
+        rows: &[
+            (
+                &[
+                    "spec.csi.driver: not local-path.euston.dev",
+                    "spec.nfs",
+                    "spec.iscsi",
+                    "spec.fc",
+                    "spec.rbd",
+                    "spec.cephfs",
+                    "spec.glusterfs",
+                    "spec.cinder",
+                    "spec.awsElasticBlockStore",
+                    "spec.azure*",
+                    "spec.*PersistentDisk",
+                    "spec.flexVolume",
+                    "spec.flocker",
+                    "spec.portworxVolume",
+                    "spec.quobyte",
+                    "spec.scaleIO",
+                    "spec.storageos",
+                    "spec.vsphereVolume",
+                    "spec.volumeMode: Block",
+                ],
+                "nodes cannot mount it, so a container that uses it does not start",
+            ),
+            (
+                &["spec.persistentVolumeReclaimPolicy: Recycle"],
+                "the volume fails when it is released",
+            ),
+        ],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("", "PersistentVolumeClaim", "")],
+        rows: &[(
+            &["spec.volumeAttributesClassName", "spec.resources.limits"],
+            "volumes have no attributes or enforced size",
+        )],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("node.k8s.io", "RuntimeClass", "")],
+        rows: &[(
+            &[
+                "handler: runc",
+                "handler: runsc",
+                "handler: gvisor",
+                "handler: kata*",
+                "handler: nvidia*",
+            ],
+            "every pod runs in the built-in WebAssembly runtime",
+        )],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("coordination.k8s.io", "Lease", "")],
+        rows: &[(
+            &["spec.strategy", "spec.preferredHolder"],
+            "there is no coordinated leader election",
+        )],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[
+            (ADMISSION, "ValidatingAdmissionPolicy", ""),
+            (ADMISSION, "ValidatingAdmissionPolicyBinding", ""),
+        ],
+        rows: &[(
+            &["spec.auditAnnotations", "spec.validationActions[]: Audit"],
+            "there is no audit log",
+        )],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("", "ConfigMap", "")],
+        namespace: Some("kube-system"),
+        rows: &[
+            (
+                &[
+                    "metadata.name: coredns",
+                    "metadata.name: coredns-custom",
+                    "metadata.name: kube-dns",
+                    "metadata.name: node-local-dns",
+                ],
+                "DNS is built into the nodes",
+            ),
+            (
+                &[
+                    "metadata.name: kube-proxy",
+                    "metadata.name: kubelet-config",
+                    "metadata.name: kubeadm-config",
+                    "metadata.name: local-path-config",
+                    "metadata.name: aws-auth",
+                ],
+                "servers and nodes are configured by their flags",
+            ),
+        ],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[("", "ConfigMap", "")],
+        namespace: Some("ingress-nginx"),
+        effect: "has no effect on the built-in gateway",
+        rows: &[(
+            &[
+                "metadata.name: ingress-nginx-controller",
+                "metadata.name: tcp-services",
+                "metadata.name: udp-services",
+            ],
+            "it configures another ingress controller",
+        )],
+        ..DEFAULT
+    },
+];
+
+/// Group, kinds and reason.
+pub(super) const UNUSED_KINDS: &[(&str, &[&str], &str)] = &[
+    (
+        "flowcontrol.apiserver.k8s.io",
+        &["FlowSchema", "PriorityLevelConfiguration"],
+        "the API server has fixed limits on requests in flight, without priority and fairness",
+    ),
+    (
+        "storage.k8s.io",
+        &[
+            "CSIDriver",
+            "CSINode",
+            "CSIStorageCapacity",
+            "VolumeAttachment",
+            "VolumeAttributesClass",
+        ],
+        "nodes and the scheduler do not use CSI drivers",
+    ),
+    (
+        "resource.k8s.io",
+        &[
+            "DeviceClass",
+            "DeviceTaintRule",
+            "ResourceClaim",
+            "ResourceClaimTemplate",
+            "ResourceSlice",
+        ],
+        "devices are never allocated, because a sandbox has none",
+    ),
+];
