@@ -114,10 +114,13 @@ pub(crate) enum Command {
 pub(crate) struct DevArgs {
     #[command(flatten)]
     pub(crate) config: ConfigFile,
-    /// Apply this manifest, or every manifest in this directory, and wait until its Deployments are available; may be
-    /// repeated
+    /// Apply this manifest and wait until its Deployments are available: a YAML or JSON file, a directory, a URL, or
+    /// `-` for standard input; may be repeated
     #[arg(short, long = "filename", value_name = "FILE")]
     pub(crate) filename: Vec<PathBuf>,
+    /// Also read the subdirectories of directories given with --filename
+    #[arg(short = 'R', long)]
+    pub(crate) recursive: bool,
     /// Push this .wasm file or Spin project to the cluster's registry first; may be repeated
     #[arg(long, value_name = "NAME:TAG=FILE", value_parser = image_file)]
     pub(crate) image: Vec<ImageFile>,

@@ -9,6 +9,7 @@ mod cluster;
 mod config_file;
 mod deploy;
 mod dev;
+mod download;
 mod gateway;
 mod hollow;
 mod image;

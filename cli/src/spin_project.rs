@@ -2,17 +2,14 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
-use anyhow::{Context, ensure};
-use bytes::Bytes;
+use anyhow::Context;
 use euston_spin::{Download, Project};
+
+use crate::download::fetch;
 
 /// The registry's limit for a Wasm binary.
 const DOWNLOAD_BYTES_MAX: usize = 512 << 20;
-const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Loads a manifest or its directory. Downloads are cached by digest.
 ///
@@ -27,7 +24,7 @@ pub(crate) async fn load(path: &Path) -> anyhow::Result<Project> {
         if cached.is_some_and(|data| project.add_download(&download, data.into()).is_ok()) {
             continue;
         }
-        let data = fetch(&download.url)
+        let data = fetch(&download.url, DOWNLOAD_BYTES_MAX)
             .await
             .with_context(|| format!("cannot download {}", download.url))?;
         project.add_download(&download, data.clone())?;
@@ -59,31 +56,4 @@ fn store(file: &Path, data: &[u8]) -> anyhow::Result<()> {
     temporary.write_all(data)?;
     temporary.persist(file)?;
     Ok(())
-}
-
-async fn fetch(url: &str) -> anyhow::Result<Bytes> {
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let tls = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    let client = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls)
-        .user_agent(concat!("euston/", env!("CARGO_PKG_VERSION")))
-        .connect_timeout(IDLE_TIMEOUT)
-        .read_timeout(IDLE_TIMEOUT)
-        .timeout(DOWNLOAD_TIMEOUT)
-        .build()?;
-    let mut response = client.get(url).send().await?.error_for_status()?;
-    let mut data = Vec::new();
-    while let Some(chunk) = response.chunk().await? {
-        data.extend_from_slice(&chunk);
-        ensure!(
-            data.len() <= DOWNLOAD_BYTES_MAX,
-            "it exceeds {DOWNLOAD_BYTES_MAX} bytes"
-        );
-    }
-    Ok(data.into())
 }

@@ -15,7 +15,7 @@ use kube::config::{Config, KubeConfigOptions, Kubeconfig};
 use kube::runtime::wait::await_condition;
 use kube::{Api, Client};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
@@ -55,6 +55,10 @@ struct Dev {
 
 impl Dev {
     async fn start(home: &Path, more: &[&str]) -> Self {
+        Self::with_input(home, more, Stdio::null()).await
+    }
+
+    async fn with_input(home: &Path, more: &[&str], input: Stdio) -> Self {
         let (api, agent) = (free_port().to_string(), free_port().to_string());
         let mut process = euston(home)
             .args([
@@ -67,6 +71,7 @@ impl Dev {
                 &agent,
             ])
             .args(more)
+            .stdin(input)
             .spawn()
             .unwrap();
         let mut line = String::new();
@@ -267,4 +272,99 @@ async fn mistakes_are_found_before_anything_starts() {
     std::fs::write(&broken, "a: [").unwrap();
     let error = fails(euston(home).args(["dev", "-f", &broken.display().to_string()])).await;
     assert!(error.contains("is not valid YAML"), "{error}");
+}
+
+/// Serves one HTTP response on loopback, and returns its URL.
+async fn serve_once(body: &'static str) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/app.yaml", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+        while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+        let length = body.len();
+        let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{body}");
+        let mut stream = lines.into_inner();
+        stream.write_all(response.as_bytes()).await.unwrap();
+    });
+    url
+}
+
+#[tokio::test]
+async fn manifests_come_from_standard_input_and_urls_in_any_order() {
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    let input = "
+apiVersion: example.com/v1
+kind: Oven
+metadata: {name: one, namespace: shop, resourceVersion: '77', uid: 6a0c3f1e-0000-4000-8000-000000000001}
+spec: {mode: 0644, unset: ~}
+---
+apiVersion: v1
+kind: Namespace
+metadata: {name: shop, namespace: shop, labels: {pod-security.kubernetes.io/enforce: baseline}}
+";
+    let url = serve_once(
+        "
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: ovens.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: ovens, kind: Oven}
+  versions:
+  - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+",
+    )
+    .await;
+    std::fs::write(home.join("input"), input).unwrap();
+    let input = std::fs::File::open(home.join("input")).unwrap();
+    let mut dev = Dev::with_input(home, &["-f", "-", "-f", &url], input.into()).await;
+    let request = http::Request::get("/apis/example.com/v1/namespaces/shop/ovens/one");
+    let request = request.body(Vec::new()).unwrap();
+    let oven: Value = dev.client().await.request(request).await.unwrap();
+    assert_eq!(oven["spec"], json!({"mode": 420}));
+    let mut stderr = dev.process.stderr.take().unwrap();
+    dev.interrupt().await;
+    let mut log = String::new();
+    stderr.read_to_string(&mut log).await.unwrap();
+    let warning =
+        "Warning: Namespace shop (standard input, document 2): metadata.labels[pod-security";
+    assert!(log.contains(warning), "{log}");
+}
+
+#[tokio::test]
+async fn a_rejected_object_is_reported_with_its_file_and_document() {
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    let map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
+    for (second, expect) in [
+        (format!("{map}dta: {{a: b}}"), "unknown field \"dta\""),
+        (map.replace("v1", "v9"), "kind ConfigMap of v9\n"),
+    ] {
+        std::fs::write(home.join("app.yaml"), format!("{map}---\n{second}")).unwrap();
+        let (api, agent) = (free_port().to_string(), free_port().to_string());
+        let mut command = euston(home);
+        command.current_dir(home).args(["dev", "-f", "app.yaml"]);
+        let error = fails(command.args(["--api-port", &api, "--agent-port", &agent])).await;
+        assert!(error.contains("(app.yaml, document 2)"), "{error}");
+        assert!(error.contains(expect), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn an_extended_resource_is_allocatable_while_it_is_in_the_capacity() {
+    let home = tempfile::tempdir().unwrap();
+    let dev = Dev::start(home.path(), &[]).await;
+    let nodes: Api<Node> = Api::all(dev.client().await);
+    for amount in [Some("4"), Some("2"), None] {
+        let patch = Patch::Merge(json!({"status": {"capacity": {"example.com/oven": amount}}}));
+        let params = PatchParams::default();
+        nodes.patch_status("node-1", &params, &patch).await.unwrap();
+        let copied = await_condition(nodes.clone(), "node-1", |node: Option<&Node>| {
+            json!(node)["status"]["allocatable"]["example.com/oven"].as_str() == amount
+        });
+        timeout(PATIENCE, copied).await.unwrap().unwrap();
+    }
+    dev.interrupt().await;
 }

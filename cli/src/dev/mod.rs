@@ -27,10 +27,11 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// # Errors
 /// When it cannot start, a manifest cannot be applied, or a part fails.
 pub(crate) async fn run(args: DevArgs, format: Format) -> anyhow::Result<()> {
+    // Before signals are handled, so that Ctrl-C ends a read from standard input.
+    let manifests = manifest::read_all(&args.filename, args.recursive).await?;
     let started = Instant::now();
     // Before anything exists that would have to be cleaned up.
     let mut signals = Signals::new()?;
-    let manifests = manifest::read_all(&args.filename)?;
     plane::raise_file_limit();
     let (cluster, mut parts) = tokio::select! {
         started = Box::pin(boot::start(&args)) => started?,
@@ -55,7 +56,7 @@ pub(crate) async fn run(args: DevArgs, format: Format) -> anyhow::Result<()> {
 async fn serve(
     cluster: &Cluster,
     args: &DevArgs,
-    manifests: &[manifest::Document],
+    manifests: &[manifest::Object],
     started: Instant,
     format: Format,
 ) -> anyhow::Result<()> {
