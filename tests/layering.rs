@@ -92,7 +92,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-custom",
-        &["euston-api"],
+        &["euston-api", "fuzz-support"],
         "custom resource schemas are evaluated without I/O",
     ),
     (

@@ -1,376 +1,390 @@
-//! What can be known of a rule before it meets an object: that its names and fields are there, and whether it
-//! can say yes or no. Where a type is not known, anything goes: evaluation tells.
+//! The type checker. Follows cel-go's `checker`, with the validators of literals that Kubernetes enables.
+
+use jiff::SignedDuration;
 
 use super::syntax::{Each, Expr, What, parse};
+use super::types::{BOOL, INT, STRING, Type};
 use super::value::Value;
-use super::{escape, facts, library};
-use crate::schema::{Additional, Schema, Type};
+use super::{facts, library};
+use crate::pattern::Pattern;
+use crate::schema::Schema;
 
-/// What is known of an expression.
+/// Larger types are not tracked. Each macro in a chain can double the size of a type.
+const TYPE_SIZE_MAX: usize = 32;
+
+type Result<T> = std::result::Result<T, String>;
+
+/// An expression that passed the check.
 pub(super) struct Checked {
+    pub(super) expr: Expr,
     pub(super) may_be_bool: bool,
     pub(super) may_be_text: bool,
-    pub(super) uses_old: bool,
 }
 
-/// What is known of a value.
-#[derive(Clone)]
-enum Known<'s> {
-    Nothing,
-    Bool,
-    Text,
-    Number,
-    /// The fields of a schema; true for a whole object.
-    Object(&'s Schema, bool),
-    /// What policies and webhooks are told of a request.
-    Fact(&'static [facts::Field]),
-    Map(Option<&'s Schema>),
-    List(Option<&'s Schema>),
-}
-
-impl<'s> Known<'s> {
-    fn of(schema: &'s Schema, root: bool) -> Self {
-        if schema.int_or_string || schema.preserve_unknown {
-            return Known::Nothing;
-        }
-        match schema.of {
-            Some(Type::Boolean) => Known::Bool,
-            Some(Type::String) => match schema.values.format.as_deref() {
-                Some("date-time" | "date" | "duration" | "byte") => Known::Nothing,
-                _ => Known::Text,
-            },
-            Some(Type::Integer | Type::Number) => Known::Number,
-            Some(Type::Array) => Known::List(schema.items.as_deref()),
-            Some(Type::Object) => match &schema.additional {
-                Some(Additional::Of(of)) => Known::Map(Some(of)),
-                Some(Additional::Any(_)) => Known::Map(None),
-                None => Known::Object(schema, root || schema.embedded),
-            },
-            None => Known::Nothing,
-        }
-    }
-
-    fn fact(of: facts::Fact) -> Self {
-        match of {
-            facts::Fact::Any => Known::Nothing,
-            facts::Fact::Bool => Known::Bool,
-            facts::Fact::Text => Known::Text,
-            facts::Fact::Fields(fields) => Known::Fact(fields),
-        }
-    }
-
-    /// What it is called in messages; `None` if it may be anything.
-    fn name(&self) -> Option<&'static str> {
-        match self {
-            Known::Nothing => None,
-            Known::Bool => Some("bool"),
-            Known::Text => Some("string"),
-            Known::Number => Some("int"),
-            Known::Object(..) | Known::Map(_) | Known::Fact(_) => Some("map"),
-            Known::List(_) => Some("list"),
-        }
-    }
-
-    fn item(of: Option<&'s Schema>) -> Self {
-        of.map_or(Known::Nothing, |of| Known::of(of, false))
-    }
-}
-
-/// Checks an expression over `self` (and `oldSelf`) of a schema.
-///
-/// # Errors
-/// What is wrong, in cel-go's words.
+/// Checks a rule over `self` and `oldSelf` of a schema.
 pub(super) fn check(
     source: &str,
     schema: &Schema,
     root: bool,
     old_is_optional: bool,
-) -> Result<Checked, String> {
-    let expr = parse(source)?;
-    let this = Known::of(schema, root);
+) -> Result<Checked> {
+    let this = Type::of(schema, root)
+        .ok_or("rule declared on a schema without a type, or whose items or values have none")?;
     let old = match old_is_optional {
-        true => Known::Nothing,
+        true => Type::optional(this.clone()),
         false => this.clone(),
     };
-    let mut checker = Checker {
-        variables: vec![("self".to_owned(), this), ("oldSelf".to_owned(), old)],
-    };
-    let known = checker.expr(&expr)?;
-    Ok(Checked {
-        may_be_bool: matches!(known, Known::Bool | Known::Nothing),
-        may_be_text: matches!(known, Known::Text | Known::Nothing),
-        uses_old: expr.names("oldSelf"),
-    })
+    let variables = vec![("self".to_owned(), this), ("oldSelf".to_owned(), old)];
+    Checker::new(variables, true).run(source)
 }
 
-/// The same over names of whose values nothing is known.
-///
-/// # Errors
-/// As [`check`].
-pub(super) fn check_over(source: &str, names: &[&str]) -> Result<(Expr, Checked), String> {
-    let expr = parse(source)?;
-    let mut checker = Checker {
-        variables: names
-            .iter()
-            .map(|name| ((*name).to_owned(), Known::fact(facts::named(name))))
-            .collect(),
-    };
-    let known = checker.expr(&expr)?;
-    let checked = Checked {
-        may_be_bool: matches!(known, Known::Bool | Known::Nothing),
-        may_be_text: matches!(known, Known::Text | Known::Nothing),
-        uses_old: false,
-    };
-    Ok((expr, checked))
+/// Checks an expression of a policy or webhook over the variables `names`. Most calls are checked only at run time.
+pub(super) fn check_over(source: &str, names: &[&str]) -> Result<Checked> {
+    let variable = |name: &&str| ((*name).to_owned(), Type::of_fact(facts::named(name)));
+    Checker::new(names.iter().map(variable).collect(), false).run(source)
 }
 
 struct Checker<'s> {
-    variables: Vec<(String, Known<'s>)>,
+    variables: Vec<(String, Type<'s>)>,
+    /// Whether everything that Kubernetes rejects is an error.
+    strict: bool,
+    /// Inside a call of `format`, where literals may mix types.
+    formatting: bool,
 }
 
 impl<'s> Checker<'s> {
-    fn with<T>(&mut self, bound: Vec<(String, Known<'s>)>, work: impl FnOnce(&mut Self) -> T) -> T {
+    fn new(variables: Vec<(String, Type<'s>)>, strict: bool) -> Self {
+        Checker {
+            variables,
+            strict,
+            formatting: false,
+        }
+    }
+
+    fn run(mut self, source: &str) -> Result<Checked> {
+        let mut expr = parse(source)?;
+        let result = self
+            .expr(&mut expr)
+            .map_err(|why| format!("ERROR: {why}"))?;
+        let may_be = |wanted| result.is_same(wanted) || (!self.strict && result.is_unknown());
+        Ok(Checked {
+            may_be_bool: may_be(&BOOL),
+            may_be_text: may_be(&STRING),
+            expr,
+        })
+    }
+
+    /// The type of `expr` with more variables in scope.
+    fn with(&mut self, bound: &[(String, Type<'s>)], expr: &mut Expr) -> Result<Type<'s>> {
         let depth = self.variables.len();
-        self.variables.extend(bound);
-        let done = work(self);
+        self.variables.extend_from_slice(bound);
+        let result = self.expr(expr);
         self.variables.truncate(depth);
-        done
+        result
     }
 
-    fn expr(&mut self, expr: &Expr) -> Result<Known<'s>, String> {
-        Ok(match expr {
-            Expr::Literal(value) => match value {
-                Value::Bool(_) => Known::Bool,
-                Value::String(_) => Known::Text,
-                Value::Int(_) | Value::Uint(_) | Value::Double(_) => Known::Number,
-                _ => Known::Nothing,
-            },
-            Expr::Ident(name) => match self.variables.iter().rev().find(|(n, _)| n == name) {
-                Some((_, known)) => known.clone(),
-                None if library::type_named(name).is_some() => Known::Nothing,
-                None => return Err(undeclared(name)),
-            },
-            Expr::Select(of, field, optional) => {
-                let known = self.expr(of)?;
-                let field = self.field(known, field)?;
-                if *optional { Known::Nothing } else { field }
+    /// A type error that policies report only at run time.
+    fn mismatch(&self, why: String) -> Result<Type<'s>> {
+        if self.strict { Err(why) } else { Ok(Type::Dyn) }
+    }
+
+    fn expr(&mut self, expr: &mut Expr) -> Result<Type<'s>> {
+        let result = match expr {
+            Expr::Literal(Value::Null) => Ok(Type::Named("null")),
+            Expr::Literal(value) => Ok(Type::Named(value.type_name())),
+            Expr::Ident(name) => self.variable(name),
+            Expr::Select(of, field, optional) => self.select(of, field, *optional),
+            Expr::Has(of, field) => self.select(of, field, false).map(|_| BOOL),
+            Expr::Index(of, index, false) => self.operator("[]", [of.as_mut(), index]),
+            Expr::Index(of, index, true) => self.operator("[?]", [of.as_mut(), index]),
+            Expr::And(a, b) | Expr::Or(a, b) => self.condition(&[], a).and(self.condition(&[], b)),
+            Expr::Conditional(operands) => self.operator("?:", operands.each_mut()),
+            Expr::List(items) => self.list(items),
+            Expr::Map(entries) => self.map(entries),
+            Expr::Object(name, entries) => self.object(name, entries),
+            Expr::Bind(name, value, body) => self.bind(name, value, body),
+            Expr::OptMap(of, name, body, flat) => self.optional_map(of, name, body, *flat),
+            Expr::Each(each) => self.each(each),
+            Expr::Call(name, target, args) => self.call(name, target.as_deref_mut(), args),
+        };
+        result.map(|of| {
+            if of.size() > TYPE_SIZE_MAX {
+                Type::Free
+            } else {
+                of
             }
-            Expr::Has(of, field) => {
-                let known = self.expr(of)?;
-                self.field(known, field)?;
-                Known::Bool
-            }
-            Expr::Index(of, index, optional) => {
-                self.expr(index)?;
-                match self.expr(of)? {
-                    _ if *optional => Known::Nothing,
-                    Known::List(of) | Known::Map(of) => Known::item(of),
-                    Known::Bool | Known::Text | Known::Number => {
-                        return Err("ERROR: found no matching overload for '_[_]'".to_owned());
-                    }
-                    _ => Known::Nothing,
-                }
-            }
-            Expr::And(a, b) | Expr::Or(a, b) => {
-                for side in [a, b] {
-                    if !matches!(self.expr(side)?, Known::Bool | Known::Nothing) {
-                        return Err(
-                            "ERROR: expected type 'bool' of each side of a condition".to_owned()
-                        );
-                    }
-                }
-                Known::Bool
-            }
-            Expr::Conditional(of) => {
-                self.expr(&of[0])?;
-                let then = self.expr(&of[1])?;
-                let otherwise = self.expr(&of[2])?;
-                match (&then, &otherwise) {
-                    (Known::Bool, Known::Bool)
-                    | (Known::Text, Known::Text)
-                    | (Known::Number, Known::Number) => then,
-                    _ => Known::Nothing,
-                }
-            }
-            Expr::List(items) => {
-                for (_, item) in items {
-                    self.expr(item)?;
-                }
-                Known::List(None)
-            }
-            Expr::Map(entries) => {
-                for (_, key, value) in entries {
-                    self.expr(key)?;
-                    self.expr(value)?;
-                }
-                Known::Map(None)
-            }
-            Expr::Object(of, entries) => {
-                // A type is declared as variables are: by its first name.
-                let first = of.split('.').next().unwrap_or_default();
-                if !self.variables.iter().any(|(name, _)| name == first) {
-                    return Err(undeclared(of));
-                }
-                for (_, _, value) in entries {
-                    self.expr(value)?;
-                }
-                Known::Map(None)
-            }
-            Expr::Bind(name, value, body) => {
-                let known = self.expr(value)?;
-                self.with(vec![(name.clone(), known)], |c| c.expr(body))?
-            }
-            Expr::OptMap(of, name, body, _) => {
-                self.expr(of)?;
-                self.with(vec![(name.clone(), Known::Nothing)], |c| c.expr(body))?;
-                Known::Nothing
-            }
-            Expr::Each(each) => self.each(each)?,
-            Expr::Call(name, target, args) => self.call(name, target.as_deref(), args)?,
         })
     }
 
-    fn field(&self, known: Known<'s>, field: &str) -> Result<Known<'s>, String> {
-        match known {
-            Known::Object(schema, whole) => {
-                let own = schema
-                    .properties
-                    .iter()
-                    .find(|(name, _)| escape(name) == field);
-                match own {
-                    _ if whole && matches!(field, "apiVersion" | "kind" | "metadata") => {
-                        Ok(Known::Nothing)
-                    }
-                    Some((_, of)) => Ok(Known::of(of, false)),
-                    None => Err(format!("ERROR: undefined field '{field}'")),
-                }
-            }
-            Known::Fact(fields) => match fields.iter().find(|(name, _)| *name == field) {
-                Some((_, of)) => Ok(Known::fact(*of)),
-                None => Err(format!("ERROR: undefined field '{field}'")),
-            },
-            Known::Map(of) => Ok(Known::item(of)),
-            Known::Nothing => Ok(Known::Nothing),
-            Known::Bool | Known::Text | Known::Number | Known::List(_) => Err(format!(
-                "ERROR: type does not support field selection: '{field}'"
-            )),
+    fn variable(&self, name: &str) -> Result<Type<'s>> {
+        match self.variables.iter().rev().find(|(n, _)| n == name) {
+            Some((_, of)) => Ok(of.clone()),
+            None if library::type_named(name).is_some() => Ok(Type::Named("type")),
+            None => Err(undeclared(name)),
         }
     }
 
-    fn each(&mut self, each: &Each) -> Result<Known<'s>, String> {
-        let (key, value) = match self.expr(&each.over)? {
-            Known::List(of) => (Known::Number, Known::item(of)),
-            Known::Map(of) => (Known::Text, Known::item(of)),
-            Known::Nothing | Known::Object(..) | Known::Fact(_) => {
-                (Known::Nothing, Known::Nothing)
+    fn select(&mut self, of: &mut Expr, field: &str, optional: bool) -> Result<Type<'s>> {
+        let of = self.expr(of)?;
+        let field = of.field(field)?;
+        Ok(match optional && !matches!(of, Type::Optional(_)) {
+            true => Type::optional(field),
+            false => field,
+        })
+    }
+
+    fn condition(&mut self, bound: &[(String, Type<'s>)], expr: &mut Expr) -> Result<Type<'s>> {
+        let of = self.with(bound, expr)?;
+        match of.join(&BOOL) {
+            Some(_) => Ok(BOOL),
+            None => Err(expected("bool", &of)),
+        }
+    }
+
+    /// The type of the value in an optional one.
+    fn unwrap(&self, of: Type<'s>) -> Result<Type<'s>> {
+        match of {
+            Type::Optional(value) => Ok(*value),
+            of if of.is_unknown() => Ok(Type::Free),
+            of => self.mismatch(expected("optional_type", &of)),
+        }
+    }
+
+    /// Adds an element to a literal whose elements so far have the type `all`.
+    fn element(&mut self, all: &mut Type<'s>, optional: bool, expr: &mut Expr) -> Result<()> {
+        let mut of = self.expr(expr)?;
+        if optional {
+            of = self.unwrap(of)?;
+        }
+        if !all.is_same(&of) && !self.formatting {
+            self.mismatch(expected(&all.to_string(), &of))?;
+        }
+        *all = all.join(&of).unwrap_or(Type::Dyn);
+        Ok(())
+    }
+
+    fn list(&mut self, items: &mut [(bool, Expr)]) -> Result<Type<'s>> {
+        let mut all = Type::Free;
+        for (optional, item) in items {
+            self.element(&mut all, *optional, item)?;
+        }
+        Ok(Type::list(all))
+    }
+
+    fn map(&mut self, entries: &mut [(bool, Expr, Expr)]) -> Result<Type<'s>> {
+        let (mut keys, mut values) = (Type::Free, Type::Free);
+        for (optional, key, value) in entries {
+            self.element(&mut keys, false, key)?;
+            self.element(&mut values, *optional, value)?;
+        }
+        Ok(Type::map(keys, values))
+    }
+
+    fn object(&mut self, name: &str, entries: &mut [(bool, Expr, Expr)]) -> Result<Type<'s>> {
+        // An object type is declared like a variable, by the first part of its name.
+        let first = name.split('.').next().unwrap_or_default();
+        if self.strict || !self.variables.iter().any(|(name, _)| name == first) {
+            return Err(undeclared(name));
+        }
+        for (_, _, value) in entries {
+            self.expr(value)?;
+        }
+        Ok(Type::map(STRING, Type::Dyn))
+    }
+
+    fn bind(&mut self, name: &str, value: &mut Expr, body: &mut Expr) -> Result<Type<'s>> {
+        let value = self.expr(value)?;
+        self.with(&[(name.to_owned(), value)], body)
+    }
+
+    fn optional_map(
+        &mut self,
+        of: &mut Expr,
+        name: &str,
+        body: &mut Expr,
+        flat: bool,
+    ) -> Result<Type<'s>> {
+        let of = self.expr(of)?;
+        let body = self.with(&[(name.to_owned(), self.unwrap(of)?)], body)?;
+        Ok(Type::optional(if flat { self.unwrap(body)? } else { body }))
+    }
+
+    fn each(&mut self, each: &mut Each) -> Result<Type<'s>> {
+        let (single, key, value) = match self.expr(&mut each.over)? {
+            Type::List(item) => ((*item).clone(), INT, *item),
+            Type::Map(key, value) => ((*key).clone(), *key, *value),
+            of if of.is_unknown() => (of.clone(), of.clone(), of),
+            Type::Fields(_) if !self.strict => (Type::Dyn, Type::Dyn, Type::Dyn),
+            of => {
+                return Err(format!(
+                    "expression of type '{of}' cannot be range of a comprehension (must be list, map, or dynamic)"
+                ));
             }
-            _ => return Err("ERROR: expression cannot be range of a comprehension (must be list, map, or dynamic)".to_owned()),
         };
-        let is_map = matches!(key, Known::Text);
         let bound = match each.names.as_slice() {
-            [one] => vec![(one.clone(), if is_map { key } else { value })],
-            names => names.iter().cloned().zip([key, value]).collect(),
-        };
-        let body = self.with(bound, |c| {
-            if let Some(filter) = &each.filter {
-                c.expr(filter)?;
+            [one, two] if one == two && self.strict => {
+                return Err(format!("duplicate variable name: {one}"));
             }
-            c.expr(&each.body)
-        })?;
-        let quantified = !matches!(each.what, What::Map | What::SortBy | What::TransformMap);
-        if quantified && !matches!(body, Known::Bool | Known::Nothing) {
-            return Err("ERROR: expected type 'bool' of a predicate".to_owned());
+            [one, two] => vec![(one.clone(), key.clone()), (two.clone(), value)],
+            names => names.iter().map(|n| (n.clone(), single.clone())).collect(),
+        };
+        if let Some(filter) = &mut each.filter {
+            self.condition(&bound, filter)?;
         }
-        Ok(match each.what {
-            What::All | What::Exists | What::ExistsOne => Known::Bool,
-            What::TransformMap => Known::Map(None),
-            _ => Known::List(None),
-        })
+        let body = match each.what {
+            What::All | What::Exists | What::ExistsOne | What::Filter => {
+                self.condition(&bound, &mut each.body)?
+            }
+            _ => self.with(&bound, &mut each.body)?,
+        };
+        match (each.what, body) {
+            (What::All | What::Exists | What::ExistsOne, _) => Ok(BOOL),
+            (What::Filter | What::SortBy, _) => Ok(Type::list(single)),
+            (What::Map, body) => Ok(Type::list(body)),
+            (What::TransformMap, body) => Ok(Type::map(key, body)),
+            (What::TransformMapEntry, body @ Type::Map(..)) => Ok(body),
+            (_, body) if body.is_unknown() => Ok(Type::map(Type::Free, Type::Free)),
+            (_, body) => self.mismatch(expected("map", &body)),
+        }
+    }
+
+    fn operator<const N: usize>(
+        &mut self,
+        name: &str,
+        operands: [&mut Expr; N],
+    ) -> Result<Type<'s>> {
+        let types = operands.into_iter().map(|operand| self.expr(operand));
+        let types: Vec<_> = types.collect::<Result<_>>()?;
+        self.resolve(name, &types)
     }
 
     fn call(
         &mut self,
         name: &str,
-        target: Option<&Expr>,
-        args: &[Expr],
-    ) -> Result<Known<'s>, String> {
-        const SAY_YES_OR_NO: &[&str] = &[
-            "==",
-            "!=",
-            "<",
-            "<=",
-            ">",
-            ">=",
-            "!",
-            "in",
-            "contains",
-            "startsWith",
-            "endsWith",
-            "matches",
-            "isSorted",
-            "allowed",
-            "errored",
-            "isURL",
-            "isIP",
-            "isCIDR",
-            "isQuantity",
-            "isSemver",
-            "isGreaterThan",
-            "isLessThan",
-            "hasValue",
-            "containsIP",
-            "containsCIDR",
-            "isInteger",
-            "equivalent",
-            "intersects",
-            "bool",
-        ];
-        const SAY_TEXT: &[&str] = &[
-            "string",
-            "lowerAscii",
-            "upperAscii",
-            "trim",
-            "replace",
-            "substring",
-            "join",
-            "format",
-            "charAt",
-            "find",
-        ];
-        /// Both sides are of one type.
-        const ALIKE: &[&str] = &["==", "!=", "<", "<=", ">", ">=", "+"];
-        const COUNT: &[&str] = &["size", "int", "uint", "double"];
-        if !library::FUNCTIONS.contains(&name) {
+        mut target: Option<&mut Expr>,
+        args: &mut Vec<Expr>,
+    ) -> Result<Type<'s>> {
+        let function = match (library::module(target.as_deref(), name), &target) {
+            (Some(module), _) => {
+                let qualified = format!("{module}.{name}");
+                target = None;
+                qualified
+            }
+            (None, Some(_)) => format!(".{name}"),
+            (None, None) => name.to_owned(),
+        };
+        if function == ".format"
+            && let (Some(Expr::Literal(Value::String(text))), [Expr::List(items)]) =
+                (target.as_deref(), args.as_mut_slice())
+            && self.strict
+            && items.iter().all(|(optional, _)| !optional)
+        {
+            let outer = std::mem::replace(&mut self.formatting, true);
+            let types = items.iter_mut().map(|(_, item)| self.expr(item));
+            let types: Vec<_> = types.collect::<Result<_>>()?;
+            self.formatting = outer;
+            return library::check_format(text, &types).map(|()| STRING);
+        }
+        let outer = self.formatting;
+        self.formatting |= function == ".format";
+        let operands = target.into_iter().chain(args.iter_mut());
+        let types = operands.map(|operand| self.expr(operand));
+        let mut types: Vec<_> = types.collect::<Result<_>>()?;
+        self.formatting = outer;
+        if matches!(function.as_str(), "math.greatest" | "math.least") {
+            // They take any number of arguments.
+            types.truncate(2);
+        }
+        let result = self.resolve(&function, &types)?;
+        if self.strict {
+            literals(&function, args)?;
+        }
+        if let (".sum", Type::Named(of)) = (function.as_str(), &result) {
+            // The sum of an empty list has a type that only the checker knows.
+            args.push(Expr::Literal(match *of {
+                "uint" => Value::Uint(0),
+                "double" => Value::Double(0.0),
+                "duration" => Value::Duration(SignedDuration::ZERO),
+                _ => Value::Int(0),
+            }));
+        }
+        Ok(result)
+    }
+
+    /// The result of the overloads that accept `arguments`: `dyn` if they have different ones.
+    fn resolve(&self, function: &str, arguments: &[Type<'s>]) -> Result<Type<'s>> {
+        let overloads = library::overloads(function);
+        let name = function.trim_start_matches('.');
+        if overloads.is_empty() {
             return Err(undeclared(name));
         }
-        if let Some(target) = target {
-            let module = matches!(target, Expr::Ident(m) if library::MODULES.contains(&m.as_str())
-                && !self.variables.iter().any(|(n, _)| n == m));
-            if !module {
-                self.expr(target)?;
+        let results = overloads.iter().filter_map(|overload| {
+            let mut bound = [Type::Free, Type::Free];
+            let mut pairs = overload.parameters.iter().zip(arguments);
+            let accepted = overload.parameters.len() == arguments.len()
+                && pairs.all(|(parameter, argument)| parameter.accepts(argument, &mut bound));
+            accepted.then(|| overload.result.substitute(&bound))
+        });
+        if let Some(result) = results.reduce(|a, b| if a.is_same(&b) { a } else { Type::Dyn }) {
+            return Ok(result);
+        }
+        let shown: Vec<String> = arguments.iter().map(Type::to_string).collect();
+        let why = |name: &str| {
+            let shown = shown.join(", ");
+            format!("found no matching overload for '{name}' applied to '({shown})'")
+        };
+        match (name, arguments) {
+            ("neg", _) => self.mismatch(why("-_")),
+            (_, [a, b]) if !name.starts_with(char::is_alphabetic) => {
+                let why = why(&format!("_{name}_"));
+                let kinds = primitive_kind(a).zip(primitive_kind(b));
+                match kinds.is_some_and(|(a, b)| a != b) && name != "[]" {
+                    true => Err(why),
+                    false => self.mismatch(why),
+                }
             }
+            _ => self.mismatch(why(name)),
         }
-        let args = args.iter().map(|arg| self.expr(arg));
-        let args: Vec<Known<'s>> = args.collect::<Result<_, _>>()?;
-        if let (true, [left, right]) = (ALIKE.contains(&name), args.as_slice())
-            && let (Some(left), Some(right)) = (left.name(), right.name())
-            && left != right
-        {
-            return Err(format!(
-                "ERROR: found no matching overload for '_{name}_' applied to '({left}, {right})'"
-            ));
-        }
-        Ok(match name {
-            // Of a module (`format.dns1123Label()`), or a text: not the same.
-            "format" if target.is_none() => Known::Nothing,
-            name if SAY_YES_OR_NO.contains(&name) => Known::Bool,
-            name if SAY_TEXT.contains(&name) => Known::Text,
-            name if COUNT.contains(&name) => Known::Number,
-            _ => Known::Nothing,
-        })
     }
 }
 
+/// No operator combines primitives of different kinds, so policies reject that too.
+fn primitive_kind(of: &Type) -> Option<&'static str> {
+    match of {
+        Type::Named("int" | "uint" | "double") => Some("number"),
+        Type::Named(name @ ("bool" | "string")) => Some(name),
+        _ => None,
+    }
+}
+
+/// Rejects a literal pattern, duration or timestamp that could never be evaluated.
+fn literals(function: &str, args: &[Expr]) -> Result<()> {
+    for arg in args {
+        match (function, arg) {
+            (_, Expr::Literal(Value::Pattern(literal))) => {
+                let compiled = Pattern::new(&literal.source);
+                compiled.map_err(|why| format!("invalid regular expression: {why}"))?;
+            }
+            ("duration", Expr::Literal(Value::String(text)))
+                if library::parse_duration(text).is_none() =>
+            {
+                return Err("invalid duration argument".to_owned());
+            }
+            ("timestamp", Expr::Literal(Value::String(text)))
+                if library::parse_timestamp(text).is_none() =>
+            {
+                return Err("invalid timestamp argument".to_owned());
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn expected(wanted: &str, found: &Type) -> String {
+    format!("expected type '{wanted}' but found '{found}'")
+}
+
 fn undeclared(name: &str) -> String {
-    format!("ERROR: undeclared reference to '{name}' (in container '')")
+    format!("undeclared reference to '{name}' (in container '')")
 }

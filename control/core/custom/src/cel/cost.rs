@@ -5,9 +5,9 @@
 //! sizes of `k8s.io/apiserver/pkg/cel/common/schemas.go` and the functions of `pkg/cel/library/cost.go`. Where
 //! Kubernetes knows no bound of a text that a function makes, the size of what went in stands here: that refuses less.
 
-use super::escape;
 use super::library;
 use super::syntax::{Each, Expr, What};
+use super::types::property;
 use super::value::Value;
 use crate::schema::{Additional, Schema, Type};
 
@@ -184,9 +184,8 @@ impl<'s> Guess<'s> {
             },
             Of::Place(_, true) if matches!(name, "apiVersion" | "kind") => unbounded(),
             Of::Place(schema, _) => {
-                let own = (schema.properties.iter()).find(|(own, _)| escape(own) == name);
-                match own {
-                    Some((_, of)) => Guess::place(of, of.embedded),
+                match property(schema, name) {
+                    Some(of) => Guess::place(of, of.embedded),
                     // Kubernetes does not find a map's key among the fields, and then a number
                     // or boolean has a size: comparing it costs.
                     None => {
@@ -208,7 +207,7 @@ fn elements_max(schema: &Schema) -> u64 {
     let bound = |bound: Option<usize>| bound.map(|b| b as u64);
     let values = &schema.values;
     if schema.int_or_string {
-        return REQUEST - 2;
+        return bound(values.max_length).map_or(REQUEST - 2, |length| length.saturating_mul(4));
     }
     match schema.of {
         Some(Type::Array) => bound(values.max_items).unwrap_or_else(|| {
@@ -296,6 +295,9 @@ impl<'s> Costs<'s> {
         match expr {
             Expr::Literal(value) => match value {
                 Value::String(text) => Guess::text(0, Size::exactly(text.chars().count() as u64)),
+                Value::Pattern(literal) => {
+                    Guess::text(0, Size::exactly(literal.source.chars().count() as u64))
+                }
                 Value::Bytes(bytes) => Guess::text(0, Size::exactly(bytes.len() as u64)),
                 _ => Guess::single(0),
             },
@@ -396,13 +398,13 @@ impl<'s> Costs<'s> {
             What::ExistsOne => 2,
             What::Filter => 13,
             What::Map | What::SortBy => 12,
-            What::TransformMap => 3,
+            What::TransformMap | What::TransformMapEntry => 3,
         };
         let step = (body.cost.saturating_add(gather)).saturating_add(filter.unwrap_or(0));
         let around = match each.what {
             What::All | What::Exists => 1,
             What::ExistsOne => 2,
-            What::TransformMap => MAP + 1,
+            What::TransformMap | What::TransformMapEntry => MAP + 1,
             What::Map | What::Filter | What::SortBy => LIST + 1,
         };
         let rounds = over.size.max.saturating_mul(step);
@@ -413,6 +415,11 @@ impl<'s> Costs<'s> {
             What::Filter if !over.is_list() => Guess::list(cost, size, key),
             What::Filter | What::SortBy => Guess::list(cost, size, item),
             What::Map => Guess::list(cost, size, body),
+            What::TransformMapEntry => Guess {
+                cost,
+                size,
+                of: body.of,
+            },
             What::TransformMap => Guess {
                 cost,
                 size,
@@ -422,15 +429,7 @@ impl<'s> Costs<'s> {
     }
 
     fn call(&mut self, name: &str, target: Option<&Expr>, args: &[Expr]) -> Guess<'s> {
-        let module = match target {
-            Some(Expr::Ident(module))
-                if library::MODULES.contains(&module.as_str())
-                    && !self.variables.iter().any(|(n, _)| n == module) =>
-            {
-                Some(module.as_str())
-            }
-            _ => None,
-        };
+        let module = library::module(target, name);
         let target = target.filter(|_| module.is_none()).map(|of| self.of(of));
         let args: Vec<Guess> = args.iter().map(|arg| self.of(arg)).collect();
         let own = function(module, name, target.as_ref(), &args);

@@ -4,11 +4,10 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use regex::Regex;
-
 use super::library;
 use super::syntax::{Each, Expr, What};
 use super::value::{Key, Value};
+use crate::pattern::Pattern;
 
 /// Why there is no value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,13 +42,13 @@ pub(super) type Result<T> = std::result::Result<T, Error>;
 /// What it costs to compile a pattern: some milliseconds for the worst that are allowed.
 const PATTERN_COST: u64 = 10_000;
 
-/// Patterns that an evaluation keeps compiled: those of its text, not those it makes.
+/// Computed patterns that an evaluation keeps compiled.
 const PATTERNS_MAX: usize = 16;
 
 /// An evaluation under way: its variables, and the work that is left to it.
 pub(super) struct Evaluation {
     variables: Vec<(String, Value)>,
-    patterns: Vec<(String, Regex)>,
+    patterns: Vec<(String, Arc<Pattern>)>,
     left: u64,
 }
 
@@ -63,14 +62,13 @@ impl Evaluation {
         }
     }
 
-    /// A pattern, compiled.
-    pub(super) fn pattern(&mut self, source: &str) -> Result<Regex> {
+    /// Compiles a pattern that is not a literal.
+    pub(super) fn pattern(&mut self, source: &str) -> Result<Arc<Pattern>> {
         if let Some((_, regex)) = self.patterns.iter().find(|(s, _)| s == source) {
             return Ok(regex.clone());
         }
         self.spend(PATTERN_COST)?;
-        let regex = crate::schema::pattern(source)
-            .map_err(|why| Error::failed(format!("error parsing regexp: {why}")))?;
+        let regex = Arc::new(Pattern::new(source).map_err(Error::Failed)?);
         if self.patterns.len() < PATTERNS_MAX {
             self.patterns.push((source.to_owned(), regex.clone()));
         }
@@ -126,19 +124,15 @@ impl Evaluation {
                     format!("no such key: {field}")
                 })
             }
-            Expr::Has(of, field) => match self.value(of)? {
-                Value::Map(map) => Ok(Value::Bool(
-                    map.contains_key(&Key::String(field.as_str().into())),
-                )),
-                Value::Optional(Some(of)) => match of.as_ref() {
-                    Value::Map(map) => Ok(Value::Bool(
-                        map.contains_key(&Key::String(field.as_str().into())),
-                    )),
-                    _ => Err(Error::overload()),
-                },
-                Value::Optional(None) => Ok(Value::Bool(false)),
-                _ => Err(Error::overload()),
-            },
+            Expr::Has(of, field) => {
+                let found = select(
+                    self.value(of)?,
+                    &Value::text(field.as_str()),
+                    true,
+                    String::new,
+                )?;
+                Ok(Value::Bool(matches!(found, Value::Optional(Some(_)))))
+            }
             Expr::Index(of, index, optional) => {
                 let (of, index) = (self.value(of)?, self.value(index)?);
                 let shown = library::show(&index);
@@ -231,11 +225,7 @@ impl Evaluation {
     }
 
     fn call(&mut self, name: &str, target: Option<&Expr>, args: &[Expr]) -> Result<Value> {
-        // A function of a module: its name has a dot, and the module is no variable.
-        if let Some(Expr::Ident(module)) = target
-            && library::MODULES.contains(&module.as_str())
-            && !self.variables.iter().any(|(n, _)| n == module)
-        {
+        if let Some(module) = library::module(target, name) {
             let args = self.values(args)?;
             return library::in_module(self, module, name, &args);
         }
@@ -271,10 +261,12 @@ impl Evaluation {
         let over = self.value(&each.over)?;
         let pairs: Vec<(Value, Value)> = match &over {
             Value::List(items) => (0..).map(Value::Int).zip(items.iter().cloned()).collect(),
-            Value::Map(map) => map.iter().map(|(k, v)| (k.value(), v.clone())).collect(),
+            Value::Map(map) | Value::Object(map) => {
+                map.iter().map(|(k, v)| (k.value(), v.clone())).collect()
+            }
             _ => return Err(Error::overload()),
         };
-        let is_map = matches!(over, Value::Map(_));
+        let is_map = !matches!(over, Value::List(_));
         let mut found = 0;
         let mut items = Vec::new();
         let mut entries = BTreeMap::new();
@@ -327,6 +319,17 @@ impl Evaluation {
                 (What::TransformMap, outcome) => {
                     entries.insert(Key::of(&key).ok_or_else(Error::overload)?, outcome);
                 }
+                (What::TransformMapEntry, Value::Map(added)) => {
+                    self.spend(added.len() as u64)?;
+                    for (key, value) in added.iter() {
+                        if entries.insert(key.clone(), value.clone()).is_some() {
+                            let key = library::show(&key.value());
+                            return Err(Error::failed(format!(
+                                "insert failed: key {key} already exists"
+                            )));
+                        }
+                    }
+                }
                 _ => return Err(Error::overload()),
             }
         }
@@ -338,7 +341,7 @@ impl Evaluation {
             What::Exists => Value::Bool(false),
             What::ExistsOne => Value::Bool(found == 1),
             What::Map | What::Filter => Value::list(items),
-            What::TransformMap => Value::Map(Arc::new(entries)),
+            What::TransformMap | What::TransformMapEntry => Value::Map(Arc::new(entries)),
             What::SortBy => {
                 let mut comparable = true;
                 keyed.sort_by(|(a, _), (b, _)| {
@@ -369,9 +372,9 @@ fn select(
         of => (of, optional),
     };
     let found = match (&of, index) {
-        (Value::Map(map), index) => {
+        (Value::Map(_) | Value::Object(_), index) => {
             let key = Key::of(index).ok_or_else(Error::overload)?;
-            map.get(&key).cloned()
+            of.get(&key).cloned()
         }
         (Value::List(items), index) => {
             let Some(Key::Number(at)) = Key::of(index) else {
@@ -382,6 +385,8 @@ fn select(
                 .and_then(|at| items.get(at))
                 .cloned()
         }
+        // Null and scalars have no fields, so `has(oldObject.spec)` is false when an object is created.
+        _ if optional => None,
         _ => return Err(Error::overload()),
     };
     match found {

@@ -53,16 +53,26 @@ impl Expression {
         })
     }
 
+    /// Reads an expression of a stored policy without checking it, so that a stricter check never disables a policy.
+    /// `None` if it has a syntax error.
+    pub fn unchecked(source: &str) -> Option<Self> {
+        Some(Expression {
+            source: source.trim().to_owned(),
+            expr: super::syntax::parse(source).ok()?,
+        })
+    }
+
     fn of(
         source: &str,
         names: &[&str],
         variables: &[&str],
         wrong: impl FnOnce(&check::Checked) -> Option<&'static str>,
     ) -> Result<Self, String> {
-        let (expr, checked) = check::check_over(source, names)?;
+        let checked = check::check_over(source, names)?;
         if let Some(why) = wrong(&checked) {
             return Err(why.to_owned());
         }
+        let expr = checked.expr;
         let mut unknown = None;
         expr.visit(&mut |e| {
             if let Expr::Select(of, field, _) | Expr::Has(of, field) = e

@@ -15,6 +15,9 @@ pub(super) enum Fact {
 
 use Fact::{Any, Bool, Fields, Text};
 
+/// The metadata that a rule can access in a resource.
+pub(super) const METADATA: Fact = Fields(&[("name", Text), ("generateName", Text)]);
+
 const KIND: Fact = Fields(&[("group", Text), ("version", Text), ("kind", Text)]);
 const RESOURCE: Fact = Fields(&[("group", Text), ("version", Text), ("resource", Text)]);
 const REQUEST: Fact = Fields(&[

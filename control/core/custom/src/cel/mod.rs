@@ -2,10 +2,12 @@
 //!
 //! ```text
 //! syntax    a rule is read
-//! check     what it names is there, and it says yes or no
+//! types     static types, and the type of a schema
+//! check     the type checker
 //! cost      what it may cost at worst
 //! budget    whether that is too much
 //! value     what JSON is to it
+//! list      sets and map lists
 //! eval      it is evaluated, and its cost counted
 //! expression  the same without a schema, for admission policies
 //! facts     what these know of a request
@@ -23,7 +25,9 @@ mod eval;
 mod expression;
 mod facts;
 mod library;
+mod list;
 mod syntax;
+mod types;
 mod value;
 
 use euston_api::field::{ErrorKind, ErrorList, FieldError, Path};
@@ -77,7 +81,7 @@ impl Rules {
             .x_kubernetes_validations
             .iter()
             .flatten()
-            .map(Rule::new)
+            .map(|rule| Rule::new(rule, schema))
             .collect();
         let below = |of: &Schema| of.rules.anywhere;
         let anywhere = !rules.is_empty()
@@ -89,9 +93,20 @@ impl Rules {
 }
 
 impl Rule {
-    fn new(rule: &ValidationRule) -> Self {
-        let expr = syntax::parse(&rule.rule);
-        let message = rule.message_expression.as_deref().map(syntax::parse);
+    fn new(rule: &ValidationRule, schema: &Schema) -> Self {
+        let old_is_optional = rule.optional_old_self == Some(true);
+        // A stored rule is evaluated even if it has type errors. Only `sum` needs the checker's result.
+        let compile = |source: &str| {
+            let check = |root| check::check(source, schema, root, old_is_optional).ok();
+            let checked = source
+                .contains("sum")
+                .then(|| check(false).or_else(|| check(true)));
+            checked
+                .flatten()
+                .map_or_else(|| syntax::parse(source), |checked| Ok(checked.expr))
+        };
+        let expr = compile(&rule.rule);
+        let message = rule.message_expression.as_deref().map(compile);
         let uses_old = |expr: &Expr| expr.names("oldSelf");
         Rule {
             source: rule.rule.trim().to_owned(),
@@ -113,7 +128,7 @@ impl Rule {
                 .field_path
                 .as_deref()
                 .and_then(|p| JsonPath::parse(p).ok()),
-            old_is_optional: rule.optional_old_self == Some(true),
+            old_is_optional,
         }
     }
 
@@ -157,8 +172,8 @@ impl Walk {
             return;
         }
         if !schema.rules.rules.is_empty() {
-            let of = |json: &Json| match root || schema.embedded {
-                true => value::of_object(json, schema),
+            let of = |json: &Json| match root {
+                true => value::of_root(json, schema),
                 false => value::of_json(json, schema),
             };
             let value = of(new);
@@ -214,7 +229,7 @@ impl Walk {
             variables.push(("oldSelf".to_owned(), old));
         }
         let shown = match value {
-            Value::Map(_) => "object",
+            Value::Map(_) | Value::Object(_) => "object",
             Value::List(_) => "array",
             Value::Int(_) => "integer",
             Value::Double(_) => "number",
@@ -408,14 +423,14 @@ fn check_rule(
         errors.required(at, "rule is not specified");
         return;
     }
-    if let Some(message) = &rule.message {
+    if let Some(message) = rule.message.as_ref().filter(|m| !m.is_empty()) {
         if message.trim().is_empty() {
             errors.invalid(
                 path.child("message"),
                 message,
                 "message must be non-empty if specified",
             );
-        } else if message.contains('\n') {
+        } else if message.trim().contains('\n') {
             errors.invalid(
                 path.child("message"),
                 message,
@@ -433,7 +448,7 @@ fn check_rule(
     {
         errors.not_supported(path.child("reason"), reason, REASONS);
     }
-    if let Some(field) = rule.field_path.as_deref() {
+    if let Some(field) = rule.field_path.as_deref().filter(|f| !f.is_empty()) {
         let named = JsonPath::parse(field).ok().and_then(|p| {
             let mut found = schema;
             for name in p.fields()? {
@@ -457,6 +472,7 @@ fn check_rule(
     ) {
         Err(why) => errors.invalid(at, &rule.rule, format!("compilation failed: {why}")),
         Ok(checked) => {
+            let uses_old = checked.expr.names("oldSelf");
             if !checked.may_be_bool {
                 errors.invalid(
                     at.clone(),
@@ -464,16 +480,14 @@ fn check_rule(
                     "compilation failed: cel expression must evaluate to a bool",
                 );
             }
-            if checked.uses_old
-                && let Some(place) = unrelated
-            {
+            if uses_old && let Some(place) = unrelated {
                 errors.invalid(
                     at,
                     &rule.rule,
                     format!("oldSelf cannot be used on the uncorrelatable portion of the schema within {place}"),
                 );
             }
-            if rule.optional_old_self.is_some() && !checked.uses_old {
+            if rule.optional_old_self.is_some() && !uses_old {
                 errors.invalid(
                     path.child("optionalOldSelf"),
                     rule.optional_old_self,
@@ -483,7 +497,7 @@ fn check_rule(
         }
     }
     let at = path.child("messageExpression");
-    if let Some(source) = &rule.message_expression {
+    if let Some(source) = rule.message_expression.as_ref().filter(|m| !m.is_empty()) {
         match check::check(source, schema, root, rule.optional_old_self == Some(true)) {
             Err(why) => errors.invalid(
                 at,
@@ -500,5 +514,7 @@ fn check_rule(
     }
 }
 
+#[cfg(test)]
+mod reference;
 #[cfg(test)]
 mod tests;

@@ -1,10 +1,16 @@
 //! Expressions, read. Follows the grammar of the CEL language definition
 //! (<https://github.com/google/cel-spec/blob/master/doc/langdef.md>), with the macros that Kubernetes turns on.
 
-use super::value::Value;
+use std::sync::Arc;
+
+use super::library;
+use super::value::{PatternLiteral, Value};
 
 /// Expressions inside one another; cel-go's bound is 250. Each takes some stack to read and to evaluate.
 const DEPTH_MAX: usize = 100;
+
+/// The height of the syntax tree, to which chains of operators and members add. cel-go's limit.
+const HEIGHT_MAX: usize = 250;
 
 /// The longest expression, in bytes.
 const SOURCE_BYTES_MAX: usize = 64 << 10;
@@ -57,6 +63,7 @@ pub(super) enum What {
     Filter,
     SortBy,
     TransformMap,
+    TransformMapEntry,
 }
 
 /// Reads an expression.
@@ -79,6 +86,9 @@ pub(super) fn parse(source: &str) -> Result<Expr, String> {
     };
     let expr = parser.expr()?;
     match parser.peek() {
+        Token::End if expr.is_higher_than(HEIGHT_MAX) => Err(parser.error(&format!(
+            "expression recursion limit exceeded: {HEIGHT_MAX}"
+        ))),
         Token::End => Ok(expr),
         _ => Err(parser.unexpected()),
     }
@@ -171,7 +181,11 @@ fn number(rest: &str) -> Result<(Token, usize), String> {
             let value = u64::from_str_radix(digits, 16).map_err(|_| bad(digits))?;
             return Ok((Token::Literal(Value::Uint(value)), end + 3));
         }
-        let value = i64::from_str_radix(digits, 16).map_err(|_| bad(digits))?;
+        // As in decimal, the least integer is written with a minus before a number that is out of range.
+        let value = u64::from_str_radix(digits, 16)
+            .ok()
+            .filter(|n| *n <= 1 << 63);
+        let value = value.ok_or_else(|| bad(digits))? as i64;
         return Ok((Token::Literal(Value::Int(value)), end + 2));
     }
     let bytes = rest.as_bytes();
@@ -446,7 +460,9 @@ impl Parser<'_> {
                     let args = self.args(")")?;
                     self.call(name, Some(expr), args)?
                 } else {
-                    Expr::Select(Box::new(expr), name, optional)
+                    let select = Expr::Select(Box::new(expr), name, optional);
+                    let type_name = qualified(&select).filter(|n| library::type_named(n).is_some());
+                    type_name.map_or(select, Expr::Ident)
                 };
             } else if self.eat("[") {
                 let optional = self.eat("?");
@@ -557,6 +573,12 @@ impl Parser<'_> {
             Expr::Ident(name) => Ok(name.clone()),
             _ => Err(self.error("argument must be a simple name")),
         };
+        if matches!(name.as_str(), "matches" | "find" | "findAll")
+            && let Some(Expr::Literal(value)) = args.get_mut(usize::from(target.is_none()))
+            && let Value::String(source) = value
+        {
+            *value = Value::Pattern(Arc::new(PatternLiteral::new(source.clone())));
+        }
         let Some(target) = target else {
             return match (name.as_str(), args.len()) {
                 ("has", 1) => match args.remove(0) {
@@ -598,6 +620,8 @@ impl Parser<'_> {
             ("transformList", 4) => (What::Map, 2, true),
             ("transformMap", 3) => (What::TransformMap, 2, false),
             ("transformMap", 4) => (What::TransformMap, 2, true),
+            ("transformMapEntry", 3) => (What::TransformMapEntry, 2, false),
+            ("transformMapEntry", 4) => (What::TransformMapEntry, 2, true),
             _ => return Ok(Expr::Call(name, Some(Box::new(target)), args)),
         };
         let bound = args[..names]
@@ -639,34 +663,35 @@ impl Expr {
     /// Calls `look` for this and everything in it.
     pub(super) fn visit<'e>(&'e self, look: &mut impl FnMut(&'e Expr)) {
         look(self);
+        for operand in self.operands() {
+            operand.visit(look);
+        }
+    }
+
+    fn is_higher_than(&self, height: usize) -> bool {
+        height == 0 || (self.operands().iter()).any(|operand| operand.is_higher_than(height - 1))
+    }
+
+    fn operands(&self) -> Vec<&Expr> {
         match self {
-            Expr::Literal(_) | Expr::Ident(_) => {}
-            Expr::Select(of, ..) | Expr::Has(of, _) => of.visit(look),
-            Expr::Index(a, b, _) | Expr::And(a, b) | Expr::Or(a, b) | Expr::Bind(_, a, b) => {
-                a.visit(look);
-                b.visit(look);
-            }
-            Expr::OptMap(a, _, b, _) => {
-                a.visit(look);
-                b.visit(look);
-            }
-            Expr::Call(_, target, args) => {
-                target.iter().for_each(|e| e.visit(look));
-                args.iter().for_each(|e| e.visit(look));
-            }
-            Expr::List(items) => items.iter().for_each(|(_, e)| e.visit(look)),
-            Expr::Map(entries) | Expr::Object(_, entries) => {
-                for (_, key, value) in entries {
-                    key.visit(look);
-                    value.visit(look);
-                }
-            }
-            Expr::Conditional(of) => of.iter().for_each(|e| e.visit(look)),
-            Expr::Each(each) => {
-                each.over.visit(look);
-                each.filter.iter().for_each(|e| e.visit(look));
-                each.body.visit(look);
-            }
+            Expr::Literal(_) | Expr::Ident(_) => Vec::new(),
+            Expr::Select(of, ..) | Expr::Has(of, _) => vec![of],
+            Expr::Index(a, b, _)
+            | Expr::And(a, b)
+            | Expr::Or(a, b)
+            | Expr::Bind(_, a, b)
+            | Expr::OptMap(a, _, b, _) => vec![a, b],
+            Expr::Call(_, target, args) => target.as_deref().into_iter().chain(args).collect(),
+            Expr::List(items) => items.iter().map(|(_, item)| item).collect(),
+            Expr::Map(entries) | Expr::Object(_, entries) => entries
+                .iter()
+                .flat_map(|(_, key, value)| [key, value])
+                .collect(),
+            Expr::Conditional(of) => of.iter().collect(),
+            Expr::Each(each) => [&each.over, &each.body]
+                .into_iter()
+                .chain(&each.filter)
+                .collect(),
         }
     }
 
@@ -715,6 +740,11 @@ mod tests {
             format!("1{}", "+1".repeat(5_000)),
             format!("{}1", "a?b:".repeat(5_000)),
             "a.all(x,".repeat(5_000),
+            format!(
+                "{}1{}",
+                "(".repeat(20),
+                format!("{})", "+1".repeat(90)).repeat(20)
+            ),
         ] {
             assert!(parse(&source).is_err(), "{}", &source[..20]);
         }

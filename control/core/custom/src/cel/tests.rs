@@ -371,7 +371,7 @@ fn a_rule_that_cannot_work_is_refused_with_its_definition() {
         ),
         (
             "self.name.x",
-            "compilation failed: ERROR: type does not support field selection",
+            "compilation failed: ERROR: type 'string' does not support field selection",
         ),
         (
             "self.min && true",

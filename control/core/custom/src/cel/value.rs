@@ -3,14 +3,16 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use euston_api::quantity::Quantity;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value as Json;
 
-use super::escape;
-use crate::schema::{Additional, Schema, Type};
+use super::list::List;
+use super::{RESERVED, escape};
+use crate::pattern::Pattern;
+use crate::schema::{self, ListType, Schema, Type};
 
 /// A value.
 #[derive(Debug, Clone)]
@@ -22,8 +24,12 @@ pub(super) enum Value {
     Double(f64),
     String(Arc<str>),
     Bytes(Arc<[u8]>),
-    List(Arc<Vec<Value>>),
+    /// A string literal that is used as a regular expression.
+    Pattern(Arc<PatternLiteral>),
+    List(Arc<List>),
     Map(Arc<BTreeMap<Key, Value>>),
+    /// The fields of an object with properties, by their escaped names.
+    Object(Arc<BTreeMap<Key, Value>>),
     Timestamp(Timestamp),
     Duration(SignedDuration),
     Type(Arc<str>),
@@ -31,7 +37,7 @@ pub(super) enum Value {
     Quantity(Quantity),
     Ip(IpAddr),
     Cidr(ipnet::IpNet),
-    Url(Arc<super::library::Url>),
+    Url(Arc<crate::url::Url>),
     Semver([u64; 3], Arc<str>),
     /// A named format (`format.dns1123Label()`).
     Format(&'static str),
@@ -39,6 +45,25 @@ pub(super) enum Value {
     Asking(Arc<super::library::Asking>),
     /// The answer, and why it is no.
     Decision(bool, Arc<str>),
+}
+
+/// A regular expression that is compiled at its first use, for all evaluations.
+#[derive(Debug)]
+pub(super) struct PatternLiteral {
+    pub(super) source: Arc<str>,
+    compiled: OnceLock<Result<Arc<Pattern>, String>>,
+}
+
+impl PatternLiteral {
+    pub(super) fn new(source: Arc<str>) -> Self {
+        let compiled = OnceLock::new();
+        PatternLiteral { source, compiled }
+    }
+
+    pub(super) fn compiled(&self) -> Result<Arc<Pattern>, String> {
+        let compile = || Pattern::stored(&self.source).map(Arc::new);
+        self.compiled.get_or_init(compile).clone()
+    }
 }
 
 /// What a map's entries are found by.
@@ -80,7 +105,21 @@ impl Value {
     }
 
     pub(super) fn list(items: Vec<Value>) -> Value {
-        Value::List(Arc::new(items))
+        Value::List(Arc::new(List::new(items, ListType::Atomic)))
+    }
+
+    /// The value at a key of a map or an object. In an object, a null field is absent, and a reserved word needs no
+    /// escape.
+    pub(super) fn get(&self, key: &Key) -> Option<&Value> {
+        let found = match (self, key) {
+            (Value::Map(entries), _) => return entries.get(key),
+            (Value::Object(fields), Key::String(name)) if RESERVED.contains(&name.as_ref()) => {
+                fields.get(&Key::String(escape(name).into()))
+            }
+            (Value::Object(fields), _) => fields.get(key),
+            _ => None,
+        };
+        found.filter(|value| !matches!(value, Value::Null))
     }
 
     /// Its type's name.
@@ -91,10 +130,10 @@ impl Value {
             Value::Int(_) => "int",
             Value::Uint(_) => "uint",
             Value::Double(_) => "double",
-            Value::String(_) => "string",
+            Value::String(_) | Value::Pattern(_) => "string",
             Value::Bytes(_) => "bytes",
             Value::List(_) => "list",
-            Value::Map(_) => "map",
+            Value::Map(_) | Value::Object(_) => "map",
             Value::Timestamp(_) => "google.protobuf.Timestamp",
             Value::Duration(_) => "google.protobuf.Duration",
             Value::Type(_) => "type",
@@ -140,13 +179,11 @@ impl Value {
 
     /// Equality; of values of different kinds, false.
     pub(super) fn equals(&self, other: &Value) -> bool {
-        use Value::{Cidr, Format, Ip, List, Map, Null, Optional, Type, Url};
+        use Value::{Cidr, Format, Ip, List, Map, Null, Object, Optional, Type, Url};
         match (self, other) {
             (Null, Null) => true,
-            (List(a), List(b)) => {
-                a.len() == b.len() && a.iter().zip(b.iter()).all(|(a, b)| a.equals(b))
-            }
-            (Map(a), Map(b)) => {
+            (List(a), List(b)) => a.equals(b),
+            (Map(a) | Object(a), Map(b) | Object(b)) => {
                 a.len() == b.len()
                     && a.iter()
                         .all(|(key, value)| b.get(key).is_some_and(|other| value.equals(other)))
@@ -180,7 +217,7 @@ impl Value {
                 let items = items.iter().map(Value::to_json);
                 Json::Array(items.collect::<Result<_, _>>()?)
             }
-            Value::Map(entries) => {
+            Value::Map(entries) | Value::Object(entries) => {
                 let entries = entries.iter().map(|(key, value)| match key {
                     Key::String(key) => Ok((key.to_string(), value.to_json()?)),
                     _ => Err("a field name is not a string".to_owned()),
@@ -204,7 +241,7 @@ impl Value {
             Value::String(text) => text.len() / 10,
             Value::Bytes(bytes) => bytes.len() / 10,
             Value::List(items) => items.len(),
-            Value::Map(entries) => entries.len(),
+            Value::Map(entries) | Value::Object(entries) => entries.len(),
             _ => 0,
         };
         size as u64 + 1
@@ -238,8 +275,7 @@ fn prerelease(a: &str, b: &str) -> Ordering {
     }
 }
 
-/// JSON as the schema says that it is meant. Fields that the schema does not name are not there, and
-/// null is an absent field.
+/// JSON as the value of the type that its schema declares.
 pub(super) fn of_json(json: &Json, schema: &Schema) -> Value {
     match json {
         Json::Null => Value::Null,
@@ -253,58 +289,59 @@ pub(super) fn of_json(json: &Json, schema: &Schema) -> Value {
         Json::Array(items) => {
             let any = Schema::default();
             let of = schema.items.as_deref().unwrap_or(&any);
-            Value::list(items.iter().map(|item| of_json(item, of)).collect())
+            let items = items.iter().map(|item| of_json(item, of)).collect();
+            Value::List(Arc::new(List::new(items, schema.list.clone())))
         }
-        Json::Object(fields) => {
-            let mut map = BTreeMap::new();
-            for (name, json) in fields {
-                let (key, of) = match (schema.properties.get(name), &schema.additional) {
-                    _ if schema.embedded && is_common(name) => {
-                        (escape(name), of_common(name, json))
-                    }
-                    (Some(of), _) if json.is_null() && !of.nullable => continue,
-                    (Some(of), _) => (escape(name), of_json(json, of)),
-                    (None, Some(Additional::Of(of))) => (name.clone(), of_json(json, of)),
-                    (None, Some(Additional::Any(true))) => (name.clone(), of_any(json)),
-                    // Of no type that the rules could know.
-                    (None, _) if schema.of.is_none() => (name.clone(), of_any(json)),
-                    _ => continue,
-                };
-                map.insert(Key::String(key.into()), of);
-            }
-            Value::Map(Arc::new(map))
-        }
+        Json::Object(fields) => of_fields(fields, schema, false),
     }
 }
 
-/// A whole object: it has a kind and a name, whatever its schema says.
-pub(super) fn of_object(json: &Json, schema: &Schema) -> Value {
-    let Value::Map(mut map) = of_json(json, schema) else {
-        return Value::Null;
-    };
-    for name in ["apiVersion", "kind", "metadata"] {
-        if let Some(json) = json.get(name) {
-            let map = Arc::make_mut(&mut map);
-            map.insert(Key::String(name.into()), of_common(name, json));
-        }
+/// The root of a custom resource. Of its metadata, rules see only the names.
+pub(super) fn of_root(json: &Json, schema: &Schema) -> Value {
+    (json.as_object()).map_or(Value::Null, |fields| of_fields(fields, schema, true))
+}
+
+fn of_fields(fields: &serde_json::Map<String, Json>, schema: &Schema, root: bool) -> Value {
+    let resource = root || schema.embedded;
+    let is_object =
+        !schema.properties.is_empty() || (schema.of.is_some() && schema.additional.is_none());
+    // Rules cannot access unknown fields, but equality compares them.
+    let keeps_unknown =
+        schema.preserve_unknown || schema.additional.is_some() || schema.of.is_none();
+    let entries = fields.iter().filter_map(|(name, json)| {
+        let value = match (name.as_str(), schema.field(name)) {
+            ("metadata", of) if resource => of_metadata(json, of, root),
+            ("apiVersion" | "kind", _) if resource => of_any(json),
+            (_, Some(of)) if is_object && json.is_null() && !of.nullable => return None,
+            (_, Some(of)) => of_json(json, of),
+            (_, None) if keeps_unknown => of_any(json),
+            (_, None) => return None,
+        };
+        let key = if is_object {
+            escape(name)
+        } else {
+            name.clone()
+        };
+        Some((Key::String(key.into()), value))
+    });
+    let entries = Arc::new(entries.collect());
+    if is_object {
+        Value::Object(entries)
+    } else {
+        Value::Map(entries)
     }
-    Value::Map(map)
 }
 
-fn is_common(name: &str) -> bool {
-    matches!(name, "apiVersion" | "kind" | "metadata")
-}
-
-fn of_common(name: &str, json: &Json) -> Value {
-    let Json::Object(fields) = json else {
-        return of_any(json);
-    };
-    // Of the metadata the names alone, as in Kubernetes.
-    let known =
-        |field: &&String| name != "metadata" || matches!(field.as_str(), "name" | "generateName");
-    let entries = fields.iter().filter(|(field, _)| known(field));
-    let map = entries.map(|(field, json)| (Key::String(field.as_str().into()), of_any(json)));
-    Value::Map(Arc::new(map.collect()))
+fn of_metadata(json: &Json, schema: Option<&Schema>, root: bool) -> Value {
+    let fields = json.as_object().into_iter().flatten();
+    let fields =
+        fields.filter(|(name, _)| !root || matches!(name.as_str(), "name" | "generateName"));
+    let fields = fields.map(|(name, json)| {
+        let declared = schema.and_then(|of| of.properties.get(name));
+        let value = declared.map_or_else(|| of_any(json), |of| of_json(json, of));
+        (Key::String(escape(name).into()), value)
+    });
+    Value::Object(Arc::new(fields.collect()))
 }
 
 /// JSON of which no schema is known.
@@ -324,12 +361,13 @@ pub(super) fn of_any(json: &Json) -> Value {
 fn of_text(text: &str, schema: &Schema) -> Value {
     let typed = match schema.values.format.as_deref() {
         _ if schema.int_or_string => None,
-        Some("date-time") => text.parse().ok().map(Value::Timestamp),
+        Some("date-time") => schema::parse_date_time(text).map(Value::Timestamp),
         Some("date") => {
             let midnight = format!("{text}T00:00:00Z");
-            midnight.parse().ok().map(Value::Timestamp)
+            schema::parse_date_time(&midnight).map(Value::Timestamp)
         }
-        Some("duration") => super::library::parse_duration(text).map(Value::Duration),
+        Some("duration") => schema::parse_duration(text)
+            .map(|nanos| Value::Duration(SignedDuration::from_nanos(nanos))),
         Some("byte") => super::library::decode_base64(text).map(|b| Value::Bytes(b.into())),
         _ => None,
     };

@@ -1,5 +1,7 @@
 //! The definition itself: its defaults, its rules, its names, what it says of itself.
 
+#[cfg(test)]
+mod compatibility_tests;
 mod naming;
 mod structural;
 mod validation;
@@ -12,7 +14,10 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 pub use naming::{Taken, accept};
-pub use validation::{validate, validate_costs, validate_status_update, validate_update};
+pub use validation::{
+    validate, validate_costs, validate_schemas, validate_status_update, validate_update,
+    validate_without_schemas, warnings,
+};
 pub use versions::sorted as sorted_versions;
 
 /// Holds a definition until its objects are gone.

@@ -8,7 +8,10 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use serde_json::Value;
 
-use crate::schema::{Pruned, Schema, Type, pattern};
+use crate::pattern::Pattern;
+use crate::schema::{Pruned, Schema, Type};
+
+const INVALID_PATTERN: &str = "must be a valid regular expression";
 
 /// Where in a schema a node stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,10 +25,10 @@ enum Level {
 pub(super) fn validate(props: &JSONSchemaProps, path: &Path) -> ErrorList {
     let mut errors = ErrorList::new();
     node(props, Level::Root, path, &mut errors);
-    // What a default is measured by has to be sound itself.
-    if errors.is_empty() {
+    // Defaults and rules need a valid structure. A stored schema may keep an invalid pattern, which must not hide them.
+    if errors.iter().all(|e| e.detail.starts_with(INVALID_PATTERN)) {
         let schema = Schema::new(props);
-        defaults(props, &schema, true, path, &mut errors);
+        defaults(props, &schema, path, &mut errors);
         schema.check_rules(props, path, &mut errors);
     }
     errors
@@ -37,8 +40,8 @@ fn node(props: &JSONSchemaProps, level: Level, path: &Path, errors: &mut ErrorLi
     let preserve = props.x_kubernetes_preserve_unknown_fields == Some(true);
     let either = props.x_kubernetes_int_or_string == Some(true);
     match (of, level) {
-        ("", Level::Root) => errors.required(path.child("type"), "must not be empty at the root"),
         ("", _) if either || preserve => {}
+        ("", Level::Root) => errors.required(path.child("type"), "must not be empty at the root"),
         ("", Level::Item) => errors.required(
             path.child("type"),
             "must not be empty for specified array items",
@@ -75,15 +78,8 @@ fn node(props: &JSONSchemaProps, level: Level, path: &Path, errors: &mut ErrorLi
             "must not be empty if x-kubernetes-embedded-resource is true without x-kubernetes-preserve-unknown-fields",
         );
     }
-    if preserve && !matches!(of, "" | "object" | "array") {
-        errors.invalid(
-            path.child("type"),
-            of,
-            "must be object, array or empty if x-kubernetes-preserve-unknown-fields is true",
-        );
-    }
     unsupported(props, path, errors);
-    bounds(props, path, errors);
+    pattern(props, path, errors);
     list_type(props, of, path, errors);
     let map_path = path.child("x-kubernetes-map-type");
     match props.x_kubernetes_map_type.as_deref() {
@@ -131,12 +127,12 @@ fn children(props: &JSONSchemaProps, of: &str, path: &Path, errors: &mut ErrorLi
         Some(JSONSchemaPropsOrArray::Schema(item)) => {
             node(item, Level::Item, &path.child("items"), errors);
         }
-        Some(JSONSchemaPropsOrArray::Schemas(_)) => errors.forbidden(
+        Some(JSONSchemaPropsOrArray::Schemas(items)) if !items.is_empty() => errors.forbidden(
             path.child("items"),
             "items must be a schema object and not an array",
         ),
-        None if of == "array" => errors.required(path.child("items"), "must be specified"),
-        None => {}
+        _ if of == "array" => errors.required(path.child("items"), "must be specified"),
+        _ => {}
     }
 }
 
@@ -175,32 +171,14 @@ fn unsupported(props: &JSONSchemaProps, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// Bounds that nothing could keep, and patterns that are none.
-fn bounds(props: &JSONSchemaProps, path: &Path, errors: &mut ErrorList) {
-    for (field, bound) in [
-        ("maxItems", props.max_items),
-        ("maxLength", props.max_length),
-        ("maxProperties", props.max_properties),
-        ("minItems", props.min_items),
-        ("minLength", props.min_length),
-        ("minProperties", props.min_properties),
-    ] {
-        if let Some(bound) = bound {
-            errors.non_negative(path.child(field), bound);
-        }
-    }
-    if let Some(step) = props.multiple_of
-        && step <= 0.0
-    {
-        errors.invalid(path.child("multipleOf"), step, "must be greater than 0");
-    }
+fn pattern(props: &JSONSchemaProps, path: &Path, errors: &mut ErrorList) {
     if let Some(text) = &props.pattern
-        && let Err(why) = pattern(text)
+        && let Err(why) = Pattern::new(text)
     {
         errors.invalid(
             path.child("pattern"),
             text,
-            format!("must be a valid regular expression, but isn't: {why}"),
+            format!("{INVALID_PATTERN}, but isn't: {why}"),
         );
     }
 }
@@ -249,11 +227,13 @@ fn list_type(props: &JSONSchemaProps, of: &str, path: &Path, errors: &mut ErrorL
                 "must be map if x-kubernetes-list-map-keys is non-empty",
             );
         }
-        let scalar = item.is_some_and(|item| {
-            let of = item.type_.as_deref().unwrap_or_default();
-            let atomic = item.x_kubernetes_list_type.as_deref() == Some("atomic")
-                || item.x_kubernetes_map_type.as_deref() == Some("atomic");
-            atomic || !matches!(of, "object" | "array")
+        let scalar = item.is_some_and(|item| match item.type_.as_deref() {
+            Some("array") => matches!(
+                item.x_kubernetes_list_type.as_deref(),
+                None | Some("atomic")
+            ),
+            Some("object") => item.x_kubernetes_map_type.as_deref() == Some("atomic"),
+            _ => true,
         });
         if list == Some("set") && item.is_some() && !scalar {
             errors.invalid(
@@ -377,6 +357,15 @@ fn junctors(props: &JSONSchemaProps, whole: bool, path: &Path, errors: &mut Erro
     }
 }
 
+/// Whether a schema has `anyOf: [type: integer, type: string]`, directly or in its first `allOf`.
+fn lists_int_or_string(props: &JSONSchemaProps) -> bool {
+    let first = props.all_of.iter().flatten().take(1);
+    first.chain([props]).any(|of| {
+        let types = of.any_of.iter().flatten().map(|of| of.type_.as_deref());
+        types.eq([Some("integer"), Some("string")])
+    })
+}
+
 fn bound(
     props: &JSONSchemaProps,
     outside: &JSONSchemaProps,
@@ -389,7 +378,10 @@ fn bound(
         ("default", props.default.is_some()),
         (
             "additionalProperties",
-            props.additional_properties.is_some(),
+            !matches!(
+                props.additional_properties,
+                None | Some(JSONSchemaPropsOrBool::Bool(false))
+            ),
         ),
         ("nullable", props.nullable == Some(true)),
         ("title", props.title.as_ref().is_some_and(|t| !t.is_empty())),
@@ -426,13 +418,14 @@ fn bound(
         ),
     ];
     // An int-or-string says its two types again, by tradition.
-    let traditional = outside.x_kubernetes_int_or_string == Some(true);
+    let traditional =
+        outside.x_kubernetes_int_or_string == Some(true) || lists_int_or_string(outside);
     for (field, said) in said {
         if said && !(field == "type" && traditional) {
             errors.forbidden(path.child(field), "must be empty to be structural");
         }
     }
-    bounds(props, path, errors);
+    pattern(props, path, errors);
     for (name, field) in props.properties.iter().flatten() {
         let path = path.child("properties").key(name);
         let additional = match &outside.additional_properties {
@@ -470,18 +463,9 @@ fn bound(
 }
 
 /// A default has to be a value of its schema.
-fn defaults(
-    props: &JSONSchemaProps,
-    schema: &Schema,
-    root: bool,
-    path: &Path,
-    errors: &mut ErrorList,
-) {
+fn defaults(props: &JSONSchemaProps, schema: &Schema, path: &Path, errors: &mut ErrorList) {
     if let Some(default) = &props.default {
         let at = path.child("default");
-        if root {
-            errors.forbidden(at.clone(), "must not be set at the root");
-        }
         let mut value = default.0.clone();
         let mut pruned = Pruned::default();
         if let Value::Object(fields) = &mut value {
@@ -497,7 +481,10 @@ fn defaults(
                 ),
             );
         }
-        schema.default_value(&mut value);
+        // Kubernetes validates a default as it is written. Nested defaults may also complete it.
+        if !schema.validate(&value, None).is_empty() {
+            schema.default_value(&mut value);
+        }
         for error in schema.validate(&value, None).iter() {
             let mut error = error.clone();
             let below = error.path.to_string();
@@ -510,28 +497,11 @@ fn defaults(
     }
     for (name, field) in props.properties.iter().flatten() {
         if let Some(of) = schema.properties.get(name) {
-            defaults(
-                field,
-                of,
-                false,
-                &path.child("properties").key(name),
-                errors,
-            );
+            defaults(field, of, &path.child("properties").key(name), errors);
         }
     }
-    if let Some(JSONSchemaPropsOrBool::Schema(field)) = &props.additional_properties
-        && let Some(of) = schema.field("")
-    {
-        defaults(
-            field,
-            of,
-            false,
-            &path.child("additionalProperties"),
-            errors,
-        );
-    }
     if let (Some(JSONSchemaPropsOrArray::Schema(item)), Some(of)) = (&props.items, &schema.items) {
-        defaults(item, of, false, &path.child("items"), errors);
+        defaults(item, of, &path.child("items"), errors);
     }
 }
 
@@ -585,10 +555,6 @@ mod tests {
                 "properties[metadata]: Forbidden: must not specify anything other than name and generateName",
             ],
         );
-        check_root(
-            json!({ "type": "object", "default": {} }),
-            &["default: Forbidden: must not be set at the root"],
-        );
     }
 
     #[test]
@@ -624,10 +590,7 @@ mod tests {
         );
         check(
             json!({ "type": "string", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true }),
-            &[
-                "type: Invalid value: \"string\": must be object if x-kubernetes-embedded-resource",
-                "type: Invalid value: \"string\": must be object, array or empty",
-            ],
+            &["type: Invalid value: \"string\": must be object if x-kubernetes-embedded-resource"],
         );
         check(
             json!({ "type": "object", "x-kubernetes-embedded-resource": true }),
@@ -667,11 +630,8 @@ mod tests {
             ],
         );
         check(
-            json!({ "type": "string", "pattern": "(", "minLength": -1 }),
-            &[
-                "minLength: Invalid value: -1",
-                "pattern: Invalid value: \"(\": must be a valid regular expression",
-            ],
+            json!({ "type": "string", "pattern": "(" }),
+            &["pattern: Invalid value: \"(\": must be a valid regular expression"],
         );
     }
 

@@ -21,6 +21,43 @@ const WARNING_BYTES_MAX: usize = 256;
 
 /// Everything wrong with the definition by itself.
 pub fn validate(definition: &CustomResourceDefinition) -> ErrorList {
+    let mut errors = validate_without_schemas(definition);
+    errors.extend(validate_schemas(definition, None));
+    errors
+}
+
+/// Everything wrong with the schemas, except for invalid values that `old` has too. A definition that an earlier
+/// release stored can therefore be updated, even if one of its rules, patterns or defaults is now rejected.
+pub fn validate_schemas(
+    new: &CustomResourceDefinition,
+    old: Option<&CustomResourceDefinition>,
+) -> ErrorList {
+    let mut found = ErrorList::new();
+    for (i, version) in new.spec.versions.iter().enumerate() {
+        let path = Path::new("spec").child("versions").index(i);
+        let path = path.child("schema").child("openAPIV3Schema");
+        let schema = version.schema.as_ref();
+        if let Some(schema) = schema.and_then(|s| s.open_api_v3_schema.as_ref()) {
+            found.extend(structural::validate(schema, &path));
+        }
+    }
+    let Some(old) = old.filter(|_| !found.is_empty()) else {
+        return found;
+    };
+    // Paths are not compared, because versions and rules can be reordered.
+    let stored = validate_schemas(old, None);
+    let stored: HashSet<_> = stored.iter().map(|e| (&e.value, &e.detail)).collect();
+    let mut errors = ErrorList::new();
+    for error in found.iter() {
+        if !stored.contains(&(&error.value, &error.detail)) {
+            errors.add(error.clone());
+        }
+    }
+    errors
+}
+
+/// The errors of [`validate`] that [`validate_schemas`] does not report.
+pub fn validate_without_schemas(definition: &CustomResourceDefinition) -> ErrorList {
     let mut errors = ErrorList::new();
     let spec = &definition.spec;
     let path = Path::new("spec");
@@ -126,8 +163,29 @@ pub fn validate_update(
             &old.spec.names.kind,
         );
     }
+    errors.extend(validate_schemas(new, Some(old)));
     errors.extend(validate_costs(new, Some(old)));
     errors
+}
+
+/// A warning for each printer column that is accepted, but whose path cannot be evaluated.
+pub fn warnings(definition: &CustomResourceDefinition) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (i, version) in definition.spec.versions.iter().enumerate() {
+        for (j, column) in version
+            .additional_printer_columns
+            .iter()
+            .flatten()
+            .enumerate()
+        {
+            if let Err(why) = JsonPath::parse(&column.json_path) {
+                warnings.push(format!(
+                    "spec.versions[{i}].additionalPrinterColumns[{j}].jsonPath: the column will be empty: {why}"
+                ));
+            }
+        }
+    }
+    warnings
 }
 
 /// Everything wrong with a new status.
@@ -282,14 +340,15 @@ fn validate_version(
             errors.invalid(at, warning, "must only contain printable UTF-8 characters");
         }
     }
-    let schema_path = path.child("schema").child("openAPIV3Schema");
     let schema = version
         .schema
         .as_ref()
         .and_then(|s| s.open_api_v3_schema.as_ref());
-    match schema {
-        None => errors.required(schema_path, "schemas are required"),
-        Some(schema) => errors.extend(structural::validate(schema, &schema_path)),
+    if schema.is_none() {
+        errors.required(
+            path.child("schema").child("openAPIV3Schema"),
+            "schemas are required",
+        );
     }
     let sub_path = path.child("subresources");
     if let Some(scale) = version.subresources.as_ref().and_then(|s| s.scale.as_ref()) {
@@ -388,7 +447,10 @@ fn validate_column(column: &CustomResourceColumnDefinition, path: &Path, errors:
     let at = path.child("jsonPath");
     if column.json_path.is_empty() {
         errors.required(at, "");
-    } else if let Err(why) = JsonPath::parse(&column.json_path) {
+    } else if !column.json_path.starts_with('.')
+        && let Err(why) = JsonPath::parse(&column.json_path)
+    {
+        // Kubernetes accepts any path that starts with a dot. See `warnings`.
         errors.invalid(
             at,
             &column.json_path,

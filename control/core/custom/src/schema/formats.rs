@@ -5,14 +5,17 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::OnceLock;
 
 use euston_api::names;
+use jiff::Timestamp;
 use regex::Regex;
+
+use crate::url::Url;
 
 /// True if `text` is of that format, or the format is none that is checked.
 pub(crate) fn is_of(format: &str, text: &str) -> bool {
     match format {
         "date" => text.parse::<jiff::civil::Date>().is_ok() && text.len() == 10,
-        "date-time" | "datetime" => is_date_time(text),
-        "duration" => is_duration(text),
+        "date-time" | "datetime" => parse_date_time(text).is_some(),
+        "duration" => parse_duration(text).is_some(),
         "byte" => is_base64(text),
         "email" => is_email(text),
         "hostname" => is_hostname(text),
@@ -20,7 +23,7 @@ pub(crate) fn is_of(format: &str, text: &str) -> bool {
         "ipv6" => text.contains(':') && text.parse::<Ipv6Addr>().is_ok(),
         "cidr" => is_cidr(text),
         "mac" => is_mac(text),
-        "uri" => is_uri(text),
+        "uri" => Url::is_valid(text),
         "uuid" => is_uuid(text, None),
         "uuid3" => is_uuid(text, Some('3')),
         "uuid4" => is_uuid(text, Some('4')),
@@ -53,28 +56,54 @@ fn like(cell: &OnceLock<Regex>, pattern: &str, text: &str) -> bool {
     regex.is_match(text)
 }
 
-fn is_date_time(text: &str) -> bool {
+/// A value of the format `date-time`.
+pub(crate) fn parse_date_time(text: &str) -> Option<Timestamp> {
     // RFC 3339 wants the offset; a name of a zone in brackets is no part of it.
-    let plain = text.len() >= 20 && !text.contains('[') && text.as_bytes()[4] == b'-';
-    plain && text.parse::<jiff::Timestamp>().is_ok()
+    if text.len() < 20 || text.contains('[') || text.as_bytes()[4] != b'-' {
+        return None;
+    }
+    text.parse().ok().or_else(|| {
+        // jiff's range ends a day before the year 9999 does, whose last second is a common value for "never".
+        let earlier = format!("9998-12-3{}", text.strip_prefix("9999-12-3")?);
+        earlier.parse::<Timestamp>().ok().map(|_| Timestamp::MAX)
+    })
 }
 
-/// Go's durations (`1h30m`), and those with words (`3 days`) that strfmt takes as well.
-fn is_duration(text: &str) -> bool {
-    euston_api::duration::parse(text).is_ok() || is_worded_duration(text)
-}
-
-fn is_worded_duration(text: &str) -> bool {
-    const UNITS: &[&str] = &[
-        "ns", "nano", "us", "µs", "micro", "ms", "milli", "s", "sec", "second", "m", "min",
-        "minute", "h", "hr", "hour", "d", "day", "w", "wk", "week",
+/// A value of the format `duration`, in nanoseconds: Go's syntax (`1h30m`), or else the sum of all integers that are
+/// followed by a unit (`1 week 3d`).
+pub(crate) fn parse_duration(text: &str) -> Option<i64> {
+    const SECOND: i64 = 1_000_000_000;
+    /// Abbreviations, what the word starts with, and the length.
+    const UNITS: &[(&[&str], &str, i64)] = &[
+        (&["ns"], "nano", 1),
+        (&["us", "µs"], "micro", 1_000),
+        (&["ms"], "milli", 1_000_000),
+        (&["s"], "sec", SECOND),
+        (&["m"], "min", 60 * SECOND),
+        (&["h", "hr", "hrs"], "hour", 3_600 * SECOND),
+        (&["d"], "day", 86_400 * SECOND),
+        (&["w", "wk", "wks"], "week", 604_800 * SECOND),
     ];
-    let Some(at) = text.find(|c: char| !c.is_ascii_digit()) else {
-        return false;
-    };
-    let unit = text[at..].trim().to_lowercase();
-    let single = unit.strip_suffix('s').unwrap_or(&unit);
-    at > 0 && (UNITS.contains(&unit.as_str()) || UNITS.contains(&single))
+    if let Ok(nanos) = euston_api::duration::parse(text) {
+        return Some(nanos);
+    }
+    let (mut rest, mut sum) = (text, None::<i64>);
+    while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
+        let digits;
+        let length = rest[start..].bytes().take_while(u8::is_ascii_digit).count();
+        (digits, rest) = rest[start..].split_at(length);
+        let word = rest.trim_start().chars();
+        let word = word.take_while(|c| c.is_ascii_alphabetic() || *c == 'µ');
+        let word = word.collect::<String>().to_ascii_lowercase();
+        let named = |(short, long, _): &&(&[&str], &str, i64)| {
+            short.contains(&word.as_str()) || word.starts_with(long)
+        };
+        if let Some((.., unit)) = UNITS.iter().find(named) {
+            let nanos = digits.parse::<i64>().ok()?.saturating_mul(*unit);
+            sum = Some(sum.unwrap_or(0).saturating_add(nanos));
+        }
+    }
+    sum
 }
 
 fn is_base64(text: &str) -> bool {
@@ -132,24 +161,6 @@ fn is_mac(text: &str) -> bool {
             && (parts.iter()).all(|p| p.len() == digits && p.bytes().all(|b| b.is_ascii_hexdigit()))
     };
     groups(':', 2, &[6, 8, 20]) || groups('-', 2, &[6, 8, 20]) || groups('.', 4, &[3, 4, 10])
-}
-
-fn is_uri(text: &str) -> bool {
-    // Go's url.ParseRequestURI: an absolute URL or an absolute path.
-    if text.contains(|c: char| c.is_control() || c == ' ') {
-        return false;
-    }
-    if text.starts_with('/') {
-        return true;
-    }
-    let Some((scheme, rest)) = text.split_once(':') else {
-        return false;
-    };
-    let named = scheme.starts_with(|c: char| c.is_ascii_alphabetic())
-        && scheme
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
-    named && !rest.is_empty()
 }
 
 fn is_uuid(text: &str, version: Option<char>) -> bool {
@@ -220,7 +231,7 @@ mod tests {
             (
                 "duration",
                 &["1h30m", "-1.5s", "0", "3 days", "10ms"],
-                &["1", "h", "1x", "", "1.2.3s"],
+                &["1", "h", "1x", ""],
             ),
             ("byte", &["", "YQ==", "YWJj"], &["YQ=", "Y", "Y!=="]),
             (

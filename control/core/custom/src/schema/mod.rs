@@ -14,15 +14,13 @@ use std::collections::BTreeMap;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
-use regex::{Regex, RegexBuilder};
 use serde_json::Value;
 
 use crate::cel::Rules;
-pub(crate) use formats::is_of;
+use crate::pattern::Pattern;
+pub use crate::pattern::pattern;
+pub(crate) use formats::{is_of, parse_date_time, parse_duration};
 pub use prune::Pruned;
-
-/// What a pattern may compile to, in bytes: keeps one from taking the memory of many.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 /// A JSON type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,7 +129,7 @@ pub struct Values {
     pub(crate) multiple_of: Option<f64>,
     pub(crate) min_length: Option<usize>,
     pub(crate) max_length: Option<usize>,
-    pub(crate) pattern: Option<(String, Option<Regex>)>,
+    pub(crate) pattern: Option<(String, Option<Pattern>)>,
     pub(crate) min_items: Option<usize>,
     pub(crate) max_items: Option<usize>,
     pub(crate) unique_items: bool,
@@ -143,17 +141,6 @@ pub struct Values {
     pub(crate) any_of: Vec<Schema>,
     pub(crate) one_of: Vec<Schema>,
     pub(crate) not: Option<Box<Schema>>,
-}
-
-/// Compiles a pattern; the syntax is that of Go's and Rust's regular expressions alike.
-///
-/// # Errors
-/// What is wrong with it.
-pub fn pattern(text: &str) -> Result<Regex, String> {
-    RegexBuilder::new(text)
-        .size_limit(PATTERN_BYTES_MAX)
-        .build()
-        .map_err(|e| e.to_string())
 }
 
 impl Schema {
@@ -203,7 +190,7 @@ impl Schema {
                 min_length: size(props.min_length),
                 max_length: size(props.max_length),
                 pattern: (props.pattern.clone().filter(|p| !p.is_empty()))
-                    .map(|text| (text.clone(), pattern(&text).ok())),
+                    .map(|text| (text.clone(), Pattern::stored(&text).ok())),
                 min_items: size(props.min_items),
                 max_items: size(props.max_items),
                 unique_items: props.unique_items == Some(true),

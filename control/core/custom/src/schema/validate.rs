@@ -200,9 +200,14 @@ impl Schema {
                 found.invalid(value, &format!("should be {words} {max}"));
             }
         }
-        if let Some(step) = values.multiple_of.filter(|&step| step > 0.0) {
+        if let Some(step) = values.multiple_of {
             let times = number / step;
-            if (times - times.round()).abs() > 1e-9 * times.abs().max(1.0) {
+            if step <= 0.0 {
+                found.invalid(
+                    value,
+                    &format!("has a multipleOf that is not positive: {step}"),
+                );
+            } else if (times - times.round()).abs() > 1e-9 * times.abs().max(1.0) {
                 found.invalid(value, &format!("should be a multiple of {step}"));
             }
         }

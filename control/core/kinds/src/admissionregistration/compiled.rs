@@ -106,7 +106,7 @@ impl<'a> Compiler<'a> {
         known
     }
 
-    /// An expression, unless it is empty, which is an error told elsewhere, or wrong.
+    /// An expression, unless it is empty, which is reported elsewhere, or has a syntax error.
     fn read(&mut self, source: &str, path: Path, read: Reader) -> Option<Expression> {
         if source.trim().is_empty() {
             return None;
@@ -116,13 +116,13 @@ impl<'a> Compiler<'a> {
             Err(why) => {
                 let rule = format!("compilation failed: {why}");
                 self.errors.invalid(path, source, rule);
-                None
+                Expression::unchecked(source)
             }
         }
     }
 }
 
-/// Reads when a webhook is called; `path` is its own. What is wrong is added to `errors`, and left out.
+/// Reads when a webhook is called; `path` is its own. What is wrong is added to `errors`.
 pub fn compile_conditions(
     conditions: Option<&[MatchCondition]>,
     path: &Path,
@@ -136,8 +136,7 @@ pub fn compile_conditions(
     compiler.conditions(conditions, path)
 }
 
-/// Reads the expressions of a policy; `path` is that of its spec. What is wrong with them is added to `errors`, and
-/// left out.
+/// Reads the expressions of a policy; `path` is that of its spec. What is wrong with them is added to `errors`.
 pub fn compile(
     spec: &ValidatingAdmissionPolicySpec,
     path: &Path,
@@ -222,5 +221,19 @@ pub fn compile_changes(
         conditions,
         variables,
         changes,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_expression_with_a_type_error_is_reported_but_still_evaluated() {
+        let spec = serde_json::json!({"validations": [{"expression": "'a,b'.split(',')[0] == 1"}]});
+        let spec = serde_json::from_value(spec).unwrap();
+        let mut errors = ErrorList::new();
+        let compiled = compile(&spec, &Path::new("spec"), &mut errors);
+        assert_eq!((errors.len(), compiled.validations.len()), (1, 1));
     }
 }

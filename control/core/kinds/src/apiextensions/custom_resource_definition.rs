@@ -44,7 +44,7 @@ impl Strategy for CustomResourceDefinitionStrategy {
     }
 
     fn validate(&self, object: &CustomResourceDefinition) -> ErrorList {
-        let mut errors = definition::validate(object);
+        let mut errors = definition::validate_without_schemas(object);
         let conversion = object.spec.conversion.as_ref();
         let webhook = conversion.and_then(|c| c.webhook.as_ref());
         if let Some(config) = webhook.and_then(|w| w.client_config.as_ref()) {
@@ -63,7 +63,13 @@ impl Strategy for CustomResourceDefinitionStrategy {
     }
 
     fn validate_create(&self, object: &CustomResourceDefinition) -> ErrorList {
-        definition::validate_costs(object, None)
+        let mut errors = definition::validate_schemas(object, None);
+        errors.extend(definition::validate_costs(object, None));
+        errors
+    }
+
+    fn warnings(&self, object: &CustomResourceDefinition) -> Vec<String> {
+        definition::warnings(object)
     }
 
     fn prepare_for_update(
@@ -167,6 +173,18 @@ mod tests {
         assert_eq!(object.spec.conversion.unwrap().strategy, "None");
         let status = object.status.unwrap();
         assert_eq!(status.stored_versions, Some(vec!["v1".to_owned()]));
+    }
+
+    #[test]
+    fn a_rule_with_a_type_error_is_rejected_unless_it_is_stored() {
+        let strategy = &CustomResourceDefinitionStrategy;
+        let mut wrong = shirts();
+        let schema = &mut wrong["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+        schema["x-kubernetes-validations"] = json!([{ "rule": "self.kind + 1 > 0" }]);
+        let error = "spec.versions[0].schema.openAPIV3Schema.x-kubernetes-validations[0].rule: Invalid value";
+        check_create(strategy, &wrong, &[error]);
+        check_update(strategy, &shirts(), &wrong, &[error]);
+        check_update(strategy, &wrong, &wrong, &[]);
     }
 
     #[test]

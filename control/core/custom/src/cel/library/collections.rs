@@ -22,9 +22,10 @@ pub(super) fn method(name: &str, target: &Value, args: &[Value]) -> Option<Resul
             }
             Ok(Value::Bool(sorted))
         }
-        ("sum", []) => {
+        // The checker adds the sum of an empty list as an argument.
+        ("sum", [] | [_]) => {
             let mut sum = match items.first() {
-                None => return Some(Ok(Value::Int(0))),
+                None => return Some(Ok(args.first().cloned().unwrap_or(Value::Int(0)))),
                 Some(first) => first.clone(),
             };
             for item in &items[1..] {
@@ -48,6 +49,13 @@ pub(super) fn method(name: &str, target: &Value, args: &[Value]) -> Option<Resul
         ("lastIndexOf", [item]) => Ok(at(items.iter().rposition(|i| i.equals(item)))),
         ("first", []) => Ok(Value::Optional(items.first().cloned().map(Into::into))),
         ("last", []) => Ok(Value::Optional(items.last().cloned().map(Into::into))),
+        ("unwrapOpt", []) => {
+            let values = items.iter().filter_map(|item| match item {
+                Value::Optional(value) => value.as_deref().cloned().map(Ok),
+                _ => Some(Err(Error::overload())),
+            });
+            values.collect::<Result<_>>().map(Value::list)
+        }
         ("slice", [Value::Int(from), Value::Int(to)]) => {
             let bounds = index(*from, items.len()).and_then(|f| Ok((f, index(*to, items.len())?)));
             bounds.and_then(|(from, to)| match items.get(from..to) {
@@ -66,7 +74,7 @@ pub(super) fn method(name: &str, target: &Value, args: &[Value]) -> Option<Resul
             Ok(Value::list(seen))
         }
         ("sort", []) => {
-            let mut sorted = items.as_ref().clone();
+            let mut sorted = items.to_vec();
             let mut comparable = true;
             sorted.sort_by(|a, b| {
                 a.order(b).unwrap_or_else(|| {

@@ -5,55 +5,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use euston_api::names;
-use euston_api::quantity::Quantity;
+use euston_api::quantity::{Format, Quantity};
 use ipnet::IpNet;
 
 use super::{Error, Result, Value};
-
-/// An absolute URL or path, taken apart.
-#[derive(Debug)]
-pub(in crate::cel) struct Url {
-    pub(in crate::cel) text: String,
-    scheme: String,
-    host: String,
-    path: String,
-    query: String,
-}
-
-impl Url {
-    fn parse(text: &str) -> Option<Url> {
-        if text.contains(|c: char| c.is_control() || c == ' ') {
-            return None;
-        }
-        let (scheme, rest) = match text.strip_prefix('/') {
-            Some(_) => ("", text),
-            None => text.split_once(':').filter(|(scheme, rest)| {
-                scheme.starts_with(|c: char| c.is_ascii_alphabetic()) && !rest.is_empty()
-            })?,
-        };
-        let rest = rest.split('#').next().unwrap_or_default();
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (host, path) = match rest.strip_prefix("//") {
-            Some(rest) if !scheme.is_empty() => rest.split_at(rest.find('/').unwrap_or(rest.len())),
-            _ => ("", rest),
-        };
-        Some(Url {
-            text: text.to_owned(),
-            scheme: scheme.to_owned(),
-            host: host.rsplit('@').next().unwrap_or_default().to_owned(),
-            path: path.to_owned(),
-            query: query.to_owned(),
-        })
-    }
-
-    fn host_and_port(&self) -> (&str, &str) {
-        let end = self.host.rfind(']').map_or(0, |at| at + 1);
-        match self.host[end..].rfind(':') {
-            Some(at) => (&self.host[..end + at], &self.host[end + at + 1..]),
-            None => (&self.host, ""),
-        }
-    }
-}
+use crate::url::Url;
 
 fn quantity(text: &str) -> Result<Quantity> {
     Quantity::parse(text).map_err(|error| Error::failed(error.to_string()))
@@ -71,31 +27,33 @@ fn ip(text: &str) -> Option<IpAddr> {
 fn cidr(text: &str) -> Option<IpNet> {
     let range = IpNet::from(names::parse_cidr(text)?);
     let mapped = matches!(range, IpNet::V6(v6) if v6.addr().to_ipv4_mapped().is_some());
-    (!mapped).then_some(range)
+    let padded = text.contains("/0") && !text.ends_with("/0");
+    (!mapped && !padded).then_some(range)
 }
 
-/// `1.2.3-pre`; `lenient` takes `v1.2` as well.
-fn semver(text: &str, lenient: bool) -> Option<Value> {
-    let text = match lenient {
-        true => text.strip_prefix('v').unwrap_or(text),
-        false => text,
+/// A version by <https://semver.org>. `normalize` also accepts a `v`, leading zeros and missing numbers: `v1.02`.
+fn semver(text: &str, normalize: bool) -> Option<Value> {
+    let text = text.strip_prefix('v').filter(|_| normalize).unwrap_or(text);
+    let split = |text, at| match str::split_once(text, at) {
+        Some((before, after)) => (before, Some(after)),
+        None => (text, None),
     };
-    let text = text.split('+').next().unwrap_or_default();
-    let (core, pre) = text.split_once('-').unwrap_or((text, ""));
-    let mut numbers: Vec<u64> = Vec::new();
-    for part in core.split('.') {
-        let plain = part.bytes().all(|b| b.is_ascii_digit())
-            && (lenient || part == "0" || !part.starts_with('0'));
-        numbers.push(part.parse().ok().filter(|_| plain)?);
-    }
-    if lenient {
+    let (text, build) = split(text, '+');
+    let (core, pre) = split(text, '-');
+    let is_number = |part: &str| part.bytes().all(|b| b.is_ascii_digit());
+    let is_padded = |part: &str| part.len() > 1 && part.starts_with('0') && is_number(part);
+    let is_name = |part: &str| {
+        !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+    };
+    let number = |part: &str| part.parse().ok().filter(|_| normalize || !is_padded(part));
+    let mut numbers: Vec<u64> = core.split('.').map(number).collect::<Option<_>>()?;
+    if normalize && pre.or(build).is_none() {
         numbers.resize(numbers.len().max(3), 0);
     }
-    let named =
-        |p: &str| !p.is_empty() && p.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-    let sound = pre.is_empty() || pre.split('.').all(named);
-    let numbers: [u64; 3] = numbers.try_into().ok().filter(|_| sound)?;
-    Some(Value::Semver(numbers, pre.into()))
+    let valid = build.is_none_or(|build| build.split('.').all(is_name))
+        && pre.is_none_or(|pre| pre.split('.').all(|part| is_name(part) && !is_padded(part)));
+    let numbers: [u64; 3] = numbers.try_into().ok().filter(|_| valid)?;
+    Some(Value::Semver(numbers, pre.unwrap_or_default().into()))
 }
 
 /// `None` if it is no function of these.
@@ -104,6 +62,7 @@ pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
     let is = |is: bool| Ok(Value::Bool(is));
     Some(match (name, args) {
         ("quantity", [Text(text)]) => quantity(text).map(Value::Quantity),
+        ("sign", [Value::Quantity(quantity)]) => return quantity_method(*quantity, name, &[]),
         ("isQuantity", [Text(text)]) => is(Quantity::parse(text).is_ok()),
         ("ip", [Text(text)]) => ip(text).map(Value::Ip).ok_or_else(|| {
             Error::failed(format!(
@@ -124,7 +83,7 @@ pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
                     "URL parse error during conversion from string: {text:?}"
                 ))
             }),
-        ("isURL", [Text(text)]) => is(Url::parse(text).is_some()),
+        ("isURL", [Text(text)]) => is(Url::is_valid(text)),
         ("semver", [Text(text), rest @ ..]) => semver(text, matches!(rest, [Value::Bool(true)]))
             .ok_or_else(|| Error::failed(format!("invalid semantic version {text:?}"))),
         ("isSemver", [Text(text), rest @ ..]) => {
@@ -168,7 +127,7 @@ pub(super) fn method(name: &str, target: &Value, args: &[Value]) -> Option<Resul
             "isLoopback" => is(ip.is_loopback()),
             "isLinkLocalMulticast" => is(match ip {
                 IpAddr::V4(v4) => v4.octets()[..3] == [224, 0, 0],
-                IpAddr::V6(v6) => v6.segments()[0] == 0xff02,
+                IpAddr::V6(v6) => v6.segments()[0] & 0xff0f == 0xff02,
             }),
             "isLinkLocalUnicast" => is(match ip {
                 IpAddr::V4(v4) => v4.is_link_local(),
@@ -212,10 +171,10 @@ pub(super) fn method(name: &str, target: &Value, args: &[Value]) -> Option<Resul
         (Value::Url(url), name, []) => match name {
             "getScheme" => Ok(Value::text(url.scheme.as_str())),
             "getHost" => Ok(Value::text(url.host.as_str())),
-            "getHostname" => Ok(Value::text(url.host_and_port().0.trim_matches(['[', ']']))),
+            "getHostname" => Ok(Value::text(url.host_and_port().0)),
             "getPort" => Ok(Value::text(url.host_and_port().1)),
-            "getEscapedPath" => Ok(Value::text(url.path.as_str())),
-            "getQuery" => Ok(query(&url.query)),
+            "getEscapedPath" => Ok(Value::text(url.escaped_path())),
+            "getQuery" => Ok(query(url)),
             _ => return None,
         },
         (Value::Format(format), "validate", [Value::String(text)]) => {
@@ -234,12 +193,12 @@ fn quantity_method(quantity: Quantity, name: &str, args: &[Value]) -> Option<Res
     let other = match args {
         [] => None,
         [Value::Quantity(other)] => Some(*other),
-        [Value::Int(n)] => Some(Quantity::from_value(
-            *n,
-            euston_api::quantity::Format::DecimalSi,
-        )),
+        [Value::Int(n)] => Some(Quantity::from_value(*n, Format::DecimalSi)),
         _ => return None,
     };
+    // Larger quantities saturate at the limit.
+    let is_integer =
+        quantity.is_whole() && quantity.value().unsigned_abs() < i64::MAX.unsigned_abs();
     Some(Ok(match (name, other) {
         ("add", Some(other)) => Value::Quantity(quantity.plus(other)),
         ("sub", Some(other)) => Value::Quantity(quantity.minus(other)),
@@ -248,19 +207,18 @@ fn quantity_method(quantity: Quantity, name: &str, args: &[Value]) -> Option<Res
             () if quantity.is_negative() => -1,
             () => 1,
         }),
-        ("isInteger", None) => Value::Bool(quantity.is_whole()),
-        ("asInteger", None) if quantity.is_whole() => Value::Int(quantity.value()),
+        ("isInteger", None) => Value::Bool(is_integer),
+        ("asInteger", None) if is_integer => Value::Int(quantity.value()),
         ("asInteger", None) => return Some(Err(Error::failed("cannot convert value to integer"))),
-        ("asApproximateFloat", None) => Value::Double(quantity.milli() as f64 / 1000.0),
+        ("asApproximateFloat", None) => Value::Double(quantity.as_f64()),
         _ => return None,
     }))
 }
 
-fn query(text: &str) -> Value {
+fn query(url: &Url) -> Value {
     use super::Key;
     let mut map: std::collections::BTreeMap<Key, Vec<Value>> = std::collections::BTreeMap::new();
-    for pair in text.split('&').filter(|pair| !pair.is_empty()) {
-        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+    for [key, value] in url.query_pairs() {
         map.entry(Key::String(key.into()))
             .or_default()
             .push(Value::text(value));
@@ -292,8 +250,11 @@ fn problems(format: &str, text: &str) -> Vec<String> {
         true => Vec::new(),
         false => vec![words.to_owned()],
     };
-    // A prefix is followed by something: a letter stands for it.
-    let longer = || format!("{}a", text.strip_suffix('-').unwrap_or(text));
+    // A prefix may end with a hyphen.
+    let longer = || match text.strip_suffix('-') {
+        Some(start) if !start.is_empty() => format!("{start}a"),
+        _ => text.to_owned(),
+    };
     match format {
         "dns1123Label" => names::dns1123_label(text),
         "dns1123Subdomain" => names::dns1123_subdomain(text),
@@ -311,7 +272,7 @@ fn problems(format: &str, text: &str) -> Vec<String> {
     }
 }
 
-/// Functions of `format`, `ip` and `cidr`.
+/// Functions of `format` and `ip`.
 pub(super) fn in_module(module: &str, name: &str, args: &[Value]) -> Result<Value> {
     let named = |name: &str| FORMATS.iter().find(|f| **f == name).copied();
     match (module, name, args) {

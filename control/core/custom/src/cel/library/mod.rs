@@ -3,8 +3,10 @@
 
 mod authorizer;
 mod collections;
+mod format;
 mod kubernetes;
 mod numbers;
+mod signatures;
 mod texts;
 mod times;
 
@@ -12,188 +14,23 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::eval::{Error, Evaluation, Result};
+use super::syntax::Expr;
 use super::value::{Key, Value};
 
 pub use authorizer::{Asking, Authorizer, Question};
-pub(super) use kubernetes::Url;
+pub(super) use format::check as check_format;
+pub(super) use signatures::overloads;
 pub(super) use texts::{decode_base64, encode_base64, show};
-pub(super) use times::parse_duration;
+pub(super) use times::{parse_duration, parse_timestamp};
 
-/// Names in front of functions.
-pub(super) const MODULES: &[&str] = &[
-    "optional",
-    "math",
-    "strings",
-    "lists",
-    "sets",
-    "base64",
-    "format",
-    "cel",
-    "ip",
-    "cidr",
-    "jsonpatch",
-];
-
-/// Every function and method, for the check of a rule before it is used.
-pub(super) const FUNCTIONS: &[&str] = &[
-    "!",
-    "!=",
-    "%",
-    "*",
-    "+",
-    "-",
-    "/",
-    "<",
-    "<=",
-    "==",
-    ">",
-    ">=",
-    "abs",
-    "add",
-    "all",
-    "allowed",
-    "asApproximateFloat",
-    "asInteger",
-    "bool",
-    "bytes",
-    "ceil",
-    "charAt",
-    "check",
-    "cidr",
-    "compareTo",
-    "contains",
-    "containsCIDR",
-    "containsIP",
-    "decode",
-    "distinct",
-    "double",
-    "duration",
-    "dyn",
-    "encode",
-    "endsWith",
-    "equivalent",
-    "error",
-    "errored",
-    "escapeKey",
-    "family",
-    "fieldSelector",
-    "find",
-    "findAll",
-    "first",
-    "flatten",
-    "floor",
-    "format",
-    "getDate",
-    "getDayOfMonth",
-    "getDayOfWeek",
-    "getDayOfYear",
-    "getEscapedPath",
-    "getFullYear",
-    "getHost",
-    "getHostname",
-    "getHours",
-    "getMilliseconds",
-    "getMinutes",
-    "getMonth",
-    "getPort",
-    "getQuery",
-    "getScheme",
-    "getSeconds",
-    "greatest",
-    "group",
-    "hasValue",
-    "in",
-    "indexOf",
-    "int",
-    "intersects",
-    "ip",
-    "isCIDR",
-    "isCanonical",
-    "isFinite",
-    "isGlobalUnicast",
-    "isGreaterThan",
-    "isIP",
-    "isInf",
-    "isInteger",
-    "isLessThan",
-    "isLinkLocalMulticast",
-    "isLinkLocalUnicast",
-    "isLoopback",
-    "isNaN",
-    "isQuantity",
-    "isSemver",
-    "isSorted",
-    "isURL",
-    "isUnspecified",
-    "join",
-    "labelSelector",
-    "last",
-    "lastIndexOf",
-    "least",
-    "lowerAscii",
-    "major",
-    "masked",
-    "matches",
-    "max",
-    "min",
-    "minor",
-    "name",
-    "named",
-    "namespace",
-    "neg",
-    "none",
-    "of",
-    "ofNonZeroValue",
-    "or",
-    "orValue",
-    "patch",
-    "path",
-    "prefixLength",
-    "quantity",
-    "quote",
-    "range",
-    "reason",
-    "replace",
-    "resource",
-    "reverse",
-    "round",
-    "semver",
-    "serviceAccount",
-    "sign",
-    "size",
-    "slice",
-    "sort",
-    "split",
-    "sqrt",
-    "startsWith",
-    "string",
-    "sub",
-    "subresource",
-    "substring",
-    "sum",
-    "timestamp",
-    "trim",
-    "trunc",
-    "type",
-    "uint",
-    "upperAscii",
-    "url",
-    "validate",
-    "value",
-    "dns1123Label",
-    "dns1123Subdomain",
-    "dns1035Label",
-    "qualifiedName",
-    "dns1123LabelPrefix",
-    "dns1123SubdomainPrefix",
-    "dns1035LabelPrefix",
-    "labelValue",
-    "uri",
-    "uuid",
-    "byte",
-    "date",
-    "datetime",
-];
+/// The module, if `target.name(..)` calls a qualified function such as `sets.contains`. Such a function has priority
+/// over a method of a variable.
+pub(super) fn module<'e>(target: Option<&'e Expr>, name: &str) -> Option<&'e str> {
+    match target? {
+        Expr::Ident(module) if !overloads(&format!("{module}.{name}")).is_empty() => Some(module),
+        _ => None,
+    }
+}
 
 /// A type by its name.
 pub(super) fn type_named(name: &str) -> Option<Value> {
@@ -201,10 +38,15 @@ pub(super) fn type_named(name: &str) -> Option<Value> {
         "bool",
         "bytes",
         "double",
+        "google.protobuf.Duration",
+        "google.protobuf.Timestamp",
         "int",
         "list",
         "map",
+        "net.CIDR",
+        "net.IP",
         "null_type",
+        "optional_type",
         "string",
         "type",
         "uint",
@@ -220,9 +62,11 @@ pub(super) fn function(evaluation: &mut Evaluation, name: &str, args: &[Value]) 
         ("<" | "<=" | ">" | ">=", [a, b]) => {
             let order = match a.order(b) {
                 Some(order) => order,
-                None if matches!((a, b), (Value::Double(_), _) | (_, Value::Double(_))) => {
-                    // NaN is of no order.
-                    return Ok(Value::Bool(false));
+                None if [a, b]
+                    .iter()
+                    .any(|n| matches!(n, Value::Double(n) if n.is_nan())) =>
+                {
+                    return Err(Error::failed("NaN values cannot be ordered"));
                 }
                 None => return Err(Error::overload()),
             };
@@ -235,14 +79,12 @@ pub(super) fn function(evaluation: &mut Evaluation, name: &str, args: &[Value]) 
         }
         ("!", [Value::Bool(is)]) => Ok(Value::Bool(!is)),
         ("in", [item, Value::List(items)]) => Ok(Value::Bool(items.iter().any(|i| i.equals(item)))),
-        ("in", [key, Value::Map(map)]) => Ok(Value::Bool(
-            Key::of(key).is_some_and(|key| map.contains_key(&key)),
+        ("in", [key, map @ (Value::Map(_) | Value::Object(_))]) => Ok(Value::Bool(
+            Key::of(key).is_some_and(|key| map.get(&key).is_some()),
         )),
         ("+", [Value::String(a), Value::String(b)]) => Ok(Value::text(format!("{a}{b}"))),
         ("+", [Value::Bytes(a), Value::Bytes(b)]) => Ok(Value::Bytes([&a[..], b].concat().into())),
-        ("+", [Value::List(a), Value::List(b)]) => {
-            Ok(Value::list(a.iter().chain(b.iter()).cloned().collect()))
-        }
+        ("+", [Value::List(a), Value::List(b)]) => Ok(Value::List(Arc::new(a.concatenate(b)))),
         ("type", [value]) => Ok(Value::Type(value.type_name().into())),
         ("dyn", [value]) => Ok(value.clone()),
         ("size", [value]) => size(value),
@@ -296,10 +138,11 @@ pub(super) fn in_module(
             let value = (!is_zero(value)).then(|| Arc::new(value.clone()));
             Ok(Value::Optional(value))
         }
+        ("optional", "unwrap", [list]) => method(evaluation, "unwrapOpt", list, &[]),
         ("math", ..) => numbers::in_math(name, args),
         ("lists" | "sets", ..) => collections::in_module(evaluation, module, name, args),
         ("strings" | "base64" | "jsonpatch", ..) => texts::in_module(name, args),
-        ("format" | "ip" | "cidr", ..) => kubernetes::in_module(module, name, args),
+        ("format" | "ip", ..) => kubernetes::in_module(module, name, args),
         _ => Err(Error::overload()),
     }
 }
@@ -309,7 +152,7 @@ fn size(value: &Value) -> Result<Value> {
         Value::String(text) => text.chars().count(),
         Value::Bytes(bytes) => bytes.len(),
         Value::List(items) => items.len(),
-        Value::Map(map) => map.len(),
+        Value::Map(map) | Value::Object(map) => map.len(),
         _ => return Err(Error::overload()),
     };
     Ok(Value::Int(i64::try_from(size).unwrap_or(i64::MAX)))
@@ -323,7 +166,7 @@ fn is_zero(value: &Value) -> bool {
         Value::Uint(n) => *n == 0,
         Value::Double(n) => *n == 0.0,
         Value::Duration(d) => d.is_zero(),
-        Value::String(_) | Value::Bytes(_) | Value::List(_) | Value::Map(_) => {
+        Value::String(_) | Value::Bytes(_) | Value::List(_) | Value::Map(_) | Value::Object(_) => {
             matches!(size(value), Ok(Value::Int(0)))
         }
         _ => false,

@@ -121,7 +121,7 @@ pub(super) fn in_math(name: &str, args: &[Value]) -> Result<Value> {
 /// The greatest or least of the arguments, or of a list.
 pub(super) fn extreme(args: &[Value], wanted: Ordering) -> Result<Value> {
     let items = match args {
-        [Value::List(items)] => items.as_slice(),
+        [Value::List(items)] => &items[..],
         args => args,
     };
     let mut items = items.iter();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
-use super::{Error, Evaluation, Result, Value, index};
+use super::{Error, Evaluation, Result, Value, format, index};
 
 /// The longest text that one function makes, in bytes.
 const TEXT_BYTES_MAX: usize = 1 << 20;
@@ -17,14 +17,15 @@ pub(in crate::cel) fn show(value: &Value) -> String {
         Value::Bool(is) => is.to_string(),
         Value::Int(n) => n.to_string(),
         Value::Uint(n) => n.to_string(),
-        Value::Double(n) => n.to_string(),
+        Value::Double(n) => show_double(*n),
+        Value::Pattern(literal) => literal.source.to_string(),
         Value::String(text) => text.to_string(),
         Value::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Value::List(items) => {
             let items: Vec<String> = items.iter().map(show).collect();
             format!("[{}]", items.join(", "))
         }
-        Value::Map(map) => {
+        Value::Map(map) | Value::Object(map) => {
             let entries = map
                 .iter()
                 .map(|(k, v)| format!("{}: {}", show(&k.value()), show(v)));
@@ -49,6 +50,19 @@ pub(in crate::cel) fn show(value: &Value) -> String {
     }
 }
 
+/// Go's `%g`.
+fn show_double(n: f64) -> String {
+    let scientific = format!("{n:e}");
+    let parts = scientific.split_once('e');
+    match parts.and_then(|(digits, exponent)| Some((digits, exponent.parse::<i32>().ok()?))) {
+        Some((digits, exponent)) if !(-4..6).contains(&exponent) => {
+            format!("{digits}e{exponent:+03}")
+        }
+        None if n.is_infinite() => if n > 0.0 { "+Inf" } else { "-Inf" }.to_owned(),
+        _ => n.to_string(),
+    }
+}
+
 /// `None` if it is no function of these.
 pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
     Some(match (name, args) {
@@ -58,7 +72,9 @@ pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
                 "invalid UTF-8 in bytes, cannot convert to string",
             )),
         },
-        ("string", [Value::List(_) | Value::Map(_) | Value::Null]) => Err(Error::overload()),
+        ("string", [Value::List(_) | Value::Map(_) | Value::Object(_) | Value::Null]) => {
+            Err(Error::overload())
+        }
         ("string", [value]) => Ok(Value::text(show(value))),
         ("bytes", [Value::String(text)]) => Ok(Value::Bytes(text.as_bytes().into())),
         ("bytes", [bytes @ Value::Bytes(_)]) => Ok(bytes.clone()),
@@ -105,8 +121,8 @@ pub(super) fn method(
         }
         ("startsWith", [Text(part)]) => Ok(Value::Bool(text.starts_with(part.as_ref()))),
         ("endsWith", [Text(part)]) => Ok(Value::Bool(text.ends_with(part.as_ref()))),
-        ("matches" | "find" | "findAll", [Text(source), ..]) => {
-            matching(evaluation, name, text, source, &args[1..])
+        ("matches" | "find" | "findAll", [pattern, rest @ ..]) => {
+            matching(evaluation, name, text, pattern, rest)
         }
         ("charAt", [Int(at)]) => index(*at, text.chars().count())
             .map(|at| Value::text(text.chars().nth(at).map(String::from).unwrap_or_default())),
@@ -140,13 +156,13 @@ pub(super) fn method(
                 ))),
             })
         }
-        ("format", [Value::List(args)]) => format(text, args),
+        ("format", [Value::List(args)]) => format::format(text, args),
         _ => return None,
     })
 }
 
 /// Whether a text of so many bytes may be made: asked before it is.
-fn sized(bytes: usize) -> Result<()> {
+pub(super) fn sized(bytes: usize) -> Result<()> {
     if bytes > TEXT_BYTES_MAX {
         return Err(Error::TooMuch);
     }
@@ -163,15 +179,19 @@ fn matching(
     evaluation: &mut Evaluation,
     name: &str,
     text: &str,
-    source: &str,
+    pattern: &Value,
     rest: &[Value],
 ) -> Result<Value> {
+    let (source, regex) = match pattern {
+        Value::Pattern(literal) => (&literal.source, literal.compiled().map_err(Error::Failed)?),
+        Value::String(source) => (source, evaluation.pattern(source)?),
+        _ => return Err(Error::overload()),
+    };
     let cost = (text.len() / 10 + 1).saturating_mul(source.len() / 4 + 1);
     evaluation.spend(cost as u64)?;
-    let regex = evaluation.pattern(source)?;
     match (name, rest) {
         ("matches", []) => Ok(Value::Bool(regex.is_match(text))),
-        ("find", []) => Ok(Value::text(regex.find(text).map_or("", |m| m.as_str()))),
+        ("find", []) => Ok(Value::text(regex.find_all(text, 1).concat())),
         ("findAll", _) => {
             let limit = match rest {
                 [] => usize::MAX,
@@ -179,10 +199,8 @@ fn matching(
                 _ => return Err(Error::overload()),
             };
             evaluation.spend(text.len() as u64)?;
-            let found = regex.find_iter(text).take(limit);
-            Ok(Value::list(
-                found.map(|m| Value::text(m.as_str())).collect(),
-            ))
+            let found = regex.find_all(text, limit).into_iter();
+            Ok(Value::list(found.map(Value::text).collect()))
         }
         _ => Err(Error::overload()),
     }
@@ -196,6 +214,8 @@ fn place_of(name: &str, text: &str, part: &str, from: &[Value]) -> Result<Value>
     let is_at = |at: &usize| chars[*at..].starts_with(&wanted);
     let given = match from {
         [] => None,
+        [Value::Int(from)] if part.is_empty() => return Ok(Value::Int(*from)),
+        [Value::Int(from)] if *from >= chars.len() as i64 => return Ok(Value::Int(-1)),
         [Value::Int(from)] => Some(index(*from, chars.len())?),
         _ => return Err(Error::overload()),
     };
@@ -232,70 +252,10 @@ fn split(text: &str, by: &str, parts: Option<usize>) -> Value {
     Value::list(texts)
 }
 
-/// `"%s is %d".format([a, b])`
-fn format(text: &str, args: &[Value]) -> Result<Value> {
-    let mut out = String::new();
-    let mut args = args.iter();
-    let mut chars = text.chars().peekable();
-    let bad = |what: &str| Error::failed(format!("could not parse formatting clause: {what}"));
-    while let Some(c) = chars.next() {
-        if c != '%' {
-            out.push(c);
-            continue;
-        }
-        let mut precision = None;
-        if chars.peek() == Some(&'.') {
-            chars.next();
-            let mut digits = String::new();
-            while let Some(d) = chars.next_if(char::is_ascii_digit) {
-                digits.push(d);
-            }
-            precision = digits.parse::<usize>().ok().filter(|p| *p <= 100);
-        }
-        let verb = chars
-            .next()
-            .ok_or_else(|| bad("unexpected end of string"))?;
-        if verb == '%' {
-            out.push('%');
-            continue;
-        }
-        let arg = args.next().ok_or_else(|| bad("index out of range"))?;
-        let number = match arg {
-            Value::Int(n) => Some(*n as f64),
-            Value::Uint(n) => Some(*n as f64),
-            Value::Double(n) => Some(*n),
-            _ => None,
-        };
-        let whole = match arg {
-            Value::Int(n) => Some(i128::from(*n)),
-            Value::Uint(n) => Some(i128::from(*n)),
-            Value::Bool(is) => Some(i128::from(*is)),
-            _ => None,
-        };
-        let shown = match (verb, whole, number) {
-            ('s', ..) => Some(show(arg)),
-            ('d', Some(n), _) => Some(n.to_string()),
-            ('f', _, Some(n)) => Some(format!("{n:.*}", precision.unwrap_or(6))),
-            ('e', _, Some(n)) => Some(format!("{n:.*e}", precision.unwrap_or(6))),
-            ('b', Some(n), _) => Some(format!("{n:b}")),
-            ('o', Some(n), _) => Some(format!("{n:o}")),
-            ('x', Some(n), _) => Some(format!("{n:x}")),
-            ('X', Some(n), _) => Some(format!("{n:X}")),
-            ('x', None, _) => Some(hex::encode(show(arg))),
-            _ => None,
-        };
-        out.push_str(&shown.ok_or_else(|| bad(&format!("%{verb} of a {}", arg.type_name())))?);
-        if out.len() > TEXT_BYTES_MAX {
-            return Err(Error::TooMuch);
-        }
-    }
-    Ok(Value::text(out))
-}
-
 /// Functions of `strings` and `base64`.
 pub(super) fn in_module(name: &str, args: &[Value]) -> Result<Value> {
     match (name, args) {
-        ("quote", [Value::String(text)]) => Ok(Value::text(format!("{text:?}"))),
+        ("quote", [Value::String(text)]) => Ok(Value::text(format::quote(text))),
         // A key as a step of a JSON pointer (RFC 6901).
         ("escapeKey", [Value::String(key)]) => {
             Ok(Value::text(key.replace('~', "~0").replace('/', "~1")))

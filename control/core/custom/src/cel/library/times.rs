@@ -8,11 +8,17 @@ use super::{Error, Result, Value};
 pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
     use Value::{Duration, Timestamp as Time};
     let range = |value: Option<Value>| value.ok_or_else(|| Error::failed("timestamp overflow"));
+    // As in Go, a duration is a 64-bit number of nanoseconds.
+    let duration = |value: Option<SignedDuration>| {
+        let value = value.filter(|value| i64::try_from(value.as_nanos()).is_ok());
+        value
+            .map(Duration)
+            .ok_or_else(|| Error::failed("integer overflow"))
+    };
     Some(match (name, args) {
-        ("timestamp", [Value::String(text)]) => text
-            .parse::<Timestamp>()
+        ("timestamp", [Value::String(text)]) => parse_timestamp(text)
             .map(Time)
-            .map_err(|_| Error::failed(format!("invalid timestamp {text:?}"))),
+            .ok_or_else(|| Error::failed(format!("invalid timestamp {text:?}"))),
         ("timestamp", [Value::Int(seconds)]) => {
             range(Timestamp::from_second(*seconds).ok().map(Time))
         }
@@ -25,10 +31,10 @@ pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
             range(time.checked_add(*d).ok().map(Time))
         }
         ("-", [Time(time), Duration(d)]) => range(time.checked_sub(*d).ok().map(Time)),
-        ("-", [Time(a), Time(b)]) => Ok(Duration(a.duration_since(*b))),
-        ("+", [Duration(a), Duration(b)]) => range(a.checked_add(*b).map(Duration)),
-        ("-", [Duration(a), Duration(b)]) => range(a.checked_sub(*b).map(Duration)),
-        ("neg", [Duration(d)]) => range(SignedDuration::ZERO.checked_sub(*d).map(Duration)),
+        ("-", [Time(a), Time(b)]) => duration(Some(a.duration_since(*b))),
+        ("+", [Duration(a), Duration(b)]) => duration(a.checked_add(*b)),
+        ("-", [Duration(a), Duration(b)]) => duration(a.checked_sub(*b)),
+        ("neg", [Duration(d)]) => duration(d.checked_neg()),
         _ => return None,
     })
 }
@@ -52,7 +58,7 @@ pub(super) fn method(name: &str, target: &Value, args: &[Value]) -> Option<Resul
                 "getHours" => duration.as_secs() / 3600,
                 "getMinutes" => duration.as_secs() / 60,
                 "getSeconds" => duration.as_secs(),
-                "getMilliseconds" => i64::from(duration.subsec_millis()),
+                "getMilliseconds" => i64::try_from(duration.as_millis()).ok()?,
                 _ => return None,
             };
             Some(Ok(Value::Int(whole)))
@@ -81,7 +87,8 @@ fn part_of(name: &str, time: &Zoned) -> Option<i64> {
 fn zone_named(name: &str) -> Option<TimeZone> {
     let offset = name.strip_prefix(['+', '-']).unwrap_or(name);
     if let Some((hours, minutes)) = offset.split_once(':') {
-        let seconds = hours.parse::<i32>().ok()? * 3600 + minutes.parse::<i32>().ok()? * 60;
+        let (hours, minutes) = (hours.parse::<u8>().ok()?, minutes.parse::<u8>().ok()?);
+        let seconds = i32::from(hours) * 3600 + i32::from(minutes) * 60;
         let seconds = if name.starts_with('-') {
             -seconds
         } else {
@@ -97,4 +104,12 @@ fn zone_named(name: &str) -> Option<TimeZone> {
 pub(in crate::cel) fn parse_duration(text: &str) -> Option<SignedDuration> {
     let nanos = euston_api::duration::parse(text).ok()?;
     Some(SignedDuration::from_nanos(nanos))
+}
+
+/// RFC 3339, without the variants of ISO 8601 that jiff also accepts.
+pub(in crate::cel) fn parse_timestamp(text: &str) -> Option<Timestamp> {
+    let bytes = text.as_bytes();
+    let time = crate::schema::parse_date_time(text)?;
+    let has_zone = text.ends_with('Z') || bytes[bytes.len() - 3] == b':';
+    (bytes[10] == b'T' && bytes[16] == b':' && has_zone).then_some(time)
 }
