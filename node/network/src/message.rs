@@ -4,6 +4,7 @@ use crate::{Body, empty, plain};
 use http::uri::{Authority, Parts, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http::{Version, header, request};
+use std::net::IpAddr;
 
 /// The limit on the head of a client's request. Browsers with many cookies send 16 KiB.
 pub(crate) const HEAD_BYTES_MAX: u32 = 64 << 10;
@@ -79,6 +80,15 @@ pub(crate) fn join(headers: &mut HeaderMap, name: &HeaderName, separator: &str) 
     let lines: Vec<&[u8]> = lines.iter().map(HeaderValue::as_bytes).collect();
     if let Ok(joined) = HeaderValue::from_bytes(&lines.join(separator.as_bytes())) {
         headers.insert(name, joined);
+    }
+}
+
+/// Appends an element for this hop to `Forwarded` (RFC 7239). `client` is a pod, whose address is IPv4.
+pub(crate) fn add_forwarded(request: &mut Request<Body>, client: IpAddr) {
+    let host = request.uri().authority().map_or("", Authority::as_str);
+    if let Ok(element) = format!("for={client};host=\"{host}\";proto=http").try_into() {
+        request.headers_mut().append(header::FORWARDED, element);
+        join(request.headers_mut(), &header::FORWARDED, ", ");
     }
 }
 

@@ -7,6 +7,7 @@ use crate::activator::Stay;
 use crate::doors::sent_by;
 use crate::gateway::PortRef;
 use crate::handler::{HttpHandler, RemoteTransport, Undelivered};
+use crate::message::add_forwarded;
 use crate::names::{self, Resolved};
 use crate::netpolicy::{NetPolicies, Peer};
 use crate::outside::{Limits, OutsideClient, PodRoots, PodTls, redirect};
@@ -430,6 +431,10 @@ impl PodNet {
             });
         }
         BackendProtocol::declare(service.def.protocol_of(port), &mut request);
+        // Knative's Routes are splits, and its runtime contract promises this field on every request.
+        if let Some(client) = client.filter(|_| !service.def.split.is_empty()) {
+            add_forwarded(&mut request, client);
+        }
         // A headless name stands for the pods, so the port is the pod's own.
         let (index, override_port) = match service.def.headless {
             true => (None, Some(port)),

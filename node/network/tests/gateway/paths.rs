@@ -364,6 +364,38 @@ async fn a_node_port_keeps_every_forwarded_address_and_a_tunnel_the_trailers_of_
     assert!(text.contains("> trailer x-sum: 7"), "{text}");
 }
 
+#[tokio::test]
+async fn a_split_tells_its_target_which_pod_called() {
+    let cluster = cluster(
+        Server::Component,
+        Location::OtherNode,
+        [127, 19, 7, 3].into(),
+    )
+    .await;
+    let split = json!({
+        "metadata": {"namespace": "shop", "name": "route", "annotations": {"euston.dev/split": "web=100"}},
+        "spec": {"clusterIP": "10.96.0.8", "ports": [{"port": 80}]},
+    });
+    cluster
+        .net
+        .table()
+        .apply_service(&serde_json::from_value(split).unwrap());
+    let request = Request::get("http://route/").header("forwarded", "for=192.0.2.1");
+    let response = cluster
+        .send(Entry::Guest, request.body(empty()).unwrap())
+        .await;
+    let body = response
+        .unwrap()
+        .into_body()
+        .collect()
+        .await
+        .unwrap()
+        .to_bytes();
+    let text = String::from_utf8_lossy(&body);
+    let expect = "> forwarded: for=192.0.2.1, for=10.128.0.9;host=\"route\";proto=http";
+    assert!(text.contains(expect), "{text}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_pod_may_take_an_hour_on_any_node() {
     for location in [Location::SameNode, Location::OtherNode] {
