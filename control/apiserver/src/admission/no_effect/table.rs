@@ -36,6 +36,8 @@ const PODS: &[(&str, &str, &str)] = &[
     ("apps", "StatefulSet", "spec.template"),
     ("batch", "CronJob", "spec.jobTemplate.spec.template"),
     ("batch", "Job", "spec.template"),
+    ("serving.knative.dev", "Configuration", "spec.template"),
+    ("serving.knative.dev", "Service", "spec.template"),
 ];
 
 fn spec<'a>(object: &'a Tree<'_>, field: &str) -> Option<&'a str> {
@@ -251,6 +253,16 @@ pub(super) const SECTIONS: &[Section] = &[
                     "spec.rules[].http.paths[].backend.resource",
                 ],
                 "backends must be Services",
+            ),
+            (
+                &[
+                    "metadata.annotations[cert-manager.io/duration]",
+                    "metadata.annotations[cert-manager.io/renew-before*]",
+                    "metadata.annotations[cert-manager.io/common-name]",
+                    "metadata.annotations[cert-manager.io/private-key-*]",
+                    "metadata.annotations[acme.cert-manager.io/*]",
+                ],
+                "the built-in ACME client has no settings per certificate",
             ),
             (
                 &[

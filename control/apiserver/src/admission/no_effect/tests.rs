@@ -36,6 +36,8 @@ fn a_warning_has_the_path_of_the_setting() {
         &json!({"spec": {"jobTemplate": job}}),
         &[path],
     );
+    let path = "spec.template.spec.hostIPC";
+    check("serving.knative.dev", "Service", &job, &[path]);
     let key = "nginx.ingress.kubernetes.io/auth-url";
     let ingress = json!({"metadata": {"annotations": {key: "a", "example.com/a": "b"}}});
     let path = format!("metadata.annotations[{key}]");
@@ -102,13 +104,19 @@ fn exists(shape: Shape, path: &str) -> bool {
 fn every_pattern_names_a_field_of_the_api() {
     let shape = |group, kind| Shape::Struct(types().lookup_gvk(group, "v1", kind).unwrap());
     for section in SECTIONS {
-        for (group, kind, root) in section.kinds {
+        // Custom resources have no built-in types.
+        let kinds = || {
+            section
+                .kinds
+                .iter()
+                .filter(|(group, ..)| !group.contains("knative"))
+        };
+        for (group, kind, root) in kinds() {
             assert!(exists(shape(group, kind), root), "{kind} {root}");
         }
         for setting in section.rows.iter().flat_map(|(settings, _)| *settings) {
             let path = setting.split(": ").next().unwrap();
-            let mut kinds = section.kinds.iter();
-            let known = kinds.any(|(g, k, root)| exists(shape(g, k), &format!("{root}.{path}")));
+            let known = kinds().any(|(g, k, root)| exists(shape(g, k), &format!("{root}.{path}")));
             assert!(known, "{setting}");
         }
     }

@@ -7,6 +7,7 @@ mod validation;
 
 use euston_api::field::ErrorList;
 use euston_api::names::NameRule;
+use euston_api::split::{self, SPLIT};
 use euston_model::strategy::{AGE, Column, Fields, NAME, Strategy};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ClientIPConfig, Service, ServiceSpec, SessionAffinityConfig};
@@ -108,6 +109,10 @@ impl Strategy for ServiceStrategy {
                 .is_some_and(|ip| !ip.is_empty())
         {
             warnings.push("spec.loadBalancerIP is ignored for headless services".to_owned());
+        }
+        let annotations = service.metadata.annotations.as_ref();
+        if let Some(Err(error)) = annotations.and_then(|all| Some(split::read(all.get(SPLIT)?))) {
+            warnings.push(format!("metadata.annotations[{SPLIT}] is invalid: {error}"));
         }
         warnings
     }
@@ -357,6 +362,16 @@ mod tests {
             0,
             &[("External-IP", "1.1.1.1,lb.example,2.2.2.2")],
         );
+    }
+
+    #[test]
+    fn an_invalid_split_causes_a_warning() {
+        for (value, expect) in [("a=1,b=9", 0), ("a=half", 1)] {
+            let service =
+                serde_json::json!({"metadata": {"annotations": {SPLIT: value}}, "spec": {}});
+            let warnings = ServiceStrategy.warnings(&serde_json::from_value(service).unwrap());
+            assert_eq!(warnings.len(), expect, "{value}");
+        }
     }
 
     #[test]
