@@ -27,10 +27,9 @@ pub async fn repair(registry: &Registry) -> Result<()> {
         return Ok(());
     };
     // In this order, so that the Service of every address is seen.
-    let objects: Vec<IPAddress> = decoded(&addresses.cache.snapshot());
+    let (objects, revision, _) = addresses.cache.snapshot_and_cursor();
     registry.storage().fresh().await?;
-    let owners: Vec<Service> = decoded(&services.cache.snapshot());
-    let AddressDrift { missing, orphaned } = address_drift(owners.iter(), objects.iter());
+    let AddressDrift { missing, orphaned } = drift(&objects, revision, &services.cache.snapshot());
     for (name, uid) in orphaned {
         let deletion = Deletion {
             uid,
@@ -53,6 +52,18 @@ pub async fn repair(registry: &Registry) -> Result<()> {
     Ok(())
 }
 
+/// Compares the addresses at `revision` with a later snapshot of the Services.
+fn drift(addresses: &Snapshot, revision: u64, services: &Snapshot) -> AddressDrift {
+    let addresses: Vec<IPAddress> = decoded(addresses.values());
+    let (old, new): (Vec<_>, Vec<_>) = services.values().partition(|one| one.revision <= revision);
+    let (old, new): (Vec<Service>, Vec<Service>) = (decoded(old), decoded(new));
+    AddressDrift {
+        // The address of a newer Service was written with it. Creating it again would leak it if the Service is deleted meanwhile.
+        missing: address_drift(old.iter(), addresses.iter()).missing,
+        orphaned: address_drift(old.iter().chain(&new), addresses.iter()).orphaned,
+    }
+}
+
 /// Ignores the errors of a concurrent change; the next run checks the result.
 fn ignoring(codes: &[u16], outcome: Result<()>) -> Result<()> {
     match outcome {
@@ -61,7 +72,26 @@ fn ignoring(codes: &[u16], outcome: Result<()>) -> Result<()> {
     }
 }
 
-fn decoded<T: FromJson>(objects: &Snapshot) -> Vec<T> {
+fn decoded<'a, T: FromJson>(objects: impl IntoIterator<Item = &'a Arc<Entry>>) -> Vec<T> {
     let read = |entry: &Arc<Entry>| T::from_json(&entry.value).ok();
-    objects.values().filter_map(read).collect()
+    objects.into_iter().filter_map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_address_of_a_service_that_is_newer_than_the_snapshot_is_not_missing() {
+        let service = json!({"metadata": {"namespace": "shop", "name": "web"},
+            "spec": {"clusterIP": "10.96.0.7", "clusterIPs": ["10.96.0.7"]}});
+        let key = ObjectKey::new(Some("shop"), "web");
+        let entry = Entry::new(key.clone(), 10, service.to_string().into());
+        let services = Snapshot::unit(key, Arc::new(entry));
+        for (revision, expect) in [(9, 0), (10, 1)] {
+            let missing = drift(&Snapshot::new(), revision, &services).missing;
+            assert_eq!(missing.len(), expect, "{revision}");
+        }
+    }
 }
