@@ -1,6 +1,5 @@
 //! Downloads over HTTP and HTTPS.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -14,15 +13,9 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 /// # Errors
 /// For an error status, a timeout, or a body of more than `bytes_max`.
 pub(crate) async fn fetch(url: &str, bytes_max: usize) -> anyhow::Result<Bytes> {
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let tls = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let roots = rustls::RootCertStore::empty();
     let client = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls)
+        .tls_backend_preconfigured(euston_tls::public_config(roots)?)
         .user_agent(concat!("euston/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(IDLE_TIMEOUT)
         .read_timeout(IDLE_TIMEOUT)

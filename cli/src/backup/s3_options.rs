@@ -2,7 +2,6 @@
 //! metadata service is consulted.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -100,7 +99,6 @@ impl S3Options {
 
     fn client(&self) -> anyhow::Result<reqwest::Client> {
         let mut roots = rustls::RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         let file = self.s3_ca_file.clone();
         if let Some(file) = file.or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from)) {
             let context = || format!("cannot read CA certificates from {}", file.display());
@@ -108,13 +106,8 @@ impl S3Options {
             let (added, _) = roots.add_parsable_certificates(certificates.flatten());
             ensure!(added > 0, "{}: it has none", context());
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
         Ok(reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
+            .tls_backend_preconfigured(euston_tls::public_config(roots)?)
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(CONNECT_TIMEOUT)
             .build()?)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, anyhow};
+use euston_client::errors::is_not_found;
 use euston_client::{
     EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, lean, reference,
     run_workers,
@@ -135,7 +136,7 @@ impl Controller {
                 .delete(&solver.name_any(), &DeleteParams::default())
                 .await
             {
-                Err(kube::Error::Api(status)) if status.code == 404 => {}
+                Err(error) if is_not_found(&error) => {}
                 deleted => drop(deleted?),
             }
         }

@@ -1,6 +1,5 @@
 //! The CA that the operator configured, and the HTTP client that reaches it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -51,14 +50,8 @@ impl Issuer {
                 roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem).flatten());
             ensure!(added > 0, "the CA file has no certificate in PEM format");
         }
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
         let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
+            .tls_backend_preconfigured(euston_tls::public_config(roots)?)
             .https_only(true)
             .timeout(REQUEST_TIMEOUT)
             .build()?;

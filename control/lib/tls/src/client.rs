@@ -154,7 +154,10 @@ impl HttpsClient {
     /// # Errors
     /// When rustls refuses the configuration.
     pub fn public() -> Result<Self, TlsError> {
-        Ok(Self::with(public_config()?, Expected(None)))
+        Ok(Self::with(
+            public_config(rustls::RootCertStore::empty())?,
+            Expected(None),
+        ))
     }
 
     fn with(config: ClientConfig, expected: Expected) -> Self {

@@ -156,9 +156,11 @@ fn shown(
     }
 }
 
-/// The client's side towards servers of others: trusted is whom this machine trusts.
-pub(crate) fn public_config() -> Result<ClientConfig, TlsError> {
-    let mut roots = RootCertStore::empty();
+/// The client configuration for servers outside the cluster. It trusts the system's CAs and `roots`.
+///
+/// # Errors
+/// When rustls refuses the configuration.
+pub fn public_config(mut roots: RootCertStore) -> Result<ClientConfig, TlsError> {
     // On a machine without certificates no server is trusted, which each connection then says.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     let builder = ClientConfig::builder_with_provider(provider())

@@ -30,7 +30,7 @@ mod trust;
 pub use authority::{Authority, Phase, Rotation, loopback_sans, verify_statement};
 pub use certificate::Certificate;
 pub use client::{ClientBody, H2_CONNECTION_WINDOW, H2_STREAM_WINDOW, HttpsClient, SendError};
-pub use config::{ClientAuth, client_config, server_config};
+pub use config::{ClientAuth, client_config, public_config, server_config};
 pub use csr::SigningRequest;
 pub use error::{TlsError, chain};
 pub use fingerprint::Fingerprint;

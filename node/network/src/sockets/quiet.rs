@@ -1,9 +1,9 @@
 //! When a pod that ends has nothing under way any more.
 
 use super::Budget;
+use crate::body::holding;
 use crate::{Body, PodNet, Undelivered};
 use http::Response;
-use http_body_util::BodyExt;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,14 +33,7 @@ impl PodNet {
             ports.budget.requests.fetch_add(1, Ordering::Relaxed);
             InFlight(ports.budget.clone())
         });
-        // Unlike `map_frame`, this adapter keeps the body's length.
-        let hold = move |error| {
-            let _held = &guard;
-            error
-        };
-        Ok(response
-            .await?
-            .map(|body| body.map_err(hold).boxed_unsync()))
+        Ok(response.await?.map(|body| holding(body, guard)))
     }
 
     /// Waits until a pod of this node has no request in flight and nothing moves on its connections, at most this long. New
