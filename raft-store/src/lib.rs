@@ -43,11 +43,11 @@ pub use config::{Config, Start};
 pub use error::{Error, OpenError, StopCause};
 pub use kv::{Event, EventKind, KeyRange, KeyValue, Revision};
 pub use lessor::{LEASE_TTL_MAX_SECONDS, LEASE_TTL_MIN_SECONDS, LeaseGranted, LeaseTtl};
-pub use member::{Alarm, DiskSpace, FEATURE_LEVEL, Member, MemberStatus};
+pub use member::{Alarm, DiskSpace, FEATURE_LEVEL, Member, MemberStatus, Quota};
 pub use mvcc::StateHash;
 pub use node::{
     Backup, Leadership, NewGroup, SKIPPED_REVISIONS, SnapshotFormat, SnapshotStatus,
-    force_new_group, restore, snapshot_status,
+    force_new_group, force_new_group_with, restore, revisions_to_skip, snapshot_status,
 };
 pub use store::{Status, Store};
 pub use transport::{

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The feature level of this program. It rises with every release that adds data or behaviour which older members cannot
 /// handle; such a feature waits for [`crate::Store::feature_level`].
-pub const FEATURE_LEVEL: u32 = 3;
+pub const FEATURE_LEVEL: u32 = 4;
 /// The level of the first release, which does not report one.
 pub(crate) const FEATURE_LEVEL_FIRST: u32 = 1;
 
@@ -30,6 +30,16 @@ pub enum Alarm {
     NoSpace,
     /// Its data contradicts that of other members.
     Corrupt,
+}
+
+/// Whether a transaction's puts are subject to the quota.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Quota {
+    /// They fail while the `NOSPACE` alarm is active.
+    #[default]
+    Enforced,
+    /// They succeed, because they are a step towards deleting data. The caller bounds how much they add.
+    Exempt,
 }
 
 /// The state of the disk that holds a member's log.

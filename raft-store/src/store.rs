@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::error::{Error, OpenError, StopCause};
 use crate::kv::{KeyRange, Revision};
 use crate::lessor::{LeaseGranted, LeaseTtl};
-use crate::member::{Alarm, DiskSpace, FEATURE_LEVEL_FIRST, Member, MemberStatus};
+use crate::member::{Alarm, DiskSpace, FEATURE_LEVEL_FIRST, Member, MemberStatus, Quota};
 use crate::metrics::Scrape;
 use crate::mvcc;
 use crate::mvcc::{Outcome, StateHash};
@@ -31,6 +31,8 @@ const MOVE_AGAIN: Duration = Duration::from_secs(1);
 const HAND_OVER_MIN: Duration = Duration::from_secs(1);
 /// For writing a snapshot of a store at its quota to a slow disk.
 const SCRUB_TIMEOUT: Duration = Duration::from_secs(240);
+/// The feature level of the first version that applies [`Command::ExemptTxn`].
+const EXEMPT_TXN_SINCE: u32 = 4;
 /// What a request takes beside its keys and values.
 const REQUEST_OVERHEAD_BYTES: usize = 256;
 
@@ -147,6 +149,14 @@ impl Store {
     /// # Errors
     /// See [`Error`], and [`Error::outcome_unknown`] for those after which the transaction may have happened.
     pub async fn txn(&self, txn: Txn) -> Result<TxnResponse, Error> {
+        self.txn_with_quota(txn, Quota::Enforced).await
+    }
+
+    /// As [`Store::txn`]. [`Quota::Exempt`] takes effect once every member has reported a version that supports it.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn txn_with_quota(&self, txn: Txn, quota: Quota) -> Result<TxnResponse, Error> {
         let config = &self.inner.config;
         // Before the rest, which takes the longer the larger it is.
         let bytes = txn.check_bounds(config.txn_ops_max, config.request_bytes_max)?;
@@ -157,13 +167,18 @@ impl Store {
             let mut state = self.inner.shared.state.read().clone();
             return state.apply(&txn);
         }
-        if txn.has_puts() {
-            self.check_quota().await?;
-        }
-        match self
-            .propose("a transaction", bytes, &Command::Txn(txn))
-            .await?
-        {
+        let space = match txn.has_puts() {
+            true => self.check_quota().await,
+            false => Ok(()),
+        };
+        // The newer command only where it is needed, so that older programs can usually still read the log.
+        let command = match (space, quota) {
+            (Err(Error::NoSpace), Quota::Exempt) if self.feature_level() >= EXEMPT_TXN_SINCE => {
+                Command::ExemptTxn(txn)
+            }
+            (space, _) => space.map(|()| Command::Txn(txn))?,
+        };
+        match self.propose("a transaction", bytes, &command).await? {
             Outcome::Txn(outcome) => outcome,
             other => Err(misanswered(&other)),
         }

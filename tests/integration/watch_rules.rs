@@ -135,7 +135,7 @@ async fn what_cannot_be_watched_is_refused_with_its_cause() {
         ("resourceVersion=x", 400, "resourceVersion"),
         ("timeoutSeconds=x", 400, "timeoutSeconds"),
         (
-            "resourceVersion=99999999",
+            "resourceVersion=99999999&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true",
             504,
             "Too large resource version",
         ),
@@ -152,6 +152,16 @@ async fn what_cannot_be_watched_is_refused_with_its_cause() {
             assert_eq!(got.body["details"]["retryAfterSeconds"], 1);
         }
     }
+}
+
+#[tokio::test]
+async fn a_watch_from_a_future_version_is_told_to_list_again() {
+    let plane = ControlPlane::start().await;
+    let path = format!("{MAPS}?watch=true&timeoutSeconds=9&resourceVersion=99999999");
+    assert_eq!(
+        shown(&raw::events(&plane.client, &path, JSON).await),
+        "E410"
+    );
 }
 
 #[tokio::test]

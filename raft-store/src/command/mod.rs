@@ -30,14 +30,18 @@ const FORMAT_FIRST: u8 = 1;
 /// The newest format that every release reads. Existing kinds of commands stay in it. A new kind gets a higher format,
 /// which a member proposes only once all members report that they read it.
 pub(crate) const FORMAT_BASELINE: u8 = 2;
+/// Adds [`Command::ExemptTxn`].
+const FORMAT_EXEMPT_TXN: u8 = 3;
 /// The newest format that this program reads.
-pub(crate) const FORMAT_READ_MAX: u8 = 2;
+pub(crate) const FORMAT_READ_MAX: u8 = FORMAT_EXEMPT_TXN;
 const HEADER_BYTES: usize = 5;
 
 /// A change of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
     Txn(txn::Txn),
+    /// A transaction that the `NOSPACE` alarm does not reject.
+    ExemptTxn(txn::Txn),
     Compact(Revision),
     /// Grants a lease. Who proposes it has chosen the id.
     LeaseGrant {
@@ -84,6 +88,7 @@ impl Command {
         let message = proto::Command {
             kind: Some(match self {
                 Self::Txn(txn) => proto::Kind::Txn(txn.into()),
+                Self::ExemptTxn(txn) => proto::Kind::ExemptTxn(txn.into()),
                 Self::Compact(revision) => proto::Kind::Compact(*revision),
                 Self::LeaseGrant { id, ttl_seconds } => {
                     proto::Kind::LeaseGrant(proto::LeaseGrant {
@@ -101,7 +106,11 @@ impl Command {
             }),
         };
         let mut out = Vec::with_capacity(HEADER_BYTES + message.encoded_len());
-        out.extend_from_slice(&[FORMAT, 0, 0, 0, 0]);
+        let format = match self {
+            Self::ExemptTxn(_) => FORMAT_EXEMPT_TXN,
+            _ => FORMAT,
+        };
+        out.extend_from_slice(&[format, 0, 0, 0, 0]);
         // A Vec grows as needed, so encoding into it cannot run out of room.
         message.encode_raw(&mut out);
         let checksum = crc32fast::hash(&out[HEADER_BYTES..]);
@@ -125,6 +134,7 @@ impl Command {
             .map_err(|error| DecodeError::Protobuf(error.to_string()))?;
         match message.kind {
             Some(proto::Kind::Txn(txn)) => Ok(Self::Txn(txn.try_into()?)),
+            Some(proto::Kind::ExemptTxn(txn)) => Ok(Self::ExemptTxn(txn.try_into()?)),
             Some(proto::Kind::Compact(revision)) => Ok(Self::Compact(revision)),
             Some(proto::Kind::LeaseGrant(grant)) => Ok(Self::LeaseGrant {
                 id: grant.id,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Command {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub(super) kind: Option<Kind>,
 }
 
@@ -22,6 +22,8 @@ pub(super) enum Kind {
     SetMember(Member),
     #[prost(message, tag = "6")]
     Alarm(Alarm),
+    #[prost(message, tag = "7")]
+    ExemptTxn(Txn),
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]

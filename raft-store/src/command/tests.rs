@@ -129,6 +129,7 @@ fn every_command() -> Vec<Command> {
             alarm: Alarm::Corrupt,
             on: false,
         },
+        Command::ExemptTxn(Txn::put("k", "v")),
     ]
 }
 
@@ -136,6 +137,14 @@ fn every_command() -> Vec<Command> {
 fn commands_survive_the_log() {
     for command in every_command() {
         assert_eq!(decode(&command.encode()).as_ref(), Ok(&command));
+    }
+}
+
+#[test]
+fn only_an_exempt_transaction_needs_a_newer_release() {
+    for command in every_command() {
+        let is_newer = format_of(&command.encode()) > FORMAT_BASELINE;
+        assert_eq!(is_newer, matches!(command, Command::ExemptTxn(_)));
     }
 }
 
@@ -178,7 +187,7 @@ proptest! {
 
     #[test]
     fn whatever_the_bytes_the_decoder_returns(
-        which in 0..9_usize,
+        which in 0..10_usize,
         changes in vec((any::<Index>(), any::<u8>()), 0..6),
         cut in any::<Option<Index>>(),
         twice in any::<bool>(),

@@ -113,6 +113,7 @@ fn some_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         40 => some_txn(some_op().boxed()).prop_map(Command::Txn),
         8 => some_put().prop_map(|put| Command::Txn(does(vec![put]))),
+        4 => some_put().prop_map(|put| Command::ExemptTxn(does(vec![put]))),
         4 => gap.prop_map(Command::Txn),
         8 => (0..3_i64, proptest::sample::select(vec![0, 60, 60, i64::MAX]))
             .prop_map(|(id, ttl_seconds)| Command::LeaseGrant { id, ttl_seconds }),

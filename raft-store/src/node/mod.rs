@@ -56,7 +56,8 @@ pub(crate) use fs::DiskHealth;
 pub(crate) use inbox::CoreInbox;
 pub(crate) use intake::{Requests, intake};
 pub use offline::{
-    NewGroup, SKIPPED_REVISIONS, SnapshotStatus, force_new_group, restore, snapshot_status,
+    NewGroup, SKIPPED_REVISIONS, SnapshotStatus, force_new_group, force_new_group_with, restore,
+    revisions_to_skip, snapshot_status,
 };
 pub(crate) use outlet::NoTransport;
 pub use snapshot::{Backup, SnapshotFormat};

@@ -117,6 +117,7 @@ impl Registry {
             };
             let claims = claims
                 .with(charged.beside.clone())
+                .deleting(true)
                 .on(admission_precondition(resource.kind, None));
             let written = self.write(resource, &entry, &value, gone, &claims).await?;
             if let Some(revision) = written {

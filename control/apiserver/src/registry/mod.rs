@@ -6,6 +6,7 @@
 mod apply;
 mod create;
 mod delete;
+mod full_store;
 mod ownership;
 mod update;
 mod virtual_kinds;

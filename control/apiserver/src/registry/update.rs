@@ -9,6 +9,7 @@ use euston_model::managed_fields::split;
 use euston_model::object::{AnyObject, BoxObject};
 use euston_model::options::WriteOptions;
 
+use super::full_store::advances_deletion;
 use super::ownership::{self, Owners};
 use super::{ATTEMPTS_MAX, Registry, Saved, admission_precondition, is_final};
 use crate::admission::{AdmissionAttributes, Request, Reservation, no_effect};
@@ -258,8 +259,10 @@ impl Registry {
         }
         let ending = gone.then(|| self.admission.given_up(old.as_ref()));
         let claims = ending.unwrap_or_else(|| reserved.claims().clone());
+        let growth = value.len().saturating_sub(entry.stored().len());
         let claims = claims
             .with(charged.beside.clone())
+            .deleting(gone || advances_deletion(old.meta(), new.meta(), part, growth))
             .on(admission_precondition(resource.kind, seen));
         let written = self.write(resource, &entry, &value, gone, &claims).await?;
         drop(charged);

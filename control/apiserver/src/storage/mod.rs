@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_store::{
-    Compare, CompareOp, KeyRange, Leadership, Op, RangeRequest, Store, Txn, TxnResponse,
+    Compare, CompareOp, KeyRange, Leadership, Op, Quota, RangeRequest, Store, Txn, TxnResponse,
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -106,6 +106,8 @@ pub struct Claims {
     pub beside: Vec<Beside>,
     /// What it was decided by.
     pub precondition: AdmissionPrecondition,
+    /// Whether a store that has exceeded its quota rejects the write.
+    pub(crate) quota: Quota,
 }
 
 /// The revision of the state that admission read for a write: namespaces, limits, classes and roles.
@@ -123,6 +125,15 @@ impl Claims {
     #[must_use]
     pub fn on(mut self, precondition: AdmissionPrecondition) -> Self {
         self.precondition = precondition;
+        self
+    }
+
+    /// The same, exempt from the store's quota if the write is a step of a deletion.
+    #[must_use]
+    pub fn deleting(mut self, is_deleting: bool) -> Self {
+        if is_deleting {
+            self.quota = Quota::Exempt;
+        }
         self
     }
 
@@ -209,6 +220,14 @@ impl Storage {
     pub async fn fresh(&self) -> Result<u64> {
         let revision = self.store.read_index().await?;
         self.wait_for(revision, FRESH_TIMEOUT).await
+    }
+
+    /// Whether the cluster has not reached `revision`, which then belongs to a history that a recovery has discarded.
+    ///
+    /// # Errors
+    /// Those of [`fresh`](Self::fresh).
+    pub async fn is_behind(&self, revision: u64) -> Result<bool> {
+        Ok(revision > self.revision() && revision > self.fresh().await?)
     }
 
     /// The store's metrics, in the Prometheus text format.
@@ -341,20 +360,21 @@ impl Storage {
         if claims.precondition.changed {
             txn.success.push(Op::put(PRECONDITION_KEY, Bytes::new()));
         }
+        let (store, quota) = (&self.store, claims.quota);
         if encryption::writes_protected(&txn) {
             // Boxed, so that the futures of other kinds' writes do not grow.
-            return Box::pin(self.encryption.txn(&self.store, txn))
+            return Box::pin(self.encryption.txn_with_quota(store, txn, quota))
                 .await
                 .map(outcome);
         }
         if claims.precondition.changed {
-            match self.store.txn(txn.clone()).await {
-                // A full store still deletes. It takes nothing else, so that nothing can be decided wrongly.
+            match store.txn_with_quota(txn.clone(), quota).await {
+                // A full store with members of older versions still removes keys, and accepts nothing that admission decides.
                 Err(raft_store::Error::NoSpace) => drop(txn.success.pop()),
                 response => return Ok(outcome(response?)),
             }
         }
-        Ok(outcome(self.store.txn(txn).await?))
+        Ok(outcome(store.txn_with_quota(txn, quota).await?))
     }
 
     /// Removes everything that is stored of a kind, whatever it is.

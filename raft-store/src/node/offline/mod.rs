@@ -24,13 +24,19 @@ use crate::error::OpenError;
 use crate::kv::{KeyRange, Revision};
 use crate::member::{Alarm, Member};
 use crate::mvcc::{State, StateHash};
-use crate::txn::RangeRequest;
+use crate::txn::{RangeRequest, Txn};
 
 /// Bytes of log entries in memory at a time while they are replayed.
 const REPLAY_BYTES: u64 = 8 << 20;
 
 /// What [`restore`] should leave out where nobody knows better: more revisions than a group can have written since it was backed up.
 pub const SKIPPED_REVISIONS: u64 = 1_000_000_000;
+
+/// A random number of revisions to skip, from [`SKIPPED_REVISIONS`] to twice that. Two groups that begin with the same
+/// data then use different revisions, so that a client of the first cannot resume a watch at the second.
+pub fn revisions_to_skip() -> u64 {
+    rand::random_range(SKIPPED_REVISIONS..2 * SKIPPED_REVISIONS)
+}
 
 /// What is in a snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,15 +163,7 @@ fn restore_in_steps(
     check_unused(&config.data_dir)?;
 
     let mut state = loaded.state;
-    if skip_revisions > 0
-        && let Err(room) = state.skip_revisions(skip_revisions)
-    {
-        return refuse(format!(
-            "the snapshot {} is at revision {}, from which at most {room} can be skipped, not {skip_revisions}",
-            snapshot.display(),
-            state.revision()
-        ));
-    }
+    skip(&mut state, skip_revisions, snapshot)?;
     let hash = hex::encode(loaded.hash);
     let founded = found(config, &format!(" from {hash}+{skip_revisions}"))?;
     begin(&dir, founded, state, 0, steps)
@@ -184,10 +182,28 @@ fn restore_in_steps(
 /// # Errors
 /// [`OpenError::Config`] for a directory without a member, or with one that has nothing yet; all those of opening a member.
 pub fn force_new_group(data_dir: &Path) -> Result<NewGroup, OpenError> {
-    force_in_steps(data_dir, &stage::uninterrupted)
+    force_in_steps(data_dir, 0, |_, _| Txn::default(), &stage::uninterrupted)
 }
 
-fn force_in_steps(data_dir: &Path, steps: Steps<'_>) -> Result<NewGroup, OpenError> {
+/// As [`force_new_group`], for a group that has had clients: `skip_revisions` is that of [`restore`]. `record` gets the
+/// ids of the old and the new group, and returns a transaction that becomes part of the new group's first state.
+///
+/// # Errors
+/// As there.
+pub fn force_new_group_with(
+    data_dir: &Path,
+    skip_revisions: u64,
+    record: fn(u64, u64) -> Txn,
+) -> Result<NewGroup, OpenError> {
+    force_in_steps(data_dir, skip_revisions, record, &stage::uninterrupted)
+}
+
+fn force_in_steps(
+    data_dir: &Path,
+    skip_revisions: u64,
+    record: fn(u64, u64) -> Txn,
+    steps: Steps<'_>,
+) -> Result<NewGroup, OpenError> {
     let nobody = || OpenError::Config {
         what: format!(
             "{} is not a member's data directory, so no cluster can be recovered from it",
@@ -245,7 +261,26 @@ fn force_in_steps(data_dir: &Path, steps: Steps<'_>) -> Result<NewGroup, OpenErr
     drop(log);
 
     let founded = sole(&identity, &state);
+    let recorded = state.apply(&record(identity.cluster_id, founded.identity.cluster_id));
+    recorded.map_err(|error| OpenError::Config {
+        what: format!("cannot record the new cluster: {error}"),
+    })?;
+    skip(&mut state, skip_revisions, data_dir)?;
     begin(&dir, founded, state, uncommitted, steps)
+}
+
+/// Continues `by` revisions later. The state was read from `source`.
+fn skip(state: &mut State, by: u64, source: &Path) -> Result<(), OpenError> {
+    if by == 0 {
+        return Ok(());
+    }
+    state.skip_revisions(by).map_err(|room| OpenError::Config {
+        what: format!(
+            "{} is at revision {}, from which at most {room} can be skipped, not {by}",
+            source.display(),
+            state.revision()
+        ),
+    })
 }
 
 /// The group of one that goes on from a member.

@@ -204,6 +204,21 @@ async fn skipped_revisions_make_everybody_look_again() {
     assert_eq!(put(&store, "key", "4").await, 1006);
 }
 
+#[tokio::test]
+async fn a_forced_group_skips_revisions_and_begins_with_its_record() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = fill(dir.path()).await;
+    let old = store.status();
+    store.shutdown().await;
+    let record = |old, new| Txn::put("ids", format!("{old} {new}"));
+    let group = force_new_group_with(dir.path(), 1000, record).unwrap();
+    assert_eq!(group.revision, old.revision + 1001);
+    let store = Store::open(Config::new("old", dir.path())).await.unwrap();
+    assert!(store.watch(KeyRange::all(), old.revision + 100).is_err());
+    let ids = format!("{} {}", old.cluster_id, group.cluster_id);
+    assert_eq!(get(&store, "ids", None).await, Some(ids));
+}
+
 /// Runs what is done in steps, breaking it off before each of them in turn, until it gets through.
 async fn interrupted(mut run: impl AsyncFnMut(usize, Steps<'_>) -> bool) {
     for stop_before in 0.. {
@@ -252,7 +267,7 @@ async fn a_group_forced_and_broken_off_anywhere_is_the_old_or_the_new_one() {
         let store = fill(&data_dir).await;
         let before = store.status();
         store.shutdown().await;
-        let forced = force_in_steps(&data_dir, steps);
+        let forced = force_in_steps(&data_dir, 0, |_, _| Txn::default(), steps);
 
         let store = Store::open(Config::new("old", &data_dir)).await.unwrap();
         has_the_content(&store).await;

@@ -17,7 +17,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use euston_model::error::{ApiError, Result};
 use parking_lot::RwLock;
-use raft_store::{Consistency, KeyRange, KeyValue, Op, RangeRequest, Store, Txn, TxnResponse};
+use raft_store::{
+    Consistency, KeyRange, KeyValue, Op, Quota, RangeRequest, Store, Txn, TxnResponse,
+};
 
 use super::unchanged;
 use cipher::Cipher;
@@ -150,9 +152,18 @@ impl Encryption {
     /// # Errors
     /// The store's; 500 if this server lacks the wrapping key.
     pub async fn txn(&self, store: &Store, txn: Txn) -> Result<TxnResponse> {
+        self.txn_with_quota(store, txn, Quota::Enforced).await
+    }
+
+    pub(super) async fn txn_with_quota(
+        &self,
+        store: &Store,
+        txn: Txn,
+        quota: Quota,
+    ) -> Result<TxnResponse> {
         for _ in 0..ATTEMPTS_MAX {
             let (encrypted, revision) = self.encrypt(txn.clone())?;
-            let response = store.txn(encrypted).await?;
+            let response = store.txn_with_quota(encrypted, quota).await?;
             if !response.succeeded {
                 self.refresh(store).await?;
             }

@@ -24,8 +24,8 @@ use euston_model::buckets::NamespaceUsage;
 use euston_model::error::{ApiError, Result};
 use parking_lot::Mutex;
 use raft_store::{
-    Compare, CompareOp, Consistency, KeyRange, KeyValue as Stored, Op, OpResponse, RangeRequest,
-    RangeResponse, Revision, Store, Txn,
+    Compare, CompareOp, Consistency, KeyRange, KeyValue as Stored, Op, OpResponse, Quota,
+    RangeRequest, RangeResponse, Revision, Store, Txn,
 };
 use tokio::sync::oneshot;
 
@@ -383,6 +383,11 @@ impl Lane {
                 false => Attempt::Lost,
             }
         } else {
+            // A deletion also writes the ledger.
+            let quota = match changes.iter().all(|(_, value)| value.is_none()) {
+                true => Quota::Exempt,
+                false => Quota::Enforced,
+            };
             let mut success: Vec<Op> = changes
                 .into_iter()
                 .map(|((bucket, key), value)| {
@@ -409,7 +414,7 @@ impl Lane {
                 success,
                 failure: vec![Op::put(waiting, "")],
             };
-            let response = store.txn(txn).await?;
+            let response = store.txn_with_quota(txn, quota).await?;
             let wanted = matches!(
                 response.responses.last(),
                 Some(OpResponse::Delete { deleted: 1.., .. })

@@ -55,8 +55,8 @@ const SLACK: Duration = Duration::from_secs(30);
 /// Starts the stream. `held` is given back when it ends.
 ///
 /// # Errors
-/// 504 for a revision that is not reached soon. One that is too old is an ERROR
-/// event in the stream, as clients expect.
+/// 504 for initial events as of a revision that is not reached soon. A revision to resume from that is too old, or
+/// newer than the cluster's, is an ERROR event with 410 in the stream: the only error after which all clients list again.
 #[allow(clippy::too_many_arguments)] // what a watch is about, how it is shown, when it ends
 pub async fn respond(
     registry: &Registry,
@@ -68,8 +68,13 @@ pub async fn respond(
     shutdown: CancellationToken,
     held: impl Send + 'static,
 ) -> Result<Response> {
+    let mut is_behind = false;
     match options.from {
         Some(0) => {}
+        // No wait: the cluster could reach that revision with other changes than the client has seen.
+        Some(from) if !options.state_first => {
+            is_behind = registry.storage().is_behind(from).await?
+        }
         Some(from) => {
             registry.storage().wait_for(from, WAIT_FOR_VERSION).await?;
         }
@@ -81,6 +86,12 @@ pub async fn respond(
     let mut initial = None;
     let mut queue = VecDeque::new();
     let (cursor, seen) = match options.from {
+        Some(from) if is_behind => {
+            let current = registry.storage().revision();
+            let message = format!("Too large resource version: {from}, current: {current}");
+            queue.push_back(Event::Made(show.error(&ApiError::expired(message))));
+            (None, from)
+        }
         Some(from) if from > 0 && !options.state_first => match resource.cache.cursor_after(from) {
             Ok(cursor) => (Some(cursor), from),
             Err(gap) => {
