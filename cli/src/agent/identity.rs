@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use euston_agent::{AgentConfig, Heartbeat};
-use euston_join::client::{AgentJoin, JOIN_PATIENCE, Renewal, join_agent, keep_current};
+use euston_join::client::{AgentJoin, JOIN_PATIENCE, Renewal, join_agent, keep_joined};
 use euston_tls::{Renewable, Trust};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -58,10 +58,10 @@ pub(super) async fn join(
     let renewal = Renewal {
         client,
         servers,
-        dir: join.dir,
+        dir: join.dir.clone(),
         identity,
     };
-    tokio::spawn(keep_current(renewal, stop.clone()));
+    tokio::spawn(keep_joined(renewal, join, stop.clone()));
     let servers = joined.servers.iter().map(ToString::to_string).collect();
     Ok((config, servers))
 }

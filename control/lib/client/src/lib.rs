@@ -25,7 +25,7 @@ mod workers;
 
 pub use backoff::Backoff;
 pub use changes::{ChangeBatch, Changes};
-pub use connect::{AddressError, DEFAULT_PORT, ServerAddress, Servers, connect};
+pub use connect::{AddressError, DEFAULT_PORT, SERVER_NAME, ServerAddress, Servers, connect};
 pub use contact::pause;
 pub use events::{EventRecorder, EventType, reference};
 pub use fence::WriteFence;

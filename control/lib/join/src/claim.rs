@@ -16,39 +16,73 @@ use crate::tokens::NAMESPACE;
 const TYPE: &str = "euston.dev/node";
 const NAME_PREFIX: &str = "euston-node-";
 const KEY: &str = "hash";
+/// In place of a hash: see [`adopt_node_name`].
+const ADOPTED: &str = "adopted";
+
+/// What a caller has shown of being the node, apart from its secret.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Proof {
+    None,
+    /// It has authenticated the connection with that node's certificate.
+    Certificate,
+}
+
+enum Owner {
+    Machine(SecretHash),
+    /// The next machine that shows the node's certificate.
+    Adopted {
+        resource_version: Option<String>,
+    },
+}
 
 /// Takes `node` for the machine that knows `secret`, or finds that it has it already.
-pub(crate) async fn take(client: &Client, node: &str, secret: &Secret) -> Result<()> {
+pub(crate) async fn take(client: &Client, node: &str, secret: &Secret, proof: Proof) -> Result<()> {
     if let Some(owner) = owner(client, node).await? {
-        return decide(node, &owner, secret);
+        return confirm(client, node, owner, secret, proof).await;
     }
-    // A node that never joined this way: a server's own, or one whose Secret alone was deleted.
+    // A Node without a Secret is a server's own, or that of a machine which has a certificate.
     let nodes: Api<Node> = Api::all(client.clone());
     match nodes.get_opt(node).await {
-        Ok(None) => {}
-        Ok(Some(_)) => return Err(taken(node)),
+        Ok(Some(_)) if proof == Proof::None => return Err(taken(node)),
+        Ok(_) => {}
         Err(e) => return Err(Refusal::api(&format!("look for the node {node}"), &e)),
     }
     match objects(client)
-        .create(&PostParams::default(), &encode(node, &secret.hash()))
+        .create(&PostParams::default(), &encode(node, Some(&secret.hash())))
         .await
     {
         Ok(_) => Ok(()),
         // Two machines at the same moment; or this one, whose first answer was lost.
-        Err(e) if errors::is_already_exists(&e) => check(client, node, secret).await,
+        Err(e) if errors::is_already_exists(&e) => check(client, node, secret, proof).await,
         Err(e) => Err(Refusal::api(&format!("take the node name {node}"), &e)),
     }
 }
 
 /// Whether `node` still belongs to the machine that knows `secret`.
-pub(crate) async fn check(client: &Client, node: &str, secret: &Secret) -> Result<()> {
+pub(crate) async fn check(
+    client: &Client,
+    node: &str,
+    secret: &Secret,
+    proof: Proof,
+) -> Result<()> {
     match owner(client, node).await? {
-        Some(owner) => decide(node, &owner, secret),
+        Some(owner) => confirm(client, node, owner, secret, proof).await,
         None => Err(Refusal::forbidden(format!(
-            "the node {node} was deregistered (its Secret {NAMESPACE}/{NAME_PREFIX}{node} is gone); remove its \
+            "the node {node} was deregistered, or is newer than a restored backup (the Secret \
+             {NAMESPACE}/{NAME_PREFIX}{node} is missing); run `euston certificate adopt {node}`, or remove its \
              certificates and join again with a token"
         ))),
     }
+}
+
+/// Gives a name without an owner to the next machine that renews a valid certificate for it, such as a node that
+/// joined after a restored backup was taken.
+///
+/// # Errors
+/// The API's; `AlreadyExists` if the name has an owner or is adopted.
+pub async fn adopt_node_name(client: &Client, node: &str) -> kube::Result<()> {
+    let (params, object) = (PostParams::default(), encode(node, None));
+    objects(client).create(&params, &object).await.map(drop)
 }
 
 /// Frees the name of a node whose machine no longer exists, so that its certificate cannot be renewed.
@@ -66,20 +100,24 @@ pub async fn release_node_name(client: &Client, node: &str) -> kube::Result<()> 
     }
 }
 
-async fn owner(client: &Client, node: &str) -> Result<Option<SecretHash>> {
+async fn owner(client: &Client, node: &str) -> Result<Option<Owner>> {
     let name = format!("{NAME_PREFIX}{node}");
     let found = objects(client).get_opt(&name).await;
     let Some(object) = found.map_err(|e| Refusal::api(&format!("read the Secret {name}"), &e))?
     else {
         return Ok(None);
     };
-    let hash = object
+    let text = object
         .data
         .as_ref()
         .filter(|_| object.type_.as_deref() == Some(TYPE))
-        .and_then(|data| std::str::from_utf8(&data.get(KEY)?.0).ok()?.parse().ok());
-    match hash {
-        Some(hash) => Ok(Some(hash)),
+        .and_then(|data| std::str::from_utf8(&data.get(KEY)?.0).ok());
+    if text == Some(ADOPTED) {
+        let resource_version = object.metadata.resource_version;
+        return Ok(Some(Owner::Adopted { resource_version }));
+    }
+    match text.and_then(|text| text.parse().ok()) {
+        Some(hash) => Ok(Some(Owner::Machine(hash))),
         None => Err(Refusal::internal(format!(
             "the Secret {NAMESPACE}/{name} has no machine identity for the node {node}; {}",
             free(node)
@@ -87,11 +125,26 @@ async fn owner(client: &Client, node: &str) -> Result<Option<SecretHash>> {
     }
 }
 
-fn decide(node: &str, owner: &SecretHash, secret: &Secret) -> Result<()> {
-    if owner.matches(secret) {
-        Ok(())
-    } else {
-        Err(taken(node))
+/// Accepts the owner's secret, and makes a machine with the certificate the owner of an adopted name.
+async fn confirm(
+    client: &Client,
+    node: &str,
+    owner: Owner,
+    secret: &Secret,
+    proof: Proof,
+) -> Result<()> {
+    match owner {
+        Owner::Machine(hash) if hash.matches(secret) => Ok(()),
+        Owner::Adopted { resource_version } if proof == Proof::Certificate => {
+            let mut object = encode(node, Some(&secret.hash()));
+            object.metadata.resource_version = resource_version;
+            let (name, params) = (format!("{NAME_PREFIX}{node}"), PostParams::default());
+            let replaced = objects(client).replace(&name, &params, &object).await;
+            replaced
+                .map(drop)
+                .map_err(|e| Refusal::api(&format!("take the node name {node}"), &e))
+        }
+        _ => Err(taken(node)),
     }
 }
 
@@ -114,15 +167,16 @@ fn objects(client: &Client) -> Api<SecretObject> {
     Api::namespaced(client.clone(), NAMESPACE)
 }
 
-fn encode(node: &str, hash: &SecretHash) -> SecretObject {
+fn encode(node: &str, hash: Option<&SecretHash>) -> SecretObject {
+    let text = hash.map_or_else(|| ADOPTED.to_owned(), ToString::to_string);
     SecretObject {
         metadata: ObjectMeta {
             name: Some(format!("{NAME_PREFIX}{node}")),
             ..ObjectMeta::default()
         },
         type_: Some(TYPE.to_owned()),
-        string_data: Some([(KEY.to_owned(), hash.to_string())].into()),
-        immutable: Some(true),
+        string_data: Some([(KEY.to_owned(), text)].into()),
+        immutable: Some(hash.is_some()),
         ..SecretObject::default()
     }
 }

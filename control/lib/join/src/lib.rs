@@ -24,7 +24,7 @@ mod token;
 pub mod tokens;
 mod wire;
 
-pub use claim::release_node_name;
+pub use claim::{adopt_node_name, release_node_name};
 pub use group::{Group, GroupError, GroupId, Member, MemberStatus};
 pub use secret::{Secret, SecretHash};
 pub use service::JoinService;

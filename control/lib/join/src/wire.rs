@@ -50,6 +50,8 @@ pub(crate) struct AgentResponse {
     pub(crate) certificate: String,
     /// Where the API is reached.
     pub(crate) servers: Vec<String>,
+    /// See [`TrustResponse::cluster_id`].
+    pub(crate) cluster_id: Option<GroupId>,
 }
 
 /// A server that asks to be let in. It sends no signing request, for it gets the CA's key and signs its
@@ -101,6 +103,8 @@ pub(crate) struct TrustResponse {
     pub(crate) bundle: String,
     /// A node certificate that none of these issued is to be renewed.
     pub(crate) issuers: String,
+    /// Changes with each restore and `force-new`. Older servers omit it.
+    pub(crate) cluster_id: Option<GroupId>,
 }
 
 /// Its new one.

@@ -29,7 +29,7 @@ use dial::{Dial, Via};
 pub use servers::Servers;
 
 /// The name that every server's certificate carries, whatever its address.
-const SERVER_NAME: &str = "kubernetes.default.svc";
+pub const SERVER_NAME: &str = "kubernetes.default.svc";
 
 /// Whose fields are what is written without another name (`metadata.managedFields`).
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("euston/", env!("CARGO_PKG_VERSION")));

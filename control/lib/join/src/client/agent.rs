@@ -5,14 +5,16 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use euston_client::{ServerAddress, connect};
-use euston_tls::{Fingerprint, Identity, SigningRequest};
+use euston_tls::{Certificate, Fingerprint, Identity, SigningRequest};
+use http::Request;
+use kube::Client;
 use tokio::time::timeout;
 
 use super::JoinError;
 use super::contact::{ask, learn_ca};
 use super::stored::{IDENTITY, Stored, same_cluster, union};
 use crate::token::{JoinToken, Role};
-use crate::wire::{AgentRequest, AgentResponse, JOIN_AGENT_PATH};
+use crate::wire::{AgentRequest, AgentResponse, CA_HISTORY_PATH, JOIN_AGENT_PATH};
 
 /// How long a node that has joined before waits for a server at start.
 const QUICK_ATTEMPT: Duration = Duration::from_secs(3);
@@ -97,14 +99,20 @@ pub async fn join_agent(join: &AgentJoin) -> Result<JoinedAgent, JoinError> {
 /// Whether the token names a CA of this cluster that the node has not seen, as after a rotation that it missed.
 async fn is_for_successor(join: &AgentJoin, known: &[Fingerprint]) -> Result<bool, JoinError> {
     let stored = Stored(&join.dir);
-    let (Some(token), Some(&own)) = (&join.token, known.first()) else {
+    let Some(token) = &join.token else {
         return Ok(false);
     };
     let servers = union(&join.servers, &stored.servers()?);
     let same_ca = async {
         let of_token = learn_ca(&servers, token.ca, Duration::ZERO).await.ok()?;
-        let of_node = learn_ca(&servers, own, Duration::ZERO).await.ok()?;
-        (of_token == of_node).then_some(())
+        // After a restore, the cluster may descend from an earlier CA than the node's present one.
+        for &own in known {
+            let of_node = learn_ca(&servers, own, Duration::ZERO).await;
+            if of_node.is_ok_and(|of_node| of_node == of_token) {
+                return Some(());
+            }
+        }
+        None
     };
     let is_same = matches!(timeout(QUICK_ATTEMPT, same_ca).await, Ok(Some(())));
     if is_same {
@@ -115,10 +123,22 @@ async fn is_for_successor(join: &AgentJoin, known: &[Fingerprint]) -> Result<boo
 
 /// Gets a certificate with the token, and stores it.
 async fn enroll(join: &AgentJoin, token: &JoinToken) -> Result<JoinedAgent, JoinError> {
+    let servers = union(&join.servers, &Stored(&join.dir).servers()?);
+    let ca_pem = learn_ca(&servers, token.ca, join.patience).await?;
+    enroll_under(join, token, ca_pem).await
+}
+
+/// The same with servers that `ca_pem` vouches for, which becomes the stored CA.
+pub(super) async fn enroll_under(
+    join: &AgentJoin,
+    token: &JoinToken,
+    ca_pem: String,
+) -> Result<JoinedAgent, JoinError> {
     let stored = Stored(&join.dir);
     let servers = union(&join.servers, &stored.servers()?);
-    let ca_pem = learn_ca(&servers, token.ca, join.patience).await?;
-    let (client, _) = connect(servers.clone(), &ca_pem, None)?;
+    // The node's certificate proves that a Node without an owner is this machine's.
+    let present = stored.identity()?.filter(|own| is_accepted(own, &ca_pem));
+    let (client, _) = connect(servers, &ca_pem, present.as_ref())?;
     // Stored before it is sent: if the answer is lost, the next attempt must know the same secret.
     let secret = stored.node_secret()?;
     let key = SigningRequest::new()?;
@@ -137,16 +157,36 @@ async fn enroll(join: &AgentJoin, token: &JoinToken) -> Result<JoinedAgent, Join
         .map(|url| url.parse())
         .collect::<Result<Vec<ServerAddress>, _>>()?;
     stored.save_servers(&learnt)?;
-    if Fingerprint::of_ca(&ca_pem)? != token.ca {
-        stored.remember_cas(Some(token.ca))?;
-    }
+    stored.remember_cas(former_cas(&client).await.into_iter().chain([token.ca]))?;
     stored.save_ca(&ca_pem)?;
     identity.save(&join.dir, IDENTITY)?;
+    if let Some(id) = answer.cluster_id {
+        stored.save_cluster_id(id)?;
+    }
     Ok(JoinedAgent {
         identity,
         ca_pem,
         servers: union(&join.servers, &learnt),
     })
+}
+
+/// Whether a server that trusts `ca_pem` completes a handshake with this identity.
+fn is_accepted(identity: &Identity, ca_pem: &str) -> bool {
+    let cas = Certificate::parse_all(ca_pem).unwrap_or_default();
+    Certificate::parse(&identity.cert_pem).is_ok_and(|own| {
+        own.is_valid(SystemTime::now()) && cas.iter().any(|ca| own.is_issued_by(ca))
+    })
+}
+
+/// The CAs that the cluster had before, one of which a restore may bring back. None if the server does not say.
+async fn former_cas(client: &Client) -> Vec<Fingerprint> {
+    let fetch = async {
+        let request = Request::get(CA_HISTORY_PATH).body(Vec::new()).ok()?;
+        let history = timeout(QUICK_ATTEMPT, client.request_text(request)).await;
+        Certificate::parse_all(&history.ok()?.ok()?).ok()
+    };
+    let history = fetch.await.unwrap_or_default();
+    history.iter().map(Certificate::fingerprint).collect()
 }
 
 /// Whether a stored identity is this node's and for its addresses; else why not. Another node's is an error, since

@@ -59,7 +59,7 @@ pub(super) async fn learn_ca(
 }
 
 /// The CA of `server`, if rotations lead to it from the CA with the fingerprint `former`.
-pub(super) async fn successor_ca(server: &ServerAddress, former: Fingerprint) -> Option<String> {
+pub async fn successor_ca(server: &ServerAddress, former: Fingerprint) -> Option<String> {
     fetch_successor_ca(&server.to_string(), (CA_PATH, CA_HISTORY_PATH), former).await
 }
 

@@ -3,6 +3,7 @@
 mod agent;
 mod contact;
 mod members;
+mod rejoin;
 mod renewal;
 mod server;
 mod stored;
@@ -13,12 +14,12 @@ use euston_client::AddressError;
 use euston_tls::TlsError;
 
 pub use agent::{AgentJoin, JoinedAgent, join_agent};
-pub use contact::JOIN_PATIENCE;
+pub use contact::{JOIN_PATIENCE, successor_ca};
 pub use members::{
     MembersError, disarm_alarms, list_alarms, list_members, move_leader, promote_member,
     remove_member, replace_member,
 };
-pub use renewal::{Renewal, keep_current};
+pub use renewal::{Renewal, keep_current, keep_joined};
 pub use server::{JoinedServer, ServerJoin, join_server};
 
 /// Why a machine did not join.

@@ -13,8 +13,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::JoinError;
+use super::agent::AgentJoin;
 use super::contact::{Failure, once, successor_ca};
-use super::stored::{IDENTITY, Stored};
+use super::rejoin::{rejoin, untrusted_ca_of_token};
+use super::stored::{IDENTITY, Stored, union};
+use crate::group::GroupId;
 use crate::wire::{
     Addresses, RECOVER_PATH, RENEW_PATH, RecoverRequest, RenewRequest, RenewResponse, SERVERS_PATH,
     TRUST_PATH, TrustResponse,
@@ -53,10 +56,29 @@ impl std::fmt::Debug for Renewal {
 /// servers and CAs, until `shutdown`. If the identity is [`Renewable`], every connection of the process uses the
 /// results. Failures are logged and tried again.
 pub async fn keep_current(renewal: Renewal, shutdown: CancellationToken) {
-    match renewable(&renewal) {
-        Ok(own) => drop(shutdown.run_until_cancelled(run(renewal, own)).await),
-        Err(why) => tracing::error!(%why, "the node's certificate will not be renewed"),
-    }
+    keep(renewal, None, shutdown).await;
+}
+
+/// As [`keep_current`], for the node that `join` has started. The servers of `join` always stay in the list, and its
+/// token is used again if a restore has discarded the node's credentials or its CA.
+pub async fn keep_joined(renewal: Renewal, join: AgentJoin, shutdown: CancellationToken) {
+    keep(renewal, Some(join), shutdown).await;
+}
+
+async fn keep(renewal: Renewal, join: Option<AgentJoin>, shutdown: CancellationToken) {
+    let own = match renewable(&renewal) {
+        Ok(own) => own,
+        Err(why) => return tracing::error!(%why, "the node's certificate will not be renewed"),
+    };
+    let task = Task {
+        confirmed_by: Stored(&renewal.dir).cluster_id(),
+        renewal,
+        own,
+        join,
+        forced: false,
+        has_connected: false,
+    };
+    shutdown.run_until_cancelled(Box::pin(task.run())).await;
 }
 
 fn renewable(renewal: &Renewal) -> Result<Renewable, JoinError> {
@@ -70,51 +92,139 @@ fn renewable(renewal: &Renewal) -> Result<Renewable, JoinError> {
     Ok(Renewable::new(&identity, Trust::new(&ca_pem)?)?)
 }
 
-async fn run(renewal: Renewal, own: Renewable) {
-    let mut pause = Backoff::new(FIRST_PAUSE, REFRESH);
-    let (mut next, mut forced, mut was_due) = (Instant::now(), false, false);
-    loop {
-        let due = is_due(&renewal.identity.borrow(), None);
-        if Instant::now() >= next || (due && !was_due) {
-            next = match refresh(&renewal, &own, &mut forced).await {
-                true => {
-                    pause.reset();
-                    Instant::now() + REFRESH
-                }
-                false => Instant::now() + pause.next_delay(),
-            };
-        }
-        was_due = due;
-        tokio::select! {
-            () = tokio::time::sleep_until(next.min(Instant::now() + CLOCK_CHECK)) => {}
-            force = own.check_requested() => {
-                forced |= force;
-                next = Instant::now();
-            }
-        }
-    }
+struct Task {
+    renewal: Renewal,
+    own: Renewable,
+    join: Option<AgentJoin>,
+    /// A renewal was requested and has not succeeded yet.
+    forced: bool,
+    /// See [`Stored::cluster_id`].
+    confirmed_by: Option<GroupId>,
+    /// A server with a trusted CA has responded to this process.
+    has_connected: bool,
 }
 
-/// Returns whether everything is up to date. Clears `forced` once the certificate is renewed.
-async fn refresh(renewal: &Renewal, own: &Renewable, forced: &mut bool) -> bool {
-    let followed = follow_trust(renewal, own.trust()).await;
-    if let Err(why) = &followed {
-        tracing::debug!(%why, "cannot fetch the cluster's CAs");
-    }
-    let issuers = followed.as_ref().ok().and_then(Option::as_deref);
-    let due = || is_due(&renewal.identity.borrow(), issuers);
-    if *forced || due() {
-        match renew(renewal, own).await {
-            Ok(()) => *forced = false,
-            Err(why) => {
-                tracing::warn!(%why, "the node's certificate was not renewed; trying again")
+/// What a server says about its cluster. Older servers say nothing.
+#[derive(Default)]
+struct Cluster {
+    /// The CAs that may have issued the node's certificate.
+    issuers: Option<Vec<Certificate>>,
+    id: Option<GroupId>,
+}
+
+impl Task {
+    async fn run(mut self) {
+        let mut pause = Backoff::new(FIRST_PAUSE, REFRESH);
+        let (mut next, mut was_due) = (Instant::now(), false);
+        loop {
+            let due = self.is_due(None);
+            if Instant::now() >= next || (due && !was_due) {
+                next = match self.refresh().await {
+                    true => {
+                        pause.reset();
+                        Instant::now() + REFRESH
+                    }
+                    false => Instant::now() + pause.next_delay(),
+                };
+            }
+            was_due = due;
+            tokio::select! {
+                () = tokio::time::sleep_until(next.min(Instant::now() + CLOCK_CHECK)) => {}
+                force = self.own.check_requested() => {
+                    self.forced |= force;
+                    next = Instant::now();
+                }
             }
         }
     }
-    if let Err(why) = follow_servers(renewal).await {
-        tracing::debug!(%why, "cannot list the servers");
+
+    fn is_due(&self, issuers: Option<&[Certificate]>) -> bool {
+        is_due(&self.renewal.identity.borrow(), issuers)
     }
-    followed.is_ok() && !*forced && !due()
+
+    /// Returns whether everything is up to date.
+    async fn refresh(&mut self) -> bool {
+        let followed = follow_trust(&self.renewal, self.own.trust()).await;
+        let is_followed = followed.is_ok();
+        self.has_connected |= is_followed;
+        if let Err(why) = &followed {
+            tracing::debug!(%why, "cannot fetch the cluster's CAs");
+            self.return_to_former_ca().await;
+        }
+        let Cluster { issuers, id } = followed.unwrap_or_default();
+        // A restored cluster may not know this node. A renewal finds out.
+        let unconfirmed = id.filter(|id| self.confirmed_by != Some(*id));
+        let mut is_current = true;
+        if (self.forced || unconfirmed.is_some() || self.is_due(issuers.as_deref()))
+            && let Err(why) = self.renew(unconfirmed).await
+        {
+            tracing::warn!(%why, "the node's certificate was not renewed; trying again");
+            is_current = false;
+        }
+        let given = self.join.as_ref().map_or(&[][..], |join| &join.servers);
+        if let Err(why) = follow_servers(&self.renewal, given).await {
+            tracing::debug!(%why, "cannot list the servers");
+        }
+        is_followed && is_current && !self.is_due(issuers.as_deref())
+    }
+
+    /// Replaces the certificate. Only an `unconfirmed` cluster's refusal leads to the token: any other is a revocation.
+    async fn renew(&mut self, unconfirmed: Option<GroupId>) -> Result<(), JoinError> {
+        let join = self.join.as_ref().filter(|join| join.token.is_some());
+        let identity = match (renew(&self.renewal, &self.own).await, join) {
+            (Err(JoinError::Refused(why)), Some(join)) if unconfirmed.is_some() => {
+                let joined = rejoin(join, self.own.trust().pem()).await;
+                let failed = |error| match error {
+                    JoinError::Refused(too) => JoinError::Refused(format!("{why}; {too}")),
+                    error => error,
+                };
+                joined.map_err(failed)?.identity
+            }
+            (renewed, _) => renewed?,
+        };
+        self.install(identity)?;
+        self.forced = false;
+        if let Some(id) = unconfirmed {
+            self.confirmed_by = Some(id);
+            if let Err(error) = Stored(&self.renewal.dir).save_cluster_id(id) {
+                tracing::warn!(%error, "cannot store the cluster's ID");
+            }
+        }
+        tracing::info!("the node's certificate was renewed");
+        Ok(())
+    }
+
+    /// Follows a restore of a backup from before a CA rotation. The former CA's key may have leaked, so this takes a
+    /// restart with a token for that CA, and ends with the first response of a trusted server.
+    async fn return_to_former_ca(&self) {
+        let Some(join) = self.join.as_ref().filter(|_| !self.has_connected) else {
+            return;
+        };
+        let (servers, trust) = (self.renewal.servers.list(), self.own.trust());
+        let Some(ca_pem) = untrusted_ca_of_token(join, &servers, trust).await else {
+            return;
+        };
+        let rejoined = rejoin(join, ca_pem).await.and_then(|joined| {
+            trust.replace(&joined.ca_pem)?;
+            self.install(joined.identity)
+        });
+        match rejoined {
+            Ok(()) => tracing::warn!("the cluster has another CA; joined again with the token"),
+            Err(why) => tracing::warn!(%why, "the cluster has another CA; trying again"),
+        }
+    }
+
+    /// Uses `identity` for all new connections.
+    fn install(&self, identity: Identity) -> Result<(), JoinError> {
+        self.own.replace(&identity)?;
+        self.renewal.servers.set_identity(&identity)?;
+        // A full disk must not take the node out of the cluster: the stored certificate can be recovered later.
+        if let Err(error) = identity.save(&self.renewal.dir, IDENTITY) {
+            tracing::warn!(%error, "the node's renewed certificate is in use but was not stored");
+        }
+        self.renewal.identity.send_replace(identity);
+        Ok(())
+    }
 }
 
 /// Whether the certificate is old, unreadable, or issued by none of `issuers`.
@@ -126,12 +236,8 @@ fn is_due(identity: &Identity, issuers: Option<&[Certificate]>) -> bool {
         || issuers.is_some_and(|issuers| !issuers.iter().any(|ca| own.is_issued_by(ca)))
 }
 
-/// Adopts the cluster's trust bundle. Returns the CAs that may have issued the node's certificate, or `None` if the
-/// server is too old to say.
-async fn follow_trust(
-    renewal: &Renewal,
-    trust: &Trust,
-) -> Result<Option<Vec<Certificate>>, JoinError> {
+/// Adopts the cluster's trust bundle.
+async fn follow_trust(renewal: &Renewal, trust: &Trust) -> Result<Cluster, JoinError> {
     let fetch = async |client: &Client| {
         once::<(), TrustResponse>(client, Method::GET, TRUST_PATH, None).await
     };
@@ -148,9 +254,13 @@ async fn follow_trust(
         }
         response = fetch(&connect(renewal.servers.list(), &ca_pem, None)?.0).await;
     }
-    let TrustResponse { bundle, issuers } = match response {
+    let TrustResponse {
+        bundle,
+        issuers,
+        cluster_id,
+    } = match response {
         Ok(response) => response,
-        Err(Failure::Final(_)) => return Ok(None),
+        Err(Failure::Final(_)) => return Ok(Cluster::default()),
         Err(Failure::Passing(why)) => return Err(JoinError::Answer(why)),
     };
     if bundle != trust.pem() {
@@ -162,10 +272,14 @@ async fn follow_trust(
         trust.replace(&bundle)?;
         tracing::info!("the cluster's CA bundle has changed");
     }
-    Ok(Some(Certificate::parse_all(&issuers)?))
+    Ok(Cluster {
+        issuers: Some(Certificate::parse_all(&issuers)?),
+        id: cluster_id,
+    })
 }
 
-async fn renew(renewal: &Renewal, own: &Renewable) -> Result<(), JoinError> {
+/// Gets a new certificate with the node's secret.
+async fn renew(renewal: &Renewal, own: &Renewable) -> Result<Identity, JoinError> {
     let key = SigningRequest::new()?;
     let request = RenewRequest {
         node_secret: Stored(&renewal.dir).node_secret()?.to_string(),
@@ -183,20 +297,16 @@ async fn renew(renewal: &Renewal, own: &Renewable) -> Result<(), JoinError> {
         }
         response => response,
     };
-    let response: RenewResponse = response.map_err(|e| JoinError::Refused(e.message()))?;
-    let identity = key.complete(response.certificate)?;
-    own.replace(&identity)?;
-    renewal.servers.set_identity(&identity)?;
-    // A full disk must not take the node out of the cluster: the stored certificate can be recovered later.
-    if let Err(error) = identity.save(&renewal.dir, IDENTITY) {
-        tracing::warn!(%error, "the node's renewed certificate is in use but was not stored");
-    }
-    renewal.identity.send_replace(identity);
-    tracing::info!("the node's certificate was renewed");
-    Ok(())
+    let response: RenewResponse = response.map_err(|failure| match failure {
+        Failure::Final(why) => JoinError::Refused(why),
+        Failure::Passing(why) => JoinError::Answer(why),
+    })?;
+    Ok(key.complete(response.certificate)?)
 }
 
-async fn follow_servers(renewal: &Renewal) -> Result<(), JoinError> {
+/// Uses the cluster's present servers and the `given` ones. A load balancer among those may be the only way to the
+/// servers, or to a cluster that was restored at other addresses.
+async fn follow_servers(renewal: &Renewal, given: &[ServerAddress]) -> Result<(), JoinError> {
     let answer: Addresses = once(&renewal.client, Method::GET, SERVERS_PATH, None::<&()>)
         .await
         .map_err(|e: Failure| JoinError::Answer(e.message()))?;
@@ -206,11 +316,14 @@ async fn follow_servers(renewal: &Renewal) -> Result<(), JoinError> {
         .map(|url| url.parse())
         .collect::<Result<Vec<ServerAddress>, _>>()?;
     // None at all is no answer to go by.
-    if servers.is_empty() || servers == renewal.servers.list() {
+    if servers.is_empty() {
         return Ok(());
     }
-    Stored(&renewal.dir).save_servers(&servers)?;
+    let stored = Stored(&renewal.dir);
+    renewal.servers.set(union(given, &servers));
+    if servers == stored.servers()? {
+        return Ok(());
+    }
     tracing::info!(?servers, "the cluster's servers have changed");
-    renewal.servers.set(servers);
-    Ok(())
+    Ok(stored.save_servers(&servers)?)
 }

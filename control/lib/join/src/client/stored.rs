@@ -8,6 +8,7 @@ use euston_tls::files::{self, Access};
 use euston_tls::{Certificate, Fingerprint, Identity, TlsError};
 
 use super::JoinError;
+use crate::group::GroupId;
 use crate::secret::Secret;
 
 /// The name under which [`Identity::save`] keeps certificate and key.
@@ -15,6 +16,8 @@ pub(super) const IDENTITY: &str = "node";
 
 /// Fingerprints, one on a line.
 const FORMER_CAS: &str = "ca.former";
+
+const CLUSTER_ID: &str = "cluster-id";
 
 /// An agent's folder.
 pub(super) struct Stored<'a>(pub(super) &'a Path);
@@ -45,7 +48,10 @@ impl Stored<'_> {
     }
 
     /// Keeps `more` and all known CAs in [`known_cas`](Self::known_cas) when the bundle changes.
-    pub(super) fn remember_cas(&self, more: Option<Fingerprint>) -> Result<(), TlsError> {
+    pub(super) fn remember_cas(
+        &self,
+        more: impl IntoIterator<Item = Fingerprint>,
+    ) -> Result<(), TlsError> {
         let known = self.known_cas()?.into_iter().chain(more);
         let lines: BTreeSet<String> = known.map(|ca| format!("{ca}\n")).collect();
         let text: String = lines.into_iter().collect();
@@ -68,6 +74,16 @@ impl Stored<'_> {
         let secret = Secret::generate();
         files::write(&path, &format!("{secret}\n"), Access::Owner)?;
         Ok(secret)
+    }
+
+    /// The cluster that last confirmed this machine as the owner of its node name.
+    pub(super) fn cluster_id(&self) -> Option<GroupId> {
+        let text = files::read(&self.path(CLUSTER_ID)).ok()??;
+        text.trim().parse().ok()
+    }
+
+    pub(super) fn save_cluster_id(&self, id: GroupId) -> Result<(), TlsError> {
+        files::write(&self.path(CLUSTER_ID), &format!("{id}\n"), Access::Everyone)
     }
 
     /// The servers that the cluster spoke of last, one on a line.

@@ -10,7 +10,7 @@ use euston_tls::{Authority, Certificate, PeerCertificate, PeerIdentity, Phase, T
 use http::header;
 
 use super::{Inner, from, peer, read};
-use crate::claim;
+use crate::claim::{self, Proof};
 use crate::group::Member;
 use crate::plan;
 use crate::refusal::{Refusal, Result};
@@ -44,7 +44,11 @@ pub(super) async fn trust(State(inner): State<Arc<Inner>>) -> Json<TrustResponse
         Some(rotation) if rotation.phase >= Phase::Servers => authority.serving_ca_pem(),
         _ => bundle.clone(),
     };
-    Json(TrustResponse { bundle, issuers })
+    Json(TrustResponse {
+        bundle,
+        issuers,
+        cluster_id: Some(inner.group.cluster_id()),
+    })
 }
 
 pub(super) async fn join(
@@ -52,8 +56,13 @@ pub(super) async fn join(
     request: Request,
 ) -> Result<Json<AgentResponse>> {
     let from = from(&request);
+    let certified = peer(&request).ok().and_then(node_name).map(str::to_owned);
     let asked: AgentRequest = read(request).await?;
-    let admitted = admit(&inner, &asked).await;
+    let proof = match certified.as_ref() == Some(&asked.name) {
+        true => Proof::Certificate,
+        false => Proof::None,
+    };
+    let admitted = admit(&inner, &asked, proof).await;
     match &admitted {
         Ok(_) => tracing::info!(node = %asked.name, %from, "a node joined"),
         Err(why) => {
@@ -64,18 +73,19 @@ pub(super) async fn join(
     admitted.map(Json)
 }
 
-async fn admit(inner: &Inner, asked: &AgentRequest) -> Result<AgentResponse> {
+async fn admit(inner: &Inner, asked: &AgentRequest, proof: Proof) -> Result<AgentResponse> {
     let (role, token) = inner.check_token(&asked.token, &asked.name).await?;
     let members = inner.group.members().await?;
     let names = plan::node_names(&asked.name, &asked.addresses, role, &members)?;
     let secret = node_secret(&asked.node_secret)?;
     // Before the name is taken, so that a request that cannot be signed takes none.
     let certificate = sign(&inner.authority, &asked.csr, &asked.name, &names)?;
-    claim::take(&inner.client, &asked.name, &secret).await?;
+    claim::take(&inner.client, &asked.name, &secret, proof).await?;
     tracing::info!(node = %asked.name, %token, %role, "a token was used");
     Ok(AgentResponse {
         certificate,
         servers: urls(&members),
+        cluster_id: Some(inner.group.cluster_id()),
     })
 }
 
@@ -99,7 +109,8 @@ pub(super) async fn renew(
         .map_err(|e| Refusal::internal(e.to_string()))?;
     let asked: RenewRequest = read(request).await?;
     let renewed = async {
-        claim::check(&inner.client, node, &node_secret(&asked.node_secret)?).await?;
+        let secret = node_secret(&asked.node_secret)?;
+        claim::check(&inner.client, node, &secret, Proof::Certificate).await?;
         sign(&inner.authority, &asked.csr, node, &names)
     };
     match renewed.await {
@@ -129,7 +140,8 @@ pub(super) async fn recover(
     }
     let recovered = async {
         let (node, names) = recovered_names(&inner, &asked.certificate).await?;
-        claim::check(&inner.client, &node, &node_secret(&asked.node_secret)?).await?;
+        let secret = node_secret(&asked.node_secret)?;
+        claim::check(&inner.client, &node, &secret, Proof::None).await?;
         inner.wrong_tokens.right();
         let certificate = sign(&inner.authority, &asked.csr, &node, &names)?;
         tracing::info!(%node, %from, "a node's certificate was replaced, authenticated by its secret");
