@@ -53,6 +53,11 @@ pub(crate) async fn run(args: AgentArgs, format: Format) -> anyhow::Result<()> {
     };
     let shown = tokio::select! {
         shown = Box::pin(node.show(begun, format)) => shown,
+        other = node.agent.duplicate() => bail!(
+            "another agent runs as the node {} at {other}, probably from a copy of this data directory; stop that \
+             one first, or start this one with an empty --data-dir and another --name",
+            node.name
+        ),
         () = signals.next() => Ok(()),
     };
     if shown.is_ok() && format == Format::Text {
@@ -100,6 +105,7 @@ impl Node {
         let (mut config, servers) = identity::join(args, &name, address, &place, &staying).await?;
         let client = config.client.clone();
         config.port = args.agent_port;
+        config.exclusive = true;
         args.images.apply(&mut config);
         args.pods.settle(&mut config);
         args.gateway.settle(&mut config);
@@ -120,6 +126,7 @@ impl Node {
 
     /// Says when the node is Ready, and then waits for ever.
     async fn show(&self, begun: Instant, format: Format) -> anyhow::Result<()> {
+        self.agent.confirmed().await;
         node::ready_eventually(&self.client, &self.name).await;
         crate::systemd::ready();
         let ready = begun.elapsed().as_secs_f64();

@@ -53,6 +53,9 @@ pub struct AgentConfig {
     pub heartbeat: Option<Heartbeat>,
     /// Whether the node saves its pods and routes, and restores them when it starts while no server responds.
     pub checkpoint: bool,
+    /// Whether the agent refuses to run beside another one with the node's identity; see
+    /// [`Agent::duplicate`](crate::Agent::duplicate).
+    pub exclusive: bool,
     /// The sandbox host, where several agents share a process; one is made otherwise.
     pub runtime: Option<euston_sandbox::Runtime>,
     /// Whether the node asks the servers for compiled code before it compiles a large image.
@@ -118,6 +121,7 @@ impl AgentConfig {
             identity,
             heartbeat: None,
             checkpoint: true,
+            exclusive: false,
             runtime: None,
             shared_code: true,
             allow_host_path: false,

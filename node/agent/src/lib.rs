@@ -73,6 +73,7 @@ use crate::network::transport::Transport;
 use crate::network::warm_standby;
 use crate::node::Node;
 use crate::node::allocations::Allocations;
+use crate::node::exclusive::Exclusivity;
 use crate::node::shutdown;
 use crate::status_writer::StatusWriter;
 use crate::volumes::populate;
@@ -234,6 +235,7 @@ impl Agent {
             allocations: Allocations::new(&capacity),
             addresses: watch::Sender::new(None),
             health: watch::Sender::default(),
+            exclusivity: Exclusivity::new(&config),
             shutdown: CancellationToken::new(),
             began: Instant::now(),
             heartbeat,
@@ -278,7 +280,15 @@ impl Agent {
         tasks.spawn(heartbeat::beat::keep(node.clone(), feeds.clone()));
         tasks.spawn(checkpoint::run(node.clone(), informers, manager.clone()));
         tasks.spawn(populate::run(node.clone()));
-        tasks.spawn(manager.clone().run(changes));
+        let (gated, run_pods) = (node.clone(), manager.clone().run(changes));
+        tasks.spawn(async move {
+            // An offline node cannot find out, and runs from its checkpoint.
+            let offline = gated.heartbeat.offline();
+            let sole = offline.unless(gated.exclusivity.sole());
+            if gated.shutdown.run_until_cancelled(sole).await.is_some() {
+                run_pods.await;
+            }
+        });
         tasks.spawn(metrics::keep(node.clone(), manager.clone()));
         tasks.spawn(pressure::watch(node.clone(), manager.clone()));
         let router = server::router(node.clone(), manager.clone());
@@ -310,6 +320,17 @@ impl Agent {
     /// The ports on which Ingresses are served: without TLS, and with it.
     pub fn ingress_ports(&self) -> (Option<u16>, Option<u16>) {
         self.network_sync.ports()
+    }
+
+    /// Completes when no other agent was found to run as this node. Immediately without [`AgentConfig::exclusive`].
+    pub async fn confirmed(&self) {
+        self.node.exclusivity.sole().await;
+    }
+
+    /// Completes with the address of another agent that runs as this node. The Node and its pods are that agent's, so
+    /// the process must exit without [`Self::drain`] and [`Self::shutdown`].
+    pub async fn duplicate(&self) -> SocketAddr {
+        self.node.exclusivity.duplicate().await
     }
 
     /// Announces the stop, takes the pods out of the endpoints and waits until traffic has moved to other nodes. Call it

@@ -3,6 +3,7 @@
 use crate::config::Heartbeat;
 use crate::node::Node;
 use bytes::Bytes;
+use euston_client::SERVER_NAME;
 use euston_heartbeat::{BEAT_PATH, EVERY, Granted, Hedger, Line, Moment};
 use euston_tls::HttpsClient;
 use http::Request;
@@ -154,7 +155,9 @@ impl Connections {
     }
 
     fn connect(&mut self, node: &Node, heartbeat: &Heartbeat) {
-        match HttpsClient::new(&node.config.ca_pem, Some(&heartbeat.identity.borrow())) {
+        // As for the API, so that a load balancer's address need not be in the servers' certificates.
+        let identity = heartbeat.identity.borrow();
+        match HttpsClient::of_server(&node.config.ca_pem, SERVER_NAME, Some(&identity)) {
             Ok(client) => self.client = Some((client, Instant::now())),
             Err(error) => {
                 tracing::error!(%error, "cannot send heartbeats with the node's certificate");

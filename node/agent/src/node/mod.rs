@@ -1,9 +1,10 @@
 //! State that the pods of a node share, and the Node object and its lease.
 //!
 //! [`health`] has the node's conditions, [`allocations`] its pods' resource requests, [`extended`] its extended resources,
-//! and [`shutdown`] the graceful stop.
+//! [`exclusive`] the check for a second agent with its identity, and [`shutdown`] the graceful stop.
 
 pub(crate) mod allocations;
+pub(crate) mod exclusive;
 pub(crate) mod extended;
 pub(crate) mod health;
 pub(crate) mod shutdown;
@@ -21,6 +22,7 @@ use crate::metrics::Counters;
 use crate::metrics::machine::Machine;
 use crate::network::warm_standby::StandbyLogs;
 use crate::node::allocations::Allocations;
+use crate::node::exclusive::Exclusivity;
 use crate::node::health::{Health, Times};
 use crate::pod::Now;
 use crate::pod::bound::BoundPod;
@@ -28,7 +30,7 @@ use crate::pod::desire::PullPolicy;
 use crate::status_writer::StatusWriter;
 use crate::volumes::populate::VolumeManager;
 use euston_api::ingress::GATEWAY_PORTS;
-use euston_client::{EventRecorder, Informer, errors};
+use euston_client::{EventRecorder, Informer, errors, revision_of};
 use euston_heartbeat::HEARTBEAT_ANNOTATION;
 use euston_network::{IpPool, PodNet};
 use euston_platform::machine;
@@ -71,6 +73,9 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// bounds what a burst of thousands of pods holds in memory, and nothing waits long for its turn.
 const STARTS_MAX: usize = 256;
 
+/// More revisions than a cluster writes between two renewals of a lease, and far fewer than a recovery skips.
+const REVISIONS_PER_RENEWAL_MAX: u64 = 1_000_000;
+
 /// Other nodes may learn a little later than this one that a pod gets no more requests.
 const WITHDRAW_MARGIN: Duration = Duration::from_millis(250);
 
@@ -96,6 +101,7 @@ pub(crate) struct Node {
     /// The addresses for pods; `None` until the node has its range.
     pub(crate) addresses: watch::Sender<Option<Arc<Mutex<IpPool>>>>,
     pub(crate) health: watch::Sender<Health>,
+    pub(crate) exclusivity: Exclusivity,
     pub(crate) shutdown: CancellationToken,
     pub(crate) began: Instant,
     pub(crate) heartbeat: HeartbeatClient,
@@ -131,6 +137,12 @@ impl Node {
 
     /// An address for a pod: the one it had, if that is still free. Waits for the node's range.
     pub(crate) async fn address(&self, before: Option<IpAddr>) -> Result<IpAddr, String> {
+        // The sender is in `self`.
+        let _ = self
+            .health
+            .subscribe()
+            .wait_for(|health| health.has_range)
+            .await;
         let mut addresses = self.addresses.subscribe();
         let pool = addresses
             .wait_for(Option::is_some)
@@ -161,26 +173,38 @@ impl Node {
         }
     }
 
-    /// Takes the node's range from its object; the first one stays until the agent restarts.
+    /// Takes the node's range from its object. It changes when the Node is created again, as after a restore of a backup
+    /// that lacks it; the former range may then belong to another node.
     pub(crate) fn take_range(&self, node: &ApiNode) {
         let Some(range) = node.spec.as_ref().and_then(|spec| spec.pod_cidr.as_deref()) else {
-            return;
+            return self.set_has_range(false);
         };
         match range.parse() {
             Ok(range) => {
-                let new = self.addresses.send_if_modified(|pool| {
-                    let new = pool.is_none();
+                let mut former = None;
+                self.addresses.send_if_modified(|pool| {
+                    let new = pool
+                        .as_ref()
+                        .is_none_or(|pool| pool.lock().range() != range);
                     if new {
-                        *pool = Some(Arc::new(Mutex::new(IpPool::new(range))));
+                        former = pool.replace(Arc::new(Mutex::new(IpPool::new(range))));
                     }
                     new
                 });
-                if new {
-                    self.health.send_modify(|health| health.has_range = true);
+                if former.is_some() {
+                    tracing::warn!(%range, "the node's podCIDR has changed");
+                    self.net.table().stand_ins().clear();
                 }
+                self.set_has_range(true);
             }
             Err(error) => tracing::error!(%error, "the node's podCIDR cannot be used"),
         }
+    }
+
+    /// Without a range the node is not Ready, and new pods wait for an address.
+    fn set_has_range(&self, has: bool) {
+        self.health
+            .send_if_modified(|health| std::mem::replace(&mut health.has_range, has) != has);
     }
 }
 
@@ -189,6 +213,7 @@ pub(crate) async fn keep_registered(node: Arc<Node>, pods: Informer<BoundPod>) {
     let api: Api<ApiNode> = Api::all(node.config.client.clone());
     let work = async {
         let times = Mutex::new(Times::default());
+        exclusive::confirm(&node).await;
         let registered = retry("register the node", || register(&node, &api, &times));
         tokio::join!(registered, shutdown::resumed(&pods));
         if node.config.heartbeat.is_some() {
@@ -211,6 +236,7 @@ pub(crate) async fn keep_registered(node: Arc<Node>, pods: Informer<BoundPod>) {
                     _ = images.changed() => tokio::time::sleep(IMAGES_PAUSE).await,
                     () = tokio::time::sleep(STATUS_EVERY) => {}
                 }
+                exclusive::confirm(&node).await;
             }
         });
     };
@@ -239,14 +265,14 @@ pub(crate) async fn say_stopping(node: &Node) {
 }
 
 /// Tries until it works: without it the node is of no use, and the API server may just be starting.
-async fn retry<F>(what: &'static str, mut attempt: impl FnMut() -> F)
+async fn retry<T, F>(what: &'static str, mut attempt: impl FnMut() -> F) -> T
 where
-    F: Future<Output = Result<(), kube::Error>>,
+    F: Future<Output = Result<T, kube::Error>>,
 {
     let mut quiet = false;
     loop {
         let error = match tokio::time::timeout(REQUEST_TIMEOUT, attempt()).await {
-            Ok(Ok(())) => return,
+            Ok(Ok(value)) => return value,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no response within {REQUEST_TIMEOUT:?}"),
         };
@@ -299,7 +325,10 @@ async fn register(
         Err(error) => return Err(error),
     };
     *times.lock() = Times::of(&stored);
-    node.take_range(&stored);
+    // Later ranges come from the informer alone, which delivers them in order.
+    if !node.health.borrow().has_range {
+        node.take_range(&stored);
+    }
     Ok(())
 }
 
@@ -322,10 +351,10 @@ async fn write_status(
     let name = &node.config.node_name;
     let params = PatchParams::default();
     let stored = match api.patch_status(name, &params, &patch).await {
-        // The Node was deleted. Registration creates it as not Ready, so the status is still needed.
+        // The Node was deleted, and its range with it. The change of health has the status written again.
         Err(error) if errors::is_not_found(&error) => {
-            register(node, api, times).await?;
-            api.patch_status(name, &params, &patch).await?
+            node.health.send_modify(|health| health.has_range = false);
+            return register(node, api, times).await;
         }
         other => other?,
     };
@@ -429,8 +458,10 @@ pub(crate) fn renew_time() -> String {
 async fn renew_lease(node: &Node) {
     let api: Api<Lease> = Api::namespaced(node.config.client.clone(), LEASE_NAMESPACE);
     let name = &node.config.node_name;
+    let mut previous = None;
     loop {
-        retry("renew the node's lease", || async {
+        let lease = retry("renew the node's lease", || async {
+            let _renewing = node.exclusivity.lease.lock().await;
             let spec = json!({"holderIdentity": name, "leaseDurationSeconds": LEASE_SECONDS, "renewTime": renew_time()});
             let patch = Patch::Merge(json!({"spec": spec}));
             let renewed = api.patch(name, &PatchParams::default(), &patch).await;
@@ -441,12 +472,19 @@ async fn renew_lease(node: &Node) {
                 Err(error) if errors::is_not_found(&error) => {
                     let lease = serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec}))
                         .map_err(kube::Error::SerdeError)?;
-                    api.create(&PostParams::default(), &lease).await.map(|_| ())
+                    api.create(&PostParams::default(), &lease).await
                 }
-                other => other.map(|_| ()),
+                other => other,
             }
         })
         .await;
+        let revision = revision_of(&lease.metadata);
+        if let Some((before, now)) = std::mem::replace(&mut previous, revision).zip(revision)
+            && !(before..before.saturating_add(REVISIONS_PER_RENEWAL_MAX)).contains(&now)
+        {
+            // After a recovery the Node may be outdated or missing, although the heartbeats have hardly paused.
+            node.health.send_modify(|_| {});
+        }
         tokio::time::sleep(LEASE_EVERY).await;
     }
 }

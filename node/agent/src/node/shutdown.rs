@@ -29,7 +29,8 @@ const CRITICAL: i32 = 2_000_000_000;
 /// time.
 pub(crate) async fn announce(node: &Node) {
     let first = |health: &mut Health| !std::mem::replace(&mut health.stopping, true);
-    if !node.health.send_if_modified(first) {
+    // The Node may be another agent's.
+    if !node.health.send_if_modified(first) || !node.exclusivity.is_sole() {
         return;
     }
     let write = timeout(

@@ -6,7 +6,7 @@ use crate::pod::Now;
 use crate::pod::bound::BoundPod;
 use crate::pod::resources::Requests;
 use crate::pod::state::EndCause;
-use euston_client::EventType;
+use euston_client::{EventType, revision_of};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use std::sync::Arc;
@@ -63,6 +63,8 @@ impl Worker {
             self.deletion = Some(deletion);
         }
         let changed = pod.metadata.generation != self.pod.metadata.generation;
+        // A recovery has brought back an earlier version of the pod, with an earlier status.
+        let is_older = revision_of(&pod.metadata) < revision_of(&self.pod.metadata);
         pod.drop_status();
         if !self.pod.is_alike(&pod) {
             self.node
@@ -73,7 +75,7 @@ impl Worker {
             heartbeat::follow(&self.node, &self.id, &pod);
         }
         self.pod = pod;
-        if self.is_overruled() {
+        if is_older || self.is_overruled() {
             // It is said again, as it was.
             self.reported = None;
         }

@@ -43,6 +43,7 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Inf
                     me.net.table().set_zone(zone.map(String::as_str));
                     if me.heartbeat.is_on() && is_given_up(node)
                         || allocatable_patch(node).is_some()
+                        || crate::node::exclusive::other_address(&me.config, node).is_some()
                     {
                         // Makes the agent write the status again.
                         me.health.send_modify(|_| {});
