@@ -1,7 +1,7 @@
 //! What the routes behind `euston certificate` and `euston encryption` share: access control, error responses, and
 //! requests from one machine to another.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use axum::Json;
@@ -9,7 +9,7 @@ use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use euston_apiserver::MASTERS;
-use euston_tls::{HttpsClient, PeerIdentity};
+use euston_tls::{HttpsClient, PeerIdentity, SendError};
 use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use serde::de::DeserializeOwned;
@@ -19,6 +19,10 @@ use crate::output;
 
 /// A server reports a few certificates or keys; `euston dev` has one more certificate per node.
 const REPORT_BYTES_MAX: usize = 1 << 20;
+
+/// How long a command that changes something waits for a machine that may be restarting.
+pub(crate) const RESTART_WAIT: Duration = Duration::from_secs(10);
+const RESTART_POLL: Duration = Duration::from_millis(100);
 
 /// Middleware that admits only administrators and servers.
 pub(crate) async fn only_masters(request: Request, next: Next) -> Response {
@@ -44,6 +48,20 @@ pub(crate) fn failure(code: StatusCode, message: &str) -> Response {
         "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code.as_u16(), "message": message,
     });
     (code, Json(status)).into_response()
+}
+
+/// Repeats a [`query`] until `deadline` while its connection fails.
+pub(crate) async fn until_connected<T, F: Future<Output = anyhow::Result<T>>>(
+    deadline: Instant,
+    query: impl Fn() -> F,
+) -> anyhow::Result<T> {
+    loop {
+        match query().await {
+            Err(error) if error.is::<SendError>() && Instant::now() < deadline => {}
+            outcome => return outcome,
+        }
+        tokio::time::sleep(RESTART_POLL).await;
+    }
 }
 
 /// Sends a request without a body to the machine at `url`. `None` if its version lacks the route.

@@ -1,5 +1,6 @@
 //! `euston certificate`, and its counterpart in a control plane.
 
+mod adopt;
 mod missing;
 mod renewer;
 mod report;
@@ -44,6 +45,11 @@ pub(crate) enum CertificateCommand {
     /// Replace the certificate authority without downtime, in two steps
     #[command(subcommand)]
     RotateCa(RotateCa),
+    /// Let a running node that is newer than a restored backup renew its certificate again, without a token
+    Adopt {
+        /// The node's name
+        node: String,
+    },
 }
 
 #[derive(Subcommand, Debug, Clone)]
@@ -86,6 +92,9 @@ pub(crate) async fn run(command: CertificateCommand, global: &Global) -> anyhow:
         ),
         CertificateCommand::Rotate { timeout } => rotate(&cluster, timeout, global.output).await,
         CertificateCommand::RotateCa(step) => rotate_ca(&cluster, &step, global.output).await,
+        CertificateCommand::Adopt { node } => {
+            adopt::run(&cluster.client, &node, global.output).await
+        }
     }
 }
 

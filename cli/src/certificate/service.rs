@@ -4,7 +4,7 @@
 //! apply that key, and advances it only if all have.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::extract::{Path, Query, State as Shared};
 use axum::middleware;
@@ -25,7 +25,7 @@ use super::renewer::Renewer;
 use super::report::{
     self, Goal, LOCAL_PATH, Machine, PATH, Progress, Report, Role, State, Step, Survey,
 };
-use crate::management::{failure, only_masters, query, respond};
+use crate::management::{RESTART_WAIT, failure, only_masters, query, respond, until_connected};
 use crate::output;
 
 const KEY: &str = "/euston/pki/rotation";
@@ -69,7 +69,9 @@ impl Service {
             move |Shared(service): Shared<Arc<Self>>| async move { respond(service.local(action).await) }
         };
         let survey = |action: Action| {
-            move |Shared(service): Shared<Arc<Self>>| async move { Json(service.survey(action).await) }
+            move |Shared(service): Shared<Arc<Self>>| async move {
+                Json(service.survey(action, action == Action::Rotate).await)
+            }
         };
         Router::new()
             .route(PATH, get(survey(Action::Report)))
@@ -104,9 +106,13 @@ impl Service {
         })
     }
 
-    /// Servers before nodes, so that a node that is woken learns the same from every server.
-    async fn survey(&self, action: Action) -> Survey {
+    /// Servers before nodes, so that a node that is woken learns the same from every server. An action that changes
+    /// something waits for servers that are restarting, and with `wait_for_nodes` for nodes.
+    async fn survey(&self, action: Action, wait_for_nodes: bool) -> Survey {
         let own_id = self.store.status().member_id;
+        let deadline_if =
+            |wait: bool| Instant::now() + if wait { RESTART_WAIT } else { Duration::ZERO };
+        let deadline = deadline_if(action != Action::Report);
         let servers = self.store.members().into_iter().map(|member| async move {
             let state = if member.id == own_id {
                 let report = self.local(action).await;
@@ -116,7 +122,7 @@ impl Service {
                 )
             } else {
                 let url = member.client_urls.first().cloned();
-                self.remote(url, Role::Server, action).await
+                self.remote(url, Role::Server, action, deadline).await
             };
             let name = match member.name.is_empty() {
                 true => format!("{:x}", member.id),
@@ -131,12 +137,13 @@ impl Service {
             Ok(nodes) => (nodes.items, None),
             Err(error) => (Vec::new(), Some(format!("cannot list the nodes: {error}"))),
         };
+        let deadline = deadline_if(wait_for_nodes);
         let of_node = |node: Node| async move {
             let url = euston_heartbeat::agent_address(&node).map(|at| format!("https://{at}"));
             Machine {
                 name: node.name_any(),
                 role: Role::Node,
-                state: self.remote(url, Role::Node, action).await,
+                state: self.remote(url, Role::Node, action, deadline).await,
             }
         };
         let queries = futures::stream::iter(nodes).map(of_node);
@@ -149,7 +156,13 @@ impl Service {
         }
     }
 
-    async fn remote(&self, url: Option<String>, role: Role, action: Action) -> State {
+    async fn remote(
+        &self,
+        url: Option<String>,
+        role: Role,
+        action: Action,
+        deadline: Instant,
+    ) -> State {
         let (method, suffix) = match action {
             Action::Report => (Method::GET, ""),
             Action::Sync => (Method::POST, "/sync"),
@@ -160,7 +173,8 @@ impl Service {
             _ => REPORT_TIMEOUT,
         };
         let path = format!("{LOCAL_PATH}{suffix}");
-        match query(&self.peers, method, url, &path, limit).await {
+        let send = || query(&self.peers, method.clone(), url.clone(), &path, limit);
+        match until_connected(deadline, send).await {
             Ok(Some(report)) => State::Reported(report),
             Ok(None) => State::Outdated,
             Err(error) => State::Unreachable(output::sentence(&error)),
@@ -225,7 +239,8 @@ impl Service {
         caller: &Certificate,
     ) -> anyhow::Result<Result<Progress, String>> {
         let (current, revision) = self.rotation().await?;
-        let survey = self.survey(Action::Sync).await;
+        // An unreachable node fails the first step. Later ones are repeated until it responds.
+        let survey = self.survey(Action::Sync, current.is_none() && !force).await;
         let at = current.as_ref().map(|now| (now.phase, now.new_ca()));
         let mut waiting_for = report::blockers(&survey.machines, at, force);
         waiting_for.extend(survey.nodes_error);

@@ -1,7 +1,7 @@
 //! The routes behind `euston encryption`. The server that receives a request directs the others.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 use axum::extract::State;
@@ -17,12 +17,13 @@ use tokio::sync::Mutex;
 
 use super::keys::ProviderKeys;
 use super::report::{PATH, Report, Server};
-use crate::management::{failure, only_masters, query, respond};
+use crate::management::{RESTART_WAIT, failure, only_masters, query, respond, until_connected};
 use crate::output;
 
 const KEYS_PATH: &str = "/euston/v1/encryption/local";
 const SCRUB_PATH: &str = "/euston/v1/encryption/local/scrub";
 const KEYS_TIMEOUT: Duration = Duration::from_secs(15);
+const PEER_POLL: Duration = Duration::from_millis(50);
 /// A little more than the store's own limit.
 const SCRUB_TIMEOUT: Duration = Duration::from_secs(250);
 
@@ -60,8 +61,9 @@ impl Service {
                 }
             }
         };
-        let report =
-            |State(service): State<Arc<Self>>| async move { respond(service.report().await) };
+        let report = |State(service): State<Arc<Self>>| async move {
+            respond(service.report(Duration::ZERO).await)
+        };
         let keys = |State(service): State<Arc<Self>>| async move { respond(service.keys().await) };
         let scrub = |State(service): State<Arc<Self>>| async move {
             respond(service.store.scrub().await.map_err(anyhow::Error::from))
@@ -83,13 +85,14 @@ impl Service {
         Ok(self.encryption.wrapping_keys())
     }
 
-    async fn report(&self) -> anyhow::Result<Report> {
+    /// Waits up to `wait` for servers that do not accept connections.
+    async fn report(&self, wait: Duration) -> anyhow::Result<Report> {
         let status = self.encryption.status(&self.store).await.map_err(message)?;
         let server = |member: Member| async move {
             let keys = match self.is_local(&member) {
                 true => self.keys().await,
                 false => {
-                    self.remote(&member, Method::GET, KEYS_PATH, KEYS_TIMEOUT)
+                    self.remote(&member, Method::GET, KEYS_PATH, KEYS_TIMEOUT, wait)
                         .await
                 }
             };
@@ -105,7 +108,10 @@ impl Service {
 
     /// The inner error is a refusal.
     async fn migrate(&self, rotate: bool) -> anyhow::Result<Result<Report, String>> {
-        let obstacles = self.report().await?.obstacles();
+        let mut obstacles = self.report(RESTART_WAIT).await?.obstacles();
+        if obstacles.is_empty() {
+            obstacles = self.silent_peers().await;
+        }
         if !obstacles.is_empty() {
             return Ok(Err(obstacles.join("; ")));
         }
@@ -121,7 +127,7 @@ impl Service {
             let steps = async move {
                 let revision = migration.rewrite().await.map_err(message)?;
                 // Lets every server catch up first. One that a compaction overtakes ends its clients' watches.
-                self.report().await?;
+                self.report(RESTART_WAIT).await?;
                 migration.compact(revision).await.map_err(message)?;
                 self.scrub_all().await?;
                 migration.complete().await.map_err(message)
@@ -130,7 +136,25 @@ impl Service {
                 .await
                 .context("the migration is incomplete; `euston encryption enable` resumes it")?;
         }
-        self.report().await.map(Ok)
+        self.report(RESTART_WAIT).await.map(Ok)
+    }
+
+    /// Waits until every member has reported its version to the store, which a migration checks. That takes a moment
+    /// after this server has started. Returns an obstacle for each one that has not.
+    async fn silent_peers(&self) -> Vec<String> {
+        let deadline = Instant::now() + RESTART_WAIT;
+        loop {
+            let (statuses, mut silent) = (self.store.member_statuses(), self.store.members());
+            silent.retain(|m| !statuses.iter().any(|s| s.id == m.id && s.version.is_some()));
+            if silent.is_empty() || Instant::now() >= deadline {
+                let obstacle = |member: &Member| {
+                    let urls = member.peer_urls.join(", ");
+                    format!("server {} does not respond at {urls}", name(member))
+                };
+                return silent.iter().map(obstacle).collect();
+            }
+            tokio::time::sleep(PEER_POLL).await;
+        }
     }
 
     /// One member at a time, so that a majority keeps serving.
@@ -139,8 +163,14 @@ impl Service {
             let scrubbed = match self.is_local(&member) {
                 true => self.store.scrub().await.map_err(anyhow::Error::from),
                 false => {
-                    self.remote(&member, Method::POST, SCRUB_PATH, SCRUB_TIMEOUT)
-                        .await
+                    self.remote(
+                        &member,
+                        Method::POST,
+                        SCRUB_PATH,
+                        SCRUB_TIMEOUT,
+                        RESTART_WAIT,
+                    )
+                    .await
                 }
             };
             scrubbed
@@ -159,9 +189,11 @@ impl Service {
         method: Method,
         path: &str,
         limit: Duration,
+        wait: Duration,
     ) -> anyhow::Result<T> {
-        let url = member.client_urls.first().cloned();
-        let response = query(&self.peers, method, url, path, limit).await?;
+        let url = member.client_urls.first();
+        let send = || query(&self.peers, method.clone(), url.cloned(), path, limit);
+        let response = until_connected(Instant::now() + wait, send).await?;
         response.context("it runs a version without encryption at rest; upgrade it")
     }
 }
