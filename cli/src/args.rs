@@ -396,9 +396,9 @@ pub(crate) struct KubeconfigArgs {
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct KvArgs {
-    /// The namespace of the bucket
-    #[arg(short, long, global = true, default_value = "default")]
-    pub(crate) namespace: String,
+    /// The namespace of the bucket, regardless of the kubeconfig's context [default: default]
+    #[arg(short, long, global = true)]
+    pub(crate) namespace: Option<String>,
     /// The bucket
     #[arg(short, long, global = true, default_value = "default")]
     pub(crate) bucket: String,

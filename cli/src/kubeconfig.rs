@@ -5,7 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use euston_tls::Identity;
@@ -84,6 +84,11 @@ pub(crate) fn print(args: &KubeconfigArgs, global: &Global) -> anyhow::Result<()
                 home_file: None,
                 ..Surroundings::look(global.kubeconfig.as_deref())
             };
+            ensure!(
+                around.option.is_some() || !around.sessions.is_empty(),
+                "no `euston dev` is running; name the data directory of a server or of `euston dev` with --data-dir \
+                 (this command does not read KUBECONFIG)"
+            );
             match choose(around)? {
                 Source::File(file) => file,
                 Source::Environment => bail!("no kubeconfig file found"),

@@ -14,6 +14,8 @@ use serde_json::{Value, json};
 use crate::args::{Format, Global, KvArgs, KvCommand};
 use crate::{cluster, output};
 
+const DEFAULT_NAMESPACE: &str = "default";
+
 /// A page of keys.
 #[derive(Deserialize)]
 struct Page {
@@ -34,9 +36,18 @@ struct Bucket {
 /// When there is no cluster, or it refuses.
 pub(crate) async fn run(options: KvArgs, global: &Global) -> anyhow::Result<()> {
     let (client, _) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let of_context = client.default_namespace();
+    if options.namespace.is_none() && of_context != DEFAULT_NAMESPACE {
+        tracing::warn!(
+            "using the namespace {DEFAULT_NAMESPACE}, although the kubeconfig's context names {of_context}; choose one \
+             with --namespace"
+        );
+    }
     let bucket = Bucket {
         client,
-        namespace: options.namespace,
+        namespace: options
+            .namespace
+            .unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned()),
         name: options.bucket,
     };
     let format = global.output;
