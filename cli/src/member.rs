@@ -1,13 +1,21 @@
 //! `euston member`
 
+use std::time::Duration;
+
+use anyhow::{Context, bail};
 use clap::Subcommand;
 use euston_join::client::{
     disarm_alarms, list_alarms, list_members, move_leader, promote_member, remove_member,
 };
-use euston_join::{AlarmList, MemberList};
+use euston_join::{AlarmList, GroupId, MemberList};
+use serde_json::json;
 
 use crate::args::{Format, Global};
+use crate::server::retirement::service::{PATH, Proof};
 use crate::{cluster, output};
+
+/// A little more than the longest timeout of the store.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
 
 #[derive(Subcommand, Debug, Clone)]
 pub(crate) enum MemberCommand {
@@ -27,6 +35,13 @@ pub(crate) enum MemberCommand {
     Lead {
         /// Name or id
         member: String,
+    },
+    /// Declare that this cluster replaces the one that it was restored from. That cluster's servers exit when they
+    /// reach this one, and do not start again
+    Retire {
+        /// The ID of the old cluster, as `euston backup verify` prints it
+        #[arg(value_name = "CLUSTER_ID")]
+        cluster: GroupId,
     },
     /// List or clear the store's alarms
     #[command(subcommand)]
@@ -53,6 +68,7 @@ pub(crate) async fn run(command: MemberCommand, global: &Global) -> anyhow::Resu
         MemberCommand::Promote { member } => promote_member(&client, &member).await?,
         MemberCommand::Remove { member } => remove_member(&client, &member).await?,
         MemberCommand::Lead { member } => move_leader(&client, &member).await?,
+        MemberCommand::Retire { cluster } => return retire(&client, cluster, global.output).await,
         MemberCommand::Alarm(command) => {
             let alarms = match command {
                 AlarmCommand::List => list_alarms(&client).await?,
@@ -67,6 +83,22 @@ pub(crate) async fn run(command: MemberCommand, global: &Global) -> anyhow::Resu
     match global.output {
         Format::Json => output::json(&members),
         Format::Text => output::text(&table(&members)),
+    }
+}
+
+async fn retire(client: &kube::Client, old: GroupId, format: Format) -> anyhow::Result<()> {
+    let attempt = || format!("cannot retire the cluster {old}");
+    let request = http::Request::put(format!("{PATH}/{old}")).body(Vec::new())?;
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, client.request(request)).await;
+    let Proof { successor, .. } = match response.with_context(attempt)? {
+        Err(kube::Error::Api(status)) => bail!("{}: {}", attempt(), status.message),
+        response => response.with_context(attempt)?,
+    };
+    match format {
+        Format::Json => output::json(&json!({"retired": old, "clusterId": successor})),
+        Format::Text => output::text(&format!(
+            "The cluster {successor} replaces the cluster {old}, whose servers exit when they reach it.\n"
+        )),
     }
 }
 

@@ -9,13 +9,13 @@ use clap::Subcommand;
 use http::Request;
 use http_body_util::BodyExt;
 use indicatif::{ProgressBar, ProgressStyle};
-use raft_store::{NewGroup, SKIPPED_REVISIONS, SnapshotFormat, SnapshotStatus};
+use raft_store::{NewGroup, SnapshotFormat, SnapshotStatus, Txn, revisions_to_skip};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
 use crate::args::{Format, Global};
 use crate::place::Place;
-use crate::server::backup;
+use crate::server::{backup, retirement};
 use crate::{cluster, machine, output, permissions};
 
 #[derive(Subcommand, Debug, Clone)]
@@ -197,18 +197,17 @@ async fn restore(file: &Path, name: &str, data_dir: &Path, format: Format) -> an
     let name = machine::name(Some(name))?;
     let place = Place::open(Some(data_dir), "")?.lock().await?;
     let config = raft_store::Config::new(name.clone(), place.store());
-    let path = file.to_owned();
-    let group =
-        tokio::task::spawn_blocking(move || raft_store::restore(&path, &config, SKIPPED_REVISIONS))
-            .await?
-            .with_context(|| {
-                format!(
-                    "cannot restore the snapshot {} into {}",
-                    file.display(),
-                    data_dir.display()
-                )
-            })?;
-    begun("server", &name, data_dir, &group, format)
+    let (path, skipped) = (file.to_owned(), revisions_to_skip());
+    let group = tokio::task::spawn_blocking(move || raft_store::restore(&path, &config, skipped))
+        .await?
+        .with_context(|| {
+            format!(
+                "cannot restore the snapshot {} into {}",
+                file.display(),
+                data_dir.display()
+            )
+        })?;
+    begun("server", &name, data_dir, (&group, skipped), format)
 }
 
 /// A new cluster of the one server that is left of another.
@@ -227,22 +226,40 @@ async fn force_new(data_dir: &Path, format: Format) -> anyhow::Result<()> {
     if raft_store::Config::new("", &store).is_begun() {
         permissions::restrict(&store, permissions::OF_STORE);
     }
-    let group = tokio::task::spawn_blocking(move || raft_store::force_new_group(&store))
+    // All keys of `euston store` are the user's.
+    let record: fn(u64, u64) -> Txn = match alone {
+        true => |_, _| Txn::default(),
+        false => retirement::record::txn,
+    };
+    let skipped = revisions_to_skip();
+    let force = move || {
+        let group = raft_store::force_new_group_with(&store, skipped, record)?;
+        retirement::marker::remove(&store)?;
+        anyhow::Ok(group)
+    };
+    let group = tokio::task::spawn_blocking(force)
         .await?
         .with_context(|| format!("cannot create a new cluster from {}", data_dir.display()))?;
     let name = group.members.first().map(|m| m.name.clone());
     let command = if alone { "store" } else { "server" };
-    begun(command, &name.unwrap_or_default(), data_dir, &group, format)
+    begun(
+        command,
+        &name.unwrap_or_default(),
+        data_dir,
+        (&group, skipped),
+        format,
+    )
 }
 
-/// `command` is what runs the new cluster's first server.
+/// `command` is what runs the new cluster's first server, and `skipped` the number of revisions that it has left out.
 fn begun(
     command: &str,
     name: &str,
     data_dir: &Path,
-    group: &NewGroup,
+    (group, skipped): (&NewGroup, u64),
     format: Format,
 ) -> anyhow::Result<()> {
+    let previous = group.revision - skipped;
     match format {
         Format::Json => output::json(&json!({
             "name": name,
@@ -250,10 +267,11 @@ fn begun(
             "clusterId": format!("{:x}", group.cluster_id),
             "memberId": format!("{:x}", group.member_id),
             "revision": group.revision,
+            "previousRevision": previous,
             "uncommittedEntriesKept": group.uncommitted,
         })),
         Format::Text => output::text(&format!(
-            "A new cluster {:x} of one server, at revision {}. Start it, then let the others join with\nempty data directories:\n\n  euston {command} --name {name} --data-dir {}\n",
+            "A new cluster {:x} of one server, at revision {} (previous revision {previous}).\nStart it, then let the others join with data directories that have nothing but `nodes`:\n\n  euston {command} --name {name} --data-dir {}\n",
             group.cluster_id,
             group.revision,
             data_dir.display(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use euston_tls::Authority;
-use raft_store::{Config, NewGroup, SKIPPED_REVISIONS};
+use raft_store::{Config, NewGroup, revisions_to_skip};
 
 use super::archive::{self, Contents};
 use super::location::Location;
@@ -116,8 +116,11 @@ impl Restore<'_> {
         let dir = dir.to_owned();
         tokio::task::spawn_blocking(move || {
             Authority::load_or_create(&staging.join("pki"))?;
-            let group =
-                raft_store::restore(&staging.join(archive::SNAPSHOT), &config, SKIPPED_REVISIONS)?;
+            let group = raft_store::restore(
+                &staging.join(archive::SNAPSHOT),
+                &config,
+                revisions_to_skip(),
+            )?;
             marker.revision = group.revision;
             marker.write(&staging)?;
             install(&staging, &dir)?;

@@ -15,7 +15,8 @@ use tokio::time::timeout;
 
 use super::member::{self, Member};
 use super::operations::{self, Operations};
-use super::{code, node};
+use super::retirement::watch::Watch;
+use super::{code, duplicate, node, retirement};
 use crate::args::ServerArgs;
 use crate::place::Place;
 use crate::plane::{self, Parts, Pki, Plane};
@@ -25,6 +26,9 @@ use crate::{machine, output};
 const AGENT_STOP: Duration = Duration::from_secs(20);
 /// A restarted server that has no quorum after this time starts its node first, which then runs from its checkpoint.
 const QUORUM_WAIT: Duration = Duration::from_secs(1);
+
+/// The largest group that the store is designed and tested for.
+const SERVERS_MAX: usize = 7;
 
 /// Where a server's data come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +71,8 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     let api_options = args.api.options()?;
     let provider_keys = args.encryption.load()?;
     let place = Place::open(Some(&args.data_dir), "")?.lock().await?;
+    retirement::marker::check(&place.store())?;
+    duplicate::check(&place.pki(), peer).await?;
     let of_agent = (!args.no_agent).then(|| SocketAddr::new(address, args.agent_port));
     let ports: Vec<_> = [api, peer].into_iter().chain(of_agent).collect();
     plane::until_free(&ports).await;
@@ -88,13 +94,29 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     let ca_pem = pki.authority.ca_pem().to_owned();
     let start_node = |runtime| node::start(args, &name, api, &place, &pki, runtime);
     let mut agent = None;
-    if origin == Origin::Back
-        && timeout(QUORUM_WAIT, member.has_leader()).await.is_err()
-        && let Some(runtime) = runtime.take()
-    {
-        agent = Some(start_node(runtime).await?);
+    let watch = Watch {
+        store: member.store.clone(),
+        dir: place.store(),
+        trust: pki.authority.trust().clone(),
+        // A restart does not need `--join`, so a value that is no address does not fail it.
+        join: machine::servers(&args.join).unwrap_or_default(),
+    };
+    if origin == Origin::Back {
+        // Before this server accepts a request or starts a pod.
+        let (checked, led) = tokio::join!(
+            watch.check(QUORUM_WAIT),
+            timeout(QUORUM_WAIT, member.has_leader())
+        );
+        checked?;
+        if let Some(runtime) = runtime.take_if(|_| led.is_err()) {
+            agent = Some(start_node(runtime).await?);
+        }
     }
-    member.has_leader().await?;
+    tokio::select! {
+        biased;
+        led = member.has_leader() => led?,
+        retired = watch.retired() => return Err(retired.into()),
+    }
     let others = siblings(&member.store, &pki)?;
     let images = plane::open_registry(&place.images(), &member.store, others).await?;
 
@@ -140,6 +162,11 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     }))
     .await?;
     operations.start(&plane, &mut parts)?;
+    let ending = plane.ending();
+    parts.spawn("retirement check", async move {
+        let retired = ending.run_until_cancelled(watch.retired()).await;
+        retired.map_or(Ok(()), Err)
+    });
     let (store, ending) = (member.store.clone(), plane.ending());
     let (peer_url, client_url) = (format!("https://{peer}"), url);
     parts.spawn("membership", async move {
@@ -209,6 +236,13 @@ async fn begin(
         patience: JOIN_PATIENCE,
     };
     let joined = join_server(&join).await?;
+    if joined.members.len() > SERVERS_MAX {
+        tracing::warn!(
+            "the cluster now has {} servers, and is designed for at most {SERVERS_MAX}: each one slows writes down; \
+             join further machines with `euston agent`",
+            joined.members.len()
+        );
+    }
     let members = joined.members.into_iter().map(|member| raft_store::Member {
         id: member.id.0,
         name: member.name,

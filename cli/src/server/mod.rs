@@ -3,10 +3,12 @@
 pub(crate) mod backup;
 mod boot;
 mod code;
+mod duplicate;
 pub(crate) mod group;
 mod member;
 mod node;
 mod operations;
+pub(crate) mod retirement;
 mod summary;
 
 use std::time::Instant;
@@ -15,6 +17,7 @@ use anyhow::bail;
 use euston_apiserver::MASTERS;
 use euston_tls::PeerIdentity;
 
+use self::retirement::marker::Retired;
 use crate::args::{Format, ServerArgs};
 use crate::signals::Signals;
 use crate::{output, plane};
@@ -45,6 +48,12 @@ pub(crate) async fn run(args: ServerArgs, format: Format) -> anyhow::Result<()> 
         },
         failure = parts.failure() => Err(failure),
         () = signals.next() => Ok(()),
+    };
+    let outcome = match outcome.map_err(anyhow::Error::downcast::<Retired>) {
+        // An orderly stop would keep serving for seconds.
+        Err(Ok(retired)) => return Err(retired.into()),
+        Err(Err(failure)) => Err(failure),
+        Ok(()) => Ok(()),
     };
     if format == Format::Text && outcome.is_ok() {
         output::text("\nStopping.\n")?;

@@ -12,7 +12,7 @@ use euston_join::JoinService;
 
 use super::group::StoreGroup;
 use super::member::Member;
-use super::{backup, may_everything};
+use super::{backup, may_everything, retirement};
 use crate::args::{ServerArgs, duration};
 use crate::backup::{NODE_GRACE, Recovery, Restore, S3Options, Schedule, ScheduleOptions, Source};
 use crate::place::Place;
@@ -94,6 +94,10 @@ impl Operations<'_> {
         let group = Arc::new(StoreGroup(store.clone()));
         JoinService::new(self.pki.authority.clone(), client, group)
             .router()
+            .merge(retirement::service::router(
+                store.clone(),
+                self.pki.authority.clone(),
+            ))
             .merge(backup::router(store.clone(), self.source()))
             .merge(self.images.sibling_router(may_everything))
     }

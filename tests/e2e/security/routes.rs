@@ -66,6 +66,7 @@ const SERVER: &[(&str, &str, Open)] = &[
     ("POST", "/euston/v1/members/victim/lead", Administrator),
     ("POST", "/euston/v1/members/victim/promote", Administrator),
     ("POST", "/euston/v1/members/victim/replace", Administrator),
+    ("GET", "/euston/v1/retired/1", Anonymous),
     ("GET", "/euston/v1/servers", Node),
     ("GET", "/euston/v1/snapshot", Administrator),
     ("GET", "/euston/v1/trust", Anonymous),
@@ -102,6 +103,7 @@ const NODE: &[(&str, &str, Open)] = &[
 const MORE: &[(&str, &str, Open)] = &[
     ("DELETE", "/euston/v1/alarms", Administrator),
     ("PUT", "/euston/v1/code/HEX/HEX", Administrator),
+    ("PUT", "/euston/v1/retired/1", Administrator),
     ("GET", "/v2/hello/tags/list", Node),
     ("GET HEAD", "/v2/hello/blobs/sha256:HEX", Node),
     ("PUT DELETE", "/v2/hello/manifests/v1", Administrator),
