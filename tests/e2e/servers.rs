@@ -7,6 +7,7 @@ mod cloud;
 mod code;
 mod comeback;
 mod compat;
+mod convergence;
 mod encryption;
 mod failure;
 mod limits;

@@ -2,7 +2,7 @@
 
 mod annotations;
 mod links;
-mod markdown;
+pub mod markdown;
 mod quick_start;
 
 use std::path::{Path, PathBuf};

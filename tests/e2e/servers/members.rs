@@ -78,7 +78,7 @@ async fn has_moved(site: &Site, name: &str, number: u8, client: &kube::Client) {
 }
 
 /// Creates ConfigMaps of 100 kB until one is rejected. Returns how many were created, and the error.
-async fn fill(maps: &Api<ConfigMap>) -> (usize, String) {
+pub(super) async fn fill(maps: &Api<ConfigMap>) -> (usize, String) {
     for count in 0..200 {
         let mut map = config_map(&format!("large-{count}"));
         map.data = Some([("a".to_owned(), "x".repeat(100_000))].into());

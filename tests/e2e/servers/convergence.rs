@@ -1,0 +1,323 @@
+//! After a recovery every machine follows the new cluster. The commands are those of docs/recovery.md.
+
+mod copies;
+mod full_store;
+mod newer;
+mod old_servers;
+mod restarting;
+mod warnings;
+
+use std::fs;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::certificates::assert_fails;
+use super::*;
+use crate::cloud::{Kubectl, repository};
+use crate::cluster::finish;
+use crate::docs::markdown::Page;
+
+const NOTE: &str = "written before the recovery";
+
+/// A process whose output goes to a file.
+struct Logged {
+    machine: Machine,
+    log: PathBuf,
+}
+
+impl Logged {
+    /// Starts `command` without waiting for it.
+    fn start(site: &Site, command: &mut Command) -> Self {
+        let file = tempfile::NamedTempFile::new_in(site.dir.path()).unwrap();
+        let (file, log) = file.keep().unwrap();
+        command.args(["--eviction-hard", EVICTION]);
+        let command = command.stdout(file.try_clone().unwrap()).stderr(file);
+        let machine = Machine {
+            child: command.spawn().unwrap(),
+            said: Value::Null,
+        };
+        Self { machine, log }
+    }
+
+    async fn logs(&self, words: &str) {
+        until(&format!("the log has {words:?}"), || async {
+            let text = fs::read_to_string(&self.log).unwrap();
+            text.contains(words).then_some(()).ok_or(text)
+        })
+        .await;
+    }
+
+    /// Waits for the process to fail with `words`, and returns its log.
+    async fn fails(mut self, words: &str) -> String {
+        let status = until("the process exits", || {
+            let exited = self.machine.child.try_wait().unwrap();
+            let exited = exited.ok_or_else(|| fs::read_to_string(&self.log).unwrap());
+            async move { exited }
+        })
+        .await;
+        let text = fs::read_to_string(&self.log).unwrap();
+        assert!(!status.success() && text.contains(words), "{text}");
+        text
+    }
+}
+
+impl Site {
+    fn kubectl(&self, server: &str) -> Kubectl {
+        Kubectl(self.kubeconfig(server))
+    }
+
+    /// Runs the block of docs/recovery.md that begins with `# on MACHINE: TITLE`, with this site's directories and
+    /// addresses. Returns the server or agent that it starts.
+    fn follow(&self, machine: &str, title: &str, variables: &[(&str, &str)]) -> Option<Machine> {
+        let page = fs::read_to_string(repository().join("docs/recovery.md")).unwrap();
+        let blocks = Page::parse(&page).blocks;
+        let heading = format!("# on {machine}: {title}\n");
+        let mut texts = blocks.iter().map(|block| &block.text);
+        let block = texts.find_map(|text| text.strip_prefix(&heading));
+        let block = block
+            .unwrap_or_else(|| panic!("no block begins with {heading}"))
+            .replace("/var/lib/euston", self.data(machine).to_str().unwrap())
+            .replace("/var/backups/euston", &self.backups())
+            .replace("10.0.0.4", &self.address(101))
+            .replace("10.0.0.", &format!("127.0.{}.", self.network));
+        let tools = Path::new(&binary()).parent().unwrap().display().to_string();
+        let shell = |line: &str| {
+            let mut command = Command::new("sh");
+            command
+                .args(["-c", line, "sh"])
+                .current_dir(self.dir.path());
+            command.env(
+                "PATH",
+                format!("{tools}:{}", std::env::var("PATH").unwrap()),
+            );
+            command.env("KUBECONFIG", self.kubeconfig(machine));
+            command.envs(variables.iter().copied());
+            command
+        };
+        let mut started = None;
+        for line in block.lines() {
+            if line.starts_with("euston server ") || line.starts_with("euston agent ") {
+                started = Some(Machine::spawn(&mut shell(&format!("exec {line} \"$@\""))));
+            } else {
+                let output = finish(shell(line).spawn().unwrap(), line);
+                assert!(output.status.success(), "{line}");
+            }
+        }
+        started
+    }
+
+    fn backups(&self) -> String {
+        format!("{}/", self.data("backups").display())
+    }
+
+    fn back_up(&self) -> Value {
+        self.ask("s1", &["backup", "save", &self.backups()])
+    }
+
+    /// Restores the backup as the server `sN`, in place of what that had.
+    fn restore(&self, number: u8) -> Machine {
+        let data = self.data(&format!("s{number}"));
+        if data.exists() {
+            fs::remove_dir_all(data).unwrap();
+        }
+        let from = ["--restore-from", &self.backups()];
+        let flags = [&from[..], &["--no-agent", "--restore-node-grace", "1h"]];
+        self.server(number, None, &flags.concat())
+    }
+
+    /// The command for the agent `name` at the address `number`, with the first agent token.
+    fn agent_command(&self, name: &str, number: u8, server: &str) -> Command {
+        let mut command = self.command("agent", name, number);
+        let token = fs::read_to_string(self.token("agent")).unwrap();
+        command.args(["--server", server, "--token", token.trim()]);
+        command
+    }
+
+    /// Starts the pod `app-0` on `node`, and stores [`NOTE`] in its volume, its Secret and a bucket.
+    async fn deploy(&self, node: &str) {
+        self.ask(
+            "s1",
+            &["image", "push", &guest("toolbox.wasm"), "toolbox:v1"],
+        );
+        self.ask("s1", &["kv", "put", "note", NOTE]);
+        let kubectl = self.kubectl("s1");
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "app"}, "stringData": {"note": NOTE}});
+        kubectl.apply(&secret.to_string());
+        let mut spec = toolbox_on(node);
+        spec["volumes"] = json!([{"name": "secret", "secret": {"secretName": "app"}}]);
+        spec["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}, {"name": "secret", "mountPath": "/secret"}]);
+        let labels = json!({"app": "app"});
+        let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}});
+        let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "app"}, "spec": {
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": spec},
+            "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
+        }});
+        kubectl.apply(&set.to_string());
+        let write = format!("exec app-0 -- write /data/note {NOTE}");
+        kubectl.until(&write, |_| true).await;
+    }
+
+    /// Compares the data of [`Self::deploy`], through `server`.
+    async fn has_data(&self, server: &str) {
+        for file in ["/data/note", "/secret/note"] {
+            let read = format!("exec app-0 -- cat {file}");
+            self.kubectl(server).shows(&read, NOTE).await;
+        }
+        let value = self.ask(server, &["kv", "get", "note"]).to_string();
+        assert!(value.contains(NOTE), "{value}");
+    }
+
+    /// Waits until a new pod runs on `node`, and returns its address.
+    async fn runs(&self, server: &str, node: &str, name: &str) -> String {
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": toolbox_on(node)});
+        let kubectl = self.kubectl(server);
+        kubectl.apply(&pod.to_string());
+        kubectl
+            .shows(&format!("exec {name} -- echo up"), "up")
+            .await;
+        let address = format!("get pod {name} -o jsonpath={{.status.podIP}}");
+        kubectl.until(&address, |text| !text.is_empty()).await
+    }
+
+    /// Waits until `node` has removed the pod `name`, which the cluster does not have.
+    async fn has_dropped(&self, server: &str, node: &str, name: &str) {
+        let summary = format!("get --raw /api/v1/nodes/{node}/proxy/stats/summary");
+        let is_gone = |text: &str| text.contains(node) && !text.contains(&format!("\"{name}\""));
+        self.kubectl(server).until(&summary, is_gone).await;
+    }
+}
+
+fn toolbox_on(node: &str) -> Value {
+    json!({
+        "nodeSelector": {"kubernetes.io/hostname": node},
+        "terminationGracePeriodSeconds": 1,
+        "containers": [{"name": "main", "image": "toolbox:v1", "args": ["sleep", "100000"]}],
+    })
+}
+
+/// A TCP load balancer with one backend, which can be changed.
+struct Balancer {
+    url: String,
+    backend: Arc<Mutex<SocketAddr>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Balancer {
+    async fn start(site: &Site) -> Self {
+        let listener = TcpListener::bind((site.address(200), 6443)).await.unwrap();
+        let first = SocketAddr::new(site.address(1).parse().unwrap(), 6443);
+        let backend = Arc::new(Mutex::new(first));
+        let current = backend.clone();
+        let task = tokio::spawn(async move {
+            while let Ok((mut client, _)) = listener.accept().await {
+                let backend = *current.lock().unwrap();
+                tokio::spawn(async move {
+                    let mut server = TcpStream::connect(backend).await?;
+                    tokio::io::copy_bidirectional(&mut client, &mut server).await
+                });
+            }
+        });
+        Self {
+            url: site.url(200),
+            backend,
+            _task: AbortOnDropHandle::new(task),
+        }
+    }
+
+    fn send_to(&self, site: &Site, number: u8) {
+        let address = site.address(number).parse().unwrap();
+        self.backend.lock().unwrap().set_ip(address);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_follows_restores_behind_its_load_balancer() {
+    let site = Site::new(232);
+    let first = site.server(1, None, &["--no-agent"]);
+    let balancer = Balancer::start(&site).await;
+    let command = || site.agent_command("w1", 101, &balancer.url);
+    let agent = Machine::spawn(&mut command());
+    site.deploy("w1").await;
+    let mut spec = toolbox_on("w1");
+    spec["volumes"] = json!([{"name": "tmp", "emptyDir": {}}]);
+    spec["containers"][0]["volumeMounts"] = json!([{"name": "tmp", "mountPath": "/tmp"}]);
+    spec["containers"][0]["readinessProbe"] =
+        json!({"exec": {"command": ["cat", "/tmp/ready"]}, "periodSeconds": 1});
+    let pod =
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "late"}, "spec": spec});
+    let kubectl = site.kubectl("s1");
+    kubectl.apply(&pod.to_string());
+    kubectl.shows("get pod late", "Running").await;
+    site.back_up();
+    kubectl
+        .run("exec late -- write /tmp/ready yes", "")
+        .unwrap();
+    kubectl.shows("get pod late", "1/1").await;
+    // Makes the agent fetch the list of servers again.
+    site.ask("s1", &["certificate", "rotate"]);
+    site.runs("s1", "w1", "lost").await;
+    drop(first);
+
+    balancer.send_to(&site, 2);
+    let second = site.restore(2);
+    site.runs("s2", "w1", "lost-again").await;
+    site.has_dropped("s2", "w1", "lost").await;
+    // The backup has an earlier status.
+    site.kubectl("s2").shows("get pod late", "1/1").await;
+    drop(second);
+
+    // The same backup once more, which must not repeat the revisions that the agent has seen.
+    let third = site.restore(3);
+    let others = (0..50).map(
+        |n| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("m{n}")}}),
+    );
+    let others = json!({"apiVersion": "v1", "kind": "List", "items": others.collect::<Vec<_>>()});
+    site.kubectl("s3").apply(&others.to_string());
+    balancer.send_to(&site, 3);
+    site.runs("s3", "w1", "third").await;
+    site.has_dropped("s3", "w1", "lost-again").await;
+    drop((third, agent));
+
+    let agent = Logged::start(&site, &mut command());
+    agent.logs("from the checkpoint").await;
+    balancer.send_to(&site, 4);
+    let _fourth = site.restore(4);
+    site.runs("s4", "w1", "fourth").await;
+    site.has_data("s4").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_lists_again_when_the_server_is_behind_it() {
+    let site = Site::new(239);
+    let server = site.server(1, None, &["--no-agent"]);
+    let _agent = site.agent(1);
+    site.deploy("w1").await;
+    drop(server);
+    copy(&site.data("s1"), &site.data("earlier"));
+    let server = site.server(1, None, &["--no-agent"]);
+    // Far more revisions than the server writes by itself.
+    let maps: Api<ConfigMap> = Api::default_namespaced(server.client().await);
+    for n in 0..1000 {
+        let (params, map) = (PostParams::default(), config_map(&format!("m{n}")));
+        maps.create(&params, &map).await.unwrap();
+    }
+    site.runs("s1", "w1", "lost").await;
+    drop(server);
+
+    // As after the rollback of a virtual machine.
+    fs::remove_dir_all(site.data("s1")).unwrap();
+    fs::rename(site.data("earlier"), site.data("s1")).unwrap();
+    let _server = site.server(1, None, &["--no-agent"]);
+    site.runs("s1", "w1", "new").await;
+    site.has_dropped("s1", "w1", "lost").await;
+}
+
+fn copy(from: &Path, to: &Path) {
+    // Files of a running process may vanish meanwhile, which cp reports.
+    let _ = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(to.join("pki/ca.crt").exists());
+}
