@@ -222,6 +222,11 @@ const ALLOWED: &[Rule] = &[
         "the sandbox is independent of Kubernetes and network policy",
     ),
     (
+        "euston-volumes",
+        &["fuzz-support"],
+        "volume archives are independent of Kubernetes and wasmtime",
+    ),
+    (
         "euston-code",
         &["euston-sandbox", "euston-tls"],
         "servers compile with the engine that nodes run",
@@ -243,6 +248,7 @@ const ALLOWED: &[Rule] = &[
             "euston-api",
             "euston-client",
             "euston-code",
+            "euston-volumes",
             "euston-heartbeat",
             "euston-tls",
             "euston-images",
