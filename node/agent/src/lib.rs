@@ -135,6 +135,11 @@ impl Agent {
             source,
         };
         std::fs::create_dir_all(config.data_dir.join("pods")).map_err(data_dir)?;
+        // Before any pod mounts a volume. A failure leaves the affected volume missing, which its pods report.
+        let directories = volumes::local_path::Directories::new(&config.data_dir);
+        if let Ok(Err(error)) = disk::on_disk(move || directories.recover()).await {
+            tracing::warn!(%error, "cannot clean up after interrupted volume transfers");
+        }
         let mut runtime = match &config.runtime {
             Some(runtime) => runtime.clone(),
             None => Runtime::new(RuntimeConfig::new(config.data_dir.join("code")))?,

@@ -391,6 +391,11 @@ impl Container {
         }
     }
 
+    /// Stops its guests at the end of their time slices. Requests wait, and their timeouts keep running.
+    pub fn pause(&self) -> crate::Paused {
+        crate::Paused::new(&self.shared.cpu)
+    }
+
     /// The number of requests that wait for the concurrency limit, for memory or for a sandbox.
     pub fn queued(&self) -> usize {
         self.shared.components().map(|one| one.gate.queued()).sum()

@@ -47,6 +47,7 @@ mod window;
 pub use self::http::body::{Body, BoxError, empty, full};
 pub use component::Component;
 pub use container::{Container, Usage};
+pub use cpu::meter::Paused;
 pub use error::{HandleError, ImageError, OutboundError, ResizeError, SandboxError, StartError};
 pub use exit::{Exit, ExitReason};
 pub use host::blobstore::Blobstore;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use euston_access::User;
+use euston_api::local_path::{self, retained_copy};
 use euston_api::volumes::{FINALIZER_LOCAL_PATH, local_path_node};
 use euston_model::error::Result;
 use euston_model::kind::Part;
@@ -78,12 +79,12 @@ fn check(by: &User, request: &Request<'_>, does: Does, object: &dyn AnyObject) -
         was.downcast_ref::<PersistentVolume>(),
         object.as_any().downcast_ref::<PersistentVolume>(),
     ) {
-        return if does == Does::Update(Part::Main) && lets_go(me, old, new) {
-            Ok(())
-        } else {
-            refused(format!(
-                "node {me:?} can only remove the finalizer {FINALIZER_LOCAL_PATH} from volumes that are its directories"
-            ))
+        return match does {
+            Does::Create if is_own_retained_copy(me, new) => Ok(()),
+            Does::Update(Part::Main) if is_allowed_update(me, old, new) => Ok(()),
+            _ => refused(format!(
+                "node {me:?} can only report the state of volumes that are its directories"
+            )),
         };
     }
     if (was.is::<Lease>() || was.is::<CSINode>()) && name != me {
@@ -122,17 +123,38 @@ fn check(by: &User, request: &Request<'_>, does: Does, object: &dyn AnyObject) -
     Ok(())
 }
 
-/// True if nothing changes but that the node `me` no longer has the volume's data.
-fn lets_go(me: &str, old: &PersistentVolume, new: &PersistentVolume) -> bool {
-    let mut left = old.metadata.finalizers.clone().unwrap_or_default();
-    left.retain(|finalizer| finalizer != FINALIZER_LOCAL_PATH);
+/// Whether the volume is on the node `me`, and the update only removes the node's finalizer, records that the directory
+/// exists, or removes a transfer's lock.
+fn is_allowed_update(me: &str, old: &PersistentVolume, new: &PersistentVolume) -> bool {
     let (old_meta, new_meta) = (&old.metadata, &new.metadata);
+    let mut finalizers = old_meta.finalizers.clone().unwrap_or_default();
+    let new_finalizers = new_meta.finalizers.as_deref().unwrap_or_default();
+    finalizers.retain(|one| one != FINALIZER_LOCAL_PATH || new_finalizers.contains(one));
+    let mut annotations = old_meta.annotations.clone().unwrap_or_default();
+    let new_annotations = new_meta.annotations.clone().unwrap_or_default();
+    annotations.retain(|key, _| key != local_path::TRANSFER || new_annotations.contains_key(key));
+    if new_annotations.get(local_path::STATE).map(String::as_str) == Some(local_path::CREATED) {
+        annotations.insert(local_path::STATE.into(), local_path::CREATED.into());
+    }
     local_path_node(old) == Some(me)
         && old.spec == new.spec
-        && new_meta.finalizers.as_deref().unwrap_or_default() == left
+        && new_finalizers == finalizers
+        && new_annotations == annotations
         && old_meta.labels == new_meta.labels
-        && old_meta.annotations == new_meta.annotations
         && old_meta.owner_references == new_meta.owner_references
+}
+
+/// Whether the volume is the retained copy of a directory of the node `me`. No claim can bind to such a volume.
+fn is_own_retained_copy(me: &str, volume: &PersistentVolume) -> bool {
+    let meta = &volume.metadata;
+    local_path_node(volume) == Some(me)
+        && meta.owner_references.is_none()
+        && retained_copy(volume).is_some_and(|copy| {
+            copy.spec == volume.spec
+                && copy.metadata.name == meta.name
+                && copy.metadata.labels == meta.labels
+                && copy.metadata.annotations == meta.annotations
+        })
 }
 
 fn taints(node: &Node) -> &[k8s_openapi::api::core::v1::Taint] {
@@ -170,13 +192,28 @@ mod tests {
         };
         let held = volume("n", &["a/b", FINALIZER_LOCAL_PATH], "");
         let check = |case: &str, old: &PersistentVolume, new: PersistentVolume, expect: bool| {
-            assert_eq!(lets_go("n", old, &new), expect, "{case}");
+            assert_eq!(is_allowed_update("n", old, &new), expect, "{case}");
         };
         check("its own", &held, volume("n", &["a/b"], ""), true);
         check("all finalizers", &held, volume("n", &[], ""), false);
         check("and the class", &held, volume("n", &["a/b"], "x"), false);
         let other = volume("m", &[FINALIZER_LOCAL_PATH], "");
         check("another's", &other, volume("m", &[], ""), false);
+        let annotated = |key: &str, value: &str| {
+            let mut volume = held.clone();
+            volume.metadata.annotations = Some([(key.to_owned(), value.to_owned())].into());
+            volume
+        };
+        let (state, lock) = (local_path::STATE, local_path::TRANSFER);
+        check("created", &held, annotated(state, "created"), true);
+        check("new again", &held, annotated(state, "new"), false);
+        check("unlock", &annotated(lock, "a"), held.clone(), true);
+        check("lock", &held, annotated(lock, "a"), false);
+
+        let mut copy = retained_copy(&held).unwrap();
+        assert!(is_own_retained_copy("n", &copy) && !is_own_retained_copy("m", &copy));
+        copy.spec.as_mut().unwrap().claim_ref = None;
+        assert!(!is_own_retained_copy("n", &copy));
     }
 
     #[test]

@@ -1,15 +1,11 @@
 //! Volumes that are directories of a node. Here they are made in the API only: the node makes the directory when it first
 //! mounts it, and removes it before it lets the volume go.
 
-use euston_api::labels::HOSTNAME;
+use euston_api::local_path::{self, Directory};
 use euston_api::volumes::{
-    FINALIZER_LOCAL_PATH, FINALIZER_VOLUME, LOCAL_PATH, LOCAL_PATH_NODE, PROVISIONED_BY,
-    claim_class,
+    FINALIZER_LOCAL_PATH, FINALIZER_VOLUME, LOCAL_PATH, PROVISIONED_BY, claim_class,
 };
-use k8s_openapi::api::core::v1::{
-    CSIPersistentVolumeSource, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm,
-    PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, VolumeNodeAffinity,
-};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec};
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
@@ -69,22 +65,15 @@ pub(super) fn volume(
         ));
     };
     let name = name(claim);
-    let requirement = NodeSelectorRequirement {
-        key: HOSTNAME.to_owned(),
-        operator: "In".to_owned(),
-        values: Some(vec![node.to_owned()]),
-    };
-    let term = NodeSelectorTerm {
-        match_expressions: Some(vec![requirement]),
-        match_fields: None,
-    };
     let capacity = spec.resources.and_then(|r| r.requests).unwrap_or_default();
-    Ok(PersistentVolume {
+    let annotations = [
+        (PROVISIONED_BY, LOCAL_PATH),
+        (local_path::STATE, local_path::NEW),
+    ];
+    let mut volume = PersistentVolume {
         metadata: ObjectMeta {
             name: Some(name.clone()),
-            // By this label the node finds its volumes.
-            labels: Some([(HOSTNAME.to_owned(), node.to_owned())].into()),
-            annotations: Some([(PROVISIONED_BY.to_owned(), LOCAL_PATH.to_owned())].into()),
+            annotations: Some(annotations.map(|(k, v)| (k.into(), v.into())).into()),
             finalizers: Some(vec![
                 FINALIZER_VOLUME.to_owned(),
                 FINALIZER_LOCAL_PATH.to_owned(),
@@ -94,17 +83,6 @@ pub(super) fn volume(
         spec: Some(PersistentVolumeSpec {
             access_modes: Some(modes),
             capacity: Some(capacity),
-            csi: Some(CSIPersistentVolumeSource {
-                driver: LOCAL_PATH.to_owned(),
-                volume_handle: name,
-                volume_attributes: Some([(LOCAL_PATH_NODE.to_owned(), node.to_owned())].into()),
-                ..CSIPersistentVolumeSource::default()
-            }),
-            node_affinity: Some(VolumeNodeAffinity {
-                required: Some(NodeSelector {
-                    node_selector_terms: vec![term],
-                }),
-            }),
             persistent_volume_reclaim_policy: Some(
                 class
                     .reclaim_policy
@@ -116,5 +94,8 @@ pub(super) fn volume(
             ..PersistentVolumeSpec::default()
         }),
         status: None,
-    })
+    };
+    let (node, handle) = (node.to_owned(), name);
+    Directory { node, handle }.apply(&mut volume);
+    Ok(volume)
 }

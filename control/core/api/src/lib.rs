@@ -12,6 +12,7 @@ pub mod ingress;
 pub mod int_or_percent;
 pub mod keyvalue;
 pub mod labels;
+pub mod local_path;
 pub mod metadata;
 pub mod names;
 pub mod owners;

@@ -54,6 +54,7 @@ pub(crate) fn router(node: Arc<Node>, manager: Manager) -> Router {
         .merge(metrics::routes())
         .merge(demand::routes())
         .merge(certificates::routes())
+        .merge(crate::volumes::local_path::routes())
         .route_layer(from_fn_with_state(Handle::current(), run_on))
         .route(tunnel::PATH, post(tunnel_in))
         .with_state(Api {

@@ -1,7 +1,9 @@
 //! What stands behind the PersistentVolumeClaims of a pod on this node. In the kubelet's words.
 
-use super::{dir, local_path};
+use super::dir;
+use super::local_path::{self, Directories};
 use crate::node::Node;
+use euston_api::local_path::Directory;
 use euston_api::owners;
 use euston_api::volumes::{
     BIND_COMPLETED, LOCAL_PATH, PodClaim, annotation, is_for, local_path_node, pod_claims,
@@ -17,11 +19,11 @@ use std::path::{Path, PathBuf};
 /// Where the data of volumes lies, by the volume's name in the pod.
 pub(crate) type Claimed = HashMap<String, PathBuf>;
 
-/// Finds the data of all claims of a pod. What the pod has been given before it keeps, without a question: also when
-/// its claim is on its way out, and when no API server answers.
+/// Finds the data of all claims of a pod. A pod keeps a directory that it was given and that still exists, also while its
+/// claim is being deleted or no API server responds.
 ///
 /// # Errors
-/// Why there is none, in a sentence.
+/// A message for the pod's event.
 pub(crate) async fn find(
     node: &Node,
     pod: &Pod,
@@ -31,9 +33,11 @@ pub(crate) async fn find(
     let name = pod.metadata.name.as_deref().unwrap_or_default();
     let mut claimed = Claimed::new();
     for claim in pod_claims(name, spec) {
-        let path = match fs::read_link(dir(pod_dir, &claim.volume)) {
-            Ok(path) => path,
-            Err(_) => look_up(node, pod, &claim).await.map_err(|why| {
+        let linked = fs::read_link(dir(pod_dir, &claim.volume)).ok();
+        let linked = linked.map(|target| Directories::new(&node.config.data_dir).relocate(target));
+        let path = match linked.filter(|path| path.exists()) {
+            Some(path) => path,
+            None => look_up(node, pod, &claim).await.map_err(|why| {
                 let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
                 format!(
                     "the volume {:?} cannot be set up: error processing PVC {namespace}/{}: {why}",
@@ -72,10 +76,8 @@ async fn look_up(node: &Node, pod: &Pod, wanted: &PodClaim) -> Result<PathBuf, S
         return Err(format!("the PV {name} belongs to another claim"));
     }
     let path = place(node, name, &volume)?;
-    if local_path_node(&volume).is_some() {
-        tokio::fs::create_dir_all(&path)
-            .await
-            .map_err(|error| format!("cannot create the directory {}: {error}", path.display()))?;
+    if let Some(directory) = Directory::of(&volume) {
+        local_path::prepare(node, &volume, &directory.handle, wanted.ephemeral).await?;
     }
     Ok(path)
 }
@@ -93,7 +95,8 @@ fn place(node: &Node, name: &str, volume: &PersistentVolume) -> Result<PathBuf, 
         // Whoever binds a pod without the scheduler could otherwise find an empty volume here.
         return match local_path_node(volume) {
             Some(there) if there == me => {
-                local_path::place(&node.config.data_dir, &csi.volume_handle)
+                let path = Directories::new(&node.config.data_dir).path(&csi.volume_handle);
+                path.map_err(|error| error.to_string())
             }
             other => Err(format!(
                 "the data of the PV {name} is on the node {:?}, and this is {me}",

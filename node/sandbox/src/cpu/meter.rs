@@ -14,7 +14,7 @@ use std::cell::Cell;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::time::Sleep;
@@ -34,6 +34,8 @@ pub(crate) struct CpuAccount {
     share: Arc<Share>,
     lanes: Arc<Lanes>,
     permission: Option<Arc<dyn Permission>>,
+    /// The number of live [`Paused`] guards.
+    pauses: AtomicU32,
     pub(crate) starts: StartQueue,
     /// Whether other containers had run recently at the end of its last slice.
     has_company: AtomicBool,
@@ -55,13 +57,15 @@ impl CpuAccount {
             share: Arc::new(Share::new(request_millis)),
             lanes: Arc::clone(lanes),
             permission,
+            pauses: AtomicU32::new(0),
             starts: StartQueue::new(lanes.workers),
             has_company: AtomicBool::new(true),
         }
     }
 
     fn may_run(&self) -> bool {
-        self.permission.as_ref().is_none_or(|p| p.is_given())
+        self.pauses.load(Ordering::Relaxed) == 0
+            && self.permission.as_ref().is_none_or(|p| p.is_given())
     }
 
     /// Changes request and limit from now on; debts under the old limit are forgiven.
@@ -116,6 +120,23 @@ impl CpuAccount {
             return Some(ASK_AGAIN);
         }
         self.budget.read().as_ref()?.wait(now)
+    }
+}
+
+/// Keeps a container's guests and their SQL statements from running until it is dropped.
+#[derive(Debug)]
+pub struct Paused(Arc<CpuAccount>);
+
+impl Paused {
+    pub(crate) fn new(account: &Arc<CpuAccount>) -> Self {
+        account.pauses.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::clone(account))
+    }
+}
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        self.0.pauses.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

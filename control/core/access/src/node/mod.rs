@@ -73,8 +73,8 @@ pub fn verdict<'a>(node: &str, action: &Action<'a>) -> Verdict<'a> {
             is_labelled(action.labels, HOSTNAME, node),
             "can only list/watch persistentvolumes with its name in the label kubernetes.io/hostname",
         ),
-        // Admission sees that it only lets go of its own.
-        ("", "persistentvolumes", "") if action.verb == "patch" => Allowed,
+        // NodeRestriction limits these to the node's own directories.
+        ("", "persistentvolumes", "") if matches!(action.verb, "create" | "patch") => Allowed,
         ("", "serviceaccounts", "token") if action.verb == "create" => {
             IfReferred(Referred::Account, action.name)
         }

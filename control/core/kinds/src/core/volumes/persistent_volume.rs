@@ -1,6 +1,7 @@
 //! PersistentVolume: a piece of storage that a claim may take.
 
 use euston_api::field::{ErrorList, Path};
+use euston_api::local_path::{Directory, Transfer};
 use euston_api::names;
 use euston_api::placement::validate_node_selector;
 use euston_model::strategy::{AGE, Column, NAME, Strategy};
@@ -62,6 +63,13 @@ impl Strategy for PersistentVolumeStrategy {
     fn validate_update(&self, new: &PersistentVolume, old: &PersistentVolume) -> ErrorList {
         let mut errors = ErrorList::new();
         let path = Path::new("spec");
+        // A locked local-path volume can move to another directory.
+        let mut old = old.clone();
+        let is_locked = Transfer::of(&old).is_some() && Directory::of(&old).is_some();
+        if let Some(directory) = Directory::of(new).filter(|_| is_locked) {
+            directory.apply(&mut old);
+            old.spec.get_or_insert_default().node_affinity = None;
+        }
         let (Some(new), Some(old)) = (&new.spec, &old.spec) else {
             return errors;
         };
@@ -381,6 +389,26 @@ mod tests {
                 "spec.nodeAffinity.required.nodeSelectorTerms[0].matchExpressions[0].values: Required value",
             ],
         );
+    }
+
+    #[test]
+    fn only_a_locked_local_path_volume_can_move() {
+        let errors = |is_locked: bool| {
+            let on = |node: &str| {
+                let mut volume = PersistentVolume::default();
+                let (node, handle) = (node.to_owned(), format!("on-{node}"));
+                Directory { node, handle }.apply(&mut volume);
+                volume
+            };
+            let mut old = on("a");
+            if is_locked {
+                let (id, expires) = (String::new(), Timestamp::UNIX_EPOCH);
+                Transfer { id, expires }.apply(&mut old);
+            }
+            let errors = PersistentVolumeStrategy.validate_update(&on("b"), &old);
+            errors.len()
+        };
+        assert_eq!((errors(false), errors(true)), (2, 0));
     }
 
     #[test]

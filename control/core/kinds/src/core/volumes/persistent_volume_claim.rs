@@ -1,6 +1,7 @@
 //! PersistentVolumeClaim: storage that a pod asks for.
 
 use euston_api::field::{ErrorList, Path};
+use euston_api::local_path::BACKUP;
 use euston_api::quantity::Quantity;
 use euston_api::volumes::{CLASS_ANNOTATION, claim_class};
 use euston_api::{names, selector};
@@ -76,6 +77,11 @@ impl Strategy for PersistentVolumeClaimStrategy {
         let default = PersistentVolumeClaimSpec::default();
         let spec = claim.spec.as_ref().unwrap_or(&default);
         validate_spec(spec, &Path::new("spec"), &mut errors);
+        let backup = euston_api::volumes::annotation(&claim.metadata, BACKUP);
+        if let Some(value) = backup.filter(|value| !matches!(*value, "true" | "false")) {
+            let path = Path::new("metadata").child("annotations").key(BACKUP);
+            errors.not_supported(path, value, &["true", "false"]);
+        }
         errors
     }
 
