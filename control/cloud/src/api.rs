@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use euston_api::labels::{NAMESPACE_NODE_LEASE, NAMESPACE_SYSTEM};
+use euston_api::local_path::is_ephemeral;
 use euston_client::{EventRecorder, Informer, Selection, errors, lean};
 use euston_join::tokens;
 use euston_scheduler::Profile;
@@ -12,7 +13,7 @@ use euston_scheduler::simulation::{Simulation, Volumes};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
+use k8s_openapi::api::core::v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
@@ -53,6 +54,8 @@ pub(crate) trait Cluster: Send + Sync {
     fn record(&self, notice: Notice);
     async fn plan(&self, nodes: Nodes, input: Input) -> Result<Plan>;
 
+    /// The store's revision.
+    async fn revision(&self) -> Result<u64>;
     async fn pools(&self) -> Result<Vec<NodePool>>;
     /// Both writes fail if the pool has changed since it was read.
     async fn write_status(&self, pool: &NodePool) -> Result<NodePool>;
@@ -60,6 +63,8 @@ pub(crate) trait Cluster: Send + Sync {
 
     async fn node(&self, name: &str) -> Result<Option<Node>>;
     async fn pods_on(&self, node: &str) -> Result<Vec<Pod>>;
+    /// A PersistentVolume, in any phase, whose data is on the node. Ephemeral volumes do not count.
+    async fn volume_on(&self, node: &str) -> Result<Option<String>>;
     /// Applies a merge patch, to the status if the patch has one.
     async fn patch_node(&self, name: &str, patch: Value) -> Result<()>;
     /// Deletes the Node, its Lease and its machine's credentials.
@@ -198,6 +203,33 @@ impl Live {
         self.nodes.clone()
     }
 
+    /// The first of `volumes` that has lasting data on the node.
+    async fn first_on(
+        &self,
+        node: &str,
+        volumes: Vec<Arc<PersistentVolume>>,
+    ) -> Result<Option<String>> {
+        for volume in volumes {
+            if !nodes::holding(&volume).any(|name| name == node) {
+                continue;
+            }
+            let spec = volume.spec.clone().unwrap_or_default();
+            let reference = spec.claim_ref.unwrap_or_default();
+            if spec.persistent_volume_reclaim_policy.as_deref() == Some("Delete")
+                && let (Some(namespace), Some(name)) = (&reference.namespace, &reference.name)
+            {
+                let api = Api::<PersistentVolumeClaim>::namespaced(self.client.clone(), namespace);
+                let claim = request(api.get_opt(name)).await?;
+                if claim.is_some_and(|one| one.metadata.uid == reference.uid && is_ephemeral(&one))
+                {
+                    continue;
+                }
+            }
+            return Ok(volume.metadata.name.clone());
+        }
+        Ok(None)
+    }
+
     async fn proxy(&self, node: &str, path: &str) -> Result<String> {
         let get = http::Request::get(format!("/api/v1/nodes/{node}/proxy/{path}")).body(Vec::new());
         let get = self
@@ -251,6 +283,15 @@ impl Cluster for Live {
         })
     }
 
+    async fn revision(&self) -> Result<u64> {
+        let api = Api::<NodePool>::all(self.client.clone());
+        let list = request(api.list(&ListParams::default())).await?;
+        let version = list.metadata.resource_version.unwrap_or_default();
+        version
+            .parse()
+            .map_err(|_| format!("invalid resourceVersion {version:?}"))
+    }
+
     async fn pools(&self) -> Result<Vec<NodePool>> {
         let api = Api::<NodePool>::all(self.client.clone());
         Ok(request(api.list(&ListParams::default())).await?.items)
@@ -292,6 +333,17 @@ impl Cluster for Live {
         Ok(request(Api::<Pod>::all(self.client.clone()).list(&params))
             .await?
             .items)
+    }
+
+    async fn volume_on(&self, node: &str) -> Result<Option<String>> {
+        // A kept machine is checked in every round, for which the informer suffices.
+        if let Some(name) = self.first_on(node, self.volumes.list()).await? {
+            return Ok(Some(name));
+        }
+        let api = Api::<PersistentVolume>::all(self.client.clone());
+        let listed = request(api.list(&ListParams::default())).await?.items;
+        let listed = listed.into_iter().map(Arc::new).collect();
+        self.first_on(node, listed).await
     }
 
     async fn patch_node(&self, name: &str, patch: Value) -> Result<()> {

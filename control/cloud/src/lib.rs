@@ -28,6 +28,7 @@ mod nodes;
 mod notice;
 mod pool;
 pub mod provider;
+mod restore;
 #[cfg(test)]
 mod testing;
 

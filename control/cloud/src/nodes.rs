@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use euston_api::labels::HOSTNAME;
 use euston_api::labels::{TAINT_NOT_READY, TOPOLOGY_REGION, TOPOLOGY_ZONE};
-use k8s_openapi::api::core::v1::{Node, NodeAddress, Taint};
+use k8s_openapi::api::core::v1::{Node, NodeAddress, PersistentVolume, Taint};
 use serde_json::{Value, json};
 
 use crate::pool::{INSTANCE_TYPE_LABEL, Machine, NodePool, Phase};
@@ -23,6 +24,24 @@ const INITIALIZED: &str = "cloud.euston.dev/initialized";
 
 /// All Nodes, by name.
 pub(crate) type Nodes = BTreeMap<String, Arc<Node>>;
+
+/// The names of the nodes that have a volume's data.
+pub(crate) fn holding(volume: &PersistentVolume) -> impl Iterator<Item = &str> {
+    let spec = volume.spec.as_ref();
+    let affinity = spec.and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
+    let terms = affinity
+        .into_iter()
+        .flat_map(|selector| &selector.node_selector_terms);
+    let requirements = terms.flat_map(|term| {
+        let both = term.match_expressions.iter().chain(&term.match_fields);
+        both.flatten()
+    });
+    let named = requirements.filter(|one| {
+        one.operator == "In" && [HOSTNAME, "metadata.name"].contains(&one.key.as_str())
+    });
+    let nodes = named.flat_map(|one| one.values.iter().flatten().map(String::as_str));
+    nodes.chain(euston_api::volumes::local_path_node(volume))
+}
 
 pub(crate) fn is_ready(node: &Node) -> bool {
     ready_since(node).is_some_and(|(ready, _)| ready)

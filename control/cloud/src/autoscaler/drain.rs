@@ -5,7 +5,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use euston_api::labels::HOSTNAME;
 use euston_api::owners::controller_of;
 use euston_client::ObjectKey;
 use euston_client::pods::SAFE_TO_EVICT;
@@ -15,6 +14,7 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 
 use super::world::World;
+use crate::nodes;
 
 /// Names the `emptyDir` and `hostPath` volumes of a pod whose contents may be lost.
 const SAFE_LOCAL_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
@@ -119,24 +119,7 @@ pub(super) fn volumes_by_node<'a>(world: &World<'a>) -> HashMap<&'a str, &'a str
     };
     let mut found = HashMap::new();
     for volume in &world.snapshot.volumes {
-        let affinity = volume
-            .spec
-            .as_ref()
-            .and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
-        let terms = affinity
-            .into_iter()
-            .flat_map(|selector| &selector.node_selector_terms);
-        let requirements = terms.flat_map(|term| {
-            term.match_expressions
-                .iter()
-                .chain(&term.match_fields)
-                .flatten()
-        });
-        let named = requirements.filter(|one| {
-            one.operator == "In" && [HOSTNAME, "metadata.name"].contains(&one.key.as_str())
-        });
-        let nodes = named.flat_map(|one| one.values.iter().flatten().map(String::as_str));
-        for node in nodes.chain(euston_api::volumes::local_path_node(volume)) {
+        for node in nodes::holding(volume) {
             if !is_ephemeral(volume, node) {
                 found.insert(node, volume.metadata.name.as_deref().unwrap_or_default());
             }

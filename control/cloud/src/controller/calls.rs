@@ -100,12 +100,14 @@ impl Calls {
         }
     }
 
-    /// Deletes the instances of a machine, and its Node once that has stopped. An orphan must have no Node.
+    /// Deletes the instances of a machine, and its Node once that has stopped. An orphan must have no Node. The provider is
+    /// never called for a machine with a volume: the deletion fails, unless no instance `is_listed` as running.
     pub(super) async fn delete(
         self,
         name: String,
         provider_ids: BTreeSet<String>,
         is_orphan: bool,
+        is_listed: bool,
     ) -> Done {
         let deleted = async {
             let node = || async { self.api.node(&name).await.map_err(Error::transient) };
@@ -116,7 +118,12 @@ impl Calls {
             if is_orphan && node().await?.is_some() {
                 return Err(Error::transient("it has joined the cluster"));
             }
-            for id in &provider_ids {
+            let volume = self.api.volume_on(&name).await.map_err(Error::transient)?;
+            if let Some(volume) = volume.as_ref().filter(|_| is_listed) {
+                let why = format!("it holds the PersistentVolume {volume}");
+                return Err(Error::transient(why));
+            }
+            for id in provider_ids.iter().filter(|_| volume.is_none()) {
                 timed(self.provider.delete(&self.cluster, id)).await?;
             }
             // An agent that still runs would register again.

@@ -6,7 +6,7 @@ mod round;
 #[cfg(test)]
 mod sim;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,6 +90,12 @@ pub(crate) struct Controller {
     /// Whether no round has looked for orphans in `listing` yet.
     is_listing_new: bool,
     orphans: Vec<String>,
+    /// The store's revision in this leader's first round.
+    first_revision: Option<u64>,
+    /// The machines that this leader last saw in the phase `Deleting`, oldest first.
+    retired: VecDeque<String>,
+    /// No drained machine is deleted before this time.
+    reports_until: Timestamp,
     lister: Periodic,
     list_interval: Duration,
     /// The nodes that were not Ready or not initialised when the last listing was scheduled.
@@ -130,6 +136,9 @@ impl Controller {
             listing: Listing::default(),
             is_listing_new: false,
             orphans: Vec::new(),
+            first_revision: None,
+            retired: VecDeque::new(),
+            reports_until: Timestamp::MIN,
             lister: periodic(),
             list_interval: LIST_SOON,
             unsettled: BTreeSet::new(),

@@ -16,6 +16,7 @@ use crate::machines::{self, Cause, Observed};
 use crate::nodes::{self, Known, Nodes, TAINT_UNINITIALIZED};
 use crate::notice::Notice;
 use crate::pool::{FINALIZER, Machine, NodePool, Phase};
+use crate::restore;
 
 /// Writes to nodes, pods and tokens at a time.
 const WRITES_AT_ONCE: usize = 16;
@@ -24,17 +25,32 @@ const EVICTIONS_MAX: usize = 256;
 /// Kubernetes' alphabet for generated names, which has no vowels.
 const NAME_ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
 const NAME_SUFFIX_LENGTH: usize = 8;
+/// Retired machines that a leader remembers. In a restored cluster, a late instance of an older one is reported, not deleted.
+const RETIRED_MAX: usize = 1024;
 
 impl Controller {
     /// Returns how long the plan took.
     pub(super) async fn round(&mut self) -> Result<Duration> {
         let api = self.calls.api.clone();
+        let revision = match self.first_revision {
+            Some(revision) => revision,
+            None => {
+                let revision = api.revision().await?;
+                if restore::has_happened(revision) {
+                    self.reports_until = api.now() + restore::REPORT_PERIOD;
+                }
+                *self.first_revision.insert(revision)
+            }
+        };
         let mut stored = api.pools().await?;
         for pool in &mut stored {
             self.keep_finalizer(pool).await;
         }
         let (nodes, now) = (api.nodes(), api.now());
         let (mut pools, mut notices) = (stored.clone(), Vec::new());
+        for pool in &mut pools {
+            restore::forget_transitions(pool, revision);
+        }
         let gone = machines::gone(&nodes, &self.listing, now, &mut notices);
         self.advance(&mut pools, &nodes, &gone, now, &mut notices)
             .await;
@@ -127,7 +143,7 @@ impl Controller {
         notices: &mut Vec<Notice>,
     ) {
         if std::mem::take(&mut self.is_listing_new) {
-            self.orphans = machines::orphans(pools, nodes, &self.listing, now, notices);
+            self.find_orphans(pools, nodes, now, notices);
         }
         let observed = Observed {
             nodes,
@@ -140,10 +156,75 @@ impl Controller {
         };
         for pool in pools {
             for (name, cause) in machines::advance(pool, &observed, notices) {
-                if self.confirm(&name, &cause).await == Ok(true) {
-                    notices.push(machines::retire(pool, &name, &cause, now));
-                }
+                self.retire(pool, &name, &cause, now, notices).await;
             }
+        }
+    }
+
+    /// Adopts unrecorded instances that have a Node, and selects the others for deletion unless they may be newer than a backup.
+    fn find_orphans(
+        &mut self,
+        pools: &mut [NodePool],
+        nodes: &Nodes,
+        now: Timestamp,
+        notices: &mut Vec<Notice>,
+    ) {
+        let size = |pools: &[NodePool]| -> usize {
+            pools.iter().map(|pool| pool.status.machines.len()).sum()
+        };
+        let before = size(pools);
+        self.orphans = machines::orphans(pools, nodes, &self.listing, now, notices);
+        if !self.first_revision.is_some_and(restore::has_happened) {
+            return;
+        }
+        if size(pools) > before {
+            self.reports_until = now + restore::REPORT_PERIOD;
+        }
+        for name in self
+            .orphans
+            .extract_if(.., |one| !self.retired.contains(one))
+        {
+            let message = format!(
+                "Machine {name} has no Node. It may be newer than the restored backup and hold volumes, so it is kept. Connect its \
+                 agent to the cluster, or delete the machine at the provider"
+            );
+            let owner = self
+                .listing
+                .of_machine(&name)
+                .find_map(|one| one.pool.as_deref());
+            match pools.iter().find(|pool| Some(pool.name()) == owner) {
+                Some(pool) => notices.push(Notice::warning(pool, "MachineKept", message)),
+                None => tracing::warn!("{message}"),
+            }
+        }
+    }
+
+    /// Marks a machine for deletion, if consistent reads confirm the cause and show no volume on it.
+    async fn retire(
+        &self,
+        pool: &mut NodePool,
+        name: &str,
+        cause: &Cause,
+        now: Timestamp,
+        notices: &mut Vec<Notice>,
+    ) {
+        let is_early = *cause == Cause::Drained && now < self.reports_until;
+        if is_early || self.confirm(name, cause).await != Ok(true) {
+            return;
+        }
+        let volume = match cause {
+            Cause::InstanceGone => Ok(None),
+            _ => self.calls.api.volume_on(name).await,
+        };
+        match volume {
+            Ok(None) => notices.push(machines::retire(pool, name, cause, now)),
+            Ok(Some(volume)) => {
+                let message = format!(
+                    "Machine {name} is kept because it holds the PersistentVolume {volume}. Move or delete the volume to release it"
+                );
+                notices.push(Notice::warning(pool, "MachineKept", message));
+            }
+            Err(error) => tracing::debug!(%error, "cannot list the volumes; retrying"),
         }
     }
 
@@ -177,10 +258,8 @@ impl Controller {
             }
         }
         for name in &plan.drained {
-            if pool.machine_mut(name).is_some()
-                && self.confirm(name, &Cause::Drained).await == Ok(true)
-            {
-                notices.push(machines::retire(pool, name, &Cause::Drained, now));
+            if pool.machine_mut(name).is_some() {
+                self.retire(pool, name, &Cause::Drained, now, notices).await;
             }
         }
         for _ in 0..plan.add.get(pool.name()).copied().unwrap_or(0) {
@@ -228,6 +307,13 @@ impl Controller {
                 _ => {}
             }
         }
+        for (name, ..) in &deleting {
+            if !self.retired.contains(name) {
+                self.retired.push_back(name.clone());
+            }
+        }
+        let excess = self.retired.len().saturating_sub(RETIRED_MAX);
+        self.retired.drain(..excess);
         self.orphans
             .retain(|name| !self.deleted.contains(name) && !nodes.contains_key(name));
         deleting.extend(self.orphans.iter().map(|name| (name.clone(), None, true)));
@@ -242,8 +328,11 @@ impl Controller {
                 .map(|instance| instance.provider_id.clone())
                 .chain(recorded)
                 .collect();
+            let is_listed = self.listing.of_machine(&name).any(|one| !one.terminated);
             self.attempt(&name, |calls| {
-                calls.delete(name.clone(), ids, is_orphan).boxed()
+                calls
+                    .delete(name.clone(), ids, is_orphan, is_listed)
+                    .boxed()
             });
         }
         let mut known: BTreeSet<&String> = machines().map(|(_, machine)| &machine.name).collect();

@@ -64,6 +64,8 @@ struct State {
     /// Nodes and pods of the last seconds, newest first.
     history: VecDeque<(Nodes, Vec<Arc<Pod>>)>,
     tokens: BTreeMap<String, String>,
+    /// The machines with a PersistentVolume.
+    volumes: BTreeSet<String>,
     vms: Vec<Vm>,
     reasons: BTreeSet<&'static str>,
     violations: Vec<String>,
@@ -252,6 +254,15 @@ impl Cluster for Sim {
         Ok(autoscaler::plan(&snapshot, &input))
     }
 
+    async fn revision(&self) -> Result<u64> {
+        self.call(50, |state| state.version).await
+    }
+
+    async fn volume_on(&self, node: &str) -> Result<Option<String>> {
+        self.call(50, |state| state.volumes.get(node).cloned())
+            .await
+    }
+
     async fn pools(&self) -> Result<Vec<NodePool>> {
         self.call(50, |state| state.pools.clone()).await
     }
@@ -403,6 +414,7 @@ impl CloudProvider for Sim {
             } = state.vms[index].instance.clone();
             if cluster != CLUSTER
                 || pool.is_none()
+                || state.volumes.contains(&name)
                 || (!terminated && state.pod_on(&name).is_some())
             {
                 state
@@ -479,6 +491,7 @@ impl Story {
                 .collect(),
             history: VecDeque::new(),
             tokens: BTreeMap::new(),
+            volumes: BTreeSet::new(),
             vms: foreign
                 .map(|instance| Vm {
                     instance,
@@ -687,6 +700,50 @@ async fn a_leader_change_during_creation_makes_no_duplicate() {
             })
             .await;
         assert_eq!(story.sim.state.lock().vms.len(), PODS + 2, "seed {seed}");
+        story.leader.abort();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_deletes_no_machine_that_may_hold_a_volume() {
+    for seed in 0..5 {
+        let mut story = Story::new(seed);
+        story.until("served", is_served).await;
+        story.run(5, is_served).await;
+        story.leader.abort();
+        let nodes = story.sim.state.lock().nodes.clone();
+        let names: Vec<String> = nodes.keys().cloned().collect();
+        let [bound, newer, joining, ..] = &names[..] else {
+            panic!("{names:?}")
+        };
+        // The backup lacks one machine and has another as joining. No node reconnects.
+        story.set(|state| {
+            for pool in &mut state.pools {
+                pool.status.machines.retain(|one| one.name != *newer);
+                let joining = pool.machine_mut(joining).into_iter();
+                joining.for_each(|one| one.enter(Phase::Joining, at(0)));
+            }
+            state.version += 1_000_000_000;
+            state.volumes.insert(bound.clone());
+            (state.nodes, state.pods, state.history) = Default::default();
+        });
+        story.leader = story.sim.lead();
+        let live = |state: &State| -> BTreeSet<String> {
+            state.live().map(|one| one.name.clone()).collect()
+        };
+        let kept: BTreeSet<String> = names[..3].iter().cloned().collect();
+        story.run(600, |state| live(state).is_superset(&kept)).await;
+        story.run(1, |state| live(state) == kept).await;
+        assert!(story.sim.state.lock().reasons.contains("MachineKept"));
+
+        // Without volumes, the machines go once they have been adopted.
+        story.set(|state| {
+            state.volumes.clear();
+            for name in [newer, joining] {
+                state.nodes.insert(name.clone(), nodes[name].clone());
+            }
+        });
+        story.until("empty", |state| live(state).is_empty()).await;
         story.leader.abort();
     }
 }
