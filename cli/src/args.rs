@@ -91,8 +91,10 @@ pub(crate) enum Command {
     /// Show, enable and rotate the encryption of Secrets at rest
     #[command(subcommand)]
     Encryption(EncryptionCommand),
-    /// Save, verify and restore backups: objects, images and CA in one archive
+    /// Save, verify and restore backups: objects, images, volumes and CA in one archive
     Backup(Box<BackupArgs>),
+    /// Export, import and move the files of a PersistentVolumeClaim
+    Volume(Box<crate::volume::VolumeArgs>),
     /// Save and restore the store alone, and recover from quorum loss
     #[command(subcommand)]
     Snapshot(SnapshotCommand),

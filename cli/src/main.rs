@@ -40,10 +40,13 @@ mod signals;
 mod snapshot;
 mod spin_project;
 mod store;
+mod streaming;
 mod systemd;
 mod telemetry;
 mod token;
 mod version;
+mod volume;
+mod volume_transfer;
 
 use std::process::ExitCode;
 
@@ -131,6 +134,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Certificate(command) => Box::pin(certificate::run(command, &global)).await,
         Command::Encryption(command) => Box::pin(encryption::run(command, &global)).await,
         Command::Backup(args) => Box::pin(backup::run(*args, &global)).await,
+        Command::Volume(args) => Box::pin(volume::run(*args, &global)).await,
         Command::Snapshot(command) => snapshot::run(command, &global).await,
         Command::Store(options) => Box::pin(store::run(*options, global.output)).await,
         Command::Image(command) => image::run(command, &global).await,

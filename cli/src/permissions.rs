@@ -16,6 +16,7 @@ pub(crate) const OF_CLUSTER: &[&str] = &[
     "kubeconfig",
     "nodes",
     "pki",
+    "restored-volumes",
     "restored.json",
     "shared-code",
     "store",

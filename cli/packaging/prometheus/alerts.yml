@@ -52,6 +52,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Server {{ $labels.instance }} knows of no backup in the last day."
+      - alert: EustonBackupIncomplete
+        expr: euston_backup_missing_volumes > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest backup that server {{ $labels.instance }} knows of lacks volumes."
       - alert: EustonAuditEventsDropped
         expr: increase(apiserver_audit_error_total[10m]) > 0
         labels: {severity: warning}

@@ -6,13 +6,12 @@
 //! tokens/{server,agent}     the initial join tokens, if the server has them
 //! store/000000, ...         a snapshot of the store in pieces, since tar needs each size in advance
 //! images/blobs/sha256/HEX   the registry's content
+//! volumes/N/...             each claim's files; see `volume_entries`. Since format 2
 //! checksum                  the SHA-256 of all bytes before its content; last
 //! ```
 
 use std::cell::RefCell;
-use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
@@ -21,13 +20,17 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-pub(super) const FORMAT: u32 = 1;
+use super::files::create;
+use super::volume_entries::{self, Destination, Volume};
+
+/// The newest format. An archive without volumes is written in format 1, which older versions read.
+pub(super) const FORMAT: u32 = 2;
 pub(super) const TOKENS: [&str; 2] = ["server", "agent"];
 pub(super) const BLOBS: &str = "images/blobs/sha256";
 /// The file in which the pieces of the snapshot are joined.
 pub(super) const SNAPSHOT: &str = "snapshot.db";
 const MANIFEST: &str = "backup.json";
-const MANIFEST_BYTES_MAX: u64 = 64 << 10;
+pub(super) const MANIFEST_BYTES_MAX: u64 = 64 << 10;
 const CHECKSUM: &str = "checksum";
 const CHECKSUM_BYTES: usize = 64;
 const BLOCK: usize = 512;
@@ -52,6 +55,14 @@ pub(super) struct Contents {
     #[serde(flatten)]
     pub(super) manifest: Manifest,
     pub(super) bytes: u64,
+    pub(super) volumes: Vec<Volume>,
+}
+
+impl Contents {
+    /// The volumes that the backup should have, and lacks.
+    pub(super) fn missing(&self) -> impl Iterator<Item = &Volume> {
+        self.volumes.iter().filter(|volume| volume.is_missing())
+    }
 }
 
 /// What is written to disk while an archive is verified. After an error the files are not to be used.
@@ -60,6 +71,8 @@ pub(super) enum Extract<'a> {
     Nothing,
     Snapshot(&'a Path),
     All(&'a Path),
+    /// The files of the claim `NAMESPACE/NAME`, into an existing file.
+    Claim(&'a str, &'a Path),
 }
 
 /// Hashes and counts the bytes that pass through.
@@ -139,6 +152,10 @@ impl<W: Write> Writer<W> {
         self.out.write_all(&[0; BLOCK][..padding as usize])
     }
 
+    pub(super) fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+
     pub(super) fn finish(mut self) -> io::Result<()> {
         self.header(CHECKSUM, CHECKSUM_BYTES as u64)?;
         let checksum = self.out.hex();
@@ -166,6 +183,17 @@ pub(super) fn piece(index: usize) -> String {
     format!("store/{index:06}")
 }
 
+/// Whether a file with these first 100 bytes is a backup.
+pub(crate) fn is_archive(start: &[u8]) -> bool {
+    start.split(|byte| *byte == 0).next() == Some(MANIFEST.as_bytes())
+}
+
+/// The manifest in the first bytes of an archive, unverified.
+pub(super) fn peek(start: &[u8]) -> Option<Manifest> {
+    let mut archive = tar::Archive::new(start);
+    read_manifest(archive.entries().ok()?.raw(true).next()?.ok()?).ok()
+}
+
 /// Reads a whole archive and verifies every byte.
 pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Contents> {
     const TRUNCATED: &str = "the archive is truncated";
@@ -180,9 +208,14 @@ pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
         ),
     };
     let mut snapshot = match extract {
-        Extract::Nothing => None,
+        Extract::Nothing | Extract::Claim(..) => None,
         Extract::Snapshot(dir) | Extract::All(dir) => Some(create(&dir.join(SNAPSHOT))?),
     };
+    let mut volumes = volume_entries::Reader::new(match extract {
+        Extract::All(dir) => Destination::Directory(dir.join(volume_entries::STAGED)),
+        Extract::Claim(claim, file) => Destination::Claim(claim, file),
+        Extract::Nothing | Extract::Snapshot(_) => Destination::Discard,
+    });
     let (mut pieces, mut blobs, mut ca_files) = (0, 0, 0);
     loop {
         let entry = entries.next().context(TRUNCATED)?;
@@ -190,6 +223,9 @@ pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         if name == CHECKSUM {
             break;
+        }
+        if manifest.format >= 2 && volumes.read(&name, &mut entry)? {
+            continue;
         }
         let is_hex = |text: &str| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit());
         let (mut file, mut digest) = (None, None);
@@ -239,7 +275,11 @@ pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
         "the archive is incomplete: it lacks the store, the CA or images"
     );
     let bytes = input.borrow().bytes;
-    Ok(Contents { manifest, bytes })
+    Ok(Contents {
+        manifest,
+        bytes,
+        volumes: volumes.finish()?,
+    })
 }
 
 fn read_manifest(entry: impl Read) -> anyhow::Result<Manifest> {
@@ -252,30 +292,16 @@ fn read_manifest(entry: impl Read) -> anyhow::Result<Manifest> {
     entry.take(MANIFEST_BYTES_MAX).read_to_end(&mut text)?;
     let Versioned { format } = serde_json::from_slice(&text).with_context(damaged)?;
     ensure!(
-        format == FORMAT,
-        "the archive has the format {format} and this version reads {FORMAT}; use a newer version of Euston"
+        (1..=FORMAT).contains(&format),
+        "the archive has the format {format} and this version reads up to {FORMAT}; use a newer version of Euston"
     );
     serde_json::from_slice(&text).with_context(damaged)
 }
 
-fn create(path: &Path) -> anyhow::Result<File> {
-    let create = || {
-        let dir = path.parent().unwrap_or(path);
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(dir)?;
-        File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)
-    };
-    create().with_context(|| format!("cannot create {}", path.display()))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn manifest() -> Manifest {
@@ -308,8 +334,35 @@ mod tests {
             ("store/000000", "sna"),
             ("store/000001", "pshot"),
             (&blob()[..], "wasm"),
+            ("volumes/0/volume.json", &volume("a")),
+            ("volumes/0/000000", "fi"),
+            ("volumes/0/000001", "les"),
+            ("volumes/1/volume.json", &volume("b")),
+            ("volumes/1/000000", "part"),
+            ("volumes/1/error", "the node is gone"),
         ];
         archive(&manifest(), &entries)
+    }
+
+    fn volume(name: &str) -> String {
+        let volume =
+            serde_json::json!({"namespace": "n", "claim": name, "volume": name, "state": "saved"});
+        volume.to_string()
+    }
+
+    #[test]
+    fn a_volume_that_failed_midway_is_missing_and_not_extracted() {
+        let dir = tempfile::tempdir().unwrap();
+        let contents = read(&whole()[..], Extract::All(dir.path())).unwrap();
+        let missing: Vec<_> = contents.missing().map(ToString::to_string).collect();
+        assert_eq!(missing, ["n/b: the node is gone"]);
+        let staged = dir.path().join(volume_entries::STAGED);
+        assert_eq!(fs::read(staged.join("a")).unwrap(), b"files");
+        assert!(!staged.join("b").exists());
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        read(&whole()[..], Extract::Claim("n/a", file.path())).unwrap();
+        assert_eq!(fs::read(file.path()).unwrap(), b"files");
     }
 
     #[test]
@@ -352,7 +405,7 @@ mod tests {
         };
         check(
             &Manifest {
-                format: 2,
+                format: 3,
                 ..manifest()
             },
             &[],
@@ -360,6 +413,9 @@ mod tests {
         );
         check(&manifest(), &[("store/000000", "s")], "incomplete");
         check(&manifest(), &[("store/000001", "s")], "unexpected entry");
+        check(&manifest(), &[("volumes/0/000000", "")], "unexpected entry");
+        let outside = volume("../pki");
+        check(&manifest(), &[("volumes/0/volume.json", &outside)], "name");
         check(
             &manifest(),
             &[("pki/other/ca.key", "k")],

@@ -9,11 +9,11 @@ use tempfile::TempPath;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 
-use super::names::Name;
 use super::s3::{self, Bucket};
 use super::s3_options::S3Options;
-use super::transfer::{CHUNK_BYTES, Chunks};
+use crate::volume_transfer::Chunks;
 
+pub(super) const CHUNK_BYTES: usize = 256 << 10;
 pub(super) const S3_SCHEME: &str = "s3://";
 /// The start of the name of a file that is being written.
 const PARTIAL: &str = ".euston-partial-";
@@ -74,22 +74,6 @@ impl Location {
         Ok((Self::new(parent, s3)?, name.map(str::to_owned)))
     }
 
-    /// The archive that `text` names, or the newest one in the location that it names.
-    pub(super) async fn find(text: &str, s3: &S3Options) -> anyhow::Result<(Self, String)> {
-        let (location, name) = Self::with_name(text, s3)?;
-        let name = match name {
-            Some(name) => name,
-            None => {
-                let newest = location.backups().await?.pop();
-                newest
-                    .with_context(|| format!("there is no backup in {text}"))?
-                    .0
-                    .to_string()
-            }
-        };
-        Ok((location, name))
-    }
-
     /// The path or URL of an archive.
     pub(super) fn describe(&self, name: &str) -> String {
         match self {
@@ -98,17 +82,13 @@ impl Location {
         }
     }
 
-    /// The archives with generated names and their sizes, oldest first.
-    pub(super) async fn backups(&self) -> anyhow::Result<Vec<(Name, u64)>> {
+    /// The names and sizes of all files.
+    pub(super) async fn files(&self) -> anyhow::Result<Vec<(String, u64)>> {
         let all = match self {
             Self::Directory(dir) => list(dir).await.map_err(anyhow::Error::from),
             Self::S3(bucket, prefix) => bucket.list(prefix).await,
         };
-        let all = all.with_context(|| format!("cannot list {}", self.describe("")))?;
-        let named = |(name, size): (String, u64)| Some((Name::parse(&name)?, size));
-        let mut backups: Vec<_> = all.into_iter().filter_map(named).collect();
-        backups.sort();
-        Ok(backups)
+        all.with_context(|| format!("cannot list {}", self.describe("")))
     }
 
     pub(super) async fn open(&self, name: &str) -> anyhow::Result<Chunks> {

@@ -1,6 +1,8 @@
-//! `euston backup`: objects, images and CA in one archive; and a server's scheduled backups and restore.
+//! `euston backup`: objects, images, volumes and CA in one archive; and a server's scheduled backups and restore.
 
 mod archive;
+mod catalog;
+mod files;
 mod location;
 mod names;
 mod recovery;
@@ -8,31 +10,38 @@ mod restore;
 mod s3;
 mod s3_options;
 mod schedule;
+mod selection;
 mod source;
 mod transfer;
+mod volume_entries;
+mod volume_source;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
-use futures::TryStreamExt;
-use http::{Request, StatusCode};
-use http_body_util::BodyExt;
+use http::Method;
 use jiff::Timestamp;
 use serde_json::json;
+use tempfile::NamedTempFile;
 
 use crate::args::{Format, Global, duration};
-use crate::{cluster, machine, output};
+use crate::{cluster, machine, output, streaming};
 use archive::Contents;
+pub(crate) use archive::is_archive;
+use catalog::Clusters;
 use location::Location;
 use names::{MANUAL, Name};
 pub(crate) use recovery::Recovery;
 pub(crate) use restore::Restore;
 pub(crate) use s3_options::S3Options;
 pub(crate) use schedule::{Schedule, ScheduleOptions};
+use selection::Listed;
 pub(crate) use source::Source;
-use transfer::{Chunks, Depth};
+use transfer::Depth;
+use volume_entries::State;
+pub(crate) use volume_source::VolumeSource;
 
 /// The route that serves an archive.
 pub(crate) const ARCHIVE_PATH: &str = "/euston/v1/backup";
@@ -51,7 +60,7 @@ pub(crate) struct BackupArgs {
 
 #[derive(Subcommand, Debug, Clone)]
 enum BackupCommand {
-    /// Save a verified backup of a running cluster. Volume data is not included
+    /// Save a verified backup of a running cluster.
     Save {
         /// A new file or s3://BUCKET/KEY.tar; or a directory or s3://BUCKET/PREFIX, for a generated name
         location: String,
@@ -76,7 +85,7 @@ enum BackupCommand {
         /// The new server's data directory
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
-        /// How long the backup's nodes have to reconnect before their pods and volumes are replaced
+        /// How long the backup's nodes have to reconnect before their pods and volumes go to other nodes
         #[arg(long, value_name = "DURATION", value_parser = duration, default_value = NODE_GRACE)]
         node_grace: Duration,
     },
@@ -98,7 +107,7 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> anyhow::Result<()>
         Save { .. } => Box::pin(save(location, s3, global)).await,
         List { .. } => list(&Location::new(location, s3)?, format).await,
         Verify { .. } => {
-            let (location, name) = Location::find(location, s3).await?;
+            let (location, name) = catalog::find(location, s3, Clusters::TakeNewest).await?;
             let (archive, scratch) = (location.describe(&name), scratch()?);
             let depth = Depth::Store(scratch.path().to_owned());
             let verified =
@@ -140,7 +149,11 @@ async fn save(text: &str, s3: &S3Options, global: &Global) -> anyhow::Result<()>
     let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
     let (archive, scratch) = (location.describe(&name), scratch()?);
     let saved = async {
-        let chunks = tokio::time::timeout(RESPONSE_TIMEOUT, download(&client)).await??;
+        let request = (Method::GET, &*format!("{ARCHIVE_PATH}?volumes=true"));
+        let chunks = streaming::send(&client, request, None, RESPONSE_TIMEOUT).await?;
+        let chunks = chunks.context(
+            "it is `euston dev` or an older server; an older server has `euston snapshot save`",
+        )?;
         transfer::store(
             chunks,
             Depth::Store(scratch.path().to_owned()),
@@ -155,59 +168,93 @@ async fn save(text: &str, s3: &S3Options, global: &Global) -> anyhow::Result<()>
     show(&archive, &contents, global.output)
 }
 
-async fn download(client: &kube::Client) -> anyhow::Result<Chunks> {
-    let request = Request::get(ARCHIVE_PATH).body(kube::client::Body::empty())?;
-    let (head, body) = client.send(request).await?.into_parts();
-    match head.status {
-        StatusCode::OK => Ok(Box::pin(
-            body.into_data_stream().map_err(std::io::Error::other),
-        )),
-        StatusCode::NOT_FOUND => {
-            bail!(
-                "it is `euston dev` or an older server; an older server has `euston snapshot save`"
-            )
-        }
-        status => {
-            let why = body.collect().await?.to_bytes();
-            bail!("{status} {}", String::from_utf8_lossy(&why).trim())
-        }
+/// Verifies a backup, and returns the files of one of its claims as a tar archive.
+///
+/// # Errors
+/// When the backup cannot be read, or lacks those files.
+pub(crate) async fn extract_claim(
+    source: &str,
+    s3: &S3Options,
+    namespace: &str,
+    claim: &str,
+) -> anyhow::Result<NamedTempFile> {
+    let (location, name) = catalog::find(source, s3, Clusters::Refuse).await?;
+    let (archive, key) = (location.describe(&name), format!("{namespace}/{claim}"));
+    let file = NamedTempFile::new().context("cannot create a temporary file")?;
+    let depth = Depth::Claim(key.clone(), file.path().to_owned());
+    let verified = async { transfer::verify(location.open(&name).await?, depth, None).await };
+    let contents = Box::pin(verified).await;
+    let contents = contents.with_context(|| format!("cannot read {archive}"))?;
+    match contents.volumes.iter().find(|volume| volume.key() == key) {
+        Some(volume) if volume.state == State::Saved => Ok(file),
+        Some(volume) => bail!("{archive} lacks the files of {volume}. Name an older archive"),
+        None => bail!("{archive} has no files of {key}"),
     }
 }
 
 async fn list(location: &Location, format: Format) -> anyhow::Result<()> {
-    let backups = location.backups().await?;
-    let path = |name: &Name| location.describe(&name.to_string());
+    let (backups, now) = (catalog::list(location, |_| true).await?, Timestamp::now());
+    let path = |one: &Listed| location.describe(&one.name.to_string());
     match format {
         Format::Json => {
-            let entry = |(name, bytes): &(Name, u64)| json!({"archive": path(name), "created": name.time, "bytes": bytes, "scheduled": name.origin != MANUAL});
+            let entry = |one: &Listed| {
+                json!({
+                    "archive": path(one), "created": one.name.time, "bytes": one.bytes, "scheduled": one.name.origin != MANUAL,
+                    "clusterId": one.cluster, "future": one.is_in_future(now), "missingVolumes": one.missing,
+                })
+            };
             output::json(&backups.iter().map(entry).collect::<Vec<_>>())
         }
         Format::Text => {
-            let row = |(name, bytes): &(Name, u64)| {
-                vec![name.time.to_string(), output::size(*bytes), path(name)]
+            let row = |one: &Listed| {
+                let future = one
+                    .is_in_future(now)
+                    .then(|| "dated in the future".to_owned());
+                let missing = (!one.missing.is_empty())
+                    .then(|| format!("volumes missing: {}", one.missing.len()));
+                vec![
+                    one.name.time.to_string(),
+                    output::size(one.bytes),
+                    path(one),
+                    one.cluster.clone().unwrap_or_else(|| "unknown".to_owned()),
+                    Vec::from_iter(future.into_iter().chain(missing)).join(", "),
+                ]
             };
             let rows: Vec<_> = backups.iter().map(row).collect();
-            output::text(&output::table(&["CREATED", "SIZE", "ARCHIVE"], &rows))
+            let header = ["CREATED", "SIZE", "ARCHIVE", "CLUSTER", "NOTE"];
+            output::text(&output::table(&header, &rows))
         }
     }
 }
 
 fn show(archive: &str, contents: &Contents, format: Format) -> anyhow::Result<()> {
     let manifest = &contents.manifest;
+    for volume in contents.missing() {
+        eprintln!("warning: the backup lacks the claim {volume}");
+    }
     match format {
         Format::Json => {
             let mut shown = serde_json::to_value(contents)?;
             shown["archive"] = archive.into();
             output::json(&shown)
         }
-        Format::Text => output::text(&format!(
-            "{archive}: verified, {}\n  created   {:.0} by Euston {}\n  cluster   {}\n  holds     all objects, the CA, {} image blobs; no volume data\n",
-            output::size(contents.bytes),
-            manifest.created,
-            manifest.version,
-            manifest.cluster_id,
-            manifest.image_blobs,
-        )),
+        Format::Text => {
+            let all = contents.volumes.iter();
+            let (saved, others): (Vec<_>, Vec<_>) = all.partition(|one| one.state == State::Saved);
+            let lacks: String = others
+                .iter()
+                .map(|one| format!("  lacks     {one}\n"))
+                .collect();
+            output::text(&format!(
+                "{archive}: verified, {}\n  created   {:.0} by Euston {}\n  cluster   {}\n  holds     all objects, the CA, {} image blobs, {} volumes\n{lacks}",
+                output::size(contents.bytes),
+                manifest.created,
+                manifest.version,
+                manifest.cluster_id,
+                manifest.image_blobs,
+                saved.len(),
+            ))
+        }
     }
 }
 
@@ -222,11 +269,12 @@ async fn restore(request: &Restore<'_>, format: Format) -> anyhow::Result<()> {
             "dataDir": request.data_dir,
             "clusterId": format!("{:x}", restored.group.cluster_id),
             "revision": restored.group.revision,
+            "volumes": restored.contents.volumes,
         })),
         Format::Text => output::text(&format!(
             "Restored {}, taken at {created:.0}.\n{}\n\n  euston server --name {} --data-dir {}\n",
             restored.archive,
-            request.notice(),
+            request.notice(&restored.contents),
             request.name,
             request.data_dir.display(),
         )),

@@ -1,4 +1,4 @@
-//! The generated names of archives, and which of them a schedule keeps. Pure.
+//! The generated names of archives. Pure.
 
 use std::fmt;
 
@@ -35,21 +35,12 @@ impl Name {
     }
 }
 
-/// The scheduled archives of one cluster, oldest first. Those dated after `now` are left out: after a clock was set
-/// back, they would suppress new backups and displace them from the retention.
-pub(super) fn scheduled(all: Vec<(Name, u64)>, cluster: &str, now: Timestamp) -> Vec<Name> {
-    let names = all.into_iter().map(|(name, _)| name);
-    names
-        .filter(|name| name.origin == cluster && name.time <= now)
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_schedule_counts_only_its_own_past_archives() {
+    fn only_generated_names_are_parsed() {
         let all = [
             "euston-20260101T000000Z-ab.tar",
             "euston-20260102T000000Z-manual.tar",
@@ -60,16 +51,7 @@ mod tests {
             "euston-2026011T000000Z-ab.tar",
             "euston--.tar",
         ];
-        let names = all.iter().filter_map(|text| Some((Name::parse(text)?, 0)));
-        assert_eq!(names.clone().count(), 4);
-        let own = scheduled(
-            names.collect(),
-            "ab",
-            "2026-06-01T00:00:00Z".parse().unwrap(),
-        );
-        assert_eq!(
-            own.iter().map(Name::to_string).collect::<Vec<_>>(),
-            all[..1]
-        );
+        let names = all.iter().filter_map(|text| Name::parse(text));
+        assert_eq!(Vec::from_iter(names.map(|name| name.to_string())), all[..4]);
     }
 }

@@ -11,16 +11,18 @@ use euston_tls::Authority;
 use raft_store::{Config, NewGroup, revisions_to_skip};
 
 use super::archive::{self, Contents};
+use super::catalog::{self, Clusters};
 use super::location::Location;
 use super::recovery::Marker;
 use super::s3_options::S3Options;
 use super::transfer::{self, Depth};
+use super::volume_entries::{STAGED, State};
 use crate::place::Place;
 
 /// Inside the data directory, which may be a mount point, so that its entries can be renamed into place.
 const STAGING: &str = ".restore";
 /// What a restore creates. The store is last: until it is in place, the restore can be repeated.
-const ENTRIES: [&str; 5] = [Marker::FILE, "pki", "tokens", "images", "store"];
+const ENTRIES: [&str; 6] = [Marker::FILE, "pki", "tokens", "images", STAGED, "store"];
 
 pub(crate) struct Restore<'a> {
     /// An archive, or a location whose newest archive is taken.
@@ -57,22 +59,33 @@ impl Restore<'_> {
         tracing::warn!(
             "restored {archive}, taken at {:.0}. {}",
             contents.manifest.created,
-            self.notice()
+            self.notice(&contents)
         );
         Ok(())
     }
 
-    pub(super) fn notice(&self) -> String {
+    pub(super) fn notice(&self, contents: &Contents) -> String {
+        let volumes = match contents.manifest.format {
+            1 => "with empty volumes if they have any: this backup has no volume data",
+            _ => "with their volumes as the backup has them",
+        };
+        let others = contents
+            .volumes
+            .iter()
+            .filter(|one| one.state != State::Saved);
+        let lacks: String = others
+            .map(|one| format!(" The backup lacks the claim {one}."))
+            .collect();
         format!(
-            "It holds no volume data. Nodes that do not reconnect within {} s of the server's start are deleted, and \
-             their pods start on other nodes with empty volumes.",
+            "Nodes that do not reconnect within {} s of the server's start are deleted, and their pods start on other \
+             nodes, {volumes}.{lacks}",
             self.node_grace.as_secs()
         )
     }
 
     /// Restores. After a failure the data directory is as it was.
     pub(super) async fn run(&self) -> anyhow::Result<Restored> {
-        let (location, name) = Location::find(self.source, self.s3).await?;
+        let (location, name) = catalog::find(self.source, self.s3, Clusters::Refuse).await?;
         let existed = self.data_dir.exists();
         let place = Place::open(Some(self.data_dir), "")?.lock().await?;
         let restored = self.unpack(&location, &name, place.path()).await;
@@ -104,7 +117,9 @@ impl Restore<'_> {
         if !was_interrupted
             && let Some(found) = ENTRIES.iter().find(|entry| dir.join(entry).exists())
         {
-            bail!("the directory is not empty, it has {found}; give an empty or a new one");
+            bail!(
+                "the directory is not empty, it has {found}; give an empty or a new one, or one that has only `nodes`"
+            );
         }
         let staging = dir.join(STAGING);
         remove(&staging)?;
@@ -113,6 +128,7 @@ impl Restore<'_> {
         let contents = transfer::verify(chunks, Depth::Extract(staging.clone()), None).await?;
         let config = Config::new(self.name, staging.join("store"));
         let mut marker = Marker::new(self.source, self.name, self.node_grace);
+        marker.record_volumes(&contents.volumes);
         let dir = dir.to_owned();
         tokio::task::spawn_blocking(move || {
             Authority::load_or_create(&staging.join("pki"))?;
@@ -132,7 +148,7 @@ impl Restore<'_> {
 
 fn install(staging: &Path, dir: &Path) -> io::Result<()> {
     let blobs = Path::new(archive::BLOBS).ancestors();
-    for created in blobs.chain(["pki", "tokens"].map(Path::new)) {
+    for created in blobs.chain(["pki", "tokens", STAGED].map(Path::new)) {
         if let Ok(created) = File::open(staging.join(created)) {
             created.sync_all()?;
         }

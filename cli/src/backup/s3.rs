@@ -10,7 +10,7 @@ use reqwest::{Response, Url};
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Credentials, S3Action};
 
-use super::transfer::Chunks;
+use crate::volume_transfer::Chunks;
 
 /// Covers all attempts of a request.
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(60 * 60);

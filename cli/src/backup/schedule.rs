@@ -3,17 +3,18 @@
 //! The location is the only state: a backup is due when its newest archive of this cluster is an interval old. So a
 //! restart neither skips nor repeats one, and servers that share a location need no coordination.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Args;
 use jiff::Timestamp;
+use prometheus::{IntCounter, IntGauge, Registry, TextEncoder};
 
+use super::catalog;
 use super::location::Location;
-use super::names::{self, Name};
+use super::names::{MANUAL, Name};
 use super::s3_options::S3Options;
+use super::selection::{self, Listed};
 use super::source::Source;
 use super::transfer::{self, Depth};
 use crate::args::duration;
@@ -62,42 +63,71 @@ pub(crate) struct Schedule {
     keep: usize,
     s3: S3Options,
     source: Source,
-    status: Arc<Status>,
+    metrics: Metrics,
 }
 
-#[derive(Default)]
-struct Status {
-    /// The time of the newest archive in seconds since the Unix epoch, or 0.
-    newest: AtomicI64,
-    failures: AtomicU64,
+struct Metrics {
+    registry: Registry,
+    newest: IntGauge,
+    missing: IntGauge,
+    failures: IntCounter,
+}
+
+impl Metrics {
+    fn new() -> prometheus::Result<Self> {
+        let metrics = Self {
+            registry: Registry::new(),
+            newest: IntGauge::new(
+                "euston_backup_last_success_timestamp_seconds",
+                "When the newest scheduled backup was taken; 0 if there is none.",
+            )?,
+            missing: IntGauge::new(
+                "euston_backup_missing_volumes",
+                "Volumes that the newest scheduled backup could not read.",
+            )?,
+            failures: IntCounter::new(
+                "euston_backup_failures_total",
+                "Failed attempts of this server to take a scheduled backup or to apply the retention.",
+            )?,
+        };
+        metrics
+            .registry
+            .register(Box::new(metrics.newest.clone()))?;
+        metrics
+            .registry
+            .register(Box::new(metrics.missing.clone()))?;
+        metrics
+            .registry
+            .register(Box::new(metrics.failures.clone()))?;
+        Ok(metrics)
+    }
 }
 
 impl Schedule {
     /// `None` without `--backup-to`.
-    pub(crate) fn new(options: &ScheduleOptions, s3: &S3Options, source: Source) -> Option<Self> {
-        Some(Self {
-            location: options.backup_to.clone()?,
+    pub(crate) fn new(
+        options: &ScheduleOptions,
+        s3: &S3Options,
+        source: Source,
+    ) -> anyhow::Result<Option<Self>> {
+        let Some(location) = options.backup_to.clone() else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            location,
             interval: options.backup_interval,
             keep: options.backup_keep as usize,
             s3: s3.clone(),
             source,
-            status: Arc::default(),
-        })
+            metrics: Metrics::new()?,
+        }))
     }
 
     pub(crate) fn metrics(&self) -> impl Fn() -> String + Send + use<> {
-        let status = self.status.clone();
+        let registry = self.metrics.registry.clone();
         move || {
-            format!(
-                "# HELP euston_backup_last_success_timestamp_seconds When the newest scheduled backup was taken; 0 if there is none.\n\
-                 # TYPE euston_backup_last_success_timestamp_seconds gauge\n\
-                 euston_backup_last_success_timestamp_seconds {}\n\
-                 # HELP euston_backup_failures_total Failed attempts of this server to take a scheduled backup or to apply the retention.\n\
-                 # TYPE euston_backup_failures_total counter\n\
-                 euston_backup_failures_total {}\n",
-                status.newest.load(Ordering::Relaxed),
-                status.failures.load(Ordering::Relaxed),
-            )
+            let text = TextEncoder::new().encode_to_string(&registry.gather());
+            text.unwrap_or_default()
         }
     }
 
@@ -109,7 +139,7 @@ impl Schedule {
             if self.is_due()
                 && let Err(error) = Box::pin(self.back_up()).await
             {
-                self.status.failures.fetch_add(1, Ordering::Relaxed);
+                self.metrics.failures.inc();
                 let why = output::sentence(&error);
                 tracing::error!("the scheduled backup to {} failed: {why}", self.location);
                 tokio::time::sleep(self.interval.min(RETRY)).await;
@@ -128,7 +158,7 @@ impl Schedule {
 
     fn is_due(&self) -> bool {
         let delay = self.follower_delay();
-        let newest = self.status.newest.load(Ordering::Relaxed);
+        let newest = self.metrics.newest.get();
         // A negative age means that the clock was set back.
         let age = u64::try_from(Timestamp::now().as_second() - newest).map(Duration::from_secs);
         newest == 0 || !age.is_ok_and(|age| age < self.interval.saturating_add(delay))
@@ -136,15 +166,23 @@ impl Schedule {
 
     async fn back_up(&self) -> anyhow::Result<()> {
         let location = Location::new(&self.location, &self.s3)?;
-        self.list(&location).await?;
+        let is_first = self.list(&location).await?.is_empty();
         if !self.is_due() {
             return Ok(());
         }
+        let cluster = self.source.cluster_id();
+        let is_foreign = |name: &Name| name.origin != MANUAL && name.origin != cluster;
+        if is_first && let Some(other) = catalog::list(&location, is_foreign).await?.last() {
+            tracing::warn!(
+                "{} is a backup of another cluster ID, and is kept. If this server has lost its data, restore that archive",
+                location.describe(&other.name.to_string())
+            );
+        }
         let name = Name {
             time: Timestamp::now(),
-            origin: self.source.cluster_id(),
+            origin: cluster,
         };
-        let (name, chunks) = (name.to_string(), self.source.archive().await?);
+        let (name, chunks) = (name.to_string(), self.source.archive(true).await?);
         // Loading the snapshot would double the server's memory.
         let contents = transfer::store(chunks, Depth::Checksums, &location, &name).await?;
         tracing::info!(
@@ -152,21 +190,27 @@ impl Schedule {
             "saved the backup {}",
             location.describe(&name)
         );
-        let mut all = self.list(&location).await?;
-        all.truncate(all.len().saturating_sub(self.keep));
-        for old in all.iter().map(Name::to_string) {
-            let deleted = location.delete(&old).await;
-            deleted.with_context(|| format!("cannot delete the old backup {old}"))?;
+        for volume in contents.missing() {
+            tracing::warn!("the backup {name} lacks the claim {volume}");
+        }
+        let own = self.list(&location).await?;
+        for old in selection::expired(&own, self.keep) {
+            let deleted = catalog::delete(&location, old).await;
+            deleted.with_context(|| format!("cannot delete the old backup {}", old.name))?;
         }
         location.delete_partial().await
     }
 
     /// This cluster's scheduled archives, oldest first. Records the newest.
-    async fn list(&self, location: &Location) -> anyhow::Result<Vec<Name>> {
-        let all = location.backups().await?;
-        let own = names::scheduled(all, &self.source.cluster_id(), Timestamp::now());
-        let newest = own.last().map_or(0, |name| name.time.as_second());
-        self.status.newest.store(newest, Ordering::Relaxed);
+    async fn list(&self, location: &Location) -> anyhow::Result<Vec<Listed>> {
+        let cluster = self.source.cluster_id();
+        let all = catalog::list(location, |name| name.origin == cluster).await?;
+        let own = selection::scheduled(all, &cluster, Timestamp::now());
+        let (time, missing) = own.last().map_or((0, 0), |newest| {
+            (newest.name.time.as_second(), newest.missing.len())
+        });
+        self.metrics.newest.set(time);
+        self.metrics.missing.set(missing.try_into()?);
         Ok(own)
     }
 }

@@ -16,7 +16,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::archive::{self, Manifest, Writer};
-use super::transfer::{CHUNK_BYTES, CHUNKS_AHEAD, Chunks};
+use super::location::CHUNK_BYTES;
+use super::transfer::CHUNKS_AHEAD;
+use super::volume_entries::Volume;
+use super::volume_source::VolumeSource;
+use crate::volume_transfer::Chunks;
 
 /// The parts of a server that a backup reads.
 #[derive(Clone)]
@@ -26,18 +30,17 @@ pub(crate) struct Source {
     pub(crate) authority: Arc<Authority>,
     /// The directory of the initial join tokens.
     pub(crate) tokens: PathBuf,
+    pub(crate) volumes: VolumeSource,
 }
 
 impl Source {
     /// An archive of everything that was acknowledged before the call, produced as fast as it is read.
-    pub(crate) async fn archive(&self) -> anyhow::Result<Chunks> {
+    pub(crate) async fn archive(&self, with_volumes: bool) -> anyhow::Result<Chunks> {
         // Before the snapshot: a store that is ahead of these files in a CA rotation can resume it.
         let ca = self.authority.export();
+        let readable = self.store.read_index().await;
+        readable.context("cannot read the store; a majority of the servers must be running")?;
         let mut blobs = self.images.retain_referenced().await?;
-        self.store
-            .read_index()
-            .await
-            .context("cannot read the store")?;
         let (snapshot, created) = (self.store.backup(), Timestamp::now());
         // The index is read on both sides of the snapshot, to cover concurrent pushes and deletions.
         blobs.extend(self.images.retain_referenced().await?);
@@ -45,8 +48,16 @@ impl Source {
         for digest in &blobs {
             self.images.open_blob(*digest).await?;
         }
+        let volumes = match with_volumes {
+            true => (self.volumes.list().await).context("cannot list the claims")?,
+            false => Vec::new(),
+        };
         let manifest = Manifest {
-            format: archive::FORMAT,
+            format: if volumes.is_empty() {
+                1
+            } else {
+                archive::FORMAT
+            },
             created,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_id: self.cluster_id(),
@@ -57,7 +68,7 @@ impl Source {
         tokio::task::spawn_blocking(move || {
             let out = BufWriter::with_capacity(CHUNK_BYTES, ChannelWriter(&sender));
             let written = Writer::new(out, &manifest)
-                .and_then(|writer| source.write(writer, &ca, snapshot, &blobs));
+                .and_then(|writer| source.write(writer, &ca, snapshot, &blobs, volumes));
             if let Err(error) = written {
                 tracing::warn!(%error, "a backup was aborted");
                 // The reader may be gone.
@@ -77,6 +88,7 @@ impl Source {
         ca: &[(&str, String)],
         snapshot: Backup,
         blobs: &BTreeSet<Digest>,
+        volumes: Vec<Volume>,
     ) -> io::Result<()> {
         for (name, text) in ca {
             writer.add_bytes(&format!("pki/{name}"), text.as_bytes())?;
@@ -97,6 +109,7 @@ impl Source {
             })?;
             writer.add(&format!("{}/{}", archive::BLOBS, digest.hex()), size, file)?;
         }
+        self.volumes.write(&mut writer, volumes)?;
         writer.finish()
     }
 }

@@ -7,21 +7,19 @@ use std::time::Duration;
 use anyhow::Context;
 use bytes::Bytes;
 use futures::StreamExt;
-use futures::stream::BoxStream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::archive::{self, Contents, Extract};
+use super::catalog;
 use super::location::{Location, Upload};
+use crate::volume_transfer::Chunks;
 
-pub(super) const CHUNK_BYTES: usize = 256 << 10;
 /// Chunks between a producer and a consumer; then the producer waits.
 pub(super) const CHUNKS_AHEAD: usize = 4;
 /// For the next chunk.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-
-pub(super) type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
 /// How far an archive is unpacked.
 pub(super) enum Depth {
@@ -31,6 +29,8 @@ pub(super) enum Depth {
     Store(PathBuf),
     /// Everything is extracted into this directory.
     Extract(PathBuf),
+    /// The files of the claim `NAMESPACE/NAME` are extracted into this file.
+    Claim(String, PathBuf),
 }
 
 /// Reads an archive to its end and verifies it, copying it to `upload` on the way.
@@ -44,6 +44,7 @@ pub(super) async fn verify(
     let verifier = tokio::task::spawn_blocking(move || match &depth {
         Depth::Checksums => archive::read(reader, Extract::Nothing),
         Depth::Extract(dir) => archive::read(reader, Extract::All(dir)),
+        Depth::Claim(key, file) => archive::read(reader, Extract::Claim(key, file)),
         Depth::Store(dir) => {
             let contents = archive::read(reader, Extract::Snapshot(dir))?;
             raft_store::snapshot_status(&dir.join(archive::SNAPSHOT))?;
@@ -83,6 +84,8 @@ pub(super) async fn store(
     let mut upload = location.create(name).await?;
     let stored = async {
         let contents = verify(chunks, depth, Some(&mut upload)).await?;
+        // First, so that an incomplete archive is never taken for a complete one.
+        catalog::record_missing(location, name, &contents).await?;
         upload.commit().await?;
         anyhow::Ok(contents)
     }

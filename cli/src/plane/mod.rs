@@ -24,6 +24,7 @@ use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::volume_transfer::{self, Transfers};
 pub(crate) use parts::Parts;
 pub(crate) use pki::{Pki, SERVERS};
 
@@ -118,6 +119,8 @@ impl Plane {
             store: config.store.clone(),
             peers: node_client.clone(),
         };
+        let transfers = Transfers::new(&api, node_client.clone());
+        let volumes = volume_transfer::router(api.router(), transfers);
         let certificates = crate::certificate::Service {
             encryption,
             renewer: renewer.clone(),
@@ -130,6 +133,7 @@ impl Plane {
         api.add_metrics(euston_client::work_queue_metrics);
         let router = api.router().merge(desk.router()).merge(routes(&api));
         let router = router.merge(certificates.router()).merge(at_rest.router());
+        let router = router.merge(volumes);
         parts.spawn(
             "API server",
             euston_tls::serve(config.listener, tls, router, limits, serving.clone()),

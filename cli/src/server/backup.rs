@@ -2,7 +2,7 @@
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use euston_apiserver::MASTERS;
@@ -36,11 +36,22 @@ fn forbidden() -> Response {
     (StatusCode::FORBIDDEN, why).into_response()
 }
 
-async fn serve_archive(State(source): State<Source>, extensions: Extensions) -> Response {
+#[derive(serde::Deserialize)]
+struct ArchiveParams {
+    /// Clients of release 0.1.0 do not set it, and cannot read an archive with volumes.
+    #[serde(default)]
+    volumes: bool,
+}
+
+async fn serve_archive(
+    State(source): State<Source>,
+    Query(params): Query<ArchiveParams>,
+    extensions: Extensions,
+) -> Response {
     if !may_everything(&extensions) {
         return forbidden();
     }
-    match source.archive().await {
+    match Box::pin(source.archive(params.volumes)).await {
         Ok(chunks) => Body::from_stream(chunks).into_response(),
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, output::sentence(&error)).into_response(),
     }

@@ -140,6 +140,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         pki: &pki,
         member: &member,
         images: &images,
+        peers: HttpsClient::new(&ca_pem, Some(&pki.node_client))?,
     };
     let mut code = Router::new();
     if !args.no_compile {

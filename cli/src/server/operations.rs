@@ -14,9 +14,12 @@ use super::group::StoreGroup;
 use super::member::Member;
 use super::{backup, may_everything, retirement};
 use crate::args::{ServerArgs, duration};
-use crate::backup::{NODE_GRACE, Recovery, Restore, S3Options, Schedule, ScheduleOptions, Source};
+use crate::backup::{
+    NODE_GRACE, Recovery, Restore, S3Options, Schedule, ScheduleOptions, Source, VolumeSource,
+};
 use crate::place::Place;
 use crate::plane::{Parts, Pki, Plane};
+use crate::volume_transfer::Transfers;
 use crate::{certificate, kubeconfig, machine};
 
 /// The `kubernetes` Service's address, under which pods reach the API.
@@ -31,7 +34,7 @@ pub(crate) struct OperationsOptions {
     /// backup in a directory or under an S3 prefix. Later starts with the same value continue with the restored data
     #[arg(long, value_name = "LOCATION", conflicts_with = "join")]
     restore_from: Option<String>,
-    /// How long the nodes of the restored backup have to reconnect before their pods and volumes are replaced
+    /// How long the nodes of the restored backup have to reconnect before their pods and volumes go to other nodes
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = NODE_GRACE, requires = "restore_from")]
     restore_node_grace: Duration,
     #[command(flatten)]
@@ -84,6 +87,8 @@ pub(super) struct Operations<'a> {
     pub(super) pki: &'a Pki,
     pub(super) member: &'a Member,
     pub(super) images: &'a Registry,
+    /// For requests to nodes.
+    pub(super) peers: euston_tls::HttpsClient,
 }
 
 impl Operations<'_> {
@@ -98,30 +103,34 @@ impl Operations<'_> {
                 store.clone(),
                 self.pki.authority.clone(),
             ))
-            .merge(backup::router(store.clone(), self.source()))
+            .merge(backup::router(store.clone(), self.source(api)))
             .merge(self.images.sibling_router(may_everything))
     }
 
     /// Starts the background tasks.
     pub(super) fn start(&self, plane: &Plane, parts: &mut Parts) -> anyhow::Result<()> {
         let options = self.options;
-        let schedule = Schedule::new(&options.schedule, &options.s3, self.source());
+        let source = self.source(&plane.api);
+        let recovery = Recovery::pending(self.place.path(), source.volumes.clone())?;
+        let schedule = Schedule::new(&options.schedule, &options.s3, source)?;
         if let Some(schedule) = schedule {
             plane.api.add_metrics(schedule.metrics());
             parts.spawn("backup schedule", until(plane, schedule.run()));
         }
-        if let Some(recovery) = Recovery::pending(self.place.path(), plane.admin())? {
+        if let Some(recovery) = recovery {
             parts.spawn("recovery after a restore", until(plane, recovery.run()));
         }
         Ok(())
     }
 
-    fn source(&self) -> Source {
+    fn source(&self, api: &ApiServer) -> Source {
+        let transfers = Transfers::new(api, self.peers.clone());
         Source {
             store: self.member.store.clone(),
             images: self.images.clone(),
             authority: self.pki.authority.clone(),
             tokens: self.place.tokens(),
+            volumes: VolumeSource::new(transfers, self.place.path()),
         }
     }
 }

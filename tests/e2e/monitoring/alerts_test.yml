@@ -75,6 +75,14 @@ tests:
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'euston_backup_missing_volumes{instance="bad"}', values: 1x60}
+      - {series: 'euston_backup_missing_volumes{instance="good"}', values: 0x60}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="EustonBackupIncomplete", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'apiserver_audit_error_total{instance="bad"}', values: 0x55 1x5}
       - {series: 'apiserver_audit_error_total{instance="good"}', values: 7x60}
     promql_expr_test:

@@ -70,6 +70,16 @@ const SERVER: &[(&str, &str, Open)] = &[
     ("GET", "/euston/v1/servers", Node),
     ("GET", "/euston/v1/snapshot", Administrator),
     ("GET", "/euston/v1/trust", Anonymous),
+    (
+        "GET PUT",
+        "/euston/v1/volumes/default/victim/files",
+        Administrator,
+    ),
+    (
+        "POST",
+        "/euston/v1/volumes/default/victim/move",
+        Administrator,
+    ),
     ("GET", "/v2", Node),
     ("GET", "/v2/", Node),
     ("GET HEAD", "/v2/hello/manifests/v1", Node),
@@ -97,6 +107,13 @@ const NODE: &[(&str, &str, Open)] = &[
     ("GET", "/stats/traffic", Administrator),
     ("POST", "/tunnel/http", Node),
     ("GET", "/tunnel/link", Node),
+    ("GET DELETE", "/volumes/victim/victim", Administrator),
+    ("GET", "/volumes/victim/victim/files", Administrator),
+    (
+        "PUT POST DELETE",
+        "/volumes/victim/victim/uploads/a",
+        Administrator,
+    ),
 ];
 
 /// Further methods and paths of those routes, and what the API server dispatches itself.

@@ -1,0 +1,76 @@
+//! The record of a restore, and of the progress of the recovery after it.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context;
+use euston_tls::files::{self, Access};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use serde::{Deserialize, Serialize};
+
+use crate::backup::volume_entries::{State, Volume};
+
+/// A file in a restored data directory.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::backup) struct Marker {
+    pub(in crate::backup) source: String,
+    pub(super) server: String,
+    /// Every later revision was written after the restore.
+    pub(in crate::backup) revision: u64,
+    pub(super) node_grace_seconds: u64,
+    /// The running pods without a controller, as they were restored.
+    pub(super) bare_pods: Option<Vec<Pod>>,
+    pub(super) lost_nodes: Option<BTreeSet<String>>,
+    /// The claims that get empty volumes.
+    pub(super) claims: Option<Vec<PersistentVolumeClaim>>,
+    /// The PersistentVolumes whose files are in the backup.
+    #[serde(default)]
+    pub(super) saved: BTreeSet<String>,
+    /// Those that the backup could not read. Their claims must not start empty.
+    #[serde(default)]
+    pub(super) missing: BTreeSet<String>,
+    /// The lost nodes have been handled. Volumes may still be staged.
+    pub(super) done: bool,
+}
+
+impl Marker {
+    pub(in crate::backup) const FILE: &str = "restored.json";
+
+    pub(in crate::backup) fn new(source: &str, server: &str, node_grace: Duration) -> Self {
+        Self {
+            source: source.to_owned(),
+            server: server.to_owned(),
+            revision: 0,
+            node_grace_seconds: node_grace.as_secs(),
+            bare_pods: None,
+            lost_nodes: None,
+            claims: None,
+            saved: BTreeSet::new(),
+            missing: BTreeSet::new(),
+            done: false,
+        }
+    }
+
+    pub(in crate::backup) fn record_volumes(&mut self, volumes: &[Volume]) {
+        let names = |state: State| {
+            let matching = volumes.iter().filter(|one| one.state == state);
+            matching.map(|one| one.volume.clone()).collect()
+        };
+        (self.saved, self.missing) = (names(State::Saved), names(State::Missing));
+    }
+
+    pub(in crate::backup) fn read(dir: &Path) -> anyhow::Result<Option<Self>> {
+        let path = dir.join(Self::FILE);
+        let parsed = files::read(&path)?.map(|text| serde_json::from_str(&text));
+        parsed
+            .transpose()
+            .with_context(|| format!("{} is damaged", path.display()))
+    }
+
+    pub(in crate::backup) fn write(&self, dir: &Path) -> anyhow::Result<()> {
+        let text = serde_json::to_string(self)?;
+        Ok(files::write(&dir.join(Self::FILE), &text, Access::Owner)?)
+    }
+}

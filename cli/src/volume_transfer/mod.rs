@@ -1,0 +1,19 @@
+//! The servers' side of `euston volume`, and what backups and restores use to reach volumes.
+//!
+//! [`service`] authorizes requests, and [`operations`] performs them. They hold a volume's [`lock`], stop its [`pods`],
+//! choose a node by [`placement`], and stream files through the [`nodes`]' API.
+
+mod lock;
+mod nodes;
+mod operations;
+mod placement;
+mod pods;
+mod service;
+
+pub(crate) use lock::Lock;
+pub(crate) use nodes::Chunks;
+use nodes::Nodes;
+pub(crate) use operations::{Outcome, Transfers, point_to};
+pub(crate) use placement::Survey;
+pub(crate) use pods::{has_controller, has_ended, node_of, reschedule, using};
+pub(crate) use service::{Reply, claim_path, router};
