@@ -1,5 +1,5 @@
 #!/bin/sh
-# Has a released binary write a data directory and a snapshot, for tests/e2e/servers/compat.rs. Needs kubectl.
+# Has a released binary write a data directory, and a snapshot (format 1) or a backup, for tests/e2e/servers/compat.rs. Needs kubectl.
 #
 #   tests/compat/make-fixture.sh RELEASED_BINARY tests/compat/format-N.tar.gz
 set -eu
@@ -24,10 +24,16 @@ kubectl rollout status deployment/web --timeout 60s
 for volume in "$work"/data/nodes/s1/volumes/*/; do
     printf kept >"$volume/note"
 done
-"$euston" snapshot save "$work/snapshot.db"
+case $archive in
+    *format-1.tar.gz) kind=snapshot saved=snapshot.db ;;
+    *) kind=backup saved=backup.tar ;;
+esac
+"$euston" "$kind" save "$work/$saved"
 kill "$server"
 wait "$server"
 
 # Certificates and join tokens stay out of the repository, and compiled code is specific to a machine.
-rm -rf "$work"/data/pki "$work"/data/tokens "$work"/data/kubeconfig "$work"/data/code "$work"/data/nodes/s1/pods/*
-tar -czf "$archive" -C "$work" data snapshot.db
+rm -rf "$work"/data/pki "$work"/data/tokens "$work"/data/kubeconfig "$work"/data/*code "$work"/data/nodes/s1/pods/*
+# Since format 2 the CA's key encrypts the Secrets. This CA protects nothing else.
+[ "$kind" = snapshot ] || tar -xf "$work/$saved" -C "$work/data" pki
+tar -czf "$archive" -C "$work" data "$saved"

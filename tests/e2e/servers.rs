@@ -15,8 +15,10 @@ mod members;
 mod outage;
 mod partition;
 mod proxy;
+mod runbook;
 mod settings;
 mod traffic;
+mod volumes;
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};

@@ -8,10 +8,10 @@ use super::*;
 use crate::cloud::{Kubectl, POOL_IS_SERVED, pool};
 
 /// The directory of the local provider. Its agents outlive the servers, so a failed test kills them.
-struct Instances(PathBuf);
+pub(super) struct Instances(pub(super) PathBuf);
 
 impl Instances {
-    fn list(&self) -> Vec<PathBuf> {
+    pub(super) fn list(&self) -> Vec<PathBuf> {
         let entries = |path: PathBuf| {
             std::fs::read_dir(path)
                 .into_iter()

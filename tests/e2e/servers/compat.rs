@@ -1,5 +1,5 @@
 //! Data that released versions stored. `tests/compat/make-fixture.sh` writes the fixtures; format 1 is that of commit
-//! 2145b01f.
+//! 2145b01f, and format 2 that of bf12ffce.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -12,7 +12,12 @@ use super::{Machine, Site};
 use crate::web;
 
 pub(super) fn unpack(site: &Site) {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/format-1.tar.gz");
+    unpack_format(site, 1);
+}
+
+fn unpack_format(site: &Site, format: u8) {
+    let archive = format!("compat/format-{format}.tar.gz");
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(archive);
     let archive = flate2::read::GzDecoder::new(File::open(archive).unwrap());
     tar::Archive::new(archive).unpack(site.dir.path()).unwrap();
 }
@@ -48,10 +53,8 @@ pub(super) async fn serves_everything(site: &Site) -> Machine {
     server
 }
 
-#[tokio::test]
-async fn a_data_directory_of_format_1_opens_whole() {
-    let site = Site::new(74);
-    unpack(&site);
+async fn opens_whole(site: Site, format: u8) {
+    unpack_format(&site, format);
     fs::rename(site.data("data"), site.data("s1")).unwrap();
     let _server = serves_everything(&site).await;
     let url = format!("http://{}:30081/file?path=/data/note", site.address(1));
@@ -59,6 +62,36 @@ async fn a_data_directory_of_format_1_opens_whole() {
         until("the volume is read", || web::get_once(&url)).await,
         "kept"
     );
+    assert_eq!(site.back_up()["volumes"][0]["state"], "saved");
+}
+
+#[tokio::test]
+async fn a_data_directory_of_format_1_opens_whole() {
+    opens_whole(Site::new(74), 1).await;
+}
+
+#[tokio::test]
+async fn a_data_directory_of_format_2_opens_whole() {
+    opens_whole(Site::new(211), 2).await;
+}
+
+#[tokio::test]
+async fn a_backup_of_format_2_restores_whole_and_its_volume_does_not_start_empty() {
+    let site = Site::new(212);
+    unpack_format(&site, 2);
+    let mut restore = std::process::Command::new(crate::cluster::binary());
+    restore
+        .args(["backup", "restore", "--name", "s1"])
+        .arg(site.data("backup.tar"));
+    let restored = restore
+        .arg("--data-dir")
+        .arg(site.data("s1"))
+        .output()
+        .unwrap();
+    assert!(restored.status.success(), "{restored:?}");
+    let _server = serves_everything(&site).await;
+    let events = "get events --field-selector reason=FailedMount";
+    site.kubectl("s1").shows(events, "is missing").await;
 }
 
 #[tokio::test]
