@@ -15,12 +15,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::certificates::assert_fails;
+use super::runbook::toolbox_on;
 use super::*;
-use crate::cloud::{Kubectl, repository};
-use crate::cluster::finish;
-use crate::docs::markdown::Page;
-
-const NOTE: &str = "written before the recovery";
 
 /// A process whose output goes to a file.
 struct Logged {
@@ -65,58 +61,6 @@ impl Logged {
 }
 
 impl Site {
-    fn kubectl(&self, server: &str) -> Kubectl {
-        Kubectl(self.kubeconfig(server))
-    }
-
-    /// Runs the block of docs/recovery.md that begins with `# on MACHINE: TITLE`, with this site's directories and
-    /// addresses. Returns the server or agent that it starts.
-    fn follow(&self, machine: &str, title: &str, variables: &[(&str, &str)]) -> Option<Machine> {
-        let page = fs::read_to_string(repository().join("docs/recovery.md")).unwrap();
-        let blocks = Page::parse(&page).blocks;
-        let heading = format!("# on {machine}: {title}\n");
-        let mut texts = blocks.iter().map(|block| &block.text);
-        let block = texts.find_map(|text| text.strip_prefix(&heading));
-        let block = block
-            .unwrap_or_else(|| panic!("no block begins with {heading}"))
-            .replace("/var/lib/euston", self.data(machine).to_str().unwrap())
-            .replace("/var/backups/euston", &self.backups())
-            .replace("10.0.0.4", &self.address(101))
-            .replace("10.0.0.", &format!("127.0.{}.", self.network));
-        let tools = Path::new(&binary()).parent().unwrap().display().to_string();
-        let shell = |line: &str| {
-            let mut command = Command::new("sh");
-            command
-                .args(["-c", line, "sh"])
-                .current_dir(self.dir.path());
-            command.env(
-                "PATH",
-                format!("{tools}:{}", std::env::var("PATH").unwrap()),
-            );
-            command.env("KUBECONFIG", self.kubeconfig(machine));
-            command.envs(variables.iter().copied());
-            command
-        };
-        let mut started = None;
-        for line in block.lines() {
-            if line.starts_with("euston server ") || line.starts_with("euston agent ") {
-                started = Some(Machine::spawn(&mut shell(&format!("exec {line} \"$@\""))));
-            } else {
-                let output = finish(shell(line).spawn().unwrap(), line);
-                assert!(output.status.success(), "{line}");
-            }
-        }
-        started
-    }
-
-    fn backups(&self) -> String {
-        format!("{}/", self.data("backups").display())
-    }
-
-    fn back_up(&self) -> Value {
-        self.ask("s1", &["backup", "save", &self.backups()])
-    }
-
     /// Restores the backup as the server `sN`, in place of what that had.
     fn restore(&self, number: u8) -> Machine {
         let data = self.data(&format!("s{number}"));
@@ -134,41 +78,6 @@ impl Site {
         let token = fs::read_to_string(self.token("agent")).unwrap();
         command.args(["--server", server, "--token", token.trim()]);
         command
-    }
-
-    /// Starts the pod `app-0` on `node`, and stores [`NOTE`] in its volume, its Secret and a bucket.
-    async fn deploy(&self, node: &str) {
-        self.ask(
-            "s1",
-            &["image", "push", &guest("toolbox.wasm"), "toolbox:v1"],
-        );
-        self.ask("s1", &["kv", "put", "note", NOTE]);
-        let kubectl = self.kubectl("s1");
-        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "app"}, "stringData": {"note": NOTE}});
-        kubectl.apply(&secret.to_string());
-        let mut spec = toolbox_on(node);
-        spec["volumes"] = json!([{"name": "secret", "secret": {"secretName": "app"}}]);
-        spec["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}, {"name": "secret", "mountPath": "/secret"}]);
-        let labels = json!({"app": "app"});
-        let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}});
-        let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "app"}, "spec": {
-            "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": spec},
-            "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
-        }});
-        kubectl.apply(&set.to_string());
-        let write = format!("exec app-0 -- write /data/note {NOTE}");
-        kubectl.until(&write, |_| true).await;
-    }
-
-    /// Compares the data of [`Self::deploy`], through `server`.
-    async fn has_data(&self, server: &str) {
-        for file in ["/data/note", "/secret/note"] {
-            let read = format!("exec app-0 -- cat {file}");
-            self.kubectl(server).shows(&read, NOTE).await;
-        }
-        let value = self.ask(server, &["kv", "get", "note"]).to_string();
-        assert!(value.contains(NOTE), "{value}");
     }
 
     /// Waits until a new pod runs on `node`, and returns its address.
@@ -189,14 +98,6 @@ impl Site {
         let is_gone = |text: &str| text.contains(node) && !text.contains(&format!("\"{name}\""));
         self.kubectl(server).until(&summary, is_gone).await;
     }
-}
-
-fn toolbox_on(node: &str) -> Value {
-    json!({
-        "nodeSelector": {"kubernetes.io/hostname": node},
-        "terminationGracePeriodSeconds": 1,
-        "containers": [{"name": "main", "image": "toolbox:v1", "args": ["sleep", "100000"]}],
-    })
 }
 
 /// A TCP load balancer with one backend, which can be changed.

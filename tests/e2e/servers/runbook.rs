@@ -24,7 +24,7 @@ impl Site {
         variables: &[(&str, &str)],
     ) -> Option<Machine> {
         let read = |page| fs::read_to_string(repository().join(format!("docs/{page}.md")));
-        let pages = PAGES.map(|page| read(page).unwrap_or_default());
+        let pages = PAGES.map(|page| read(page).unwrap());
         let blocks = Page::parse(&pages.join("\n")).blocks;
         let heading = format!("# on {machine}: {title}\n");
         let mut texts = blocks.iter().map(|block| &block.text);

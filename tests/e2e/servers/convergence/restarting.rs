@@ -1,6 +1,7 @@
 //! Commands that need every server, while one restarts.
 
 use super::*;
+use crate::cluster::finish;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotations_wait_for_a_restarting_server_and_name_a_stopped_one() {

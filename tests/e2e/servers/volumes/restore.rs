@@ -1,4 +1,4 @@
-//! Restores of a whole cluster.
+//! Restores of a whole cluster, and the replacement of a server.
 
 use super::*;
 
@@ -173,4 +173,25 @@ async fn a_large_volume_is_streamed() {
         .zip(&after)
         .all(|(before, after)| after - before < 100);
     assert!(is_bounded, "{before:?} {after:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_is_replaced_without_its_disk_gets_its_volume_from_a_backup() {
+    let site = Site::new(213);
+    let _first = site.server(1, None, &["--no-agent"]);
+    let _second = site.server(2, Some(1), &["--no-agent"]);
+    let mut third = site.server(3, Some(1), &[]);
+    site.voters("s1", 3).await;
+    site.deploy("s3").await;
+    site.back_up();
+    third.kill();
+    fs::remove_dir_all(site.data("s3")).unwrap();
+    site.voters("s1", 3).await;
+
+    site.follow("s1", "remove a server", &[]);
+    let _third = site.follow("s3", "join in its place", &[]);
+    site.has_event("is missing").await;
+    site.kubectl("s1").shows("get node s3", " Ready").await;
+    site.follow("s1", "restore one claim", &[]);
+    site.has_data("s3").await;
 }
