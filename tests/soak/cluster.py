@@ -5,8 +5,10 @@ import http.client
 import json
 import os
 import re
+import shutil
 import ssl
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -22,6 +24,9 @@ REPLICAS = 5
 FENCED_REPLICAS = 3
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 PODS = "/api/v1/namespaces/default/pods"
+FIXED_NODES = "/api/v1/nodes?labelSelector=!cloud.euston.dev/pool"
+# For the machines of a node pool.
+SPARE_HOSTS = [7, 8]
 REQUEST_ERRORS = (OSError, http.client.HTTPException)
 
 
@@ -77,20 +82,23 @@ def is_ready(item: Any) -> bool:
 
 
 class Cluster:
-    def __init__(self, binary: Path, directory: Path) -> None:
-        self.directory = directory
+    def __init__(self, binary: Path, directory: Path, cloud: bool = False) -> None:
+        self.binary, self.directory = binary, directory
         names = ["s1", "s2", "s3", "w1", "w2"]
         self.machines = [Machine(name, host, directory / name) for host, name in enumerate(names, 2)]
         self.servers = self.machines[:3]
-        self.network = Network(machine.host for machine in self.machines)
+        self.network = Network([*(machine.host for machine in self.machines), *SPARE_HOSTS])
+        self._server_flags = self._cloud_flags() if cloud else []
         run("cc", "-shared", "-fPIC", "-Wall", "-Werror", "-o", f"{directory}/slow_fsync.so", f"{HERE}/slow_fsync.c")
         self.start(self.servers[0], binary)
         token = directory / "s1" / "tokens" / "agent"
         wait_for("first server", lambda: None if token.exists() else "no token")
         self._tls = self._admin_tls()
+        for role in ["server", "agent"]:
+            shutil.copy(token.with_name(role), directory / f"{role}-token")
         for count, machine in enumerate(self.machines[1:], 2):
             self.start(machine, binary)
-            wait_for(f"node {machine.name}", lambda: self._unready("/api/v1/nodes", count))
+            wait_for(f"node {machine.name}", lambda: self._unready(FIXED_NODES, count))
         for guest in ["hello", "counter"]:
             run(str(binary), "image", "push", f"{GUESTS}/{guest}.wasm", f"{guest}:v1", *self.kubeconfig())
         for path, manifest in workloads():
@@ -99,16 +107,33 @@ class Cluster:
                 raise Failure(f"POST {path}: {status} {body}")
         self.converge()
 
-    def kubeconfig(self) -> list[str]:
-        return ["--kubeconfig", f"{self.directory}/s1/kubeconfig"]
+    def kubeconfig(self, server: Machine | None = None) -> list[str]:
+        return ["--kubeconfig", f"{(server or self.servers[0]).directory}/kubeconfig"]
 
-    def start(self, machine: Machine, binary: Path) -> None:
+    def euston(self, *arguments: str, server: Machine | None = None) -> str:
+        """Runs a command of the CLI until it succeeds, and returns its output."""
+        output = ""
+
+        def attempt() -> str | None:
+            nonlocal output
+            command = [str(self.binary), *arguments, *self.kubeconfig(server)]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=170, check=False)
+            output = done.stdout
+            return done.stderr if done.returncode else None
+
+        wait_for(f"success of euston {' '.join(arguments)}", attempt)
+        return output
+
+    def start(self, machine: Machine, binary: Path, *flags: str, join: Machine | None = None) -> None:
+        """Without `join`, every machine but the first server joins through that."""
         role = "server" if machine.is_server else "agent"
-        command = [str(binary), role, "-v", "--name", machine.name, "--address", address(machine.host)]
+        command = [str(binary), role, "-v", "--name", machine.name, "--address", address(machine.host), *flags]
         command += ["--data-dir", str(machine.directory), "--eviction-hard", ""]
-        if machine.name != "s1":
-            command += ["--join" if machine.is_server else "--server", f"https://{address(self.servers[0].host)}:6443"]
-            command += ["--token", f"{self.directory}/s1/tokens/{role}"]
+        if machine.is_server:
+            command += self._server_flags
+        if machine.name != "s1" or join is not None:
+            url = f"https://{address((join or self.servers[0]).host)}:6443"
+            command += ["--join" if machine.is_server else "--server", url, "--token", f"{self.directory}/{role}-token"]
         environment = {
             **os.environ,
             "LD_PRELOAD": f"{self.directory}/slow_fsync.so",
@@ -149,7 +174,7 @@ class Cluster:
                 raise Failure(f"bare pods were destroyed: {lost}")
             failed = [machine.name for machine in self.machines if get_application(machine) != 200]
             return (
-                self._unready("/api/v1/nodes", len(self.machines))
+                self._unready(FIXED_NODES, len(self.machines))
                 or self._unready(PODS, REPLICAS + FENCED_REPLICAS + len(self.machines))
                 or (f"the node port fails on {failed}" if failed else None)
             )
@@ -168,6 +193,13 @@ class Cluster:
 
         wait_for("list of pods", read)
         return found
+
+    def _cloud_flags(self) -> list[str]:
+        hosts = {address(host): self.network.enter(host) for host in SPARE_HOSTS}
+        config = {"binary": str(self.binary), "directory": f"{self.directory}/pool", "hosts": hosts}
+        provider = {"command": sys.executable, "args": [f"{HERE}/provider.py"], "config": config}
+        (self.directory / "cloud.yaml").write_text(json.dumps({"exec": provider}))
+        return ["--cloud-provider", "exec", "--cloud-config", f"{self.directory}/cloud.yaml"]
 
     def _unready(self, path: str, count: int) -> str | None:
         items = self.items(path)

@@ -5,7 +5,8 @@ import random
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from cluster import CONFIG_MAPS, REQUEST_ERRORS, Cluster, Failure, Machine, get_application, wait_for
 
@@ -22,6 +23,7 @@ class Load:
         self._numbers = itertools.count()
         self._lock = threading.Lock()
         self._stop = threading.Event()
+        self._writers = threading.Semaphore(WRITERS)
         clients = [("writes", cluster.servers, self._write, WRITE_PAUSE)] * WRITERS
         clients += [("requests", cluster.machines, get_application, CALL_PAUSE)] * CALLERS
         self._threads = [threading.Thread(target=self._run, args=client, daemon=True) for client in clients]
@@ -34,6 +36,21 @@ class Load:
             counts, self._counts = self._counts, Counter()
         return counts
 
+    def snapshot(self) -> set[str]:
+        """The writes that have been acknowledged."""
+        with self._lock:
+            return set(self.acknowledged)
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """No write is in flight within this context."""
+        for _ in range(WRITERS):
+            self._writers.acquire()
+        try:
+            yield
+        finally:
+            self._writers.release(WRITERS)
+
     def stop(self) -> None:
         self._stop.set()
         for thread in self._threads:
@@ -41,8 +58,7 @@ class Load:
 
     def check_writes(self) -> None:
         """Fails unless every server has every write that was acknowledged."""
-        with self._lock:
-            expected = set(self.acknowledged)
+        expected = self.snapshot()
         if not expected:
             raise Failure("no write was acknowledged")
         for server in self._cluster.servers:
@@ -56,10 +72,11 @@ class Load:
 
     def _write(self, machine: Machine) -> int:
         name = f"write-{next(self._numbers)}"
-        status, _ = self._cluster.request(machine, "POST", CONFIG_MAPS, {"metadata": {"name": name}})
-        if status == 201:
-            with self._lock:
-                self.acknowledged.add(name)
+        with self._writers:
+            status, _ = self._cluster.request(machine, "POST", CONFIG_MAPS, {"metadata": {"name": name}})
+            if status == 201:
+                with self._lock:
+                    self.acknowledged.add(name)
         return status
 
     def _run(self, kind: str, machines: list[Machine], send: Callable[[Machine], int], pause: float) -> None:

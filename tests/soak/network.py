@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 CLIENT = 1
-HOSTS = 8
+HOSTS = 9
 DROP = -1.0
 QUEUED_PACKETS_MAX = 50_000
 TUNSETIFF = 0x400454CA

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Runs three servers and two agents under load and random faults. Needs root, iproute2 and a C compiler.
 
-Fails if an acknowledged write is lost, a StatefulSet pod runs twice, a bare pod is destroyed, a process exits, or the
-cluster does not recover from a fault. Reports failed requests and needless pod replacements.
+Fails if an acknowledged write or an application's data is lost, a StatefulSet pod runs twice, a bare pod is destroyed, a
+process exits, or the cluster does not recover from a fault or a recovery procedure. Reports failed requests and needless pod replacements.
 """
 
 import argparse
@@ -16,10 +16,12 @@ from collections import Counter, defaultdict
 from collections.abc import Callable
 from pathlib import Path
 
+from applications import deploy
 from cluster import Cluster, Failure, Machine
 from fencing import Fencing
 from load import Load, remove_from_rotation
 from network import DROP, isolate
+from runbooks import Runbooks
 
 COLUMNS = ["rounds", "writes", "failed writes", "requests", "failed requests", "replaced", "needlessly"]
 
@@ -115,10 +117,12 @@ class Faults:
 
 
 def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[str]) -> None:
-    cluster = Cluster(binary, directory)
+    cluster = Cluster(binary, directory, cloud=True)
+    applications = deploy(cluster)
     dice = random.Random(seed)
     faults, fencing, load = Faults(cluster, binary, dice), Fencing(directory), Load(cluster)
-    kinds = only or list(faults.all())
+    rounds = faults.all() | Runbooks(cluster, load, applications[0], dice).all()
+    kinds = only or list(rounds)
     totals: dict[str, Counter[str]] = defaultdict(Counter)
     pods = cluster.pods()
     instances = fencing.check()
@@ -128,9 +132,11 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
         upcoming = upcoming or dice.sample(kinds, len(kinds))
         kind = upcoming.pop()
         print(time.strftime("%H:%M:%S", time.gmtime()), kind, end=" ")
-        victims = [machine.name for machine in faults.all()[kind]()]
+        victims = [machine.name for machine in rounds[kind]()]
         faults.heal()
         cluster.converge()
+        for application in applications:
+            application.check()
         before, pods = pods, cluster.pods()
         replaced = [pod for uid, pod in before.items() if uid not in pods]
         counts = load.take_counts()
@@ -149,6 +155,7 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
         print(f"{kind:18}" + "".join(f"{counts[column]:17}" for column in COLUMNS))
     print(f"\nerrors: {dict(load.errors)}")
     print(f"All {len(load.acknowledged)} acknowledged writes are on every server.")
+    print(f"No row was lost: {({application.name: application.rows for application in applications})}")
     print(f"None of {instances} StatefulSet pods ran beside its replacement.")
 
 
