@@ -62,7 +62,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-knative",
-        &["euston-api"],
+        &["euston-api", "euston-json"],
         "Knative's rules are shared by admission and the controllers",
     ),
     (
@@ -101,6 +101,11 @@ const ALLOWED: &[Rule] = &[
         "field management needs only values and a schema",
     ),
     (
+        "euston-json",
+        &[],
+        "every crate that decodes a built-in kind may use it",
+    ),
+    (
         "euston-types",
         &["euston-fields", "fuzz-support"],
         "decoding and patching need only type information",
@@ -110,6 +115,7 @@ const ALLOWED: &[Rule] = &[
         &[
             "euston-access",
             "euston-api",
+            "euston-json",
             "euston-fields",
             "euston-protobuf",
             "euston-types",
@@ -122,6 +128,7 @@ const ALLOWED: &[Rule] = &[
         &[
             "euston-access",
             "euston-api",
+            "euston-json",
             "euston-custom",
             "euston-model",
         ],
@@ -132,6 +139,7 @@ const ALLOWED: &[Rule] = &[
         &[
             "fuzz-support",
             "euston-api",
+            "euston-json",
             "euston-access",
             "euston-custom",
             "euston-fields",
@@ -150,7 +158,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-client",
-        &["euston-api", "euston-tls"],
+        &["euston-api", "euston-json", "euston-tls"],
         "clients reach the control plane only through the API",
     ),
     (
@@ -172,6 +180,7 @@ const ALLOWED: &[Rule] = &[
         "euston-controllers",
         &[
             "euston-api",
+            "euston-json",
             "euston-access",
             "euston-client",
             "euston-heartbeat",
@@ -246,6 +255,7 @@ const ALLOWED: &[Rule] = &[
         &[
             "euston-interfaces",
             "euston-api",
+            "euston-json",
             "euston-client",
             "euston-code",
             "euston-volumes",
@@ -345,6 +355,7 @@ const NEVER: &[Rule] = &[
         ],
         "field management is pure and independent of kinds",
     ),
+    ("euston-json", IO_PACKAGES, "the decoders do no I/O"),
     ("euston-knative", IO_PACKAGES, "Knative's rules do no I/O"),
     ("euston-model", IO_PACKAGES, "the model does no I/O"),
     ("euston-kinds", IO_PACKAGES, "the built-in kinds do no I/O"),

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_client::{
-    EventRecorder, EventType, Informer, Next, ObjectKey, RateLimit, Selection, WorkQueue,
+    Api, EventRecorder, EventType, Informer, Next, ObjectKey, RateLimit, Selection, WorkQueue,
     reference, run_workers,
 };
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, Service};
+use kube::Client;
 use kube::api::{Patch, PatchParams};
-use kube::{Api, Client};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::Instant;

@@ -4,12 +4,12 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use euston_api::labels::LAST_APPLIED;
-use euston_client::errors;
+use euston_client::{Api, errors};
 use k8s_openapi::api::rbac::v1::ClusterRole;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::PostParams;
-use kube::{Api, Client, Resource};
+use kube::{Client, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -82,7 +82,7 @@ async fn established(definitions: &Api<CustomResourceDefinition>, name: &str) ->
 fn roles(name: &str, group: &str) -> serde_json::Result<Vec<ClusterRole>> {
     let role = |into: &str, verbs: &[&str]| {
         let label = format!("rbac.authorization.k8s.io/aggregate-to-{into}");
-        serde_json::from_value(json!({
+        euston_json::from_value(&json!({
             "metadata": {"name": format!("{name}-namespaced-{into}"), "labels": {label: "true"}},
             "rules": [{"apiGroups": [group], "resources": ["*"], "verbs": verbs}],
         }))

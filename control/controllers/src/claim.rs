@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use euston_api::owners;
 use euston_api::selector::{LabelSelector, format_label_selector};
-use euston_client::{Delta, ObjectKey, revision_of};
+use euston_client::{Api, Delta, ObjectKey, revision_of};
 use k8s_openapi::apimachinery::pkg::apis::meta;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::core::NamespaceResourceScope;
-use kube::{Api, Client, Resource};
+use kube::{Client, Resource};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 

@@ -1,12 +1,13 @@
 //! Which kinds the API serves, for controllers that handle all of them.
 
+use euston_client::Api;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
+use kube::Client;
 use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
 use kube::core::discovery::{Scope, verbs};
 use kube::core::{ApiResource, DynamicObject};
 use kube::discovery::Discovery;
-use kube::{Api, Client};
 
 use crate::error::{Attempt, Error};
 

@@ -7,7 +7,7 @@ use euston_api::labels;
 use euston_api::scaling::SCALED_BY;
 use euston_api::standby::{GRANT, Grant};
 use euston_api::volumes::{claim_class, free_class, local_path_node};
-use euston_client::{Informer, Selection, lean};
+use euston_client::{Api, Informer, Selection, lean};
 use k8s_openapi::api::apps::v1::{
     ControllerRevision, DaemonSet, Deployment, ReplicaSet, StatefulSet,
 };
@@ -25,8 +25,8 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::ClusterRole;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Client;
 use kube::core::PartialObjectMeta;
-use kube::{Api, Client};
 use tokio_util::sync::CancellationToken;
 
 use crate::reload::{BY_CONFIG, config_values};

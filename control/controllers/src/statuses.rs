@@ -2,10 +2,10 @@
 
 use std::fmt::Debug;
 
-use euston_client::{ObjectKey, errors};
+use euston_client::{Api, ObjectKey, errors};
 use kube::api::PostParams;
 use kube::core::NamespaceResourceScope;
-use kube::{Api, Client, Resource};
+use kube::{Client, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::volumes::{BOUND_BY_CONTROLLER, SELECTED_NODE, annotation};
-use euston_client::{reference, revision_of};
+use euston_client::{Api, reference, revision_of};
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::{
     Binding, ObjectReference, PersistentVolume, PersistentVolumeClaim, Pod,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Client;
 use kube::api::{Patch, PatchParams, PostParams};
-use kube::{Api, Client};
 use serde::de::IgnoredAny;
 use serde_json::json;
 

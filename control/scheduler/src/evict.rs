@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use euston_client::{ObjectKey, errors};
+use euston_client::{Api, ObjectKey, errors};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
-use kube::{Api, Client};
 use serde_json::json;
 
 use crate::pod::PodInfo;

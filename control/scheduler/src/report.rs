@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use euston_client::Api;
 use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
 use kube::api::{Patch, PatchParams};
-use kube::{Api, Client};
 use serde_json::json;
 
 use crate::pod::PodInfo;

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use euston_api::volumes::{SELECTED_NODE, annotation, claim_class, free_class};
 use euston_client::pods::{BY_CLAIM, claim_value};
-use euston_client::{Informer, ObjectKey, Selection, revision_of};
+use euston_client::{Api, Informer, ObjectKey, Selection, revision_of};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::{Api, Client};
+use kube::Client;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 

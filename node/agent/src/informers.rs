@@ -3,11 +3,10 @@
 use crate::node::Node;
 use crate::pod::bound::BoundPod;
 use crate::volumes::local_path;
-use euston_client::{Informer, Selection, lean};
+use euston_client::{Api, Informer, Selection, lean};
 use k8s_openapi::api::core::v1::{Namespace, Node as ApiNode, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass, NetworkPolicy};
-use kube::Api;
 use tokio_util::sync::CancellationToken;
 
 #[derive(Clone)]
@@ -31,6 +30,7 @@ impl Informers {
         let (by_claim, claims_of) = local_path::pod_index();
         Self {
             pods: Informer::builder(Api::all(client()))
+                .decode_with(BoundPod::decode)
                 .select(mine)
                 .index(by_claim, claims_of)
                 .start(node.shutdown.clone()),

@@ -30,7 +30,7 @@ struct Binding {
 /// An object that cannot be read grants nothing.
 fn read<T: DeserializeOwned>(entry: Option<&Entry>) -> Option<T> {
     let entry = entry?;
-    serde_json::from_slice(&entry.value)
+    euston_json::from_slice(&entry.value)
         .inspect_err(|error| {
             tracing::error!(key = entry.key.as_str(), %error, "a stored role or binding cannot be decoded");
         })

@@ -30,7 +30,7 @@ impl Derive for StandbyIndex {
     fn take(&mut self, _source: usize, key: &ObjectKey, object: Option<&Entry>) {
         let (namespace, name) = key.as_str().split_once('/').unwrap_or_default();
         let grant = object.and_then(|entry| {
-            let deployment: Deployment = serde_json::from_slice(&entry.value).ok()?;
+            let deployment: Deployment = euston_json::from_slice(&entry.value).ok()?;
             Some(Grant::parse(&deployment.metadata.annotations?.grant?))
         });
         self.0.set(namespace, name, grant.as_ref());

@@ -91,7 +91,7 @@ fn find(
 fn stored<T: DeserializeOwned>(resource: Resource<'_>, key: &ObjectKey) -> Result<Option<T>> {
     let entry = resource.cache.get(key);
     entry
-        .map(|entry| serde_json::from_slice(&entry.value))
+        .map(|entry| euston_json::from_slice(&entry.value))
         .transpose()
         .map_err(ApiError::internal)
 }

@@ -34,7 +34,7 @@ impl Derive for Index {
             entry: Option<&Entry>,
         ) {
             all.remove(name);
-            match entry.map(|entry| serde_json::from_slice(&entry.value)) {
+            match entry.map(|entry| euston_json::from_slice(&entry.value)) {
                 Some(Ok(object)) => all.extend([(name.to_owned(), object)]),
                 Some(Err(error)) => {
                     tracing::error!(name, %error, "a stored FlowSchema or priority level cannot be decoded");

@@ -15,12 +15,11 @@ use std::time::Duration;
 
 use ahash::RandomState;
 use euston_api::selector::LabelSelector;
-use euston_client::{EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
+use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v1::Scale;
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerStatus};
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
 use kube::api::PostParams;
 use kube::core::{DynamicObject, GroupVersionKind};
 use kube::discovery::pinned_kind;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_access::csr::Subject;
-use euston_client::{Next, ObjectKey, WorkQueue};
+use euston_client::{Api, Next, ObjectKey, WorkQueue};
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::authorization::v1::{
@@ -17,7 +17,6 @@ use k8s_openapi::api::authorization::v1::{
 use k8s_openapi::api::certificates::v1::{
     CertificateSigningRequest, CertificateSigningRequestCondition,
 };
-use kube::Api;
 use kube::api::PostParams;
 
 use crate::Shared;

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use euston_access::aggregate;
-use euston_client::{Next, ObjectKey, WorkQueue};
+use euston_client::{Api, Next, ObjectKey, WorkQueue};
 use k8s_openapi::api::rbac::v1::ClusterRole;
-use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 

@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 use euston_api::owners;
 use euston_client::{
-    EventRecorder, EventType, Next, ObjectKey, WorkQueue, WriteFence, errors, reference,
+    Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, WriteFence, errors, reference,
 };
 use k8s_openapi::api::batch::v1::{CronJob, Job};
-use kube::Api;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 
 use crate::Shared;
@@ -112,7 +111,7 @@ impl Controller {
             let deleted = unless_gone(api.delete(name, &params).await)
                 .attempting(|| format!("delete Job {name} of CronJob {key}"))?;
             if let Some(deleted) = deleted {
-                if let Some(going) = deleted.left() {
+                if let Some(going) = deleted {
                     self.jobs_written.wrote(key.clone(), &going.metadata);
                 }
                 let message = format!("Deleted job {name}");

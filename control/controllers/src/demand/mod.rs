@@ -17,11 +17,10 @@ use std::time::Duration;
 
 use euston_api::scaling::{REPLICAS_AWAKE, SCALE_TO_ZERO, SCALED_BY};
 use euston_api::standby::{GRANT, Grant};
-use euston_client::{EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
+use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentStatus};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::Api;
 use kube::api::{Patch, PatchParams};
 use parking_lot::Mutex;
 use serde_json::{Value, json};

@@ -15,11 +15,10 @@ use std::sync::Arc;
 use euston_api::owners;
 use euston_api::selector::LabelSelector;
 use euston_client::{
-    EventRecorder, EventType, Next, ObjectKey, WorkQueue, WriteFence, errors, reference,
+    Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, WriteFence, errors, reference,
 };
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use serde_json::json;
 

@@ -26,7 +26,7 @@ const HISTORY_BYTES_MAX: usize = 2000;
 pub(super) fn template_hash(template: &PodTemplateSpec, collision_count: Option<i32>) -> String {
     // Maps are sorted and absent fields left out, so equal templates give equal bytes. Serialising
     // a template to memory cannot fail: its keys are strings.
-    let bytes = serde_json::to_vec(template).unwrap_or_default();
+    let bytes = euston_json::to_vec(template).unwrap_or_default();
     short_hash(&bytes, collision_count)
 }
 

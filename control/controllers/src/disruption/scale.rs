@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use ahash::RandomState;
 use euston_api::owners;
-use euston_client::errors;
+use euston_client::{Api, errors};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
-use kube::{Api, discovery};
+use kube::discovery;
 use parking_lot::Mutex;
 
 use crate::Shared;

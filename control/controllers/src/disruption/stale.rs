@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::time::whole_seconds;
-use euston_client::{Next, ObjectKey, WorkQueue};
+use euston_client::{Api, Next, ObjectKey, WorkQueue};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::labels::SERVICE_NAME;
-use euston_client::{Next, ObjectKey, WorkQueue, WriteFence, errors};
+use euston_client::{Api, Next, ObjectKey, WorkQueue, WriteFence, errors};
 use k8s_openapi::api::core::v1::Endpoints;
-use kube::Api;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 
 use crate::Shared;

@@ -14,12 +14,11 @@ use std::time::Duration;
 
 use euston_api::labels::{SERVICE_NAME, TOPOLOGY_ZONE};
 use euston_client::{
-    Delta, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue, WriteFence, errors,
+    Api, Delta, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue, WriteFence, errors,
     reference,
 };
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube::Api;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 
 use crate::Shared;

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::labels::TAINT_OUT_OF_SERVICE;
-use euston_client::{EventRecorder, EventType, Next, ObjectKey, WorkQueue, reference, run_workers};
+use euston_client::{
+    Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, reference, run_workers,
+};
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use serde_json::json;
 

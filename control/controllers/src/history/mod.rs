@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use euston_api::owners::controller_of;
 use euston_api::selector::LabelSelector;
-use euston_client::{Informer, ObjectKey, WorkQueue, WriteFence, errors};
+use euston_client::{Api, Informer, ObjectKey, WorkQueue, WriteFence, errors};
 use k8s_openapi::api::apps::v1::ControllerRevision;
+use kube::Client;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
-use kube::{Api, Client};
 use serde_json::json;
 
 use crate::Shared;

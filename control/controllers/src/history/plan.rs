@@ -36,7 +36,7 @@ pub(crate) enum Write {
 /// A patch that makes a workload's template exactly `template`.
 pub(crate) fn data(template: &PodTemplateSpec) -> Value {
     // Serialising a template cannot fail: its keys are strings.
-    let mut template = serde_json::to_value(template).unwrap_or_default();
+    let mut template = euston_json::to_value(template).unwrap_or_default();
     if let Some(fields) = template.as_object_mut() {
         fields.insert("$patch".to_owned(), "replace".into());
     }
@@ -47,7 +47,7 @@ pub(crate) fn data(template: &PodTemplateSpec) -> Value {
 pub(crate) fn template_of(revision: &ControllerRevision) -> Option<PodTemplateSpec> {
     let template = revision.data.0.pointer("/spec/template")?;
     // What it does not know, `$patch` among it, is left out.
-    serde_json::from_value(template.clone()).ok()
+    euston_json::from_value(template).ok()
 }
 
 /// The revision for the source's template, and how it comes to be the newest of `known`.

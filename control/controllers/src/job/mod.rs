@@ -24,13 +24,12 @@ use ahash::RandomState;
 use euston_api::selector::LabelSelector;
 use euston_api::time::seconds_between;
 use euston_client::{
-    EventRecorder, EventType, Next, ObjectKey, WorkQueue, WriteFence, errors, reference,
+    Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, WriteFence, errors, reference,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
-use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -348,7 +347,7 @@ impl Controller {
             };
             let params = DeleteParams::default().preconditions(preconditions);
             if let Some(done) = unless_gone(api.delete(name, &params).await).attempting(attempt)? {
-                if let Some(going) = done.left() {
+                if let Some(going) = done {
                     self.pods_written.wrote(key.clone(), &going.metadata);
                 }
                 let message = format!("Deleted pod: {name}");

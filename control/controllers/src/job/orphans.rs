@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use euston_api::owners;
 use euston_api::selector::LabelSelector;
-use euston_client::{Next, ObjectKey, WorkQueue};
+use euston_client::{Api, Next, ObjectKey, WorkQueue};
 use k8s_openapi::Resource as _;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::Api;
 
 use super::{finished, let_go, pod, selector};
 use crate::Shared;

@@ -50,8 +50,8 @@ pub(super) fn all() -> Result<Vec<CustomResourceDefinition>, serde_json::Error> 
         definition::<DomainSpec>(&["dm"], domain(), vec![url], Vec::new()),
         claims(),
     ]
-    .into_iter()
-    .map(serde_json::from_value)
+    .iter()
+    .map(euston_json::from_value)
     .collect()
 }
 

@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use euston_api::owners::is_controlled_by;
-use euston_client::ObjectKey;
+use euston_client::{Api, ObjectKey};
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use kube::Client;
 use kube::client::Body;
-use kube::{Api, Client};
 
 use super::conditions::Verdict;
 use super::kinds::{ImageStatus, Images, Revision, labels};

@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use euston_api::ingress::CLASS;
-use euston_client::{Informer, Next, ObjectKey, Selection, WorkQueue};
+use euston_client::{Api, Informer, Next, ObjectKey, Selection, WorkQueue};
 use k8s_openapi::api::networking::v1::{Ingress, IngressSpec, IngressTLS};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::{ClusterResourceScope, Metadata, Resource};
-use kube::Api;
 use serde::{Deserialize, Serialize};
 
 use super::certificate;

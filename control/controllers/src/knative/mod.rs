@@ -31,13 +31,12 @@ use std::time::Duration;
 use euston_api::ingress::GATEWAY_PORTS;
 use euston_api::owners::is_controlled_by;
 use euston_client::{
-    EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, reference,
+    Api, EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, reference,
 };
 use euston_knative::settings::{DOMAIN, NAMESPACE as CONFIG, Settings};
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use k8s_openapi::api::networking::v1::Ingress;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use kube::Api;
 use kube::api::{DeleteParams, Preconditions};
 
 use crate::Shared;

@@ -8,7 +8,7 @@ use euston_api::owners::is_controlled_by;
 use euston_api::scaling::{ANSWERED_BY, REPLICAS_MIN, REQUESTS_AT_ONCE, SCALED_BY};
 use euston_api::split::SPLIT;
 use euston_api::standby::ADDRESSES;
-use euston_client::{ObjectKey, errors};
+use euston_client::{Api, ObjectKey, errors};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::Service;
@@ -16,7 +16,7 @@ use k8s_openapi::api::networking::v1::Ingress;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::core::NamespaceResourceScope;
-use kube::{Api, Client, Resource};
+use kube::{Client, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::ingress::{class_of, is_ours};
-use euston_client::{Informer, Next, ObjectKey, Selection, WorkQueue, errors};
+use euston_client::{Api, Informer, Next, ObjectKey, Selection, WorkQueue, errors};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
-use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 

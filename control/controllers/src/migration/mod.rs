@@ -5,11 +5,10 @@ mod plan;
 
 use std::sync::Arc;
 
-use euston_client::{Informer, Next, ObjectKey, Selection, WorkQueue, errors};
+use euston_client::{Api, Informer, Next, ObjectKey, Selection, WorkQueue, errors};
 use jiff::Timestamp;
 use k8s_openapi::api::storagemigration::v1::StorageVersionMigration;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::Api;
 use kube::api::{ListParams, Patch, PatchParams};
 use serde_json::json;
 

@@ -5,11 +5,10 @@ mod plan;
 use std::sync::Arc;
 
 use euston_api::labels::FINALIZER_KUBERNETES;
-use euston_client::{Next, ObjectKey, errors, run_workers};
+use euston_client::{Api, Next, ObjectKey, errors, run_workers};
 use futures::StreamExt;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Namespace;
-use kube::Api;
 use kube::api::{DeleteParams, ListParams, PostParams, Preconditions};
 
 use crate::Shared;

@@ -8,10 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use euston_client::{EventRecorder, EventType, Next, ObjectKey, WorkQueue, reference};
+use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, reference};
 use euston_heartbeat::{Desk, Fence, runs_once};
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
 use kube::api::{DeleteParams, Preconditions};
 
 use super::fencing_delay::recorded;

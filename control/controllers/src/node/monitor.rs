@@ -9,12 +9,11 @@ use ahash::RandomState;
 use euston_api::labels::NAMESPACE_NODE_LEASE;
 use euston_api::time::whole_seconds;
 use euston_client::{
-    EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue, errors, reference,
+    Api, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue, errors, reference,
 };
 use euston_heartbeat::{Desk, HEARTBEAT_ANNOTATION, Knock, SWEEP, agent_address, tcp_probe};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, Pod, Taint};
-use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use parking_lot::Mutex;
 use serde_json::json;

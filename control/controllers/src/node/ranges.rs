@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use euston_client::{EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
+use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
 use k8s_openapi::api::core::v1::Node;
-use kube::Api;
 use kube::api::{Patch, PatchParams};
 use parking_lot::Mutex;
 use serde_json::json;

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ahash::RandomState;
-use euston_client::{EventRecorder, EventType, Next, ObjectKey, WorkQueue, reference};
+use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, reference};
 use euston_heartbeat::announced_stop;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::Api;
 use kube::api::{DeleteParams, PatchParams, Preconditions};
 use parking_lot::Mutex;
 

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use ahash::RandomState;
 use bytes::Bytes;
-use euston_client::{EventRecorder, EventType, Informer, ObjectKey, WriteFence, errors};
+use euston_client::{Api, EventRecorder, EventType, Informer, ObjectKey, WriteFence, errors};
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta;
+use kube::Client;
 use kube::api::{DeleteParams, Preconditions};
-use kube::{Api, Client};
 use parking_lot::Mutex;
 
 use crate::Shared;

@@ -35,7 +35,7 @@ pub(crate) fn pod<O: Resource<DynamicType = ()>>(owner: &O, template: PodTemplat
 
 /// The pod as the API takes it.
 pub(crate) fn encode(pod: &Pod) -> Result<Bytes, Error> {
-    serde_json::to_vec(pod)
+    euston_json::to_vec(pod)
         .map(Bytes::from)
         .map_err(kube::Error::SerdeError)
         .attempting(|| {

@@ -13,12 +13,11 @@ use std::time::Duration;
 use euston_api::labels::{CONFIG_CHANGED_AT, CONFIG_SEEN};
 use euston_api::time::whole_seconds;
 use euston_client::{
-    Delta, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue, reference,
+    Api, Delta, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue, reference,
 };
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::Api;
 use kube::api::{Patch, PatchParams};
 use kube::core::PartialObjectMeta;
 use serde_json::{Value, json};

@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use euston_api::labels::SERVICE_ACCOUNT_DEFAULT;
-use euston_client::{Next, ObjectKey, WorkQueue, errors, run_workers};
+use euston_client::{Api, Next, ObjectKey, WorkQueue, errors, run_workers};
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, ServiceAccount};
-use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::json;
 

@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use euston_client::{Next, ObjectKey, WorkQueue};
+use euston_client::{Api, Next, ObjectKey, WorkQueue};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
-use kube::Api;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 
 use crate::Shared;
@@ -169,7 +168,12 @@ impl Tokens {
         };
         let accounts: Api<ServiceAccount> = Api::namespaced(self.shared.client.clone(), &namespace);
         let made = accounts
-            .create_token_request(&account_name, &PostParams::default(), &ask)
+            .create_subresource::<_, TokenRequest>(
+                "token",
+                &account_name,
+                &PostParams::default(),
+                &ask,
+            )
             .await
             .attempting(|| format!("make a token of ServiceAccount {namespace}/{account_name}"))?;
         let token = made.status.and_then(|s| s.token).unwrap_or_default();

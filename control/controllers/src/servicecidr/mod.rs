@@ -7,10 +7,9 @@ use std::sync::Arc;
 
 use euston_api::labels::FINALIZER_SERVICE_CIDR;
 use euston_api::time::whole_seconds;
-use euston_client::{Next, ObjectKey, WorkQueue};
+use euston_client::{Api, Next, ObjectKey, WorkQueue};
 use k8s_openapi::api::networking::v1::ServiceCIDR;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 

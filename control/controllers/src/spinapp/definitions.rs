@@ -21,7 +21,7 @@ pub(super) fn all() -> serde_json::Result<Vec<CustomResourceDefinition>> {
 
 fn definition(kind: &str, version: &str) -> serde_json::Result<CustomResourceDefinition> {
     let plural = resource(kind).plural;
-    serde_json::from_value(json!({
+    euston_json::from_value(&json!({
         "metadata": {"name": format!("{plural}.{GROUP}"), "labels": {MANAGED_BY: "euston"}},
         "spec": {
             "group": GROUP,

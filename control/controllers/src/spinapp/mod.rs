@@ -18,10 +18,9 @@ use std::time::Duration;
 
 use euston_api::owners::is_controlled_by;
 use euston_api::time::whole_seconds;
-use euston_client::{EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue};
+use euston_client::{Api, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Secret, Service};
-use kube::Api;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 

@@ -1,12 +1,12 @@
 //! API requests on behalf of one SpinApp.
 
 use euston_api::owners::is_controlled_by;
-use euston_client::errors;
+use euston_client::{Api, errors};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::Client;
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::core::ApiResource;
-use kube::{Api, Client};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

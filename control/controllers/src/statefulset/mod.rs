@@ -14,11 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::selector::LabelSelector;
-use euston_client::{EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
+use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet, StatefulSetStatus};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use parking_lot::Mutex;
 use serde_json::json;

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::labels::NAMESPACE_SYSTEM;
-use euston_client::{Informer, Next, ObjectKey, Selection, WorkQueue};
+use euston_client::{Api, Informer, Next, ObjectKey, Selection, WorkQueue};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
-use kube::Api;
 use kube::api::{DeleteParams, Preconditions};
 
 use crate::Shared;

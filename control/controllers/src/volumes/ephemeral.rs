@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use euston_api::owners;
 use euston_api::volumes::ephemeral_claim;
-use euston_client::{EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
+use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimTemplate, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use kube::Api;
 use kube::api::PostParams;
 
 use crate::Shared;

@@ -18,14 +18,14 @@ use std::sync::{Arc, Weak};
 use euston_api::volumes::{
     SELECTED_NODE, annotation, claim_class, free_class, local_path_node, pod_claims,
 };
-use euston_client::{EventRecorder, Next, ObjectKey, WorkQueue, errors, reference};
+use euston_client::{Api, EventRecorder, Next, ObjectKey, WorkQueue, errors, reference};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
     ObjectReference, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus,
     PersistentVolumeStatus, Pod,
 };
+use kube::Resource;
 use kube::api::{DeleteParams, PostParams, Preconditions};
-use kube::{Api, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,7 +1,4 @@
-//! JSON decoders that are compiled in this crate.
-//!
-//! An optimised build instantiates a generic function in every crate that calls it, and the decoders of Kubernetes'
-//! types are large. Calling these avoids a second copy in the API server.
+//! Decoding of the built-in types that the API server reads from its caches.
 
 use k8s_openapi::api::admissionregistration::v1 as admission;
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
@@ -13,7 +10,7 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 
 /// A built-in type that the API server decodes directly.
 pub trait FromJson: Sized {
-    /// Equivalent to [`serde_json::from_slice`].
+    /// Equivalent to [`euston_json::from_slice`].
     ///
     /// # Errors
     /// If `json` is not an object of this type.
@@ -23,9 +20,8 @@ pub trait FromJson: Sized {
 macro_rules! from_json {
     ($($type:ty),* $(,)?) => {$(
         impl FromJson for $type {
-            #[inline(never)]
             fn from_json(json: &[u8]) -> serde_json::Result<Self> {
-                serde_json::from_slice(json)
+                euston_json::from_slice(json)
             }
         }
     )*};

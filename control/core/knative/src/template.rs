@@ -62,7 +62,7 @@ pub struct RevisionSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_timeout_seconds: Option<i64>,
     /// All other fields.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "euston_json::embedded")]
     pub pod: PodSpec,
 }
 

@@ -81,19 +81,20 @@ pub(crate) struct TypedForm<V> {
 
 impl<V: Version> Form<V::Stored> for TypedForm<V> {
     fn decode(&self, json: &[u8]) -> Result<(BoxObject, Findings), String> {
-        let (object, findings) = decode::decode::<V::Object>(json, self.schema.0)?;
+        let (object, findings) =
+            decode::decode_with::<V::Object>(json, self.schema.0, euston_json::from_slice)?;
         Ok((Box::new(self.version.to_stored(object)), findings))
     }
 
     fn decode_shown(&self, json: &[u8]) -> serde_json::Result<BoxObject> {
-        let object: V::Object = serde_json::from_slice(json)?;
+        let object: V::Object = euston_json::from_slice(json)?;
         Ok(Box::new(self.version.to_stored(object)))
     }
 
     fn show(&self, stored: &[u8]) -> serde_json::Result<Vec<u8>> {
-        let stored: V::Stored = serde_json::from_slice(stored)?;
+        let stored: V::Stored = euston_json::from_slice(stored)?;
         let shown = self.version.show_stored(stored);
-        serde_json::to_vec(&shown)
+        euston_json::to_vec(&shown)
     }
 
     fn schema(&self) -> &Builtin {

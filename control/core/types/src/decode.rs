@@ -27,6 +27,18 @@ pub fn decode<T: DeserializeOwned>(
     json: &[u8],
     of: Option<TypeId>,
 ) -> Result<(T, Findings), String> {
+    decode_with(json, of, |json| serde_json::from_slice(json))
+}
+
+/// Like [`decode`], with a decoder that the caller supplies, such as one that is already compiled elsewhere.
+///
+/// # Errors
+/// As [`decode`].
+pub fn decode_with<T>(
+    json: &[u8],
+    of: Option<TypeId>,
+    decoder: fn(&[u8]) -> serde_json::Result<T>,
+) -> Result<(T, Findings), String> {
     let scanned = scan(json, of)?;
     let normalized;
     let json = match of {
@@ -36,7 +48,7 @@ pub fn decode<T: DeserializeOwned>(
         }
         _ => json,
     };
-    let object = serde_json::from_slice(json).map_err(|e| match path_of(json, &e) {
+    let object = decoder(json).map_err(|e| match path_of(json, &e) {
         path if path.is_empty() => e.to_string(),
         path => format!("{path}: {e}"),
     })?;

@@ -1,10 +1,11 @@
 //! The cluster's account at a CA. Its key is kept in a Secret, one for each directory.
 
 use anyhow::Context;
+use euston_client::Api;
 use instant_acme::{Account, NewAccount};
 use k8s_openapi::api::core::v1::Secret;
+use kube::Client;
 use kube::api::{ObjectMeta, PostParams};
-use kube::{Api, Client};
 use sha2::{Digest, Sha256};
 
 use crate::Issuer;

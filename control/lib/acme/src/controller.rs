@@ -7,15 +7,15 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, anyhow};
 use euston_client::errors::is_not_found;
 use euston_client::{
-    EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, lean, reference,
-    run_workers,
+    Api, EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, lean,
+    reference, run_workers,
 };
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::core::PartialObjectMeta;
-use kube::{Api, Client, ResourceExt};
+use kube::{Client, ResourceExt};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};

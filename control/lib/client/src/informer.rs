@@ -3,27 +3,18 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures::{StreamExt, pin_mut};
-use kube::runtime::watcher;
-use kube::{Api, Client, Resource};
+use kube::{Client, Resource};
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
 
-use crate::backoff::Backoff;
+use crate::api::{Api, Collection};
 use crate::changes::{Changes, Feed};
-use crate::contact::pause;
 use crate::key::ObjectKey;
+use crate::reflector::{Cache, Reflector};
 use crate::store::{Delta, IndexFn, Store};
-
-/// The first retry comes quickly (an in-process server that is just starting), later ones spare a
-/// server that is down.
-const RETRY_FIRST: Duration = Duration::from_millis(50);
-const RETRY_MOST: Duration = Duration::from_secs(10);
 
 /// Which objects an informer follows. The default is all of them, in all namespaces.
 #[derive(Clone, Debug, Default)]
@@ -62,8 +53,9 @@ impl Selection {
 
 type Handler<K> = Box<dyn Fn(&Delta<'_, K>) + Send + Sync>;
 
+type Decode<K> = fn(&str) -> serde_json::Result<K>;
+
 struct Inner<K> {
-    kind: String,
     store: RwLock<Store<K>>,
     // Held for reading while a change is stored and announced, for writing while a handler is
     // added: so a handler sees every object exactly once and then every change, in order.
@@ -99,11 +91,12 @@ impl<K> Clone for Informer<K> {
 
 /// Collects what an informer is to follow and keep.
 pub struct InformerBuilder<K> {
-    api: Api<K>,
+    collection: Collection,
     kind: String,
     selection: Selection,
     indexes: Vec<(&'static str, IndexFn<K>)>,
     by_labels: bool,
+    decode: Decode<K>,
     trim: fn(&mut K),
 }
 
@@ -137,6 +130,14 @@ where
         self
     }
 
+    /// Replaces the decoder. A type that is converted from a built-in kind can then use that kind's shared decoder in
+    /// [`euston_json`].
+    #[must_use]
+    pub fn decode_with(mut self, decode: fn(&str) -> serde_json::Result<K>) -> Self {
+        self.decode = decode;
+        self
+    }
+
     /// Drops parts of each object that no reader needs, before it is stored.
     #[must_use]
     pub fn trim(mut self, trim: fn(&mut K)) -> Self {
@@ -147,18 +148,19 @@ where
     /// Starts the task that lists and watches until `shutdown`. Must be called within a tokio runtime.
     pub fn start(self, shutdown: CancellationToken) -> Informer<K> {
         let inner = Arc::new(Inner {
-            kind: self.kind,
             store: RwLock::new(Store::new(self.indexes, self.by_labels)),
             handlers: RwLock::default(),
             feeds: RwLock::default(),
             phase: watch::Sender::new(Phase::Listing),
         });
-        let config = watcher::Config {
-            label_selector: self.selection.labels,
-            field_selector: self.selection.fields,
-            ..watcher::Config::default()
-        };
-        tokio::spawn(follow(inner.clone(), self.api, config, self.trim, shutdown));
+        let writer = Box::new(Writer {
+            inner: inner.clone(),
+            decode: self.decode,
+            trim: self.trim,
+            listed: Vec::new(),
+        });
+        let Selection { labels, fields } = self.selection;
+        Reflector::new(self.kind, self.collection, labels, fields, writer).spawn(shutdown);
         Informer { inner }
     }
 }
@@ -172,13 +174,13 @@ where
     where
         K: Resource<DynamicType = ()>,
     {
-        Self::builder(Api::all(client))
+        Self::builder(Api::<K>::all(client))
             .select(selection)
             .start(shutdown)
     }
 
     /// Prepares an informer of what `api` reaches (one namespace or all).
-    pub fn builder(api: Api<K>) -> InformerBuilder<K>
+    pub fn builder(api: impl Into<Api<K>>) -> InformerBuilder<K>
     where
         K: Resource<DynamicType = ()>,
     {
@@ -186,13 +188,14 @@ where
     }
 
     /// Like [`Self::builder`], for kinds known only at run time; `kind` is used in log lines.
-    pub fn builder_dynamic(api: Api<K>, kind: String) -> InformerBuilder<K> {
+    pub fn builder_dynamic(api: impl Into<Api<K>>, kind: String) -> InformerBuilder<K> {
         InformerBuilder {
-            api,
+            collection: api.into().collection,
             kind,
             selection: Selection::all(),
             indexes: Vec::new(),
             by_labels: false,
+            decode: euston_json::from_str,
             trim: |_| {},
         }
     }
@@ -337,11 +340,10 @@ impl<K: Resource> Inner<K> {
         }
     }
 
-    fn apply(&self, object: K) {
+    fn apply(&self, object: &Arc<K>) {
         let handlers = self.handlers.read();
-        let object = Arc::new(object);
-        let old = self.store.write().apply(&object);
-        self.announce(&handlers, old.as_ref(), Some(&object));
+        let old = self.store.write().apply(object);
+        self.announce(&handlers, old.as_ref(), Some(object));
     }
 
     fn delete(&self, last: &K) {
@@ -377,67 +379,54 @@ impl<K: Resource> Inner<K> {
     }
 }
 
-async fn follow<K>(
+/// The reflector's access to an informer.
+struct Writer<K> {
     inner: Arc<Inner<K>>,
-    api: Api<K>,
-    config: watcher::Config,
+    decode: Decode<K>,
     trim: fn(&mut K),
-    shutdown: CancellationToken,
-) where
-    K: Resource + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
-{
-    let stream = watcher(api, config);
-    pin_mut!(stream);
-    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
-    // Grows to the size of the collection, as the store itself does; emptied at the end of the list.
-    let mut listing: Vec<Arc<K>> = Vec::new();
-    let prepare = |mut object: K| {
+    /// Grows to the size of the collection, as the store itself does; emptied at the end of the list.
+    listed: Vec<Arc<K>>,
+}
+
+impl<K: Resource + Clone> Writer<K> {
+    fn prepare(&self, json: &str) -> serde_json::Result<Arc<K>> {
+        let mut object = (self.decode)(json)?;
         object.meta_mut().managed_fields = None;
-        trim(&mut object);
-        // Lists that were decoded have room for up to four times as much as is in them, and a pod's elements are
-        // large: that made up half of what it took. A copy has none to spare.
-        object.clone()
-    };
-    loop {
-        let event = tokio::select! {
-            () = shutdown.cancelled() => break,
-            event = stream.next() => event,
-        };
-        match event {
-            Some(Ok(event)) => {
-                // `Init` comes before the list is even asked for, so it proves nothing.
-                if !matches!(event, watcher::Event::Init) {
-                    backoff.reset();
-                }
-                match event {
-                    watcher::Event::Init => listing.clear(),
-                    watcher::Event::InitApply(object) => listing.push(Arc::new(prepare(object))),
-                    watcher::Event::InitDone => {
-                        let listed = std::mem::take(&mut listing);
-                        inner.replace(&inner.handlers.read(), listed, Phase::Synced);
-                    }
-                    watcher::Event::Apply(object) => inner.apply(prepare(object)),
-                    watcher::Event::Delete(object) => inner.delete(&prepare(object)),
-                }
-            }
-            Some(Err(error)) => {
-                // A server that has started again does not know what was before. It is there, and gives a new list.
-                if matches!(&error, watcher::Error::WatchError(status) if status.code == 410) {
-                    backoff.reset();
-                }
-                let delay = backoff.next_delay();
-                if delay > Duration::from_secs(1) {
-                    warn!(kind = inner.kind, %error, ?delay, "cannot list or watch; trying again");
-                } else {
-                    debug!(kind = inner.kind, %error, ?delay, "list or watch interrupted; trying again");
-                }
-                tokio::select! {
-                    () = shutdown.cancelled() => break,
-                    () = pause(delay) => {}
-                }
-            }
-            None => break,
-        }
+        (self.trim)(&mut object);
+        // Decoded vectors have up to four times the capacity that they need, which doubles a pod's size. A clone has no excess.
+        Ok(Arc::new(object.clone()))
     }
-    inner.close();
+}
+
+impl<K: Resource + Clone + Send + Sync> Cache for Writer<K> {
+    fn start_list(&mut self) {
+        self.listed.clear();
+    }
+
+    fn add_to_list(&mut self, object: &str) -> serde_json::Result<()> {
+        self.listed.push(self.prepare(object)?);
+        Ok(())
+    }
+
+    fn finish_list(&mut self) {
+        let listed = std::mem::take(&mut self.listed);
+        let handlers = self.inner.handlers.read();
+        self.inner.replace(&handlers, listed, Phase::Synced);
+    }
+
+    fn apply(&mut self, object: &str) -> serde_json::Result<Option<String>> {
+        let object = self.prepare(object)?;
+        self.inner.apply(&object);
+        Ok(object.meta().resource_version.clone())
+    }
+
+    fn delete(&mut self, object: &str) -> serde_json::Result<Option<String>> {
+        let object = self.prepare(object)?;
+        self.inner.delete(&object);
+        Ok(object.meta().resource_version.clone())
+    }
+
+    fn close(&mut self) {
+        self.inner.close();
+    }
 }

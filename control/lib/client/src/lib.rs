@@ -1,11 +1,12 @@
 //! What every in-cluster client shares: [`Informer`] (one list and watch, any number of readers),
 //! [`WorkQueue`] (deduplicated keys with back-off), [`EventRecorder`] (core/v1 Events) and the
-//! small vocabulary around them.
+//! typed requests of [`Api`].
 //!
 //! Everything here talks only through [`kube::Client`], so that each part of the cluster that uses
 //! it is a standing test of the API's compatibility.
 
 mod alike;
+mod api;
 mod backoff;
 mod changes;
 mod connect;
@@ -20,9 +21,11 @@ mod lean;
 pub mod pods;
 mod queue;
 mod queue_metrics;
+mod reflector;
 mod store;
 mod workers;
 
+pub use api::{Api, List};
 pub use backoff::Backoff;
 pub use changes::{ChangeBatch, Changes};
 pub use connect::{AddressError, DEFAULT_PORT, SERVER_NAME, ServerAddress, Servers, connect};

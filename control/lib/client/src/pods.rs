@@ -7,9 +7,10 @@ use euston_api::owners;
 use euston_api::volumes::pod_claims;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::{Api, Client};
+use kube::Client;
 use tokio_util::sync::CancellationToken;
 
+use crate::api::Api;
 use crate::informer::Informer;
 use crate::lean::lean;
 

@@ -4,9 +4,11 @@ use std::fmt::{Debug, Display};
 use std::future::Future;
 use std::hash::Hash;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
@@ -46,6 +48,26 @@ pub async fn run_workers<K, E, F, Fut>(
     E: Display + Send,
     F: Fn(K) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Result<Next, E>> + Send,
+{
+    let reconcile = Arc::new(reconcile);
+    let boxed: Reconcile<K> = Arc::new(move |key| {
+        let reconcile = reconcile.clone();
+        Box::pin(async move { reconcile(key).await.map_err(|error| error.to_string()) })
+    });
+    run_boxed(name, queue, workers, shutdown, boxed).await;
+}
+
+type Reconcile<K> = Arc<dyn Fn(K) -> BoxFuture<'static, Result<Next, String>> + Send + Sync>;
+
+/// Compiled once per key type instead of once per controller.
+async fn run_boxed<K>(
+    name: &'static str,
+    queue: WorkQueue<K>,
+    workers: usize,
+    shutdown: CancellationToken,
+    reconcile: Reconcile<K>,
+) where
+    K: Clone + Eq + Hash + Debug + Send + Sync + 'static,
 {
     let _probe = queue.instrument(name);
     let mut loops = JoinSet::new();
@@ -98,7 +120,6 @@ pub async fn run_workers<K, E, F, Fut>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicU32, Ordering};
 
     #[tokio::test(start_paused = true)]

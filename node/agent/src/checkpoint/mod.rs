@@ -83,7 +83,7 @@ impl Checkpoint {
             ..PodStatus::default()
         });
         // A type of the API is always JSON.
-        let saved: Arc<[u8]> = serde_json::to_vec(&pod).unwrap_or_default().into();
+        let saved: Arc<[u8]> = euston_json::to_vec(&pod).unwrap_or_default().into();
         let key = ObjectKey::new(&set.0, &set.1);
         let mut standbys = self.standbys.lock();
         if standbys.len() == standbys.capacity() {

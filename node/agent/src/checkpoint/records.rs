@@ -84,7 +84,7 @@ trait Object: Resource + Clone + Debug + DeserializeOwned + Send + Sync + 'stati
 impl<K: Resource + Clone + Debug + DeserializeOwned + Send + Sync + 'static> Object for K {}
 
 fn json(value: &impl Serialize) -> Option<Vec<u8>> {
-    serde_json::to_vec(value).ok()
+    euston_json::to_vec(value).ok()
 }
 
 fn keys<K: Object>(kind: Kind, informer: &Informer<K>) -> Vec<(Kind, ObjectKey)> {
@@ -189,12 +189,12 @@ impl Sources {
         match kind {
             Kind::Pod => json(&self.pod(&*all.pods.get_key(key)?)),
             Kind::Node => json(&peer(&*all.nodes.get_key(key)?)),
-            Kind::Service => json(&all.services.get_key(key)?),
-            Kind::EndpointSlice => json(&all.slices.get_key(key)?),
-            Kind::Namespace => json(&all.namespaces.get_key(key)?),
-            Kind::NetworkPolicy => json(&all.policies.get_key(key)?),
-            Kind::IngressClass => json(&all.classes.get_key(key)?),
-            Kind::Ingress => json(&all.ingresses.get_key(key)?),
+            Kind::Service => json(&*all.services.get_key(key)?),
+            Kind::EndpointSlice => json(&*all.slices.get_key(key)?),
+            Kind::Namespace => json(&*all.namespaces.get_key(key)?),
+            Kind::NetworkPolicy => json(&*all.policies.get_key(key)?),
+            Kind::IngressClass => json(&*all.classes.get_key(key)?),
+            Kind::Ingress => json(&*all.ingresses.get_key(key)?),
             Kind::ConfigMap => self.config(ConfigKind::ConfigMap, key),
             Kind::Secret => self.config(ConfigKind::Secret, key),
             Kind::Standby => {
@@ -221,7 +221,7 @@ impl Sources {
         let progress = self
             .manager
             .progress(pod.metadata.uid.as_deref().unwrap_or_default());
-        let progress = progress.and_then(|json| serde_json::from_slice(&json).ok());
+        let progress = progress.and_then(|json| euston_json::from_slice(&json).ok());
         let mut status = progress.unwrap_or_else(|| essentials(&of_api));
         if bound.has_ended() {
             status.phase = of_api.phase;

@@ -44,7 +44,7 @@ pub(super) async fn restore(
 
 fn keyed<T: DeserializeOwned>(latest: &Latest<'_>, kind: Kind) -> io::Result<Vec<(ObjectKey, T)>> {
     let records = latest.get(kind.name()).into_iter().flatten();
-    let decode = |(key, json): (&ObjectKey, &&str)| match serde_json::from_str(json) {
+    let decode = |(key, json): (&ObjectKey, &&str)| match euston_json::from_str(json) {
         Ok(value) => Ok((key.clone(), value)),
         // Not the decoder's message, which may quote a Secret.
         Err(_) => Err(io::Error::other(format!(

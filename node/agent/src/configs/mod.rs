@@ -7,9 +7,8 @@ pub(crate) use known::Known;
 
 use crate::heartbeat::Offline;
 use bytes::Bytes;
-use euston_client::{Changes, Informer, Selection};
+use euston_client::{Api, Changes, Informer, Selection};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use kube::Api;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;

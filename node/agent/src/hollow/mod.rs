@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use euston_client::{Informer, ObjectKey, RateLimit, Selection, WorkQueue, lean, run_workers};
-use kube::{Api, Client};
+use euston_client::{Api, Informer, ObjectKey, RateLimit, Selection, WorkQueue, lean, run_workers};
+use kube::Client;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use euston_client::{Informer, Next, Selection, WorkQueue, errors, lean, run_workers};
+use euston_client::{Api, Informer, Next, Selection, WorkQueue, errors, lean, run_workers};
 use futures::StreamExt;
 use futures::stream;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node as ApiNode, NodeStatus};
 use k8s_openapi::jiff::Timestamp;
+use kube::Client;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
-use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -217,7 +217,7 @@ impl Shared {
             "topology.kubernetes.io/zone": format!("hollow-{}", index % ZONES),
             (TAINT): "true",
         });
-        let object: ApiNode = serde_json::from_value(json!({
+        let object: ApiNode = euston_json::from_value(&json!({
             "metadata": {"name": name, "labels": labels},
             "spec": {
                 "podCIDR": range, "podCIDRs": [range],
@@ -267,7 +267,7 @@ impl Shared {
                 // Its node owns it, and takes it along.
                 let owner = json!([{"apiVersion": "v1", "kind": "Node", "name": name, "uid": self.uid(index)}]);
                 let metadata = json!({"name": name, "ownerReferences": owner});
-                let lease = serde_json::from_value(json!({"metadata": metadata, "spec": spec}))
+                let lease = euston_json::from_value(&json!({"metadata": metadata, "spec": spec}))
                     .map_err(kube::Error::SerdeError)?;
                 api.create(&PostParams::default(), &lease).await.map(|_| ())
             }

@@ -4,11 +4,10 @@ use std::collections::hash_map::Entry;
 use std::net::IpAddr;
 
 use ahash::AHashMap;
-use euston_client::{Next, ObjectKey, errors, patch_status};
+use euston_client::{Api, Next, ObjectKey, errors, patch_status};
 use euston_network::{CidrError, IpPool, PoolExhausted};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
 use kube::api::{DeleteParams, Patch, Preconditions};
 use serde_json::{Value, json};
 

@@ -30,7 +30,7 @@ use crate::pod::desire::PullPolicy;
 use crate::status_writer::StatusWriter;
 use crate::volumes::populate::VolumeManager;
 use euston_api::ingress::GATEWAY_PORTS;
-use euston_client::{EventRecorder, Informer, errors, revision_of};
+use euston_client::{Api, EventRecorder, Informer, errors, revision_of};
 use euston_heartbeat::HEARTBEAT_ANNOTATION;
 use euston_network::{IpPool, PodNet};
 use euston_platform::machine;
@@ -38,7 +38,6 @@ use euston_sandbox::Runtime;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node as ApiNode;
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -309,7 +308,7 @@ async fn register(
     .into_iter()
     .filter_map(|(name, value)| Some((name, value?)))
     .collect();
-    let object: ApiNode = serde_json::from_value(json!({
+    let object: ApiNode = euston_json::from_value(&json!({
         "metadata": {"name": name, "labels": labels, "annotations": known},
         "spec": {"taints": node.config.taints, "providerID": node.config.provider_id},
         "status": status(node, Health::default(), &mut Times::default()),
@@ -470,7 +469,7 @@ async fn renew_lease(node: &Node) {
             node.net.table().set_read_only(full);
             match renewed {
                 Err(error) if errors::is_not_found(&error) => {
-                    let lease = serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec}))
+                    let lease = euston_json::from_value(&json!({"metadata": {"name": name}, "spec": spec}))
                         .map_err(kube::Error::SerdeError)?;
                     api.create(&PostParams::default(), &lease).await
                 }

@@ -6,7 +6,7 @@
 
 use crate::pod::conditions::{NODE_STOPPING, READY, is_always_ours};
 use crate::pod::desire::Desire;
-use ahash::{AHashMap, AHasher, RandomState};
+use ahash::{AHashMap, RandomState};
 use euston_heartbeat::{FencingDelay, runs_once};
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodSpec, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -16,7 +16,6 @@ use serde::{Deserialize, Deserializer};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::hash::{BuildHasher, Hasher};
 use std::sync::{Arc, LazyLock, OnceLock, Weak};
 
 /// A pod, and what it shares with others.
@@ -55,6 +54,11 @@ struct Common {
 }
 
 impl BoundPod {
+    /// Faster than its `Deserialize`.
+    pub(crate) fn decode(json: &str) -> serde_json::Result<Self> {
+        euston_json::from_str(json).map(Self::of)
+    }
+
     fn of(mut pod: Pod) -> Self {
         let status = pod.status.take();
         let shared = ObjectMeta {
@@ -82,7 +86,7 @@ impl BoundPod {
                 .collect(),
             // A type of the API is always JSON.
             status: StatusText(Mutex::new(
-                status.and_then(|status| Some(serde_json::to_vec(&status).ok()?.into())),
+                status.and_then(|status| Some(euston_json::to_vec(&status).ok()?.into())),
             )),
             common: common(pod),
             metadata,
@@ -134,7 +138,7 @@ impl BoundPod {
 
     /// As the API has it; `None` if a worker has taken it. Read anew with every call.
     pub(crate) fn status(&self) -> Option<PodStatus> {
-        serde_json::from_slice(self.status.0.lock().as_ref()?).ok()
+        euston_json::from_slice(self.status.0.lock().as_ref()?).ok()
     }
 
     /// For the pod's worker, which from now on knows better.
@@ -194,7 +198,7 @@ impl fmt::Debug for BoundPod {
 
 impl<'de> Deserialize<'de> for BoundPod {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Pod::deserialize(from).map(Self::of)
+        euston_json::embedded(from).map(Self::of)
     }
 }
 
@@ -260,22 +264,9 @@ fn common(pod: Pod) -> Arc<Common> {
 
 /// A hash of a value's JSON, which means something to this process only.
 pub(crate) fn json_hash(value: &impl serde::Serialize) -> u64 {
-    struct Feed(AHasher);
-    impl std::io::Write for Feed {
-        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.write(bytes);
-            Ok(bytes.len())
-        }
-
-        fn flush(&mut self) -> std::io::Result<()> {
-            Ok(())
-        }
-    }
     static SEED: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-    let mut feed = Feed(SEED.build_hasher());
-    // Neither the types of the API nor a hash can refuse.
-    let _ = serde_json::to_writer(&mut feed, value);
-    feed.0.finish()
+    // The API's types always have a JSON form.
+    SEED.hash_one(euston_json::to_vec(value).unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use crate::pod::status::phase;
 use crate::status_writer::PodId;
 use crate::volumes;
 use euston_api::owners::controller_of;
+use euston_client::Api;
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
 use kube::api::{DeleteParams, Preconditions};
 use std::time::{Duration, Instant};
 

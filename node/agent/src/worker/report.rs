@@ -104,7 +104,7 @@ impl Worker {
         if !self.node.config.checkpoint {
             return;
         }
-        let progress = serde_json::to_vec(&essentials(status)).ok().map(Arc::from);
+        let progress = euston_json::to_vec(&essentials(status)).ok().map(Arc::from);
         let changed = self.shown.send_if_modified(|shown| {
             std::mem::replace(&mut shown.progress, progress) != shown.progress
         });

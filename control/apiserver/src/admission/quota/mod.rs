@@ -138,7 +138,7 @@ impl Quotas {
     ) -> Result<Beside> {
         quota.status.get_or_insert_default().used = Some(used);
         // Who owns which of its fields stays as it is: nobody has applied what is counted.
-        let lean = serde_json::to_vec(&quota).map_err(ApiError::internal)?;
+        let lean = euston_json::to_vec(&quota).map_err(ApiError::internal)?;
         let value = join(lean, entry.parts().owners);
         Ok(Beside {
             key: format!(

@@ -106,7 +106,7 @@ fn custom_template(names: &Names, object: &dyn AnyObject) -> Option<PodTemplateS
             let spec = spec()?;
             let container = json!({"name": object.meta().name, "image": spec["image"]});
             let pod = json!({"spec": {"containers": [container], "volumes": spec["volumes"]}});
-            serde_json::from_value(pod).ok()
+            euston_json::from_value(&pod).ok()
         }
         _ => None,
     }

@@ -152,7 +152,8 @@ impl<S: Strategy> Rules for Typed<S> {
         if let Some(form) = &self.form {
             return form.decode(json);
         }
-        let (object, findings) = decode::decode::<S::Object>(json, self.schema.0)?;
+        let (object, findings) =
+            decode::decode_with::<S::Object>(json, self.schema.0, euston_json::from_slice)?;
         Ok((Box::new(object), findings))
     }
 
@@ -160,7 +161,7 @@ impl<S: Strategy> Rules for Typed<S> {
         let lean = split(json).lean;
         match &self.form {
             Some(form) => form.decode_shown(&lean),
-            None => Ok(Box::new(serde_json::from_slice::<S::Object>(&lean)?)),
+            None => Ok(Box::new(euston_json::from_slice::<S::Object>(&lean)?)),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -15,11 +16,12 @@ use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
 use kube::client::Body;
+use kube::core::PartialObjectMeta;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-type Answer = Response<UnsyncBoxBody<Bytes, Infallible>>;
+type Answer = Response<UnsyncBoxBody<Bytes, io::Error>>;
 
 /// Answers each list with the next scripted one and hands out the sending end of each watch.
 struct Script {
@@ -29,14 +31,18 @@ struct Script {
 }
 
 struct Watch {
-    lines: mpsc::Sender<Result<http_body::Frame<Bytes>, Infallible>>,
+    lines: mpsc::Sender<Result<http_body::Frame<Bytes>, io::Error>>,
 }
 
 impl Watch {
     async fn send(&mut self, type_: &str, object: Value) {
-        let line = format!("{}\n", json!({"type": type_, "object": object}));
+        self.write(format!("{}\n", json!({"type": type_, "object": object})))
+            .await;
+    }
+
+    async fn write(&mut self, bytes: impl Into<Bytes>) {
         self.lines
-            .send(Ok(http_body::Frame::data(Bytes::from(line))))
+            .send(Ok(http_body::Frame::data(bytes.into())))
             .await
             .expect("the watch is open");
     }
@@ -45,7 +51,11 @@ impl Watch {
 fn answer(code: u16, body: &Value) -> Answer {
     Response::builder()
         .status(code)
-        .body(Full::new(Bytes::from(body.to_string())).boxed_unsync())
+        .body(
+            Full::new(Bytes::from(body.to_string()))
+                .map_err(|never| match never {})
+                .boxed_unsync(),
+        )
         .expect("a valid answer")
 }
 
@@ -302,4 +312,117 @@ async fn after_an_outage_what_has_expired_is_listed_at_once() {
     let asked = asked.lock();
     let pause = asked[10] - asked[9];
     assert!(pause < Duration::from_secs(1), "{pause:?}");
+}
+
+/// An event as API servers format it.
+fn compact(type_: &str, object: &Value) -> String {
+    format!("{{\"type\":\"{type_}\",\"object\":{object}}}\n")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_resumes_after_its_last_valid_event() {
+    let (client, script, mut watches) = client(vec![list(10, &[], None)]);
+    let informer = Informer::<ConfigMap>::start(client, Selection::all(), CancellationToken::new());
+    let mut next_watch = async |version: u64| {
+        let watch = tokio::time::timeout(Duration::from_secs(600), watches.next());
+        let watch = watch.await.unwrap().unwrap();
+        let request = script.requests.lock().last().cloned().unwrap();
+        assert!(
+            request.ends_with(&format!("resourceVersion={version}")),
+            "{request}"
+        );
+        watch
+    };
+
+    // Events that span frames, invalid events, and a truncated one.
+    let mut watch = next_watch(10).await;
+    let mut invalid = object("invalid", 12);
+    invalid["data"] = json!([]);
+    let text = [
+        compact("ADDED", &object("a", 11)),
+        compact("ADDED", &invalid),
+        compact("RENAMED", &object("unknown", 13)),
+        compact("ADDED", &object("b", 14)),
+        compact("ADDED", &object("truncated", 15)),
+    ]
+    .concat();
+    for frame in text.as_bytes()[..text.len() - 2].chunks(50) {
+        watch.write(frame.to_vec()).await;
+    }
+    drop(watch);
+
+    // A bookmark, and a broken connection.
+    let mut watch = next_watch(14).await;
+    let bookmark = json!({"metadata": {"resourceVersion": "20"}});
+    watch.write(compact("BOOKMARK", &bookmark)).await;
+    watch
+        .lines
+        .send(Err(io::Error::other("reset")))
+        .await
+        .unwrap();
+
+    // An error that does not invalidate the version.
+    let mut watch = next_watch(20).await;
+    watch.write(compact("DELETED", &object("a", 21))).await;
+    watch
+        .send("ERROR", json!({"kind": "Status", "code": 500}))
+        .await;
+
+    // Silence.
+    let _open = next_watch(21).await;
+    next_watch(21).await;
+
+    let names: Vec<_> = informer
+        .list()
+        .iter()
+        .map(|map| map.metadata.name.clone())
+        .collect();
+    assert_eq!(names, [Some("b".to_owned())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_list_that_fails_in_a_later_page_starts_again() {
+    let not_a_list = (200, json!({"metadata": {"resourceVersion": "11"}}));
+    let empty = (
+        200,
+        json!({"metadata": {"resourceVersion": "12", "continue": "more"}, "items": null}),
+    );
+    let (client, _script, _watches) = client(vec![
+        list(10, &[object("stale", 1)], Some("more")),
+        (410, gone()),
+        not_a_list,
+        empty,
+        list(12, &[object("current", 2)], None),
+    ]);
+    let informer = Informer::<ConfigMap>::start(client, Selection::all(), CancellationToken::new());
+    assert!(within(informer.synced()).await);
+    assert!(informer.len() == 1 && informer.get("ns", "current").is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_informer_of_metadata_requests_only_metadata_and_relists_after_http_410() {
+    let (requests, mut received) = mpsc::unbounded();
+    let service = tower::service_fn(move |request: Request<Body>| {
+        let (code, body) = match request.uri().to_string().contains("watch=true") {
+            true => (410, gone()),
+            false => list(10, &[], None),
+        };
+        let _ = requests.unbounded_send(request.into_parts().0);
+        async move { Ok::<_, Infallible>(answer(code, &body)) }
+    });
+    let api = kube::Api::<PartialObjectMeta<ConfigMap>>::namespaced(
+        Client::new(service, "default"),
+        "ns",
+    );
+    let _informer = Informer::builder(api).start(CancellationToken::new());
+    for form in [
+        "PartialObjectMetadataList;",
+        "PartialObjectMetadata;",
+        "PartialObjectMetadataList;",
+    ] {
+        let request = within(received.next()).await.unwrap();
+        assert_eq!(request.uri.path(), "/api/v1/namespaces/ns/configmaps");
+        let accept = request.headers["accept"].to_str().unwrap();
+        assert!(accept.contains(form), "{accept}");
+    }
 }

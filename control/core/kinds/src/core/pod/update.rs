@@ -152,7 +152,7 @@ fn changed_fields(new: &PodSpec, old: &PodSpec) -> Vec<String> {
     if new == old {
         return Vec::new();
     }
-    let fields = |spec: &PodSpec| match serde_json::to_value(spec) {
+    let fields = |spec: &PodSpec| match euston_json::to_value(spec) {
         Ok(Value::Object(fields)) => fields,
         _ => Map::new(),
     };
