@@ -1,35 +1,54 @@
-//! Has the linker merge identical functions in release builds, if it can. Instances of generic functions are often identical.
+//! Adds the linker options that make a release binary smaller, where they work.
 
 use std::env;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Understood by lld, gold and mold, but not by GNU ld or Apple's linker.
+/// Merges identical functions, as instances of generic functions often are. Understood by lld, gold and mold, but not by GNU ld
+/// or Apple's linker.
 const FOLD: &str = "-Wl,--icf=all";
+
+/// Stores relative relocations as a bitmap (`DT_RELR`), which needs glibc 2.36 at run time.
+const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    if env::var("PROFILE").is_ok_and(|profile| profile == "release")
-        && links_with(FOLD) == Some(true)
-    {
+    if !env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        return;
+    }
+    if link_probe(FOLD).is_some() {
         println!("cargo::rustc-link-arg-bins={FOLD}");
+    }
+    // lld accepts the option whatever the C library supports, so the probe must also run.
+    if uses_host_libc() && link_probe(PACK_RELOCATIONS).is_some_and(|probe| runs(&probe)) {
+        println!("cargo::rustc-link-arg-bins={PACK_RELOCATIONS}");
     }
 }
 
-/// Whether an empty program links with this argument.
-fn links_with(argument: &str) -> Option<bool> {
-    let out_dir = env::var_os("OUT_DIR")?;
-    let source = Path::new(&out_dir).join("probe.rs");
+/// False if another target or a configured linker may select an older C library than this machine's.
+fn uses_host_libc() -> bool {
+    env::var_os("HOST") == env::var_os("TARGET") && env::var_os("RUSTC_LINKER").is_none()
+}
+
+fn runs(program: &Path) -> bool {
+    let output = Command::new(program).output();
+    output.is_ok_and(|output| output.status.success())
+}
+
+/// Links an empty program with this argument, and returns its path.
+fn link_probe(argument: &str) -> Option<PathBuf> {
+    let probe = Path::new(&env::var_os("OUT_DIR")?).join("probe");
+    let source = probe.with_extension("rs");
     std::fs::write(&source, "fn main() {}").ok()?;
     let flags = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
     let linker = env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}"));
     let output = Command::new(env::var_os("RUSTC")?)
         .arg(source)
-        .args(["--target", &env::var("TARGET").ok()?, "--out-dir"])
-        .arg(out_dir)
+        .args(["--target", &env::var("TARGET").ok()?, "-o"])
+        .arg(&probe)
         .args(flags.split('\x1f').filter(|flag| !flag.is_empty()))
         .args(linker)
         .arg(format!("-Clink-arg={argument}"))
         .output();
-    Some(output.ok()?.status.success())
+    output.ok()?.status.success().then_some(probe)
 }

@@ -118,7 +118,8 @@ mv "$stage/tree" "$deb/usr"
 install -t "$deb/DEBIAN" "$files"/debian/{postinst,prerm,postrm}
 printf '/etc/euston/%s.yaml\n' agent server >"$deb/DEBIAN/conffiles"
 (cd "$deb" && find lib usr -type f -print0 | LC_ALL=C sort -z | xargs -0 md5sum >DEBIAN/md5sums)
-glibc=$(readelf --version-info "$deb/usr/bin/euston" | grep -o 'GLIBC_[0-9.]\+' | sort -V | tail -n 1)
+# Packed relocations need glibc 2.36.
+glibc=$(readelf --version-info "$deb/usr/bin/euston" | sed 's/GLIBC_ABI_DT_RELR/GLIBC_2.36/' | grep -o 'GLIBC_[0-9.]\+' | sort -V | tail -n 1)
 cat >"$deb/DEBIAN/control" <<EOF
 Package: euston
 Version: ${version/-/\~}
