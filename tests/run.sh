@@ -3,13 +3,25 @@
 #
 #   tests/run.sh [ARGS OF cargo test...]
 #
-# A test whose prerequisite is missing is skipped and listed at the end. With CI=true it fails.
+# It first names the system packages that are missing. A test whose prerequisite is missing is skipped
+# and listed at the end. With CI=true it fails.
 set -eu
 cd "$(dirname "$0")/.."
 
 EUSTON_SKIP_LOG=$(mktemp)
 export EUSTON_SKIP_LOG
 trap 'rm -f "$EUSTON_SKIP_LOG"' EXIT
+
+packages=$(tests/missing-packages.sh)
+if [ -n "$packages" ]; then
+    echo "MISSING system packages. On Debian, run: sudo apt-get update && sudo apt-get install $packages" | tee -a "$EUSTON_SKIP_LOG" >&2
+    [ "${CI:-}" != true ] || exit 1
+fi
+if ! command -v cargo >/dev/null || ! command -v cc >/dev/null; then
+    echo "The tests need Rust (https://rustup.rs) and a C compiler." >&2
+    exit 1
+fi
+[ "$(id -u)" = 0 ] || echo "Without root, the tests that need a network namespace or a tmpfs may be skipped." >&2
 
 prepare() {
     echo "--- $*"
@@ -33,7 +45,7 @@ wasm-examples/build.sh
 
 # Always the whole workspace: a single package would get dependencies with other features, which are then built again.
 status=0
-cargo test --locked --workspace --features euston-tests/bench --no-fail-fast "$@" || status=$?
+tests/cargo-test.sh --locked --workspace --features euston-tests/bench "$@" || status=$?
 
 if [ -s "$EUSTON_SKIP_LOG" ]; then
     printf '\nMissing prerequisites:\n'

@@ -1,0 +1,35 @@
+# shellcheck shell=sh
+# For the fetch scripts: unpacks the distribution's packages without root, and installs and starts nothing.
+# It uses private package lists, because the system's may be empty or stale and only root can update them.
+
+# apt_prepare DEST: changes to a temporary directory beside DEST, so that a rename to DEST is atomic, and fetches the lists.
+apt_prepare() {
+    if ! command -v apt-get >/dev/null || ! command -v dpkg-deb >/dev/null; then
+        echo "${0##*/}: apt-get or dpkg-deb not found; this needs Debian or Ubuntu" >&2
+        exit 1
+    fi
+    mkdir -p "$(dirname "$1")"
+    apt_work=$(mktemp -d "$1.XXXXXX")
+    trap 'rm -rf "$apt_work"' EXIT
+    trap 'exit 1' INT TERM
+    cd "$apt_work" || exit
+    mkdir -p lists/partial cache
+    apt_run apt-get -qq update
+}
+
+# apt_run apt-get|apt-cache ARGS...
+apt_run() {
+    apt_tool=$1
+    shift
+    "$apt_tool" -o Dir::State::Lists="$apt_work/lists" -o Dir::Cache="$apt_work/cache" -o Debug::NoLocking=1 \
+        -o APT::Sandbox::User="$(id -un)" -o Acquire::Retries=3 -o Acquire::Languages=none "$@"
+}
+
+# apt_unpack PACKAGE...: leaves their files in ./root.
+apt_unpack() {
+    apt_run apt-get -qq download "$@"
+    for apt_package in ./*.deb; do
+        dpkg-deb --extract "$apt_package" root
+        rm "$apt_package"
+    done
+}

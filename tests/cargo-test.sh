@@ -1,0 +1,89 @@
+#!/usr/bin/env bash
+# Like `cargo test --no-fail-fast`, but runs the test programs concurrently and prints the time of each.
+#
+#   tests/cargo-test.sh [ARGS OF cargo test...]       EUSTON_TEST_JOBS: programs at a time, default 2
+#
+# Cargo builds and selects the programs, and calls this script as their runner. The runner only records each command with
+# its directory and environment. The recorded commands run after cargo has finished.
+set -euo pipefail
+shopt -s nullglob
+
+# These start clusters of processes. They are sensitive to load, and some of them use the same loopback addresses.
+exclusive=(
+    euston/dev euston/packaging euston-tests/e2e
+    raft-store-etcd/etcdctl raft-store-etcd/survival raft-store-peer/group
+)
+
+# record QUEUE PROGRAM ARGS...
+record() {
+    local queue=$1 program name group=concurrent job
+    shift
+    # Rustdoc deletes a doc test's program when the runner returns.
+    [[ $1 == */deps/* || $1 == */examples/* ]] || exec "$@"
+    program=${1##*/}
+    name=$CARGO_PKG_NAME/${program%-*}
+    [[ " ${exclusive[*]} " != *" $name "* ]] || group=exclusive
+    job=$queue/$group/$program
+    mkdir -p "$job"
+    echo "$name" >"$job/name"
+    {
+        export -p
+        printf 'cd %q && exec' "$PWD"
+        printf ' %q' "$@"
+    } >"$job/command"
+}
+
+# run JOB
+run() {
+    local job=$1 name result=ok started=$SECONDS
+    name=$(<"$job/name")
+    echo "--- $name started"
+    if [[ $job == */exclusive/* ]]; then
+        bash "$job/command" </dev/null || result=FAILED
+    else
+        bash "$job/command" </dev/null >"$job/output" 2>&1 || result=FAILED
+        printf '%s\n' "--- $name:"$'\n'"$(<"$job/output")"
+    fi
+    printf '%6d s  %-6s  %s\n' $((SECONDS - started)) "$result" "$name" >"$job/result"
+    [[ $result == ok ]]
+}
+
+case ${1:-} in
+--record)
+    record "${@:2}"
+    exit
+    ;;
+--run)
+    run "$2"
+    exit
+    ;;
+esac
+
+jobs=${EUSTON_TEST_JOBS:-2}
+if [[ ! $jobs =~ ^[1-9][0-9]*$ ]]; then
+    echo "EUSTON_TEST_JOBS must be a positive number, not '$jobs'" >&2
+    exit 2
+fi
+self=$(cd "$(dirname "$0")" && pwd)/${0##*/}
+queue=$(mktemp -d)
+trap 'rm -rf "$queue"' EXIT
+
+status=0
+cargo --config "target.'cfg(all())'.runner = ['''$self''', '--record', '''$queue''']" test --no-fail-fast "$@" || status=$?
+build_seconds=$SECONDS
+
+# run_all JOBS_AT_A_TIME JOB...
+run_all() {
+    (($# > 1)) || return 0
+    printf '%s\0' "${@:2}" | xargs -0 -n 1 -P "$1" "$self" --run
+}
+# 101 is cargo's status for a failed test.
+run_all "$jobs" "$queue"/concurrent/* || status=101
+run_all 1 "$queue"/exclusive/* || status=101
+
+results=("$queue"/*/*/result)
+if ((${#results[@]})); then
+    printf '\nBuilt in %d s, tested in %d s:\n' "$build_seconds" $((SECONDS - build_seconds))
+    sort -rn "${results[@]}"
+fi
+exit "$status"

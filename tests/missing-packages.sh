@@ -1,0 +1,13 @@
+#!/usr/bin/env bash
+# Prints, on one line, the Debian packages that the tests need and this machine lacks. tests/run.sh fetches everything else.
+set -euo pipefail
+PATH=$PATH:/usr/sbin:/sbin
+
+packages=()
+for pair in cc:build-essential curl:curl git:git ip:iproute2 kill:procps nft:nftables npm:npm readelf:binutils script:bsdutils unshare:util-linux; do
+    type -P "${pair%:*}" >/dev/null || packages+=("${pair#*:}")
+done
+command -v chromium chromium-browser google-chrome >/dev/null || packages+=(chromium)
+compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || packages+=(libfaketime)
+python3 -c 'import ensurepip, pip' 2>/dev/null || packages+=(python3-pip python3-venv)
+echo "${packages[*]}"
