@@ -1,4 +1,4 @@
-//! Making a decision true: one POST to the pod's binding subresource.
+//! Binds a pod to its node with one POST to the `binding` subresource.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::pod::PodInfo;
 use crate::volumes::Choice;
 
-/// A binding takes milliseconds; one that takes this long is given up, and tried anew.
+/// A binding normally takes milliseconds. After this long it is abandoned and retried.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a binding ended.
@@ -27,13 +27,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) enum Outcome {
     /// The API server has recorded the node.
     Bound,
-    /// Its claims know the node, as of these revisions (by name). The pod is bound once they have their volumes.
+    /// The node was recorded for the pod's claims. Holds each claim's name and the revision of the
+    /// write. The pod is bound once the claims have volumes.
     Chosen(Vec<(String, u64)>),
-    /// The pod is gone, or is no longer the one that was decided about.
+    /// The pod was deleted or replaced.
     Gone,
-    /// Somebody was faster, or the decision was overtaken: look again.
+    /// Another writer came first, or the decision is stale. The pod must be read again.
     Conflict(String),
-    /// It is not known whether the API server has recorded it; what the pod shows will tell.
+    /// The write may or may not have succeeded. The pod's next observed state settles it.
     Failed(String),
 }
 
@@ -44,7 +45,7 @@ pub(crate) struct Bound {
     pub(crate) outcome: Outcome,
 }
 
-/// Gives the pod's claims their volumes, or has them made, for a pod that is to go to `node`.
+/// Reserves existing volumes for the pod's claims, or requests provisioning on `node`.
 pub(crate) async fn choose(
     client: Client,
     pod: Arc<PodInfo>,
@@ -56,7 +57,7 @@ pub(crate) async fn choose(
     let written = AssertUnwindSafe(tokio::time::timeout(TIMEOUT, writes)).catch_unwind();
     let outcome = match written.await {
         Ok(Ok(Ok(seen))) => Outcome::Chosen(seen),
-        // A claim or volume that is gone says nothing about the pod.
+        // A missing claim or volume does not mean that the pod is gone.
         Ok(Ok(Err(e))) => Outcome::Failed(e.to_string()),
         Ok(Err(_)) => Outcome::Failed(format!("no response within {TIMEOUT:?}")),
         Err(_) => Outcome::Failed("the client panicked".to_owned()),
@@ -64,8 +65,8 @@ pub(crate) async fn choose(
     Bound { pod, node, outcome }
 }
 
-/// Returns the claim's name, and the revision from which on it shows what was written. What was decided about is what
-/// is written to, by its resourceVersion.
+/// Returns the claim's name and the first revision that includes the write. The resourceVersion
+/// precondition rejects the write if the object changed after the decision.
 async fn write(client: &Client, choice: &Choice, node: &str) -> Result<(String, u64), kube::Error> {
     let claim = choice.claim();
     let name = claim.metadata.name.clone().unwrap_or_default();
@@ -100,11 +101,11 @@ async fn write(client: &Client, choice: &Choice, node: &str) -> Result<(String, 
     }
 }
 
-/// Binds the pod to the node. The UID makes the API server refuse a decision about an earlier pod
-/// of the same name.
+/// Binds the pod to the node. The UID makes the API server reject a decision made for an earlier
+/// pod of the same name.
 pub(crate) async fn bind(client: Client, pod: Arc<PodInfo>, node: Arc<str>) -> Bound {
     let posted = tokio::time::timeout(TIMEOUT, post(client, &pod, &node));
-    // A panic below must not leave the pod assumed for ever.
+    // A panic must not leave the pod assumed forever.
     let outcome = match AssertUnwindSafe(posted).catch_unwind().await {
         Ok(Ok(Ok(()))) => Outcome::Bound,
         Ok(Ok(Err(e))) => judge(&e),
@@ -130,7 +131,7 @@ async fn post(client: Client, pod: &PodInfo, node: &str) -> Result<(), kube::Err
         },
     };
     let pods: Api<Pod> = Api::namespaced(client, &pod.key.namespace);
-    // The answer is a Status that says nothing beyond its code.
+    // The response is a Status; only its code matters.
     pods.create_subresource("binding", &pod.key.name, &PostParams::default(), &binding)
         .await
         .map(|IgnoredAny| ())

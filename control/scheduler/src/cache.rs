@@ -1,5 +1,5 @@
-//! Nodes and the pods on them, kept up to date one object at a time: no event costs more than its
-//! own object, however large the cluster is.
+//! The cache of nodes and their pods. Updates are incremental, so the cost of an event does not
+//! depend on the size of the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,22 +19,22 @@ use crate::pod::PodInfo;
 struct Placed {
     info: Arc<PodInfo>,
     node: Arc<str>,
-    /// Decided here, and not seen in the API yet.
+    /// Scheduled here, but the binding has not been observed in the API yet.
     assumed: bool,
 }
 
-/// What the scheduler knows. Also the snapshot that a cycle reads: one task owns it and decides
-/// without waiting, so nothing changes during a cycle and nothing needs to be copied.
+/// The scheduler's view of the cluster. It also serves as the snapshot for a scheduling cycle: one
+/// task owns it and never awaits during a cycle, so no copy is needed.
 #[derive(Default)]
 pub struct Cache {
     nodes: Vec<NodeInfo>,
     by_name: HashMap<Arc<str>, usize>,
-    /// Pods whose node is not known (any more): they count again when it comes (back).
+    /// Usage of pods on unknown or deleted nodes. It counts again if the node appears.
     homeless: HashMap<Arc<str>, Usage>,
     pods: HashMap<ObjectKey, Placed>,
-    /// How many pods on nodes have which priority.
+    /// The number of placed pods at each priority.
     priorities: BTreeMap<i32, usize>,
-    /// Pods for which room is being made, by their node.
+    /// Preempting pods, by nominated node.
     nominated: HashMap<Arc<str>, Vec<Arc<PodInfo>>>,
     namespaces: Namespaces,
     census: Census,
@@ -43,27 +43,27 @@ pub struct Cache {
 }
 
 impl Cache {
-    /// Nothing known.
+    /// Creates an empty cache.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// All nodes; the order changes only when a node goes.
+    /// All nodes. The order changes only when a node is removed.
     pub fn nodes(&self) -> &[NodeInfo] {
         &self.nodes
     }
 
-    /// Where in [`Cache::nodes`] a node is.
+    /// The index of a node in [`Cache::nodes`].
     pub fn position(&self, name: &str) -> Option<usize> {
         self.by_name.get(name).copied()
     }
 
-    /// The keys of all pods that stand on a node.
+    /// The keys of all placed pods.
     pub fn pods(&self) -> impl Iterator<Item = &ObjectKey> {
         self.pods.keys()
     }
 
-    /// Takes in a node's present state and says what about it changed.
+    /// Adds or updates a node and returns the resulting events.
     pub fn set_node(&mut self, facts: NodeFacts) -> Events {
         let Some(&at) = self.by_name.get(&facts.name) else {
             let usage = self.homeless.remove(&facts.name).unwrap_or_default();
@@ -102,7 +102,7 @@ impl Cache {
         changed
     }
 
-    /// Domains are no longer what they were; if pods stand in them, neither is who is where.
+    /// Invalidates the topology domains, and also the pod counts if the changed node has pods.
     fn others(&mut self, with_pods: bool) {
         if with_pods {
             self.census.forget();
@@ -111,7 +111,7 @@ impl Cache {
         }
     }
 
-    /// Takes in the labels of a namespace, or that it is gone.
+    /// Sets the labels of a namespace. `None` removes the namespace.
     pub fn set_namespace(&mut self, name: &str, labels: Option<BTreeMap<String, String>>) {
         if self.namespaces.get(name) == labels.as_ref() {
             return;
@@ -121,16 +121,16 @@ impl Cache {
             None => self.namespaces.remove(name),
         };
         self.census.forget();
-        // Who is counted on a node may have changed on any.
+        // Namespace selectors may now match different pods on any node.
         self.journal.renumbered();
     }
 
-    /// The names of all namespaces.
+    /// The labels of all namespaces, by name.
     pub(crate) fn namespaces(&self) -> &Namespaces {
         &self.namespaces
     }
 
-    /// Counts the pods that a decision about `pod` needs to know of, unless that is done.
+    /// Computes any missing topology counts needed to schedule `pod`.
     pub(crate) fn look_around(&mut self, pod: &PodInfo) {
         let (nodes, by_name, pods) = (&self.nodes, &self.by_name, &self.pods);
         let placed = || {
@@ -157,24 +157,24 @@ impl Cache {
         }
     }
 
-    /// What [`look_around`](Self::look_around) found.
+    /// The counts prepared by [`look_around`](Self::look_around).
     pub(crate) fn census(&self) -> &Census {
         &self.census
     }
 
-    /// Which nodes changed lately.
+    /// The log of recently changed nodes.
     pub(crate) fn journal(&self) -> &Journal {
         &self.journal
     }
 
-    /// The positions of all nodes that [know](NodeInfo::knows) the pod's workload, and of some others. Some come several
-    /// times.
+    /// The indexes of all nodes that [have](NodeInfo::knows) pods or images of the pod's workload.
+    /// May include other nodes and duplicates.
     pub(crate) fn familiar_to<'a>(&'a self, pod: &'a PodInfo) -> impl Iterator<Item = usize> + 'a {
         let nodes = self.familiar.to(pod);
         nodes.filter_map(move |name| self.position(name))
     }
 
-    /// Whether room is being made for any pod.
+    /// Whether any pod has a nominated node.
     pub(crate) fn has_nominations(&self) -> bool {
         !self.nominated.is_empty()
     }
@@ -184,14 +184,14 @@ impl Cache {
         self.priorities.first_key_value().map(|(lowest, _)| *lowest)
     }
 
-    /// Keeps room on a node for a pod against those of lower priority, until it is placed or
+    /// Reserves room for a pod on a node against lower-priority pods, until the pod is placed or
     /// [`released`](Self::release).
     pub fn nominate(&mut self, pod: Arc<PodInfo>, node: &str) {
         self.release(&pod.key);
         self.nominated.entry(node.into()).or_default().push(pod);
     }
 
-    /// Keeps room for a pod no longer.
+    /// Removes a pod's nomination.
     pub fn release(&mut self, key: &ObjectKey) {
         if !self.nominated.is_empty() {
             self.nominated.retain(|_, pods| {
@@ -201,14 +201,14 @@ impl Cache {
         }
     }
 
-    /// Where room is being made for a pod.
+    /// The pod's nominated node.
     pub(crate) fn nomination(&self, key: &ObjectKey) -> Option<&NodeInfo> {
         let mut all = self.nominated.iter();
         let (node, _) = all.find(|(_, pods)| pods.iter().any(|pod| pod.key == *key))?;
         Some(&self.nodes[self.position(node)?])
     }
 
-    /// Pods for which room is kept on a node against `pod`.
+    /// The pods nominated to `node` whose priority is at least that of `pod`.
     pub(crate) fn ahead_of<'a>(
         &'a self,
         pod: &'a PodInfo,
@@ -219,7 +219,7 @@ impl Cache {
         nominated.filter(|other| other.priority >= pod.priority && other.key != pod.key)
     }
 
-    /// Forgets a node.
+    /// Removes a node.
     pub fn remove_node(&mut self, name: &str) {
         let Some((name, at)) = self.by_name.remove_entry(name) else {
             return;
@@ -236,7 +236,7 @@ impl Cache {
         }
     }
 
-    /// Takes in a pod that the API shows on a node, and says what that changes for others.
+    /// Records a pod that the API shows as bound, and returns the resulting events.
     pub fn set_pod(&mut self, info: PodInfo, node: &str) -> Events {
         let mut events = Events::POD_PLACED;
         if let Some(placed) = self.pods.get_mut(&info.key)
@@ -246,7 +246,7 @@ impl Cache {
                 placed.assumed = false;
                 return Events::NONE;
             }
-            // Most changes are to labels, or that it is ending, which frees nothing yet.
+            // Most updates change labels or start termination, which frees no resources yet.
             let old = &placed.info;
             if old.uid == info.uid && old.requests == info.requests {
                 events = if old.labels == info.labels && old.leaving == info.leaving {
@@ -264,7 +264,7 @@ impl Cache {
         events
     }
 
-    /// Counts a pod on a node before the API knows of it, and says what that changes for others.
+    /// Counts a pod on a node before it is bound, and returns the resulting events.
     pub fn assume(&mut self, info: Arc<PodInfo>, node: &str) -> Events {
         self.release(&info.key);
         let went = self.remove_pod(&info.key.clone());
@@ -272,7 +272,7 @@ impl Cache {
         went.and(Events::POD_PLACED)
     }
 
-    /// Takes back an assumption about that very pod; what the API has confirmed stays.
+    /// Removes the pod with this UID if it is only assumed. A confirmed pod stays.
     pub fn forget(&mut self, key: &ObjectKey, uid: &str) -> Events {
         if self.is_assumed(key, uid) {
             self.remove_pod(key)
@@ -281,7 +281,7 @@ impl Cache {
         }
     }
 
-    /// Whether the pod was given a node here which the API has not shown yet.
+    /// Whether the pod was scheduled here and its binding has not been observed yet.
     pub fn is_assumed(&self, key: &ObjectKey, uid: &str) -> bool {
         self.pods
             .get(key)
@@ -348,7 +348,7 @@ impl Cache {
     }
 }
 
-/// What is to be counted for a pod that says this of others.
+/// The counts that a pod's inter-pod constraints need.
 fn queries(company: &Company) -> impl Iterator<Item = Query> {
     let near = company
         .near
@@ -392,7 +392,7 @@ mod tests {
         cache.set_node(facts("b"));
         cache.assume(Arc::new(pod("p")), "a");
         assert_eq!(cpu(&cache, "a"), 1000);
-        // Confirmed: no longer to be taken back.
+        // A confirmed pod cannot be forgotten.
         assert_eq!(cache.set_pod(pod("p"), "a"), Events::NONE);
         assert_eq!(cache.forget(&pod("p").key, "p"), Events::NONE);
         assert_eq!(cpu(&cache, "a"), 1000);

@@ -1,8 +1,8 @@
-//! How many pods of a kind stand in each domain, for affinity and spreading.
+//! Counts of matching pods per topology domain, for pod affinity and topology spread.
 //!
-//! A count is made when somebody first asks for it, by a look at every pod. From then on it is kept up to date pod by
-//! pod, so that the next decision about a pod of the same workload costs a look-up. When nodes with pods on them come,
-//! go or are labelled anew, all counts are dropped and made again when they are asked for.
+//! A count is computed on first use by scanning all pods. It is then updated incrementally, so the
+//! next pod of the same workload needs only a lookup. All counts are dropped when a node that has
+//! pods is added, removed or relabelled, and are recomputed on demand.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -13,24 +13,25 @@ use crate::company::{Among, Company, Namespaces, Spread, Term, Who};
 use crate::node::NodeFacts;
 use crate::pod::PodInfo;
 
-/// Counts at one time: more than workloads that are being rolled out at once. When they are used up, all are dropped.
+/// Maximum number of cached counts, chosen to exceed the number of concurrent rollouts. At the
+/// limit, all counts are dropped.
 const TALLIES_MAX: usize = 1024;
 
 /// Which pods are counted, in which domains.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Query {
-    /// Those that are all of these.
+    /// A pod must match all of these.
     pub who: Vec<Who>,
-    /// Without those that are ending.
+    /// Excludes terminating pods.
     pub staying: bool,
-    /// The nodes' label.
+    /// The topology key.
     pub domain: Arc<str>,
     /// Only on these nodes.
     pub among: Option<Arc<Among>>,
 }
 
 impl Query {
-    /// Pods that a term is about.
+    /// Counts the pods that match a term.
     pub fn of_term(term: &Term) -> Self {
         Self {
             who: vec![term.who.clone()],
@@ -40,8 +41,8 @@ impl Query {
         }
     }
 
-    /// Pods that all required affinity is about, in the domains of one of its terms: who is near has to be one and the
-    /// same pod, as in Kubernetes.
+    /// Counts the pods that match all required affinity terms, in the domains of one term. As in
+    /// Kubernetes, a single pod must satisfy every term.
     pub fn all_near(company: &Company, term: &Term) -> Self {
         Self {
             who: company.near.iter().map(|term| term.who.clone()).collect(),
@@ -74,37 +75,37 @@ fn includes(among: Option<&Among>, node: &NodeFacts) -> bool {
     among.is_none_or(|among| among.includes(&node.name, &node.labels, taints))
 }
 
-/// What pods on nodes say about others that come.
+/// The kind of affinity term that an existing pod applies to incoming pods.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Opinion {
-    /// Not in my domain.
+    /// Required anti-affinity.
     Apart,
-    /// I had to be near to such pods.
+    /// Required affinity.
     Near,
-    /// By weight: rather, or rather not.
+    /// Preferred affinity (positive weight) or anti-affinity (negative weight).
     Prefers(i64),
 }
 
-/// Pods by domain.
+/// Pod counts by domain.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     by_domain: HashMap<String, u32>,
-    /// How many domains have how many pods; those without any are not in it.
+    /// The number of domains with each pod count. Empty domains are omitted.
     levels: BTreeMap<u32, usize>,
 }
 
 impl Counts {
-    /// In one domain.
+    /// The number of pods in a domain.
     pub fn at(&self, domain: &str) -> i64 {
         i64::from(self.by_domain.get(domain).copied().unwrap_or(0))
     }
 
-    /// Whether there is none anywhere.
+    /// Whether no domain has a pod.
     pub fn is_empty(&self) -> bool {
         self.by_domain.is_empty()
     }
 
-    /// The fewest in any of so many domains.
+    /// The minimum pod count over all domains, given that there are `domains` of them.
     pub fn fewest(&self, domains: usize) -> i64 {
         let least = self.levels.first_key_value();
         match least {
@@ -163,14 +164,15 @@ struct Domains {
     nodes: usize,
 }
 
-/// All counts that somebody asked for.
+/// All cached counts.
 #[derive(Default)]
 pub(crate) struct Census {
     tallies: Vec<Tally>,
     by_query: HashMap<Query, usize>,
-    /// Those that can only be about pods of one namespace, and all others under an empty name.
+    /// Indexes into `tallies` by namespace. Queries that span namespaces use the empty name.
     by_namespace: HashMap<Arc<str>, Vec<usize>>,
-    /// The opinions of pods on nodes, by the namespace that they are about, or under an empty name.
+    /// Affinity terms of existing pods, by target namespace. Terms that span namespaces use the
+    /// empty name.
     held: HashMap<Arc<str>, Held>,
     /// The values of a label, among some nodes or all.
     domains: HashMap<(Arc<str>, Option<Arc<Among>>), Domains>,
@@ -178,7 +180,7 @@ pub(crate) struct Census {
     heard: bool,
 }
 
-/// The namespaces under which something about a pod may be found.
+/// The index keys that can hold entries for a pod: its namespace and the empty name.
 fn places(pod: &PodInfo) -> [&str; 2] {
     [&pod.key.namespace, ""]
 }
@@ -194,7 +196,7 @@ fn opinions(pod: &PodInfo) -> impl Iterator<Item = (Opinion, &Arc<Term>)> {
 }
 
 impl Census {
-    /// A pod came to a node, or left it.
+    /// Updates the counts when a pod is added to a node or removed from it.
     pub fn change(&mut self, pod: &PodInfo, node: &NodeFacts, came: bool, namespaces: &Namespaces) {
         for place in places(pod) {
             let Some(concerned) = self.by_namespace.get(place) else {
@@ -227,12 +229,12 @@ impl Census {
         }
     }
 
-    /// Nodes with pods on them are no longer what they were, or namespaces are not.
+    /// Drops everything. Called when a namespace or a node with pods changes.
     pub fn forget(&mut self) {
         *self = Self::default();
     }
 
-    /// Makes the counts that are missing, from all pods and their nodes.
+    /// Computes the missing counts by scanning all placed pods.
     pub fn prepare<'a, I>(
         &mut self,
         queries: impl Iterator<Item = Query>,
@@ -275,7 +277,7 @@ impl Census {
         }
     }
 
-    /// Looks which values a label has, among some nodes or all, if that is not known.
+    /// Collects the values of a label on all nodes, or on those in `among`, unless already cached.
     pub fn know_domains<'a>(
         &mut self,
         label: &Arc<str>,
@@ -297,7 +299,7 @@ impl Census {
         });
     }
 
-    /// The nodes are others; what stands on them is the same.
+    /// Drops the cached domains but keeps the pod counts. Called when a node without pods changes.
     pub fn forget_domains(&mut self) {
         self.domains.clear();
     }
@@ -318,19 +320,19 @@ impl Census {
         known.map_or(0, |domains| domains.values.len())
     }
 
-    /// Whether the label tells so many nodes apart, each from all others, as their names do.
+    /// Whether the label has at least `many` values and is unique per node, like a host name.
     pub fn tells_apart(&self, label: &str, many: usize) -> bool {
         let known = self.known_domains(&label.into(), None);
         known.is_some_and(|known| known.values.len() >= many && known.values.len() == known.nodes)
     }
 
-    /// A count that was prepared.
+    /// The counts for a prepared query.
     pub fn counts(&self, query: &Query) -> Option<&Counts> {
         let at = self.by_query.get(query)?;
         Some(&self.tallies[*at].counts)
     }
 
-    /// What pods on nodes say about a pod that comes, and where they are.
+    /// The affinity terms of existing pods that match `pod`, with those pods' counts per domain.
     pub fn about<'a>(
         &'a self,
         pod: &'a PodInfo,

@@ -1,5 +1,5 @@
-//! What a pod demands and prefers of the pods around it, read once per pod: inter-pod affinity and topology spread.
-//! <https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/>,
+//! A pod's inter-pod affinity and topology spread constraints, parsed once per pod. See
+//! <https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/> and
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/>.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,19 +18,19 @@ type Labels = BTreeMap<String, String>;
 /// The labels of each namespace.
 pub type Namespaces = HashMap<Arc<str>, Labels>;
 
-/// Pods, by namespace and labels.
+/// Selects pods by namespace and labels.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Who {
-    /// In one of these, or in one that [`like`](Self::like) selects.
+    /// Namespaces listed by name, in addition to those that [`like`](Self::like) selects.
     pub namespaces: BTreeSet<Arc<str>>,
-    /// Namespaces by their labels.
+    /// The namespace selector.
     pub like: Option<LabelSelector>,
-    /// The pods' labels.
+    /// The pod selector.
     pub selector: LabelSelector,
 }
 
 impl Who {
-    /// Whether a pod with these labels in that namespace is meant.
+    /// Whether a pod with this namespace and these labels matches.
     pub fn includes(&self, namespace: &str, labels: &Labels, namespaces: &Namespaces) -> bool {
         self.includes_namespace(namespace, namespaces) && self.selector.matches(labels)
     }
@@ -42,7 +42,7 @@ impl Who {
             })
     }
 
-    /// The namespace, where there can be only one.
+    /// The namespace, if only one can match.
     pub fn only_namespace(&self) -> Option<&Arc<str>> {
         match (&self.like, self.namespaces.len()) {
             (None, 1) => self.namespaces.first(),
@@ -51,42 +51,44 @@ impl Who {
     }
 }
 
-/// Pods in the same domain: on nodes that have the same value of a label.
+/// A pod selector with a topology key. Nodes with the same value for the key form a domain.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Term {
-    /// Which pods.
+    /// The pods that the term matches.
     pub who: Who,
-    /// The nodes' label, `topologyKey`.
+    /// The node label named by `topologyKey`.
     pub domain: Arc<str>,
 }
 
-/// A limit on how unevenly pods stand in domains.
+/// A topology spread constraint.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Spread {
-    /// Whose pods are counted, and in which domains.
+    /// The pods to count and the topology key.
     pub term: Term,
-    /// How many more than in the emptiest domain there may be.
+    /// How many more pods a domain may have than the emptiest one.
     pub max_skew: i64,
-    /// Below so many domains, the emptiest counts as empty.
+    /// With fewer domains than this, the global minimum is taken as 0.
     pub min_domains: usize,
-    /// A demand (`DoNotSchedule`) and not a preference.
+    /// True for `DoNotSchedule`, false for a preference.
     pub demanded: bool,
-    /// Which nodes are domains, and have their pods counted; `None` means all that have the label.
+    /// The eligible nodes, which define the domains and whose pods are counted. `None` means all
+    /// nodes that have the topology key.
     pub among: Option<Arc<Among>>,
 }
 
-/// Some of the nodes.
+/// The nodes that are eligible for a spread constraint.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Among {
-    /// They have these labels: a node is only a domain if it is one for all constraints of its kind.
+    /// Required labels: the topology keys of all the pod's constraints with the same
+    /// `whenUnsatisfiable`.
     labels: BTreeSet<Arc<str>>,
-    /// The pod's own selector and affinity allow them.
+    /// If set, nodes must match the pod's node selector and affinity.
     allowed: Option<NodeTerms>,
-    /// The pod tolerates their taints.
+    /// If set, nodes may have only tolerated taints.
     tolerations: Option<Vec<Toleration>>,
 }
 
-// All that is in it is equal to itself.
+// No field holds a float, so equality is reflexive.
 impl Eq for Among {}
 
 impl Hash for Among {
@@ -96,7 +98,7 @@ impl Hash for Among {
 }
 
 impl Among {
-    /// Whether a node is one of them.
+    /// Whether a node is eligible.
     pub fn includes<'a>(
         &self,
         name: &str,
@@ -125,14 +127,14 @@ impl Among {
     }
 }
 
-/// Everything that a pod says of other pods.
+/// All inter-pod constraints of a pod.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Company {
-    /// Required affinity: with each of these, in one domain.
+    /// Required affinity terms.
     pub near: Vec<Arc<Term>>,
-    /// Required anti-affinity: with none of these.
+    /// Required anti-affinity terms.
     pub apart: Vec<Arc<Term>>,
-    /// Preferences, by weight; anti-affinity has a negative one.
+    /// Preferred terms with their weights, which are negative for anti-affinity.
     pub preferred: Vec<(i64, Arc<Term>)>,
     /// Topology spread constraints.
     pub spread: Vec<Spread>,
@@ -181,7 +183,7 @@ impl Company {
         }
     }
 
-    /// All that it says.
+    /// The terms of all constraints.
     pub fn terms(&self) -> impl Iterator<Item = &Term> {
         let required = self.near.iter().chain(&self.apart);
         let preferred = self.preferred.iter().map(|(_, term)| term);
@@ -189,13 +191,14 @@ impl Company {
         required.chain(preferred).map(|term| &**term).chain(spread)
     }
 
-    /// Whether it says anything that others have to heed.
+    /// Whether the pod has affinity terms, which also affect the scheduling of other pods.
     pub fn is_heard(&self) -> bool {
         !(self.near.is_empty() && self.apart.is_empty() && self.preferred.is_empty())
     }
 }
 
-/// `selector`, with the pod's own values of some labels: alike in `same`, unlike in `other`.
+/// Extends `selector` with the pod's own label values: keys in `same` must match them, and keys in
+/// `other` must not.
 fn with_own(
     mut selector: LabelSelector,
     labels: &Labels,
@@ -208,7 +211,7 @@ fn with_own(
         .flatten()
         .map(|key| (key, Operator::NotIn));
     for (key, operator) in same.chain(other) {
-        // A label that the pod does not have is left out of it, as Kubernetes does.
+        // Keys that the pod does not have are ignored, as in Kubernetes.
         if let Some(value) = labels.get(key)
             && let Ok(requirement) = Requirement::new(key, operator, [value.clone()].into())
         {
@@ -220,7 +223,7 @@ fn with_own(
 
 impl Term {
     fn compile(namespace: &str, labels: &Labels, term: &PodAffinityTerm) -> Self {
-        // One that cannot be read was refused by the API server; it matches nothing here.
+        // The API server rejects invalid selectors. One that gets here matches nothing.
         let read = |selector| LabelSelector::from_api(selector).unwrap_or(LabelSelector::nothing());
         let like = term.namespace_selector.as_ref().map(|s| read(Some(s)));
         let mut namespaces: BTreeSet<Arc<str>> = term
@@ -280,7 +283,7 @@ fn is_demanded(constraint: &TopologySpreadConstraint) -> bool {
     constraint.when_unsatisfiable != "ScheduleAnyway"
 }
 
-/// The nodes that a constraint is about, by those beside it and by its policies.
+/// The eligible nodes for a constraint, derived from its policies and the pod's other constraints.
 fn among(constraint: &TopologySpreadConstraint, spec: &PodSpec) -> Option<Arc<Among>> {
     let honors =
         |policy: &Option<String>, default: &str| policy.as_deref().unwrap_or(default) == "Honor";
@@ -321,7 +324,7 @@ mod tests {
         let mine = labels(&[("app", "web"), ("hash", "1")]);
         let web = json!({"matchLabels": {"app": "web"}});
         for (term, expect) in [
-            // Whether web pods of hash 1 and 2 in `own`, then one in `shop`, are meant.
+            // Expected matches: web pods with hash 1 and 2 in `own`, then one in `shop`.
             (json!({"labelSelector": web}), [true, true, false]),
             (json!({}), [false; 3]),
             (json!({"labelSelector": {}}), [true, true, false]),

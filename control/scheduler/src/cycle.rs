@@ -1,4 +1,5 @@
-//! One decision: filter, score, choose. Pure: everything known in, a node or a diagnosis out.
+//! One scheduling cycle: filter, score and select. It does no I/O and returns a node or a
+//! diagnosis.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -13,43 +14,43 @@ use crate::pod::PodInfo;
 use crate::random::Random;
 use crate::ranking::{Known, Rankings};
 
-/// Up to so many nodes, all that fit are ranked.
+/// In clusters of up to this many nodes, all feasible nodes are scored.
 const SAMPLE_MIN: usize = 100;
-/// Beyond that, ranking stops at 50 % of the nodes less 1 % per 125 nodes, though not below 5 %,
-/// as kube-scheduler does it: the best of hundreds is good enough.
+/// In larger clusters the search stops after finding 50 % of the nodes, minus 1 % per 125 nodes,
+/// but at least 5 %. kube-scheduler does the same: the best of hundreds is good enough.
 const SAMPLE_PERCENT: usize = 50;
 const SAMPLE_PERCENT_MIN: usize = 5;
 const SAMPLE_NODES_PER_PERCENT: usize = 125;
 
-/// What came out for a pod.
+/// The result of a scheduling cycle.
 #[derive(Debug)]
 pub enum Decision {
     /// The node's position in [`Cache::nodes`].
     Node(usize),
-    /// No node suits.
+    /// No node is feasible.
     None(Diagnosis),
 }
 
-/// Why no node suits a pod.
+/// Why no node is feasible for a pod.
 #[derive(Clone, Debug, Default)]
 pub struct Diagnosis {
     /// How many nodes there are.
     pub nodes: usize,
-    /// What speaks against every node; they were not asked then.
+    /// A reason that rules out every node. If set, no node was checked.
     pub nowhere: Option<Reason>,
-    /// How many nodes each reason spoke against. A node can have several.
+    /// The number of nodes rejected for each reason. A node can have several reasons.
     pub reasons: HashMap<Reason, usize>,
-    /// On how many nodes no eviction would help.
+    /// The number of nodes on which preemption would not help.
     pub helpless: usize,
-    /// What may change that.
+    /// Events that may make the pod schedulable.
     pub cured_by: Events,
 }
 
-/// What speaks against a node; the reasons are told apart from it.
+/// A filter's rejection of a node. The reasons are returned separately.
 pub(crate) struct Objection {
-    /// What may change that.
+    /// Events that may make the node feasible.
     cured_by: Events,
-    /// Whether evictions from the node may.
+    /// Whether preemption on the node may help.
     eased: bool,
 }
 
@@ -77,7 +78,7 @@ impl Diagnosis {
         message
     }
 
-    /// Why evicting other pods makes no room either, as kube-scheduler words it.
+    /// The message for a failed preemption, in kube-scheduler's wording.
     pub fn no_victims(&self) -> String {
         let full = self.nodes - self.helpless.min(self.nodes);
         let counts = [
@@ -97,17 +98,18 @@ impl Diagnosis {
     }
 }
 
-/// What surveys found, with the weights of their scores.
+/// The per-pod state of each survey plugin, with the plugin's score weight.
 pub(crate) type Views<'a> = Vec<(i64, Box<dyn View + 'a>)>;
 
-/// Decides for one pod after another, always with the same [`Cache`]. It remembers where it stopped looking, so that all nodes
-/// get their turn, and how nodes suit the pods that are placed by the dozen.
+/// Schedules pods one at a time, always against the same [`Cache`]. Each search resumes where the
+/// last one stopped, so that all nodes are considered. Node rankings are cached for groups of
+/// similar pods.
 pub struct Scheduler {
     pub(crate) plugins: Plugins,
     pub(crate) random: Random,
     pub(crate) rankings: Rankings,
     next_start: usize,
-    // Kept for their memory.
+    // Scratch buffers, reused to avoid allocation.
     feasible: Vec<usize>,
     totals: Vec<i64>,
     scores: Vec<i64>,
@@ -129,14 +131,14 @@ impl Scheduler {
         }
     }
 
-    /// Chooses a node for `pod`. Of `cache` it changes only what has been counted.
+    /// Chooses a node for `pod`. Only the topology counts in `cache` are modified.
     pub fn decide(&mut self, pod: &PodInfo, cache: &mut Cache) -> Decision {
         cache.look_around(pod);
         let cache = &*cache;
         let nodes = cache.nodes();
         let mut diagnosis = Diagnosis {
             nodes: nodes.len(),
-            // Without nodes, no filter was asked, and only a node helps.
+            // Without nodes no filter runs, and only a new node can help.
             cured_by: Events::NODE_ADDED,
             helpless: 0,
             nowhere: None,
@@ -156,7 +158,8 @@ impl Scheduler {
         let ranked = pod.nodes.names().is_none() && pod.volumes.is_empty();
         if ranked {
             let (rankings, random) = (&mut self.rankings, &mut self.random);
-            // Rankings know nothing of room that is kept for others. That makes nodes worse and none better.
+            // Rankings ignore room reserved for nominated pods. A reservation can only make a node
+            // worse.
             let is_free = |at: usize| cache.ahead_of(pod, &nodes[at].facts.name).next().is_none();
             match rankings.ask(pod, &views, cache, &self.plugins, random) {
                 Known::Best(at) if is_free(at) => return Decision::Node(at),
@@ -166,7 +169,8 @@ impl Scheduler {
         }
         let asked = self.find_feasible(pod, cache, &views, &mut diagnosis);
         if ranked {
-            // Nor do they learn when that room is free again.
+            // Rankings are not told when a reservation ends, so cache a failure only if there are
+            // none.
             let is_refused = self.feasible.is_empty() && !cache.has_nominations();
             let refusal = is_refused.then_some(&diagnosis);
             self.rankings.looked(pod, &views, cache, asked, refusal);
@@ -178,7 +182,7 @@ impl Scheduler {
         }
     }
 
-    /// What the plugins that look at the whole cluster have to say about a pod.
+    /// Runs the survey plugins, which compute cluster-wide state for a pod.
     pub(crate) fn views<'a>(&self, pod: &'a PodInfo, cache: &'a Cache) -> Views<'a> {
         let surveys = self.plugins.surveys.iter();
         surveys
@@ -186,7 +190,7 @@ impl Scheduler {
             .collect()
     }
 
-    /// Fills `feasible` with positions of nodes that can take the pod, and returns how many were asked.
+    /// Fills `feasible` with the indexes of feasible nodes and returns how many nodes were checked.
     fn find_feasible(
         &mut self,
         pod: &PodInfo,
@@ -234,7 +238,7 @@ impl Scheduler {
     ) {
         let node = &cache.nodes()[at];
         let mut ahead = cache.ahead_of(pod, &node.facts.name).peekable();
-        // As if those were there for whom room is being made.
+        // Filter as if the nominated pods were already on the node.
         let fuller = ahead.peek().is_some().then(|| {
             let mut node = node.clone();
             ahead.for_each(|other| node.usage.add(other));
@@ -253,8 +257,8 @@ impl Scheduler {
         }
     }
 
-    /// Asks all filters about a node, from which `gone` were taken, until one refuses it. That one's reasons are in
-    /// `reasons` then.
+    /// Runs the filters on a node until one rejects it, and leaves that filter's reasons in
+    /// `reasons`. `gone` lists pods that were hypothetically removed from the node.
     pub(crate) fn objection(
         &mut self,
         pod: &PodInfo,
@@ -287,7 +291,7 @@ impl Scheduler {
         None
     }
 
-    /// The position of the node with the highest total; one of them at random if several have it.
+    /// The index of the node with the highest total score. Ties are broken at random.
     fn best(&mut self, pod: &PodInfo, nodes: &[NodeInfo], views: &Views<'_>) -> usize {
         self.totals.clear();
         self.totals.resize(self.feasible.len(), 0);
@@ -331,8 +335,8 @@ impl Scheduler {
     }
 }
 
-/// How many nodes that can take a pod are enough to choose from: `percent` of all, or as many as suits the
-/// cluster's size if that is 0.
+/// The number of feasible nodes after which the search stops: `percent` of all nodes, or a share
+/// that depends on the cluster's size if `percent` is 0.
 fn sample_size(nodes: usize, percent: usize) -> usize {
     if nodes <= SAMPLE_MIN {
         return nodes;
@@ -500,8 +504,8 @@ mod tests {
         assert_eq!(run(), run());
     }
 
-    /// A whole day of a large cluster, in memory: every pod lands, no node is overfilled, and what
-    /// does not fit says so.
+    /// Fills a large in-memory cluster. No node is overcommitted, and pods that do not fit get a
+    /// diagnosis.
     #[test]
     fn thousands_of_hollow_nodes_fill_up_without_overcommitting() {
         let mut cache = Cache::new();

@@ -1,4 +1,4 @@
-//! Making room for a pod: those of lower priority on one node are told to end.
+//! Carries out a preemption by deleting lower-priority pods from one node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use serde_json::json;
 use crate::pod::PodInfo;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Pods being told at one time, for each pod that room is made for.
+/// Maximum concurrent deletions per preempting pod.
 const IN_FLIGHT_MAX: usize = 16;
 
-/// How it went.
+/// The result of a preemption.
 pub(crate) struct Evicted {
-    /// For whom.
+    /// The preempting pod.
     pub(crate) pod: ObjectKey,
-    /// Why not all could be told to end.
+    /// The error, if a victim could not be deleted.
     pub(crate) failed: Option<String>,
 }
 
-/// Tells `victims` to end, and writes on `pod` where room is being made for it. They go by their own grace periods.
+/// Sets the nominated node on `pod` and deletes `victims`, each with its own grace period.
 pub(crate) async fn make_room(
     client: Client,
     pod: Arc<PodInfo>,
@@ -35,7 +35,7 @@ pub(crate) async fn make_room(
         "metadata": {"uid": pod.uid},
         "status": {"nominatedNodeName": &*node},
     });
-    // For people and autoscalers: without it, the pod is placed all the same.
+    // Only informs users and autoscalers. Scheduling works without it.
     let _ = patch_status(&client, &pod.key, nominated).await;
     let evicting = futures::stream::iter(victims)
         .map(|victim| evict(client.clone(), victim))
@@ -64,7 +64,7 @@ async fn patch_status(
 }
 
 async fn evict(client: Client, victim: Arc<PodInfo>) -> Result<(), String> {
-    // Job controllers and people tell by this that the pod itself did nothing wrong.
+    // This condition tells Job controllers and users that the pod did not fail by itself.
     let now = jiff::Timestamp::now();
     let now = now.round(jiff::Unit::Second).unwrap_or(now);
     let condition = json!({
@@ -91,7 +91,7 @@ async fn evict(client: Client, victim: Arc<PodInfo>) -> Result<(), String> {
     let delete = pods.delete(&victim.key.name, &only_it);
     match tokio::time::timeout(TIMEOUT, delete).await {
         Ok(Ok(_)) => Ok(()),
-        // Gone already, or another one by now.
+        // Already deleted or replaced.
         Ok(Err(e)) if errors::is_not_found(&e) || errors::is_conflict(&e) => Ok(()),
         Ok(Err(e)) => Err(format!("delete pod {}: {e}", victim.key)),
         Err(_) => Err(format!(

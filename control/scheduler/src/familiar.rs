@@ -1,5 +1,5 @@
-//! On which nodes a workload is at home: those that have pods of it, or its images. All other nodes are alike to it and to
-//! any workload that asks the same of them.
+//! An index of the nodes that have pods or images of a workload. All other nodes score the same for
+//! any workloads with equal requirements.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use ahash::{HashMap, RandomState};
 use crate::node::NodeFacts;
 use crate::pod::PodInfo;
 
-/// Nodes by what makes them familiar.
+/// Nodes indexed by the owners of their pods and by their images.
 #[derive(Default)]
 pub(crate) struct Familiar {
     /// How many pods an owner has on a node.
@@ -18,7 +18,7 @@ pub(crate) struct Familiar {
 }
 
 impl Familiar {
-    /// A pod came to a node, or left it.
+    /// Records that a pod was added to a node or removed from it.
     pub fn pod(&mut self, pod: &PodInfo, node: &Arc<str>, came: bool) {
         let Some(owner) = &pod.owner else { return };
         if came {
@@ -40,7 +40,7 @@ impl Familiar {
         }
     }
 
-    /// A node holds these images, or no longer does.
+    /// Adds or removes the images of a node.
     pub fn images(&mut self, node: &NodeFacts, has: bool) {
         for image in &node.images {
             if has {
@@ -55,7 +55,8 @@ impl Familiar {
         }
     }
 
-    /// The names of the nodes that know the pod's workload. Some come several times.
+    /// The names of the nodes that have pods or images of the pod's workload. May contain
+    /// duplicates.
     pub fn to<'a>(&'a self, pod: &'a PodInfo) -> impl Iterator<Item = &'a Arc<str>> {
         let owner = pod
             .owner

@@ -1,4 +1,4 @@
-//! The shape of a plugin: pure functions of a pod, a node, and everything known.
+//! The plugin traits. Plugins are pure functions of a pod, a node and the cache.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -11,21 +11,21 @@ use crate::cache::Cache;
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 
-/// The best a node can score in one plugin. Finer than Kubernetes' 100, for a node of Euston takes
-/// ten thousand pods, and one pod more must still make a difference.
+/// The maximum score of one plugin. It is finer than Kubernetes' 100 because a Euston node holds
+/// ten thousand pods, and one more pod must still change the score.
 pub const SCORE_MAX: i64 = 1_000_000;
 
-/// Why a node does not suit a pod, in the words of `FailedScheduling`. Cheap to make per node.
+/// Why a node was rejected, as shown in `FailedScheduling`. Cheap enough to create per node.
 #[derive(Clone, Debug, Eq)]
 pub enum Reason {
-    /// Always the same words.
+    /// A constant message.
     Fixed(&'static str),
-    /// Words that name something, made once and shared.
+    /// A formatted message, built once and shared.
     Shared(Arc<str>),
 }
 
 impl Reason {
-    /// The words.
+    /// The message.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Fixed(text) => text,
@@ -58,12 +58,12 @@ impl fmt::Display for Reason {
     }
 }
 
-/// A set of things that happen in the cluster and may let a pod fit that did not.
+/// A set of cluster events that may make an unschedulable pod schedulable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Events(u8);
 
 impl Events {
-    /// Nothing.
+    /// The empty set.
     pub const NONE: Self = Self(0);
     /// A node appeared.
     pub const NODE_ADDED: Self = Self(1);
@@ -75,30 +75,30 @@ impl Events {
     pub const NODE_RESOURCES: Self = Self(1 << 3);
     /// A pod left its node.
     pub const POD_GONE: Self = Self(1 << 4);
-    /// A claim, a volume or a storage class came or changed.
+    /// A claim, volume or storage class was created or changed.
     pub const VOLUMES: Self = Self(1 << 5);
-    /// A pod came to a node, or has other labels there.
+    /// A pod was placed on a node, or a placed pod's labels changed.
     pub const POD_PLACED: Self = Self(1 << 6);
-    /// A pod on a node is ending.
+    /// A placed pod began terminating.
     pub const POD_LEAVING: Self = Self(1 << 7);
 
-    /// Both.
+    /// The union of both sets.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Whether they have one in common.
+    /// Whether the sets have an event in common.
     pub const fn intersects(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub const fn is_none(self) -> bool {
         self.0 == 0
     }
 
-    /// The position of each event that is in it, below [`Events::KINDS`].
+    /// The bit index of each event in the set, below [`Events::KINDS`].
     pub(crate) fn kinds(self) -> impl Iterator<Item = usize> {
         (0..Self::KINDS).filter(move |kind| self.0 & (1 << kind) != 0)
     }
@@ -107,71 +107,73 @@ impl Events {
     pub(crate) const KINDS: usize = 8;
 }
 
-/// Says whether a node can take a pod at all. The answer follows from the node and from what pods that are
-/// [alike](PodInfo::is_like) have in common.
+/// Decides whether a node can run a pod. The result may depend only on the node and on what
+/// [equivalent](PodInfo::is_like) pods have in common.
 pub trait Filter: Send + Sync {
-    /// The plugin's name, as Kubernetes has it.
+    /// The plugin's name in Kubernetes.
     fn name(&self) -> &'static str;
 
-    /// Whether this pod can be refused by this filter anywhere; if not, no node is asked.
+    /// Whether the filter can reject any node for this pod. If not, it is skipped.
     fn applies(&self, _pod: &PodInfo) -> bool {
         true
     }
 
-    /// Why no node will do, whichever it is. Asked once, before any node is.
+    /// A reason that rules out every node. Called once, before any node is checked.
     fn nowhere(&self, _pod: &PodInfo) -> Option<Reason> {
         None
     }
 
-    /// Adds every reason against the node to `reasons`; none means that the node suits.
+    /// Appends every reason to reject the node to `reasons`. Appends nothing if the node is
+    /// feasible.
     fn filter(&self, pod: &PodInfo, node: &NodeInfo, reasons: &mut Vec<Reason>);
 
-    /// What may change this filter's mind. A refused pod is tried again when that happens.
+    /// The events that may change the result. They trigger a retry of a rejected pod.
     fn cured_by(&self) -> Events;
 
-    /// Whether a node that it refuses may suit once other pods have left that node.
+    /// Whether evicting pods from a rejected node may make it feasible.
     fn eased_by_eviction(&self, _pod: &PodInfo, _node: &NodeInfo) -> bool {
         false
     }
 }
 
-/// A plugin whose opinion of a node depends on what is on other nodes. It looks around once for each pod.
+/// A plugin whose result for a node depends on the pods of other nodes. It computes cluster-wide
+/// state once per pod, like a `PreFilter` plugin in Kubernetes.
 pub trait Survey: Send + Sync {
-    /// The plugin's name, as Kubernetes has it.
+    /// The plugin's name in Kubernetes.
     fn name(&self) -> &'static str;
 
-    /// What it has to say about a pod; `None` if nothing, whatever the node.
+    /// Computes the state for a pod. Returns `None` if the plugin does not apply to it.
     fn survey<'a>(&self, pod: &'a PodInfo, cache: &'a Cache) -> Option<Box<dyn View + 'a>>;
 }
 
-/// What a [`Survey`] found for one pod. It judges nodes by their domains: all that have the same values of some labels are
-/// alike to it.
+/// The state that a [`Survey`] computed for one pod. It filters and scores by topology domain, so
+/// nodes with equal values for its topology keys get equal results.
 pub trait View {
-    /// Those labels.
+    /// The topology keys that this view uses.
     fn domains(&self) -> Vec<&str>;
 
-    /// What is the case in the node's own domains of `labels`, as one number. Where it is equal, and the domains of all other
-    /// labels are the same, nodes are alike to it, too.
+    /// A hash of the pod counts in the node's domains for `labels`. Nodes also get equal results if
+    /// their hashes are equal and they share their domains for all other keys.
     fn standing(&self, node: &NodeInfo, labels: &[String]) -> u64;
 
-    /// Adds every reason against the node to `reasons`, as if `gone`, which are pods on it, were not there.
+    /// Appends every reason to reject the node to `reasons`, as if the pods in `gone` had left it.
     fn filter(&self, node: &NodeInfo, gone: &[Arc<PodInfo>], reasons: &mut Vec<Reason>);
 
-    /// What may change its mind.
+    /// The events that may change the result.
     fn cured_by(&self) -> Events;
 
-    /// Whether a node that it refuses may suit once other pods have left that node.
+    /// Whether evicting pods from a rejected node may make it feasible.
     fn eased_by_eviction(&self, node: &NodeInfo) -> bool;
 
-    /// A node's score, in units of its own.
+    /// A node's score before normalization.
     fn score(&self, node: &NodeInfo) -> i64;
 
     /// Maps the scores of all candidates to 0..=[`SCORE_MAX`].
     fn normalize(&self, scores: &mut [i64]);
 }
 
-/// A number for [`View::standing`] that says how many there are of something; `None` where it cannot be. Numbers of several
-/// things are added up. None is 0, so that what is nowhere makes no difference.
+/// Hashes one count for [`View::standing`]. `count` is `None` if the node is in no domain. Callers
+/// add the hashes. A count of zero maps to 0, so that a term without matching pods has no effect.
 pub(crate) fn standing(what: impl Hash, count: Option<i64>) -> u64 {
     match count {
         Some(0) => 0,
@@ -179,19 +181,19 @@ pub(crate) fn standing(what: impl Hash, count: Option<i64>) -> u64 {
     }
 }
 
-/// How the scores that a plugin gives are to be read.
+/// How a plugin's scores are normalized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scale {
-    /// They are 0 to [`SCORE_MAX`] as they are.
+    /// The scores are already between 0 and [`SCORE_MAX`].
     Absolute,
-    /// They count something: the most that any candidate has is [`SCORE_MAX`], and the best.
+    /// The scores are counts. The largest among the candidates maps to [`SCORE_MAX`].
     MostIsBest,
-    /// They count something: 0 is [`SCORE_MAX`], and the most that any candidate has is worth nothing.
+    /// The scores are counts. 0 maps to [`SCORE_MAX`], and the largest among the candidates to 0.
     LeastIsBest,
 }
 
 impl Scale {
-    /// What `score` is worth where the candidates' largest is `largest`: 0 to [`SCORE_MAX`].
+    /// Maps `score` to 0..=[`SCORE_MAX`], given the largest score among the candidates.
     pub fn read(self, score: i64, largest: i64) -> i64 {
         let part = if largest > 0 {
             (i128::from(score) * i128::from(SCORE_MAX) / i128::from(largest)) as i64
@@ -205,7 +207,7 @@ impl Scale {
         }
     }
 
-    /// Reads the scores of all candidates.
+    /// Normalizes the scores of all candidates.
     pub fn read_all(self, scores: &mut [i64]) {
         if self != Self::Absolute {
             let largest = scores.iter().copied().max().unwrap_or(0);
@@ -216,16 +218,17 @@ impl Scale {
     }
 }
 
-/// Says how well a node that can take a pod would suit it.
+/// Scores a feasible node for a pod.
 ///
-/// As with a [`Filter`], the answer follows from the node and from what pods that are [alike](PodInfo::is_like) have in
-/// common: it is kept, and asked for again when something about the node has changed. On a node that does not
-/// [know](NodeInfo::knows) the pod's workload, it does not depend on which workload that is.
+/// As with a [`Filter`], the result may depend only on the node and on what
+/// [equivalent](PodInfo::is_like) pods have in common, because it is cached until the node changes.
+/// On a node that [has](NodeInfo::knows) no pods or images of the workload, it must not depend on
+/// which workload the pod belongs to.
 pub trait Score: Send + Sync {
-    /// The plugin's name, as Kubernetes has it.
+    /// The plugin's name in Kubernetes.
     fn name(&self) -> &'static str;
 
-    /// Whether it has an opinion about this pod; if not, no node is asked.
+    /// Whether the plugin applies to this pod. If not, it is skipped.
     fn applies(&self, _pod: &PodInfo) -> bool {
         true
     }
@@ -233,23 +236,23 @@ pub trait Score: Send + Sync {
     /// A node's score, in the plugin's own units.
     fn score(&self, pod: &PodInfo, node: &NodeInfo) -> i64;
 
-    /// How its scores are to be read.
+    /// How the scores are normalized.
     fn scale(&self) -> Scale {
         Scale::Absolute
     }
 }
 
-/// What a scheduler asks, in order.
+/// The plugins of a scheduler, in the order in which they run.
 pub struct Plugins {
-    /// All must agree; the cheap ones come first.
+    /// A node must pass all of these. The cheap ones come first.
     pub filters: Vec<Box<dyn Filter>>,
-    /// Asked after the filters, and with the scores. Each with the weight of its scores.
+    /// Plugins that both filter and score, each with its score weight. They run after `filters`.
     pub surveys: Vec<(i64, Box<dyn Survey>)>,
-    /// Added up by weight.
+    /// Score plugins with their weights.
     pub scores: Vec<(i64, Box<dyn Score>)>,
-    /// How many of the nodes, in percent, must have been found suitable before they are compared. 0: by the
-    /// cluster's size.
+    /// The percentage of nodes that must be found feasible before the search stops. 0 derives it
+    /// from the cluster's size.
     pub sample_percent: usize,
-    /// Of pods that have none, see `habits.rs`.
+    /// Default spread constraints for pods that have none. See `habits.rs`.
     pub spread: Vec<TopologySpreadConstraint>,
 }

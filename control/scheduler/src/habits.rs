@@ -1,4 +1,4 @@
-//! How pods stand in the domains of nodes that say nothing of it themselves, where their profile does.
+//! Applies a profile's default topology spread constraints to pods that have none.
 
 use std::borrow::Cow;
 
@@ -7,15 +7,15 @@ use euston_api::owners::controller_of;
 use k8s_openapi::api::core::v1::{Pod, TopologySpreadConstraint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-/// Whose replicas are alike. Of other pods nobody says which belong together.
+/// Owner kinds whose pods are interchangeable replicas. Other pods cannot be grouped.
 const OWNERS: [&str; 3] = ["ReplicaSet", "ReplicationController", "StatefulSet"];
-/// Labels in which replicas of one owner differ.
+/// Labels that differ between replicas of one owner.
 const OWN: [&str; 3] = [CONTROLLER_REVISION_HASH, POD_INDEX, STATEFUL_SET_POD_NAME];
 
-/// The pod with `constraints`, if it has none, which count the replicas of its owner.
+/// Adds `constraints` to a replica that has none, with a selector for the replicas of its owner.
 ///
-/// Kubernetes counts the pods that its owner and its Services select. All that these select by is in the template that the
-/// replicas were made of, and so in their labels.
+/// Kubernetes counts the pods selected by the pod's owner and Services. Every label that those
+/// select on comes from the pod template, so the pod's own labels are used here.
 pub(crate) fn spread<'a>(
     pod: Cow<'a, Pod>,
     constraints: &[TopologySpreadConstraint],

@@ -1,11 +1,13 @@
-//! Which nodes changed lately, for whoever keeps an opinion about each of them.
+//! A log of recently changed nodes, used to update cached per-node results.
 
 use std::collections::VecDeque;
 
-/// Changes that are remembered (64 KiB). Who is further behind looks at all nodes again, which costs about as much.
+/// The number of changes kept (64 KiB). A reader that falls further behind rescans all nodes, which
+/// costs about the same.
 const RECENT_MAX: usize = 16_384;
 
-/// Positions of nodes that changed, in order. Each change has a number; the last one's is what a reader has seen.
+/// The indexes of changed nodes, in order. Changes are numbered, and a reader keeps the number of
+/// the last one that it saw.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     last: u64,
@@ -18,23 +20,23 @@ impl Journal {
         self.last
     }
 
-    /// The node at this position is another one now, or something came to it or left it.
+    /// Records a change to the node at this index or to its pods.
     pub fn changed(&mut self, at: usize) {
         if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();
         }
-        // More nodes than that are in no memory.
+        // That many nodes would not fit in memory.
         self.recent.push_back(u32::try_from(at).unwrap_or(u32::MAX));
         self.last += 1;
     }
 
-    /// Positions mean other nodes now: what was seen before is worth nothing.
+    /// Forces all readers to rescan, for example because node indexes changed.
     pub fn renumbered(&mut self) {
         self.recent.clear();
         self.last += 1;
     }
 
-    /// What changed after the change `seen`; `None` if that is no longer known.
+    /// The nodes that changed after change number `seen`, or `None` if the log no longer covers it.
     pub fn since(&self, seen: u64) -> Option<impl ExactSizeIterator<Item = usize> + '_> {
         let behind = usize::try_from(self.last.checked_sub(seen)?).ok()?;
         let start = self.recent.len().checked_sub(behind)?;

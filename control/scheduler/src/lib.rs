@@ -1,15 +1,16 @@
 //! The scheduler: filter, score, bind.
 //!
-//! One task owns the cache of nodes and pods and the queue of pods without a node. For each pod it
-//! asks every [`framework::Filter`] about enough nodes, ranks what is left by every
-//! [`framework::Score`], assumes the pod there at once, and binds it through the API in the
-//! background. Deciding takes microseconds and no I/O, so the order of decisions is total and never
-//! waits; binding is where the time goes, and many bindings are under way together.
+//! One task owns the cache of nodes and pods and the queue of unscheduled pods. For each pod it
+//! runs every [`framework::Filter`] until it has enough feasible nodes, ranks those with every
+//! [`framework::Score`], and immediately counts the pod on the best one ("assumes" it). The binding
+//! is sent to the API in the background. A decision takes microseconds and does no I/O, so
+//! decisions are sequential and never block. Bindings take most of the time and run concurrently.
 //!
-//! Where no node has room for a pod, those of lower priority are evicted from the one where that hurts least.
+//! If no node has room for a pod, the scheduler preempts lower-priority pods on the node where that
+//! is least disruptive.
 //!
-//! A decision on old knowledge is fenced: the binding carries the pod's UID, and the API refuses it
-//! for a pod that is gone, terminating or bound.
+//! Stale decisions are fenced: the binding carries the pod's UID, and the API rejects it if the pod
+//! is deleted, terminating or already bound.
 //!
 //! Behaviour follows <https://kubernetes.io/docs/concepts/scheduling-eviction/kube-scheduler/>.
 

@@ -1,4 +1,4 @@
-//! What the scheduler needs to know of a node: what it is, and what is already on it.
+//! The scheduler's view of a node: its properties and the resources in use.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::framework::Reason;
 use crate::pod::PodInfo;
 use crate::resources::Resources;
 
-/// A taint with the words that refuse a pod because of it.
+/// A taint with its precomputed rejection message.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeTaint {
     /// Key, value and effect.
@@ -21,7 +21,7 @@ pub struct NodeTaint {
     pub reason: Reason,
 }
 
-/// What the Node object says, as far as it matters for placing pods. Heartbeats leave it equal.
+/// The fields of a Node that matter for scheduling. Heartbeats do not change them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeFacts {
     /// The node's name.
@@ -32,14 +32,14 @@ pub struct NodeFacts {
     pub taints: Vec<NodeTaint>,
     /// Cordoned.
     pub unschedulable: bool,
-    /// What pods may use of it.
+    /// The resources available to pods.
     pub allocatable: Resources,
     /// Names of the images that it holds.
     pub images: HashSet<String>,
 }
 
 impl NodeFacts {
-    /// Reads a node.
+    /// Extracts the fields from a Node.
     pub fn new(node: &Node) -> Self {
         let spec = node.spec.as_ref();
         let status = node.status.as_ref();
@@ -53,7 +53,7 @@ impl NodeFacts {
                     taint.key,
                     taint.value.as_deref().unwrap_or("")
                 )),
-                // The time it was added is of no interest, and must not make facts unequal.
+                // Drop the timestamp, so that it does not affect equality.
                 taint: Taint {
                     time_added: None,
                     ..taint.clone()
@@ -82,13 +82,13 @@ impl NodeFacts {
 pub struct Usage {
     /// The sum of requests.
     pub requested: Resources,
-    /// The sum of requested or assumed thousandths of a core.
+    /// The sum of CPU requests in millicores, with a default for pods that request none.
     pub scored_cpu_milli: i64,
-    /// The sum of requested or assumed bytes.
+    /// The sum of memory requests in bytes, with a default for pods that request none.
     pub scored_memory: i64,
-    /// Ports taken on the node's address.
+    /// Host ports in use.
     pub host_ports: Vec<HostPort>,
-    /// Pods of each owner, by its UID.
+    /// The number of pods per owner UID.
     owners: HashMap<Arc<str>, u32>,
     pods: HashMap<ObjectKey, Arc<PodInfo>>,
 }
@@ -153,18 +153,18 @@ impl Usage {
     }
 }
 
-/// A node with what is on it.
+/// A node and its pods.
 #[derive(Clone, Debug)]
 pub struct NodeInfo {
-    /// What it is.
+    /// The node's properties.
     pub facts: NodeFacts,
-    /// What is on it, assumed pods included.
+    /// The usage of its pods, including assumed ones.
     pub usage: Usage,
 }
 
 impl NodeInfo {
-    /// Whether the node differs for the pod from one where its workload never was: by pods of its owner that it is to be
-    /// apart from, or by its images.
+    /// Whether the node has one of the pod's images, or replicas that the pod should be spread away
+    /// from. Only such nodes score differently from one workload to another.
     pub fn knows(&self, pod: &PodInfo) -> bool {
         let owner = pod.owner.as_ref().filter(|_| pod.is_spread_by_owner());
         owner.is_some_and(|owner| self.usage.of_owner(owner) > 0)

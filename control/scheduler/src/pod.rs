@@ -1,4 +1,4 @@
-//! What the scheduler needs to know of a pod, computed once when the pod is seen.
+//! The scheduler's view of a pod, computed once per pod update.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use crate::company::Company;
 use crate::resources::Resources;
 use crate::volumes::Demand;
 
-/// What a pod without requests is taken to use when nodes are ranked, so that ten such pods weigh
-/// more than one. Small, since a Wasm pod is; filters go by real requests only.
+/// The default request used to score pods that have none, so that ten of them weigh more than one.
+/// It is small because Wasm pods are. Filters use only real requests.
 const ASSUMED_CPU_MILLI: i64 = 10;
 const ASSUMED_MEMORY: i64 = 16 << 20;
 
@@ -22,25 +22,25 @@ const ASSUMED_MEMORY: i64 = 16 << 20;
 pub struct PodInfo {
     /// Namespace and name.
     pub key: ObjectKey,
-    /// Tells it from an earlier pod of the same name.
+    /// Distinguishes it from an earlier pod of the same name.
     pub uid: String,
-    /// Who is to place it: the name of a profile.
+    /// The name of the scheduler profile.
     pub scheduler: String,
-    /// Its labels, by which other pods mean it.
+    /// Its labels, which other pods' selectors match.
     pub labels: BTreeMap<String, String>,
-    /// When it was made, in seconds since 1970.
+    /// The creation time in Unix seconds.
     pub created: i64,
-    /// It is ending, and counts for its node until it has.
+    /// The pod is terminating. It counts against its node until it has terminated.
     pub leaving: bool,
-    /// What it asks for, and what it is bound by.
+    /// Its resource requests.
     pub requests: Resources,
-    /// Requested or assumed thousandths of a core, for ranking.
+    /// The CPU request or its default in millicores, for scoring.
     pub scored_cpu_milli: i64,
-    /// Requested or assumed bytes, for ranking.
+    /// The memory request or its default in bytes, for scoring.
     pub scored_memory: i64,
-    /// Which nodes it demands and prefers.
+    /// Its node selector and node affinity.
     pub nodes: NodeTerms,
-    /// Which taints it endures.
+    /// Its tolerations.
     pub tolerations: Vec<Toleration>,
     /// Ports on the node.
     pub host_ports: Vec<HostPort>,
@@ -50,18 +50,18 @@ pub struct PodInfo {
     pub owner: Option<Arc<str>>,
     /// Higher goes first.
     pub priority: i32,
-    /// Pods of lower priority may be evicted for it.
+    /// Whether it may preempt lower-priority pods.
     pub preempts: bool,
-    /// What it demands and prefers of other pods.
+    /// Its inter-pod affinity and spread constraints.
     pub company: Company,
-    /// The claims that it has.
+    /// Its PersistentVolumeClaims.
     pub claims: Vec<PodClaim>,
-    /// What those demand, while a decision about it is made; otherwise nothing.
+    /// The node requirements of its claims. Set only during a scheduling cycle.
     pub volumes: Demand,
 }
 
 impl PodInfo {
-    /// Reads a pod.
+    /// Extracts the scheduling fields from a Pod.
     pub fn new(pod: &Pod) -> Self {
         let fallback = Default::default();
         let spec = pod.spec.as_ref().unwrap_or(&fallback);
@@ -109,8 +109,8 @@ impl PodInfo {
         }
     }
 
-    /// Whether both ask the same of a node, and so find every node equally good: replicas of a workload do. Who they are,
-    /// their labels and their priority do not count.
+    /// Whether both pods get the same filter results and scores on every node, as replicas of a
+    /// workload do. Names, labels and priority are ignored.
     pub fn is_like(&self, other: &Self) -> bool {
         self.owner == other.owner
             && self.images == other.images
@@ -118,7 +118,8 @@ impl PodInfo {
             && self.is_like_abroad(other)
     }
 
-    /// Whether both find those nodes equally good that [know](crate::NodeInfo::knows) neither's workload.
+    /// Whether both pods get the same results on nodes that [have](crate::NodeInfo::knows) no pods
+    /// or images of either workload.
     pub fn is_like_abroad(&self, other: &Self) -> bool {
         self.is_spread_by_owner() == other.is_spread_by_owner()
             && self.requests == other.requests
@@ -131,7 +132,8 @@ impl PodInfo {
             && other.volumes.is_empty()
     }
 
-    /// A pod that is like this one [abroad](Self::is_like_abroad), and at home nowhere.
+    /// A pod with the [same requirements](Self::is_like_abroad) whose owner and images are on no
+    /// node.
     pub(crate) fn stranger(&self) -> Self {
         Self {
             owner: self.is_spread_by_owner().then(|| "".into()),
@@ -141,33 +143,34 @@ impl PodInfo {
         }
     }
 
-    /// Replicas stand on different nodes where they can, unless they say themselves how they are to stand.
+    /// Whether the default spreading of replicas applies: the pod has an owner and no spread
+    /// constraints.
     pub fn is_spread_by_owner(&self) -> bool {
         self.owner.is_some() && self.company.spread.is_empty()
     }
 }
 
-/// The name of the profile that is to place a pod.
+/// The name of the pod's scheduler profile.
 pub(crate) fn scheduler_of(spec: &PodSpec) -> &str {
     spec.scheduler_name
         .as_deref()
         .unwrap_or("default-scheduler")
 }
 
-/// What is to be done about a pod, by its own state alone.
+/// A pod's scheduling state, derived from the pod alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Situation<'a> {
-    /// It uses that node's resources.
+    /// It is bound and uses this node's resources.
     Assigned(&'a str),
     /// It waits for this scheduler to give it a node.
     Pending,
     /// It would be pending, but has scheduling gates.
     Gated,
-    /// It ended, is ending without ever having had a node, or is another scheduler's.
+    /// It has terminated, is terminating without a node, or belongs to another scheduler.
     NotOurs,
 }
 
-/// Reads a pod's situation. `is_ours` knows the names that pods ask for this scheduler by.
+/// Classifies a pod. `is_ours` tests whether a `schedulerName` is one of this scheduler's profiles.
 pub(crate) fn situation(pod: &Pod, is_ours: impl Fn(&str) -> bool) -> Situation<'_> {
     let Some(spec) = &pod.spec else {
         return Situation::NotOurs;

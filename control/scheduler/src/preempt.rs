@@ -1,4 +1,4 @@
-//! Which pods to evict so that one of higher priority finds room. Pure.
+//! Selects the pods to evict for a higher-priority pod. Does no I/O. See
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/pod-priority-preemption/>.
 
 use std::cmp::Reverse;
@@ -11,36 +11,37 @@ use crate::cycle::{Scheduler, Views};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 
-/// Nodes where evictions would help that are compared, at least; beyond that a tenth of all, as kube-scheduler does it.
+/// The search stops after this many candidate nodes or a tenth of all nodes, whichever is more, as
+/// in kube-scheduler.
 const CANDIDATES_MIN: usize = 100;
 
 /// What a PodDisruptionBudget still allows.
 #[derive(Clone, Debug)]
 pub struct Budget {
-    /// Whose pods.
+    /// The budget's namespace.
     pub namespace: Arc<str>,
-    /// Which of them.
+    /// The pods that it covers.
     pub selector: LabelSelector,
-    /// How many more may go.
+    /// The number of disruptions still allowed.
     pub allowed: i32,
 }
 
-/// Where a pod can go once others have left.
+/// A node that becomes feasible once the victims are evicted.
 #[derive(Debug)]
 pub struct Preemption {
     /// The node's position in [`Cache::nodes`].
     pub node: usize,
-    /// Who has to leave it: at least one.
+    /// The pods to evict. Never empty.
     pub victims: Vec<Arc<PodInfo>>,
 }
 
-/// How much a preemption hurts; less is better. Broken budgets first, then whom it hits, and at last how long the most
-/// important of them have worked.
+/// The cost of a preemption; lower is better. Compares budget violations, then the victims'
+/// priorities and number, then the age of the highest-priority victims.
 type Harm = (usize, i32, i64, usize, Reverse<i64>);
 
 impl Scheduler {
-    /// Finds the node from which the fewest and least important pods would have to be evicted for `pod`. Budgets are
-    /// kept where there is a way to.
+    /// Finds the node on which `pod` needs the fewest and lowest-priority victims. Avoids violating
+    /// disruption budgets where possible.
     pub fn preempt(
         &mut self,
         pod: &PodInfo,
@@ -73,7 +74,7 @@ impl Scheduler {
         best.map(|(_, preemption)| preemption)
     }
 
-    /// Who would have to leave a node.
+    /// The pods to evict from a node, and the cost of evicting them.
     fn victims(
         &mut self,
         pod: &PodInfo,
@@ -81,7 +82,7 @@ impl Scheduler {
         views: &Views<'_>,
         budgets: &[Budget],
     ) -> Option<(Harm, Vec<Arc<PodInfo>>)> {
-        // Cheap, and true for most nodes that do not suit: the node itself is the reason.
+        // Fast path: most infeasible nodes fail a filter that eviction cannot satisfy.
         let mut reasons = Vec::new();
         for filter in &self.plugins.filters {
             if filter.applies(pod) && !filter.eased_by_eviction(pod, node) {
@@ -103,7 +104,8 @@ impl Scheduler {
         if self.objection(pod, &node, &gone, views).is_some() {
             return None;
         }
-        // Who is most important gets the first chance to stay; among equals, whoever a budget protects, and then the oldest.
+        // Try to spare pods in order of descending priority, then age. Pods protected by a budget
+        // are tried first.
         gone.sort_by_key(|p| (Reverse(p.priority), p.created, p.key.clone()));
         let protected = protected(&gone, budgets);
         let (first, rest): (Vec<_>, Vec<_>) = gone
@@ -122,7 +124,7 @@ impl Scheduler {
             }
         }
         let highest = gone.iter().map(|p| p.priority).max()?;
-        // Counted from the lowest there is, so that one pod more is never an advantage.
+        // Shift priorities to be positive, so that an extra victim always adds cost.
         let weights = gone
             .iter()
             .map(|p| i64::from(p.priority) - i64::from(i32::MIN) + 1);
@@ -133,7 +135,7 @@ impl Scheduler {
     }
 }
 
-/// For each pod, whether its eviction would break a budget if those before it went too.
+/// For each pod, whether evicting it after the preceding pods would violate a budget.
 fn protected(pods: &[Arc<PodInfo>], budgets: &[Budget]) -> Vec<bool> {
     let mut allowed: Vec<i32> = budgets.iter().map(|budget| budget.allowed).collect();
     pods.iter()
@@ -203,14 +205,14 @@ mod tests {
             ("b", &[("b1", 1, "1"), ("b2", 1, "1"), ("b3", 1, "2")]),
             ("c", &[("c1", 9, "4")]),
         ]);
-        // Only what is needed: one pod of two cores, wherever it is.
+        // Only the necessary victim is chosen: one two-core pod, on either node.
         let mut found = Scheduler::new(default_plugins(), 1)
             .preempt(&pod("new", 7, "2"), &mut cache, &[])
             .expect("there is a way");
         assert_eq!(found.victims.len(), 1);
         let victim = found.victims.remove(0);
         assert!(["a2", "b3"].contains(&&*victim.key.name), "{victim:?}");
-        // Rather three of priority 1 than one of 5.
+        // Three victims of priority 1 cost less than one of priority 5.
         check(&mut cache, &pod("new", 7, "4"), &[], "b: b1 b2 b3");
         check(&mut cache, &pod("new", 10, "5"), &[], "");
         check(&mut cache, &pod("new", 1, "2"), &[], "");
@@ -258,7 +260,7 @@ mod tests {
             &[budget("a1", 0), budget("b1", 1)],
             "b: b1",
         );
-        // A budget does not stop what is more important.
+        // Preemption violates a budget if there is no alternative.
         let both = [budget("a1", 0), budget("b1", 0)];
         let found = Scheduler::new(default_plugins(), 1).preempt(&new, &mut cache, &both);
         assert_eq!(found.map(|found| found.victims.len()), Some(1));

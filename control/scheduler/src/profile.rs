@@ -1,5 +1,5 @@
-//! Which schedulers pods can ask for, and how each of them chooses: kube-scheduler's own configuration file, as far as it
-//! says something here. <https://kubernetes.io/docs/reference/config-api/kube-scheduler-config.v1/>
+//! Scheduler profiles, read from the supported subset of kube-scheduler's configuration file:
+//! <https://kubernetes.io/docs/reference/config-api/kube-scheduler-config.v1/>.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,15 +13,15 @@ use crate::settings::{API_VERSION, NAMES, Settings, Weighed};
 
 /// The profile of pods that name no scheduler.
 const DEFAULT: &str = "default-scheduler";
-/// Profiles, at most: each keeps rankings of its own.
+/// The maximum number of profiles. Each one caches its own rankings.
 const PROFILES_MAX: usize = 16;
 const KIND: &str = "KubeSchedulerConfiguration";
 
-/// A scheduler that pods can ask for by `spec.schedulerName`.
+/// A scheduler configuration that pods select with `spec.schedulerName`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Profile {
     name: String,
-    /// Of scores that count otherwise than they do by default; 0 is not at all.
+    /// Score weights that override the defaults. 0 disables a plugin's scoring.
     weights: BTreeMap<String, i64>,
     settings: Settings,
     sample_percent: usize,
@@ -41,10 +41,10 @@ impl Default for Profile {
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
-    /// It is none, or says something that means nothing here.
+    /// The document is malformed or has an unsupported field.
     #[error("{0}")]
     Shape(#[from] serde_json::Error),
-    /// Fields that are wrong, all of them.
+    /// All invalid fields.
     #[error("{0}")]
     Fields(ErrorList),
 }
@@ -91,10 +91,11 @@ struct PluginConfig {
 }
 
 impl Profile {
-    /// The profiles of a configuration; the default one if it names none.
+    /// Parses the profiles of a configuration. Returns the default profile if it has none.
     ///
     /// # Errors
-    /// With everything that is wrong.
+    ///
+    /// Reports all invalid fields together.
     pub fn read(configuration: Value) -> Result<Vec<Self>, ProfileError> {
         let read: Configuration = serde_json::from_value(configuration)?;
         let mut errors = ErrorList::new();
@@ -186,17 +187,17 @@ impl Profile {
         profile
     }
 
-    /// What pods call it.
+    /// The name that pods use in `spec.schedulerName`.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// What it asks.
+    /// Builds the profile's plugins.
     pub fn plugins(&self) -> Plugins {
         let mut plugins = plugins(&self.settings);
         plugins.sample_percent = self.sample_percent;
         for (weight, survey) in &mut plugins.surveys {
-            // Without weight it still filters.
+            // A survey with weight 0 still filters.
             *weight = self.weights.get(survey.name()).copied().unwrap_or(*weight);
         }
         for (weight, score) in &mut plugins.scores {

@@ -1,5 +1,5 @@
-//! Pods that wait for a node: ready to be tried, waiting out a back-off, or waiting for something
-//! in the cluster to change. Pure: the caller says what time it is.
+//! The scheduling queue. A pod is active, backing off, or unschedulable until a cluster event. The
+//! queue does no I/O, and the caller supplies the time.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -12,20 +12,20 @@ use euston_client::ObjectKey;
 use crate::framework::Events;
 use crate::pod::PodInfo;
 
-/// After the first failed attempt, doubled with each further one.
+/// The back-off after the first failed attempt. It doubles with each further failure.
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_MOST: Duration = Duration::from_secs(10);
-/// A pod that nothing seemed to help is tried again after so long, in case an event was misjudged.
+/// An unschedulable pod is retried after this long even without an event, in case one was missed.
 const UNSCHEDULABLE_MOST: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum State {
     Active,
-    /// Until then.
+    /// Waits until this time.
     BackingOff(Instant),
-    /// Until one of these events, or so long after the time.
+    /// Waits for one of these events, at most until this time.
     Unschedulable(Events, Instant),
-    /// Handed out by [`Queue::pop`]; its binding may be under way.
+    /// Returned by [`Queue::pop`]. Its binding may be in flight.
     Taken,
 }
 
@@ -36,14 +36,14 @@ struct Entry {
     attempts: u32,
     /// When the last attempt failed.
     failed_at: Option<Instant>,
-    /// Position among pods of one priority: first come, first tried.
+    /// The FIFO position among pods of equal priority.
     order: u64,
-    /// Tells the valid heap item from older ones of the same pod.
+    /// Distinguishes the pod's current heap item from stale ones.
     ticket: u64,
 }
 
-/// Heap items are never searched for: one whose ticket is old is skipped when it comes up. Each
-/// change of state adds at most one, so their number stays in proportion to the work done.
+/// A heap item. Items are deleted lazily: one with a stale ticket is skipped when popped. Each
+/// state change adds at most one, so their number is proportional to the work done.
 #[derive(PartialEq, Eq)]
 struct Ready {
     priority: i32,
@@ -65,14 +65,15 @@ impl PartialOrd for Ready {
     }
 }
 
-/// The queue of pods without a node. As large as the number of such pods, which the API bounds.
+/// The queue of unscheduled pods. Its size is bounded by the number of such pods in the API.
 #[derive(Default)]
 pub struct Queue {
     entries: HashMap<ObjectKey, Entry>,
     ready: BinaryHeap<Ready>,
-    /// Back-offs and last resorts, soonest first.
+    /// Deadlines of backing-off and unschedulable pods, earliest first.
     timers: BinaryHeap<Reverse<(Instant, u64, ObjectKey)>>,
-    /// How many pods wait for each kind of event: pods are placed all the time, and few wait for that.
+    /// The number of pods waiting for each kind of event. Avoids a scan for frequent events, such
+    /// as placements, that few pods wait for.
     awaited: [usize; Events::KINDS],
     /// The numbers of active, backing-off and unschedulable pods.
     pending: [usize; 3],
@@ -80,7 +81,7 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Nothing waits.
+    /// Creates an empty queue.
     pub fn new() -> Self {
         Self {
             entries: HashMap::new(),
@@ -88,7 +89,7 @@ impl Queue {
         }
     }
 
-    /// How many pods wait, those under way included.
+    /// The number of pods, including those being scheduled or bound.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
@@ -108,8 +109,8 @@ impl Queue {
         self.entries.keys()
     }
 
-    /// Takes in a pod's present state. A new pod is ready at once; one that changed in a way that
-    /// matters for placing it is tried again.
+    /// Adds or updates a pod. A new pod is active immediately. A pod is retried if its scheduling
+    /// fields changed.
     pub fn set(&mut self, pod: PodInfo, now: Instant) {
         let key = pod.key.clone();
         if let Some(entry) = self.entries.get_mut(&key)
@@ -121,7 +122,7 @@ impl Queue {
             entry.pod = Arc::new(pod);
             match entry.state {
                 State::Unschedulable(..) => self.wake(&key, now),
-                // The priority may be another one.
+                // The priority may have changed.
                 State::Active => self.enter(&key, State::Active),
                 State::BackingOff(_) | State::Taken => {}
             }
@@ -141,7 +142,7 @@ impl Queue {
         self.enter(&key, State::Active);
     }
 
-    /// Forgets a pod: it got its node, ended, or is gone.
+    /// Removes a pod that was bound, has terminated or was deleted.
     pub fn remove(&mut self, key: &ObjectKey) {
         if let Some(entry) = self.entries.remove(key) {
             self.count(entry.state, false);
@@ -165,7 +166,7 @@ impl Queue {
         None
     }
 
-    /// No node suits the pod taken: it waits for one of `cured_by`.
+    /// Marks a popped pod as unschedulable until one of the events in `cured_by`.
     pub fn unschedulable(&mut self, key: &ObjectKey, cured_by: Events, now: Instant) {
         self.failed(
             key,
@@ -174,7 +175,7 @@ impl Queue {
         );
     }
 
-    /// Something went wrong with the pod taken that time may cure, as an API that did not answer.
+    /// Backs off a popped pod after a transient error, such as an API timeout.
     pub fn retry(&mut self, key: &ObjectKey, now: Instant) {
         let until = match self.entries.get(key) {
             Some(entry) => now + backoff(entry.attempts + 1),
@@ -183,7 +184,8 @@ impl Queue {
         self.failed(key, now, State::BackingOff(until));
     }
 
-    /// Room is being made for a pod that was just found unschedulable: once there is, it is tried without delay.
+    /// Clears the back-off of a preempting pod, so that it is retried as soon as its victims are
+    /// gone.
     pub fn hurry(&mut self, key: &ObjectKey) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.failed_at = None;
@@ -217,8 +219,8 @@ impl Queue {
         }
     }
 
-    /// Something happened: every pod that it may help is tried again, once its back-off is over.
-    /// Costs a look at every unschedulable pod; callers gather events before they tell.
+    /// Retries the pods that wait for one of `events`, after their back-off. This scans all queued
+    /// pods, so callers batch events.
     pub fn happened(&mut self, events: Events, now: Instant) {
         if events.kinds().all(|kind| self.awaited[kind] == 0) {
             return;
@@ -236,7 +238,7 @@ impl Queue {
         }
     }
 
-    /// When [`Queue::pop`] may have something without any further call; `None` if only calls help.
+    /// The earliest time at which a timer makes a pod available to [`Queue::pop`], if any.
     pub fn next_timer(&mut self) -> Option<Instant> {
         while let Some(Reverse((at, ticket, key))) = self.timers.peek() {
             if self.entries.get(key).is_some_and(|e| e.ticket == *ticket) {
@@ -255,7 +257,7 @@ impl Queue {
         }
     }
 
-    /// Ends a wait for events: to the back-off if it is not over, else to the ready ones.
+    /// Moves an unschedulable pod to back-off, or to active if its back-off has expired.
     fn wake(&mut self, key: &ObjectKey, now: Instant) {
         let Some(entry) = self.entries.get(key) else {
             return;
@@ -406,7 +408,7 @@ mod tests {
         assert_eq!(pop(&mut queue, now + 60 * SECOND), None);
         queue.set(pod("p", 5), now + 60 * SECOND);
         assert_eq!(pop(&mut queue, now + 60 * SECOND).as_deref(), Some("p"));
-        // While it is out, news of it neither queue it twice nor get lost.
+        // An update to a popped pod neither queues it twice nor gets lost.
         queue.set(pod("p", 6), now);
         assert_eq!(pop(&mut queue, now), None);
     }

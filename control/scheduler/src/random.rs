@@ -15,12 +15,12 @@ impl Random {
         self.0.next_u64()
     }
 
-    /// Any number.
+    /// A random number.
     pub(crate) fn number(&mut self) -> u32 {
         (self.next() >> 32) as u32
     }
 
-    /// A number from 0 to `n`, without `n`; 0 if that is 0.
+    /// A random number in `0..n`, or 0 if `n` is 0.
     pub(crate) fn below(&mut self, n: usize) -> usize {
         (self.next() % (n as u64).max(1)) as usize
     }

@@ -1,4 +1,4 @@
-//! Telling people why a pod waits: an event, and the condition `PodScheduled`.
+//! Reports why a pod is pending, through an event and the `PodScheduled` condition.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::pod::PodInfo;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether the pod already says that it is unschedulable for that reason.
+/// Whether the pod already has an `Unschedulable` condition with this message.
 pub(crate) fn says(pod: &Pod, message: &str) -> bool {
     pod.status
         .as_ref()
@@ -27,8 +27,8 @@ pub(crate) fn says(pod: &Pod, message: &str) -> bool {
         })
 }
 
-/// Writes the condition. A failure is not repeated here: the next attempt to schedule the pod finds
-/// the condition missing, and writes it then.
+/// Writes the condition. Errors are not retried here: the next scheduling attempt finds the
+/// condition missing and writes it.
 pub(crate) async fn write_condition(client: Client, pod: &PodInfo, message: String) {
     let now = jiff::Timestamp::now();
     let now = now.round(jiff::Unit::Second).unwrap_or(now);

@@ -1,10 +1,10 @@
-//! What a pod on a node holds while its resources are being changed (KEP-1287).
+//! The resources that a pod holds during an in-place resize (KEP-1287).
 
 use k8s_openapi::api::core::v1::Pod;
 use std::borrow::Cow;
 
-/// The pod, asking for what the node has given where it can never give what is asked for. Otherwise
-/// the asked holds: the node may give it at any moment.
+/// If the resize is infeasible, returns the pod with its allocated resources as requests. Otherwise
+/// the requests in the spec count, because the node may grant them at any time.
 pub(crate) fn settled(pod: &Pod) -> Cow<'_, Pod> {
     let status = pod.status.as_ref();
     let mut conditions = status.iter().flat_map(|s| s.conditions.iter().flatten());

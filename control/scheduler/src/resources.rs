@@ -1,4 +1,4 @@
-//! Amounts that fit or do not, as integers: parsing happens once per object, comparing per node.
+//! Resource amounts as integers, parsed once per object so that per-node comparisons are cheap.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,8 +25,7 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// Reads a resource list. A quantity that does not parse counts as nothing: the API server
-    /// has validated it, so this is an amount that nobody wrote.
+    /// Parses a resource list. An invalid quantity counts as 0; the API server rejects those.
     pub fn from_amounts(amounts: Option<&Amounts>) -> Self {
         let mut found = Self::default();
         for (name, quantity) in amounts.into_iter().flatten() {
@@ -92,7 +91,7 @@ impl Resources {
         self.combine(other, i64::saturating_add);
     }
 
-    /// Takes `other` away, which was added before.
+    /// Subtracts `other`, which was added before.
     pub fn subtract(&mut self, other: &Self) {
         self.combine(other, i64::saturating_sub);
     }

@@ -1,4 +1,4 @@
-//! The one task around the decisions: news in, bindings out.
+//! The scheduler's task: applies informer events, runs scheduling cycles and starts bindings.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -33,24 +33,25 @@ use crate::resize::settled;
 use crate::storage::{Informed, Progress, Waiting};
 use crate::volumes::Demand;
 
-/// Decisions between two looks at the news: a few milliseconds' worth.
+/// The number of decisions between two polls for events, which takes a few milliseconds.
 const DECISIONS_PER_TURN: usize = 64;
-/// Conditions being written at one time. When full, a pod's condition is left for its next attempt.
+/// Maximum concurrent condition writes. At the limit, the write waits for the pod's next attempt.
 const CONDITIONS_MAX: usize = 32;
-/// Between looks at pods whose claims have not got their volumes, beside those that changes bring about.
+/// How often pods that wait for volumes are checked, in addition to checks on storage events.
 const VOLUMES_EVERY: Duration = Duration::from_secs(30);
-/// Pods for which room is being made at one time. When full, a pod waits for its next attempt.
+/// Maximum concurrent preemptions. At the limit, a pod waits for its next attempt.
 const EVICTIONS_MAX: usize = 16;
-/// With nothing to do, nothing needs a timer; this only keeps the select! simple.
+/// A placeholder timeout for when no timer is pending. It only keeps the `select!` simple.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// How the scheduler runs.
+/// The scheduler's configuration.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The schedulers that pods can ask for, each with another name. Default: `default-scheduler`.
+    /// The profiles, which must have distinct names. Default: `default-scheduler`.
     pub profiles: Vec<Profile>,
-    /// Bindings under way at one time; when full, deciding pauses. Default 128: enough to keep an
-    /// API server busy whose writes are grouped, and few enough to be forgotten quickly if it fails.
+    /// Maximum bindings in flight; scheduling pauses at the limit. The default of 128 keeps an API
+    /// server that batches writes busy, and is small enough to roll back quickly if the server
+    /// fails.
     pub bindings_max: usize,
     /// Seed of the generator that breaks ties. Default: from the clock.
     pub seed: u64,
@@ -69,7 +70,7 @@ impl Default for Options {
     }
 }
 
-/// Why the scheduler ended before it was told to.
+/// Why the scheduler stopped before shutdown.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The watch of a kind ended.
@@ -77,10 +78,11 @@ pub enum Error {
     Lost(&'static str),
 }
 
-/// Schedules pods until `shutdown`. Talks to the API through `client` alone; `pods` are [`all_pods`].
+/// Schedules pods until `shutdown`. All API calls use `client`. `pods` must be [`all_pods`].
 ///
 /// # Errors
-/// When an informer ends although nobody asked for it.
+///
+/// Fails if an informer stops before shutdown.
 ///
 /// [`all_pods`]: euston_client::pods::all_pods
 pub async fn run(
@@ -150,7 +152,7 @@ async fn run_until_shutdown(
     driver.run(shutdown).await
 }
 
-/// A profile at work, and the recorder of its events, which carry its name.
+/// The scheduler and event recorder of each profile. Events carry the profile's name.
 type Schedulers = HashMap<String, (Scheduler, EventRecorder)>;
 
 fn schedulers(client: &Client, options: &Options) -> Schedulers {
@@ -180,7 +182,7 @@ struct Driver {
     conditions: JoinSet<()>,
     evictions: JoinSet<Evicted>,
     storage: Informed,
-    /// Pods whose claims are getting their volumes. As many as there are pods without a node, at most.
+    /// Pods that wait for their claims to be bound. Bounded by the number of unscheduled pods.
     waiting: HashMap<ObjectKey, (Instant, Waiting)>,
 }
 
@@ -189,7 +191,7 @@ impl Driver {
         let mut node_changes: Changes = self.nodes.subscribe();
         let mut pod_changes: Changes = self.pods.subscribe();
         let mut namespace_changes: Changes = self.namespaces.subscribe();
-        // Nodes first, so that the first decisions see all of them, and pods where they are.
+        // Load nodes first, so that the first decisions see all nodes and the pods on them.
         let now = Instant::now();
         if let Some(batch) = first(&mut node_changes).await {
             self.take_nodes(batch, now);
@@ -245,11 +247,12 @@ impl Driver {
                 }
             }
         }
-        // Bindings under way are let go: each is one request, and who schedules next sees its result.
+        // Abandon bindings in flight. Each is a single request, and the next scheduler sees its
+        // result.
         Ok(())
     }
 
-    /// Decides about some pods that are ready. True if more are ready and may be decided about.
+    /// Schedules a batch of active pods. Returns true if more can be scheduled immediately.
     fn decide(&mut self, now: Instant) -> bool {
         for _ in 0..DECISIONS_PER_TURN {
             if self.bindings.len() >= self.options.bindings_max {
@@ -266,7 +269,7 @@ impl Driver {
             });
             let asking = with_volumes.as_ref().unwrap_or(&*pod);
             let Some((scheduler, _)) = self.schedulers.get_mut(&pod.scheduler) else {
-                // Only pods of these were put into the queue.
+                // Only pods with a known profile are queued.
                 continue;
             };
             let decision = scheduler.decide(asking, &mut self.cache);
@@ -275,7 +278,7 @@ impl Driver {
                 Decision::Node(at) => {
                     let facts = &self.cache.nodes()[at].facts;
                     let node = Arc::clone(&facts.name);
-                    // The filter has just found that there is a way.
+                    // The volume filter has just accepted this node.
                     let choices = asking.volumes.choose(facts).unwrap_or_default();
                     let placed = self.cache.assume(Arc::clone(&pod), &node);
                     self.queue.happened(placed, now);
@@ -306,8 +309,9 @@ impl Driver {
             .spawn(binding.map(move |bound| (started, bound)));
     }
 
-    /// Has pods of lower priority evicted, if that gives a pod a node that found none; `asking` is the pod with what its
-    /// volumes demand. Says why not, in the words of `FailedScheduling`.
+    /// Tries to preempt lower-priority pods for an unschedulable pod. `asking` is the pod with its
+    /// volume requirements. If preemption is not possible, returns the reason for
+    /// `FailedScheduling`.
     fn preempt(
         &mut self,
         pod: &Arc<PodInfo>,
@@ -322,14 +326,14 @@ impl Driver {
             self.cache.release(&pod.key);
             return Some("not eligible due to preemptionPolicy=Never.".to_owned());
         }
-        // What speaks against every node does so whoever is there.
+        // Eviction cannot fix a reason that rules out every node.
         if diagnosis.nowhere.is_some() || self.evictions.len() >= EVICTIONS_MAX {
             return Some(diagnosis.no_victims());
         }
         if let Some(node) = self.cache.nomination(&pod.key) {
             let mut there = node.usage.pods();
             if there.any(|other| other.leaving && other.priority < pod.priority) {
-                // Room is on its way.
+                // An earlier victim is still terminating.
                 self.queue.hurry(&pod.key);
                 let why = "not eligible due to a terminating pod on the nominated node.";
                 return Some(why.to_owned());
@@ -367,7 +371,7 @@ impl Driver {
         self.queue.happened(Events::POD_GONE, Instant::now());
     }
 
-    /// For whom the scheduler before this one was making room.
+    /// Restores the nominations made by the previous scheduler.
     fn remember_nominations(&mut self) {
         for pod in self.pods.list() {
             let status = pod.status.as_ref();
@@ -398,7 +402,7 @@ impl Driver {
         }
     }
 
-    /// Records an event about a pod, as the scheduler that it asked for.
+    /// Records an event for a pod under the name of its profile.
     fn tell(&self, pod: &PodInfo, type_: EventType, reason: &str, message: String) {
         if let Some((_, events)) = self.schedulers.get(&pod.scheduler) {
             events.event(&about(pod), type_, reason, message);
@@ -457,12 +461,13 @@ impl Driver {
         }
     }
 
-    /// Binds the pods whose claims have their volumes, and decides anew about those that wait in vain.
+    /// Binds the pods whose claims are now bound, and requeues those whose claims failed or timed
+    /// out.
     fn look_at_volumes(&mut self, now: Instant) {
         let (storage, cache) = (&self.storage, &self.cache);
         let mut ended = Vec::new();
         self.waiting.retain(|key, (started, waiting)| {
-            // The pod may have gone, or been given a node by somebody else.
+            // The pod may have been deleted, or bound by another client.
             if !cache.is_assumed(key, &waiting.pod.uid) {
                 return false;
             }
@@ -492,7 +497,7 @@ impl Driver {
         }
     }
 
-    /// After a failed binding, goes by what the API shows of the pod now.
+    /// Requeues a pod after a failed binding, using its current state in the informer.
     fn requeue(&mut self, pod: &PodInfo, started: Instant, now: Instant) {
         self.metrics
             .attempt(&pod.scheduler, Attempt::Error, started);
@@ -563,7 +568,7 @@ impl Driver {
         self.queue.happened(events, now);
     }
 
-    /// A pod that waits, with the constraints that its profile has for those without any.
+    /// Adds the profile's default spread constraints to a pending pod that has none.
     fn by_habit<'a>(&self, pod: Cow<'a, Pod>) -> Cow<'a, Pod> {
         let profile = pod.spec.as_ref().map(scheduler_of);
         match profile.and_then(|name| self.schedulers.get(name)) {
@@ -572,7 +577,7 @@ impl Driver {
         }
     }
 
-    /// Makes cache and queue agree with what the informer shows of one pod.
+    /// Updates the cache and the queue from the informer's copy of one pod.
     fn take_pod(&mut self, key: &ObjectKey, now: Instant) -> Events {
         self.gated.remove(key);
         let Some(pod) = self.pods.get_key(key) else {
@@ -588,7 +593,7 @@ impl Driver {
             Situation::Pending => {
                 let uid = pod.metadata.uid.as_deref().unwrap_or_default();
                 if self.cache.is_assumed(key, uid) {
-                    // The informer is behind the binding; its news of this pod are old.
+                    // The informer has not seen the binding yet.
                     return Events::NONE;
                 }
                 let went = self.cache.remove_pod(key);
@@ -608,7 +613,7 @@ impl Driver {
     }
 }
 
-/// What the budgets allow as their controller last saw it.
+/// The allowed disruptions, as last reported in each budget's status.
 pub(crate) fn budgets(all: &[Arc<PodDisruptionBudget>]) -> Vec<Budget> {
     let read = |budget: &Arc<PodDisruptionBudget>| {
         let selector = budget.spec.as_ref()?.selector.as_ref();
@@ -625,7 +630,7 @@ pub(crate) fn budgets(all: &[Arc<PodDisruptionBudget>]) -> Vec<Budget> {
     all.iter().filter_map(read).collect()
 }
 
-/// What is there already, without waiting for more.
+/// Returns a batch if one is available, without waiting.
 async fn first(changes: &mut Changes) -> Option<ChangeBatch> {
     tokio::select! {
         biased;

@@ -1,4 +1,4 @@
-//! What plugins can be told, by a profile's `pluginConfig`, with the rules that kube-scheduler has for it.
+//! Plugin arguments from a profile's `pluginConfig`, validated as in kube-scheduler.
 
 use std::collections::BTreeSet;
 
@@ -18,22 +18,23 @@ const COMPANY: &str = "InterPodAffinity";
 const FIT: &str = "NodeResourcesFit";
 const NODES: &str = "NodeAffinity";
 const SPREAD: &str = "PodTopologySpread";
-/// Plugins that can be told something.
+/// The plugins that take arguments.
 pub(crate) const NAMES: [&str; 5] = [COMPANY, NODES, BALANCED, FIT, SPREAD];
 
-/// Of one profile.
+/// The plugin arguments of one profile.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Settings {
     pub(crate) allocation: Allocation,
     pub(crate) balanced: BalancedAllocation,
     pub(crate) company: InterPodAffinity,
-    /// What is demanded and preferred of nodes for every pod.
+    /// The node affinity added to every pod.
     pub(crate) added: NodeTerms,
-    /// Constraints of pods that have none. `None`: replicas of one owner stand apart where they can.
+    /// Default spread constraints for pods that have none. `None` prefers different nodes for the
+    /// replicas of one owner.
     pub(crate) spread: Option<Vec<TopologySpreadConstraint>>,
 }
 
-/// Something that counts, and how much.
+/// A resource name with its weight.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Weighed {
@@ -43,7 +44,7 @@ pub(crate) struct Weighed {
 }
 
 impl Weighed {
-    /// 1 where none is given, as in Kubernetes.
+    /// Defaults to 1, as in Kubernetes.
     pub(crate) fn weight(&self, path: &Path, errors: &mut ErrorList) -> i64 {
         if !(0..=WEIGHT_MAX).contains(&self.weight) {
             let detail = format!("must be between 1 and {WEIGHT_MAX}");
@@ -95,7 +96,7 @@ struct SpreadArgs {
 }
 
 impl Settings {
-    /// Takes the arguments of the plugin `name`, which stand at `path`.
+    /// Applies the arguments of the plugin `name`. Errors are reported under `path`.
     pub(crate) fn take(&mut self, name: &str, args: Value, path: &Path, errors: &mut ErrorList) {
         match name {
             FIT => {
@@ -155,7 +156,7 @@ impl Strategy {
 }
 
 impl BalancedArgs {
-    /// `None` if nothing is said.
+    /// `None` if no resources are listed.
     fn read(self, path: &Path, errors: &mut ErrorList) -> Option<BalancedAllocation> {
         let mut seen = BTreeSet::new();
         for (index, resource) in self.resources.iter().enumerate() {
@@ -245,7 +246,7 @@ fn validate_constraint(constraint: &TopologySpreadConstraint, path: &Path, error
     }
 }
 
-/// The arguments of a plugin; those by default if they cannot be read, which is an error.
+/// Decodes a plugin's arguments. On failure, records an error and returns the defaults.
 fn read<T>(plugin: &str, args: Value, path: &Path, errors: &mut ErrorList) -> T
 where
     T: Default + DeserializeOwned,
@@ -254,7 +255,7 @@ where
         Value::Null => Value::Object(Map::new()),
         given => given,
     };
-    // Tools that write all of it write these too.
+    // Tools that generate a complete configuration include these fields.
     let kind = format!("{plugin}Args");
     for (field, expect) in [("apiVersion", API_VERSION), ("kind", kind.as_str())] {
         let given = args.as_object_mut().and_then(|args| args.remove(field));
@@ -268,7 +269,7 @@ where
     })
 }
 
-/// Reads a type of the API, which would drop fields that it does not know: they are errors here.
+/// Decodes an API type and reports unknown fields, which the type would silently drop.
 fn whole<T>(given: &Value, path: &Path, errors: &mut ErrorList) -> Option<T>
 where
     T: Serialize + DeserializeOwned,

@@ -1,4 +1,4 @@
-//! Claims, volumes and classes as the API shows them, and pods whose claims are getting their volumes.
+//! Informers for claims, volumes and storage classes, and the pods that wait for volume binding.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,10 +15,11 @@ use tokio_util::sync::CancellationToken;
 use crate::pod::{PodInfo, Situation, situation};
 use crate::volumes::{Storage, is_bound};
 
-/// Index of volumes that nobody has, by class.
+/// The index of unclaimed volumes by class.
 const FREE: &str = "free";
 
-/// A pod's claims have so long to get their volumes, as with kube-scheduler. Then the pod is decided about anew.
+/// The time allowed for a pod's claims to be bound, as in kube-scheduler. The pod is then
+/// rescheduled.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// The informers behind [`Storage`].
@@ -27,7 +28,7 @@ pub(crate) struct Informed {
     pub(crate) volumes: Informer<PersistentVolume>,
     classes: Informer<StorageClass>,
     pods: Informer<Pod>,
-    /// Something about claims, volumes or classes changed since this was last waited for.
+    /// Notified when a claim, volume or class changes.
     pub(crate) changed: Arc<Notify>,
 }
 
@@ -70,7 +71,7 @@ impl Informed {
         self.claims.synced().await && self.volumes.synced().await && self.classes.synced().await
     }
 
-    /// How far the claims of a pod are.
+    /// The binding progress of a pod's claims.
     pub(crate) fn progress(&self, waiting: &Waiting, now: Instant) -> Progress {
         let namespace = &waiting.pod.key.namespace;
         for (name, written) in &waiting.written {
@@ -81,7 +82,7 @@ impl Informed {
                 continue;
             }
             let seen = revision_of(&claim.metadata).unwrap_or_default();
-            // Whoever cannot make the volume there takes the annotation away.
+            // A provisioner removes the annotation if it cannot create the volume on that node.
             if *written > 0
                 && seen >= *written
                 && annotation(&claim.metadata, SELECTED_NODE) != Some(&*waiting.node)
@@ -135,7 +136,8 @@ impl Storage for Informed {
 pub(crate) struct Waiting {
     pub(crate) pod: Arc<PodInfo>,
     pub(crate) node: Arc<str>,
-    /// Its claims, and the revision at which each was told of the node; 0 if it was not told.
+    /// Each claim with the revision at which its selected node was written, or 0 if none was
+    /// written.
     written: Vec<(String, u64)>,
     until: Instant,
 }
@@ -156,12 +158,12 @@ impl Waiting {
     }
 }
 
-/// How far the claims of a pod are.
+/// The binding progress of a pod's claims.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// All have their volumes.
+    /// All claims are bound.
     Bound,
     NotYet,
-    /// It will not come to that on this node.
+    /// The claims cannot be bound on this node.
     Failed(String),
 }

@@ -1,5 +1,5 @@
-//! What the claims of a pod demand of its node, worked out once per decision. Follows the `VolumeBinding` plugin of
-//! kube-scheduler, in its words.
+//! The node requirements of a pod's claims, computed once per scheduling cycle. Follows
+//! kube-scheduler's `VolumeBinding` plugin, including its messages.
 
 use std::sync::Arc;
 
@@ -22,34 +22,34 @@ pub trait Storage {
     fn claim(&self, namespace: &str, name: &str) -> Option<Arc<PersistentVolumeClaim>>;
     /// A volume by name.
     fn volume(&self, name: &str) -> Option<Arc<PersistentVolume>>;
-    /// The volumes of a class that nobody has, and those that are meant for the claim.
+    /// The unclaimed volumes of the claim's class, and those reserved for the claim.
     fn candidates(&self, claim: &PersistentVolumeClaim) -> Vec<Arc<PersistentVolume>>;
     /// A class by name.
     fn class(&self, name: &str) -> Option<Arc<StorageClass>>;
-    /// Whether another pod than that with this uid has the claim, and is on a node.
+    /// Whether the claim is used by a scheduled pod other than `pod_uid`.
     fn used_by_another(&self, namespace: &str, claim: &str, pod_uid: &str) -> bool;
 }
 
-/// The demands of all claims of a pod.
+/// The combined requirements of a pod's claims.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Demand {
-    /// Why no node will do, whichever it is.
+    /// A reason that rules out every node.
     pub nowhere: Option<Reason>,
-    /// From where each volume that it has can be reached.
+    /// The node affinity of each bound volume.
     reach: Vec<NodeTerms>,
-    /// Claims that get their volume with the pod's node.
+    /// Unbound claims that wait for a node to be selected.
     open: Vec<Open>,
 }
 
-/// A claim that waits for the node.
+/// A claim that is bound only after a node is selected.
 #[derive(Clone, Debug)]
 struct Open {
     claim: Arc<PersistentVolumeClaim>,
-    /// Chosen before, when its volume was not ready in time.
+    /// The node selected by an earlier attempt whose volume was not ready in time.
     node: Option<String>,
-    /// Free volumes that would do.
+    /// Available volumes that match the claim.
     volumes: Vec<(Arc<PersistentVolume>, NodeTerms)>,
-    /// On which nodes a volume can be made; `None` if nobody makes any.
+    /// The nodes on which a volume can be provisioned. `None` if the class has no provisioner.
     made: Option<NodeTerms>,
 }
 
@@ -59,17 +59,17 @@ impl PartialEq for Open {
     }
 }
 
-/// How an open claim gets its volume once the node is known.
+/// How an unbound claim gets its volume on the selected node.
 #[derive(Clone, Debug)]
 pub enum Choice {
-    /// It gets this one, which is free.
+    /// Bind it to this available volume.
     Take(Arc<PersistentVolumeClaim>, Arc<PersistentVolume>),
-    /// One is made for it on the node.
+    /// Provision a volume on the node.
     Make(Arc<PersistentVolumeClaim>),
 }
 
 impl Choice {
-    /// Whose volume it is about.
+    /// The claim that needs the volume.
     pub fn claim(&self) -> &PersistentVolumeClaim {
         match self {
             Self::Take(claim, _) | Self::Make(claim) => claim,
@@ -77,7 +77,7 @@ impl Choice {
     }
 }
 
-/// True if the claim has its volume, and both sides know it.
+/// Whether the claim's binding is complete.
 pub fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     let name = claim.spec.as_ref().and_then(|s| s.volume_name.as_deref());
     name.is_some_and(|name| !name.is_empty())
@@ -155,7 +155,7 @@ impl Demand {
         };
         let mut left = storage.candidates(&claim);
         let mut volumes = Vec::new();
-        // The best for it comes first, whatever the node.
+        // Sort the volumes from best to worst match. The order does not depend on the node.
         while let Some(next) = best(&claim, &left).cloned() {
             left.retain(|volume| volume.metadata.name != next.metadata.name);
             let meant = is_for(&next, &claim);
@@ -174,15 +174,16 @@ impl Demand {
         Ok(())
     }
 
-    /// Whether there is anything to ask nodes about.
+    /// Whether the claims place no requirement on nodes.
     pub fn is_empty(&self) -> bool {
         self.nowhere.is_none() && self.reach.is_empty() && self.open.is_empty()
     }
 
-    /// How the open claims get their volumes if the pod goes to `node`.
+    /// Chooses a volume for each unbound claim, assuming that the pod runs on `node`.
     ///
     /// # Errors
-    /// Why it cannot go there.
+    ///
+    /// Returns the reason if the node is not feasible.
     pub fn choose(&self, node: &NodeFacts) -> Result<Vec<Choice>, Reason> {
         if !self
             .reach
@@ -233,7 +234,7 @@ mod tests {
     use serde::de::DeserializeOwned;
     use serde_json::{Value, json};
 
-    /// Objects as they stand in the API, all in one list.
+    /// An in-memory list of API objects.
     struct Known(Vec<Value>);
 
     impl Known {
@@ -294,7 +295,7 @@ mod tests {
             "provisioner": provisioner, "volumeBindingMode": mode})
     }
 
-    /// What happens to a pod with these claims on the nodes a and b.
+    /// The outcome on nodes a and b for a pod with these claims.
     fn decided(claims: &[&str], known: &Known) -> [String; 2] {
         let volumes: Vec<Value> = claims
             .iter()

@@ -8,11 +8,11 @@ use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 
 pub(super) struct NodeAffinity {
-    /// What the profile demands and prefers for every pod, beside what the pod does.
+    /// The profile's `addedAffinity`, applied in addition to the pod's own.
     pub(super) added: NodeTerms,
 }
 
-/// The words for a node that does not match, also used for nodes that were not even looked at.
+/// The reason for a node that does not match. Also used for nodes that were skipped by name.
 pub(crate) const MISMATCH: Reason =
     Reason::Fixed("node(s) didn't match Pod's node affinity/selector");
 

@@ -1,4 +1,4 @@
-//! Two opinions on how full a node becomes: as empty or as full as possible, and of all things equally full.
+//! Scores based on resource allocation: least or most allocated, and balanced allocation.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use crate::framework::{SCORE_MAX, Score};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 
-/// Something that nodes have an amount of.
+/// A kind of resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Amount {
     Cpu,
@@ -26,7 +26,8 @@ impl Amount {
         }
     }
 
-    /// The part of it in use with the pod on the node, 0 to [`SCORE_MAX`]; `None` if the node has none.
+    /// The fraction in use if the pod were on the node, from 0 to [`SCORE_MAX`]. `None` if the node
+    /// lacks the resource.
     fn used(&self, pod: &PodInfo, node: &NodeInfo) -> Option<i64> {
         let (usage, has) = (&node.usage, &node.facts.allocatable);
         let (used, wanted, has) = match self {
@@ -49,12 +50,12 @@ impl Amount {
     }
 }
 
-/// Rather the emptiest node, or the fullest that still has room.
+/// Prefers the least allocated node, or the most allocated one that still has room.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Allocation {
-    /// The fullest: nodes that are left empty can be given back.
+    /// Prefers the most allocated node, so that empty nodes can be removed.
     pub(crate) most: bool,
-    /// What is looked at, with weights.
+    /// The resources to score, with their weights.
     pub(crate) amounts: Vec<(i64, Amount)>,
 }
 
@@ -72,7 +73,7 @@ impl Score for Allocation {
         "NodeResourcesFit"
     }
 
-    /// What a node has nothing of speaks against it either way.
+    /// A resource that the node lacks scores 0 with either strategy.
     fn score(&self, pod: &PodInfo, node: &NodeInfo) -> i64 {
         let (mut sum, mut weights) = (0, 0);
         for (weight, amount) in &self.amounts {
@@ -88,10 +89,11 @@ impl Score for Allocation {
     }
 }
 
-/// Rather a node of which all is used to the same part: what is left of one thing is of no use without the others.
+/// Prefers nodes whose resources are evenly used, because spare capacity of one resource is useless
+/// without the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BalancedAllocation {
-    /// What is looked at.
+    /// The resources to compare.
     pub(crate) amounts: Vec<Amount>,
 }
 
@@ -108,7 +110,8 @@ impl Score for BalancedAllocation {
         "NodeResourcesBalancedAllocation"
     }
 
-    /// The less the used parts deviate from their mean, the better. What a node has nothing of does not count.
+    /// A lower standard deviation of the used fractions scores higher. Resources that the node
+    /// lacks are ignored.
     fn score(&self, pod: &PodInfo, node: &NodeInfo) -> i64 {
         let (mut count, mut sum, mut squares) = (0, 0, 0);
         for part in self.amounts.iter().filter_map(|one| one.used(pod, node)) {
@@ -155,7 +158,7 @@ mod tests {
             0,
             1_000_000,
         );
-        // Pods that ask for nothing still weigh something.
+        // Pods without requests count with default amounts.
         check(json!({}), json!({}), 983_000, 985_000);
     }
 
@@ -228,7 +231,7 @@ mod tests {
             json!({"memory": "300Mi", "cpu": "2", "x.io/slot": "1"}),
         );
         for (names, expect) in [
-            // Of these, 40, 80 and 50 % are used then.
+            // With the pod, 40, 80 and 50 % of these resources are in use.
             (&["cpu", "memory"][..], 800_000),
             (&["cpu", "x.io/slot"], 950_000),
             (&["cpu", "memory", "x.io/slot"], 830_033),

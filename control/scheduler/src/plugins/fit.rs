@@ -17,7 +17,7 @@ impl Filter for Fit {
             &node.usage.requested,
             &node.facts.allocatable,
         );
-        // Nothing asked fits everywhere, on an overcommitted node too.
+        // A zero request always fits, even on an overcommitted node.
         let lacks =
             |wanted: i64, used: i64, has: i64| wanted > 0 && wanted > has.saturating_sub(used);
         if lacks(wanted.pods, used.pods, has.pods) {
@@ -40,7 +40,7 @@ impl Filter for Fit {
         }
     }
 
-    /// Not where an empty node would be too small.
+    /// Eviction cannot help if the pod would not fit on the empty node.
     fn eased_by_eviction(&self, pod: &PodInfo, node: &NodeInfo) -> bool {
         let (wanted, has) = (&pod.requests, &node.facts.allocatable);
         let mut extended = wanted.extended.iter();

@@ -1,4 +1,4 @@
-//! A node that has the code already starts the pod sooner.
+//! Prefers nodes that already have the pod's images, because the pod starts sooner there.
 
 use crate::framework::{SCORE_MAX, Score};
 use crate::node::NodeInfo;
@@ -21,8 +21,8 @@ impl Score for ImageLocality {
             .iter()
             .filter(|i| node.facts.images.contains(i.as_str()))
             .count();
-        // A program takes milliseconds to fetch and compile: worth less than an even load, hence a
-        // tenth of the scale.
+        // Fetching and compiling a program takes milliseconds. That matters less than an even load,
+        // so use a tenth of the scale.
         here as i64 * SCORE_MAX / 10 / pod.images.len().max(1) as i64
     }
 }

@@ -111,7 +111,7 @@ pub(crate) mod testing {
         json!({"status": {"allocatable": resources}})
     }
 
-    /// What a filter has against a node; a filter that does not apply has nothing.
+    /// A filter's reasons to reject a node. Empty if the filter does not apply.
     pub(crate) fn reasons(filter: &dyn Filter, pod: &PodInfo, node: &NodeInfo) -> Vec<String> {
         let mut reasons: Vec<Reason> = Vec::new();
         if filter.applies(pod) {

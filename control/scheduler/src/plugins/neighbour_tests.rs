@@ -1,4 +1,4 @@
-//! Affinity between pods and topology spread, by what a whole decision makes of them.
+//! Tests inter-pod affinity and topology spread through complete scheduling cycles.
 
 use std::sync::Arc;
 
@@ -71,7 +71,7 @@ fn spread(domain: &str, more: Value) -> Value {
     json!({"topologySpreadConstraints": [constraint]})
 }
 
-/// The nodes that suit a pod.
+/// The names of the feasible nodes.
 fn suiting(cache: &mut Cache, pod: &PodInfo) -> String {
     let mut scheduler = Scheduler::new(default_plugins(), 3);
     cache.look_around(pod);
@@ -93,7 +93,7 @@ fn pods_go_where_others_are_or_are_not() {
     let both = |first: Value, second: Value| required("podAffinity", json!([first, second]));
     check(&[], none(), all);
     check(&[], near("db", "zone"), "");
-    // The first of a group goes anywhere where there is a domain.
+    // The first pod of a group can go to any node that has the topology key.
     check(&[], near("web", "zone"), "a1 a2 b1 b2");
     check(&[], apart("web", "zone"), all);
     check(&[("a1", "p", "db", none())], near("db", "zone"), "a1 a2");
@@ -103,30 +103,30 @@ fn pods_go_where_others_are_or_are_not() {
     check(&[("a1", "other/p", "db", none())], apart("db", "zone"), all);
     check(&[("x", "p", "db", none())], near("db", "zone"), "");
     check(&[("b1", "p", "web", none())], near("web", "zone"), "b1 b2");
-    // Others' wish to be apart binds newcomers.
+    // The anti-affinity of existing pods applies to incoming ones.
     check(
         &[("a1", "p", "db", apart("web", "zone"))],
         none(),
         "b1 b2 x",
     );
     check(&[("a1", "p", "db", apart("api", "zone"))], none(), all);
-    // All terms are about the same pod.
+    // A single pod must satisfy all terms.
     let there = [("a1", "p", "db", none()), ("b1", "q", "cache", none())];
     check(&there, both(term("db", "zone"), term("cache", "zone")), "");
     check(&there, both(term("db", "zone"), term("db", "host")), "a1");
-    // Who has somebody to join by one term is not the first of its group by another.
+    // A pod is not the first of its group if any of its terms has a match.
     let racked = both(term("web", "rack"), term("web", "zone"));
     check(&[], racked.clone(), "a2");
     check(&[("a1", "p", "web", none())], racked.clone(), "");
     check(&[("a2", "p", "web", none())], racked, "a2");
 }
 
-/// Node, name, app and spec of a pod that is there.
+/// Node, name, app and spec of an existing pod.
 type There<'a> = (&'a str, &'a str, &'a str, Value);
 
 fn check(there: &[There<'_>], spec: Value, expect: &str) {
     let mut cache = zones();
-    // Counts that exist before pods come must agree with those that are made afterwards.
+    // Incrementally updated counts must equal counts computed from scratch.
     let new = pod("new", "web", spec.clone());
     suiting(&mut cache, &new);
     for (node, name, app, spec) in there {
@@ -165,7 +165,8 @@ fn pods_are_spread_over_domains() {
             json!({"whenUnsatisfiable": "ScheduleAnyway"}),
             "a1 a2 b1 b2 x",
         ),
-        // What does not count the pod itself only keeps it from where too many are.
+        // A constraint that does not select the pod itself only excludes domains already over the
+        // skew.
         (
             &one[..],
             json!({"labelSelector": {"matchLabels": {"app": "db"}}}),
@@ -176,7 +177,7 @@ fn pods_are_spread_over_domains() {
         check(there, spread("zone", more), expect);
     }
     check(&one, spread("host", json!({})), "a2 b1 b2 x");
-    // Nodes that the pod cannot go to are no domains, unless it says so.
+    // Nodes excluded by node affinity are not domains, unless the policy is `Ignore`.
     let mut only_a = spread("zone", json!({}));
     only_a["nodeSelector"] = json!({"zone": "a"});
     check(&one, only_a, "a1 a2");
@@ -232,7 +233,7 @@ fn preferences_decide_where_all_suit() {
     for (spec, there, expect) in [
         (preferred("podAffinity", "db"), json!({}), "a"),
         (preferred("podAntiAffinity", "db"), json!({}), "b"),
-        // Those that are there have preferences too.
+        // The preferences of existing pods count too.
         (json!({}), preferred("podAffinity", "web"), "a"),
         (json!({}), near("web", "zone"), "a"),
         (
@@ -257,7 +258,7 @@ fn preferences_decide_where_all_suit() {
     }
 }
 
-/// A scheduler whose profile tells one plugin this.
+/// A scheduler whose profile passes `args` to one plugin.
 fn told(plugin: &str, args: Value) -> Scheduler {
     let (mut settings, mut errors) = (Settings::default(), ErrorList::new());
     settings.take(plugin, args, &Path::new("args"), &mut errors);
@@ -295,7 +296,7 @@ fn a_profile_says_how_much_the_wishes_of_others_count() {
             20,
         ),
         (ignores.clone(), prefers("web"), nothing(), 0),
-        // Who has wishes hears those of others.
+        // For a pod with its own preferences, those of existing pods still count.
         (ignores, prefers("web"), prefers("db"), 40),
     ] {
         let case = format!("{args} {there} {own}");
@@ -340,7 +341,7 @@ fn a_profile_demands_and_prefers_nodes_for_every_pod() {
     }
 }
 
-/// Thousands of replicas that want a node each: counts are kept up to date, not made anew.
+/// Each replica needs its own node. At this size, counts must be updated incrementally.
 #[test]
 fn replicas_that_want_to_be_apart_fill_a_large_cluster_one_by_one() {
     let mut cache = Cache::new();

@@ -1,4 +1,4 @@
-//! Pods that want to be near others, or apart from them:
+//! Inter-pod affinity and anti-affinity:
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/#inter-pod-affinity-and-anti-affinity>.
 
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use crate::framework::{Events, Reason, SCORE_MAX, Survey, View, standing};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 
-/// What pods that are there say counts for those that come.
+/// Applies the affinity terms of the incoming pod and those of existing pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InterPodAffinity {
-    /// What a pod's demand for company weighs beside preferences, which have 1 to 100.
+    /// The score weight of an existing pod's required affinity. Preferred terms weigh 1 to 100.
     pub(crate) hard_weight: i64,
-    /// Nothing that others wish for or demand counts for a pod that has no such preferences itself.
+    /// If the incoming pod has no preferred terms, the terms of existing pods do not affect scores.
     pub(crate) ignores_others: bool,
 }
 
@@ -35,7 +35,7 @@ struct Seen<'a> {
 }
 
 impl Seen<'_> {
-    /// In the node's domain; `None` if it is in none.
+    /// The count in the node's domain, or `None` if the node lacks the topology key.
     fn at(&self, node: &NodeInfo) -> Option<i64> {
         let domain = node.facts.labels.get(self.domain)?;
         Some(self.counts.at(domain))
@@ -47,9 +47,9 @@ struct Around<'a> {
     namespaces: &'a Namespaces,
     near: Vec<(Seen<'a>, Query)>,
     apart: Vec<(Seen<'a>, Query)>,
-    /// Pods that do not want this one in their domain.
+    /// Existing pods whose required anti-affinity matches this pod.
     against: Vec<(Seen<'a>, &'a Arc<Term>)>,
-    /// Preferences of either side.
+    /// Preferred terms of this pod and of existing pods.
     preferred: Vec<(i64, Seen<'a>)>,
 }
 
@@ -111,7 +111,7 @@ impl Around<'_> {
         counted.count() as i64
     }
 
-    /// Whether the node has all that the pod wants to be near to.
+    /// Whether the node satisfies all required affinity terms.
     fn is_near(&self, node: &NodeInfo, gone: &[Arc<PodInfo>]) -> bool {
         let mut has_all = true;
         for (seen, query) in &self.near {
@@ -123,8 +123,8 @@ impl Around<'_> {
         has_all || self.is_first()
     }
 
-    /// The first pod of a group that wants to be together has nobody to join, and may go anywhere. Where there is somebody for
-    /// one of its wishes, it is not the first.
+    /// Whether the pod is the first of a group with affinity to itself, and so may go to any
+    /// domain. It is not the first if any term already has a match.
     fn is_first(&self) -> bool {
         let mut near = self.near.iter();
         near.all(|(seen, query)| seen.counts.is_empty() && query.counts(self.pod, self.namespaces))
@@ -148,7 +148,7 @@ impl View for Around<'_> {
         let apart = apart.map(|(seen, query)| standing(("apart", query), seen.at(node)));
         let against = self.against.iter().filter(|(seen, _)| is_asked(seen));
         let against = against.map(|(seen, term)| standing(("against", term), seen.at(node)));
-        // Only their sum makes a difference.
+        // Only the sum of the preferences affects the score.
         let preferred = self.preferred.iter().filter(|(_, seen)| is_asked(seen));
         let preferred = preferred.map(|(weight, seen)| weight * seen.at(node).unwrap_or(0));
         let numbers = near.chain(apart).chain(against);
@@ -191,7 +191,7 @@ impl View for Around<'_> {
         cured.and(Events::POD_GONE)
     }
 
-    /// Whom it wants to be near to does not come by evicting others.
+    /// Eviction cannot satisfy required affinity.
     fn eased_by_eviction(&self, node: &NodeInfo) -> bool {
         self.is_near(node, &[])
     }

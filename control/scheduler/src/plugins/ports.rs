@@ -1,4 +1,4 @@
-//! A port of a node's own address goes to one pod.
+//! Rejects nodes on which a requested host port is in use.
 
 use crate::framework::{Events, Filter, Reason};
 use crate::node::NodeInfo;

@@ -1,5 +1,5 @@
-//! Replicas of one owner stand on different nodes where they can, so that one node's death leaves
-//! some of them. A preference for pods that say nothing themselves; see `topology_spread.rs` for those that do.
+//! Prefers different nodes for the replicas of one owner, so that some survive a node failure.
+//! Applies to pods without spread constraints; see `topology_spread.rs` for the others.
 
 use crate::framework::{Scale, Score};
 use crate::node::NodeInfo;

@@ -1,4 +1,4 @@
-//! Pods that stand evenly in the domains of a label:
+//! Spreads pods evenly across topology domains:
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/>.
 
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use crate::pod::PodInfo;
 
 pub(super) struct PodTopologySpread;
 
-/// What a node without one of the labels scores, until scores are compared.
+/// The score, before normalization, of a node that lacks a topology key.
 const NOWHERE: i64 = i64::MAX;
 
-/// One constraint, with what is the case.
+/// One constraint with its current pod counts.
 struct Domains<'a> {
     spread: &'a Spread,
     query: Query,
@@ -24,7 +24,7 @@ struct Domains<'a> {
     fewest: i64,
     /// 1 if the pod itself will be counted.
     own: i64,
-    /// What one pod more in a domain weighs, in thousandths: more domains make each of them matter more.
+    /// The score of one more pod in a domain, in thousandths. It grows with the number of domains.
     weight: i64,
 }
 
@@ -120,7 +120,7 @@ impl View for Around<'_> {
     }
 
     fn cured_by(&self) -> Events {
-        // A pod more elsewhere raises the fewest.
+        // A pod placed in another domain can raise the global minimum.
         Events::NODE_ADDED
             .and(Events::NODE_LABELS)
             .and(Events::NODE_TAINTS)
@@ -146,7 +146,7 @@ impl View for Around<'_> {
         score
     }
 
-    /// The fewer, the better; and what is in no domain comes last.
+    /// Fewer pods score higher. Nodes that lack a topology key score 0.
     fn normalize(&self, scores: &mut [i64]) {
         let known = || scores.iter().copied().filter(|score| *score != NOWHERE);
         let (least, most) = (known().min().unwrap_or(0), known().max().unwrap_or(0));

@@ -1,4 +1,4 @@
-//! Cordoned nodes take no new pods, except those that tolerate the taint which stands for it.
+//! Rejects cordoned nodes, unless the pod tolerates the `unschedulable` taint.
 
 use euston_api::labels::TAINT_UNSCHEDULABLE;
 use euston_api::placement::is_tolerated;

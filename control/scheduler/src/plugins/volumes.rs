@@ -1,5 +1,5 @@
-//! Volumes that can be reached from some nodes only, and claims that get theirs where their pod goes. See
-//! [`crate::volumes`].
+//! Filters nodes by the node affinity of volumes and by whether unbound claims can get a volume
+//! there. See [`crate::volumes`].
 
 use crate::framework::{Events, Filter, Reason};
 use crate::node::NodeInfo;

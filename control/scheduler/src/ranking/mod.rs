@@ -1,14 +1,14 @@
-//! All nodes in the order in which they suit pods that are alike.
+//! Cached rankings of nodes for groups of equivalent pods.
 //!
-//! Pods of many workloads ask the same of a node, and placing one of them changes one node. So once a few were placed by
-//! looking at nodes, all nodes are ranked for them, and from then on only those are asked again that have changed: a
-//! decision costs the same in a cluster of ten nodes and of five thousand, and the best node of all is found, not that
-//! of a sample.
+//! Many pods have the same requirements, and placing one changes only one node. After a few such
+//! pods have been placed by scanning, all nodes are ranked for them, and from then on only changed
+//! nodes are evaluated again. A decision then costs the same with ten nodes as with five thousand,
+//! and finds the best of all nodes instead of the best of a sample.
 //!
-//! What tells workloads apart is where they are at home: on nodes that have pods of theirs, or their images
-//! ([`NodeInfo::knows`](crate::NodeInfo::knows)). Those few are ranked for each workload by itself, and all others by one
-//! ranking for whoever is a stranger there. A workload that is at home in a good part of the cluster has all nodes in its
-//! own; so has one whose pods look at who else is on a node.
+//! Workloads with equal requirements differ only on their home nodes: those that have their pods or
+//! images ([`NodeInfo::knows`](crate::NodeInfo::knows)). Each workload has a ranking of its few
+//! home nodes, and uses a shared ranking (`for_strangers`) for the rest. A workload ranks all nodes
+//! itself if a large share of them are home nodes, or if it has per-node inter-pod constraints.
 
 mod order;
 #[cfg(test)]
@@ -24,40 +24,41 @@ use crate::pod::PodInfo;
 use crate::random::Random;
 use order::{First, Judge, Labels, Order};
 
-/// Rankings for strangers that are kept at a time: as many as there are combinations of requests and demands among
-/// workloads that grow at once. One of 5,000 nodes takes about 500 KB. When all are in use, the one that was not asked for
-/// longest is dropped; so it is with those of workloads.
+/// The maximum number of shared rankings. One is needed per combination of requirements among
+/// workloads that scale up concurrently, and takes about 500 KB for 5,000 nodes. Both kinds of
+/// ranking evict the least recently used entry.
 const FOR_STRANGERS_MAX: usize = 32;
-/// Workloads that grow at once. Most are at home on a few nodes.
+/// The maximum number of per-workload rankings. Most contain only a few nodes.
 const OF_WORKLOADS_MAX: usize = 64;
-/// A workload that is at home on more than one node in so many has all of them in its ranking.
+/// A workload ranks all nodes itself if more than 1/`FEW` of them are home nodes.
 const FEW: usize = 2;
-/// A label that has so many values, each on one node, is taken for a name of nodes. With fewer, nodes can be told apart by it.
+/// A label that is unique per node is treated as a host name if it has at least this many values.
+/// With fewer, each value can have its own tier.
 const NAMES_MIN: usize = 32;
-/// Sorts of pods whose past costs are known. When full, all are forgotten.
+/// The maximum number of pod classes whose scan cost is tracked. At the limit, all are dropped.
 const SORTS_MAX: usize = 4096;
 
-/// Which nodes a ranking has.
+/// The nodes that a ranking covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
     All,
-    /// Those that know the workload.
+    /// The nodes that have pods or images of the workload.
     Home,
 }
 
 struct Ranking {
     sort: u64,
-    /// One of the pods that it is for.
+    /// A representative pod.
     like: PodInfo,
-    /// By which views judge nodes for it.
+    /// The topology keys of the pod's views.
     labels: Labels,
     scope: Scope,
-    /// The last change in the journal that it takes account of; `None` at first.
+    /// The last journal entry applied. `None` before the first update.
     seen: Option<u64>,
-    /// When it was last asked, in decisions.
+    /// The number of the decision that last used this ranking.
     asked: u64,
     order: Order,
-    /// Why no node suited, as of `seen`.
+    /// Why no node was feasible, as of `seen`.
     refusal: Option<Diagnosis>,
 }
 
@@ -75,7 +76,7 @@ impl Ranking {
         }
     }
 
-    /// Asks about the nodes that changed. `None` if they are too different to be ranked.
+    /// Evaluates the changed nodes again. Returns `None` if there are too many tiers.
     fn catch_up(&mut self, cache: &Cache, judge: &mut Judge<'_>) -> Option<()> {
         let (nodes, journal) = (cache.nodes(), cache.journal());
         let news = self.seen.and_then(|seen| journal.since(seen));
@@ -99,7 +100,7 @@ impl Ranking {
         Some(())
     }
 
-    /// Ranks all nodes that belong into it.
+    /// Ranks all nodes in scope from scratch.
     fn begin(&mut self, cache: &Cache, judge: &mut Judge<'_>) -> Option<()> {
         self.order.clear();
         let nodes = cache.nodes();
@@ -124,7 +125,7 @@ impl Ranking {
     }
 }
 
-/// Rankings of which the one that was not asked for longest has to go when there are too many.
+/// A bounded set of rankings that evicts the least recently used one.
 struct Shelf {
     all: Vec<Ranking>,
     max: usize,
@@ -160,13 +161,13 @@ impl Shelf {
     }
 }
 
-/// What is known for a pod without looking at all nodes.
+/// The result of a ranking lookup.
 pub(crate) enum Known {
     /// The best node's position.
     Best(usize),
-    /// None suits, and that is why.
+    /// No node is feasible.
     Nowhere(Diagnosis),
-    /// Nothing: nodes have to be looked at.
+    /// No cached result. The caller must scan the nodes.
     Nothing,
 }
 
@@ -174,12 +175,12 @@ pub(crate) enum Known {
 pub(crate) struct Rankings {
     for_strangers: Shelf,
     of_workloads: Shelf,
-    /// How many nodes were looked at for each sort of pods that has no ranking: when those are as many as there are, a
-    /// ranking would have cost no more, and is made.
+    /// The number of nodes scanned for each pod class that has no ranking. Once it reaches the
+    /// cluster's size, a ranking would have cost no more, and one is built.
     spent: HashMap<u64, usize>,
     hasher: RandomState,
     decisions: u64,
-    // Kept for their memory.
+    // Scratch buffers, reused to avoid allocation.
     reasons: Vec<Reason>,
     relative: Vec<i64>,
 }
@@ -190,7 +191,7 @@ impl Default for Rankings {
             for_strangers: Shelf::new(FOR_STRANGERS_MAX),
             of_workloads: Shelf::new(OF_WORKLOADS_MAX),
             spent: HashMap::new(),
-            // Only finds candidates, which are then compared; so it need not be unpredictable.
+            // Fixed seeds are safe: a hash only finds candidates, which are then compared in full.
             hasher: RandomState::with_seeds(1, 2, 3, 4),
             decisions: 0,
             reasons: Vec::new(),
@@ -200,7 +201,7 @@ impl Default for Rankings {
 }
 
 impl Rankings {
-    /// Pods that ask the same, by what tells them apart soonest.
+    /// The hash that identifies a shared ranking, from the fields most likely to differ.
     fn sort_abroad(&self, pod: &PodInfo) -> u64 {
         let asks = (pod.requests.cpu_milli, pod.requests.memory);
         self.hasher.hash_one(asks)
@@ -211,7 +212,7 @@ impl Rankings {
             .hash_one((&pod.owner, self.sort_abroad(pod), &pod.images))
     }
 
-    /// What is known for a pod.
+    /// Looks up the best node for a pod, building or updating its rankings as needed.
     pub fn ask(
         &mut self,
         pod: &PodInfo,
@@ -228,7 +229,7 @@ impl Rankings {
         let mut own = match own {
             Some(own) if own.scope == Scope::All => own,
             own => {
-                // The one that is missing is made, if it pays.
+                // Build the missing ranking if past scans justify its cost.
                 let is_whole = !labels.single.is_empty();
                 let ranking = match is_whole {
                     true => self.paid_for(self.sort(pod), cache).map(|()| None),
@@ -291,13 +292,13 @@ impl Rankings {
 
     /// The position of the workload's ranking, if it has one.
     fn own(&self, pod: &PodInfo, labels: &Labels) -> Option<usize> {
-        // Whom pods look for on a node is what such a ranking goes by.
+        // With per-node topology keys, the ranking also depends on the pod's inter-pod constraints.
         let same_company = |like: &PodInfo| labels.single.is_empty() || like.company == pod.company;
         let is_for = |like: &PodInfo| like.is_like(pod) && same_company(like);
         self.of_workloads.position(self.sort(pod), labels, is_for)
     }
 
-    /// The ranking for pods that ask the same as this one; `None` if it does not pay yet to make it.
+    /// The shared ranking for pods with these requirements. `None` if it is not yet worth building.
     fn for_stranger(&mut self, pod: &PodInfo, labels: &Labels, cache: &Cache) -> Option<Ranking> {
         let sort = self.sort_abroad(pod);
         let is_for = |like: &PodInfo| like.is_like_abroad(pod);
@@ -309,7 +310,8 @@ impl Rankings {
         Some(Ranking::new(sort, like, labels.clone(), Scope::All))
     }
 
-    /// Whether a ranking of all nodes costs no more than what was spent without one.
+    /// Returns `Some` and resets the count if past scans cost at least as much as ranking all
+    /// nodes.
     fn paid_for(&mut self, sort: u64, cache: &Cache) -> Option<()> {
         let spent = self.spent.get(&sort);
         spent.filter(|spent| **spent >= cache.nodes().len())?;
@@ -317,7 +319,7 @@ impl Rankings {
         Some(())
     }
 
-    /// So many nodes were looked at for a pod. `refusal` says why none suited, if none did.
+    /// Records a scan of `nodes` nodes for a pod. `refusal` is the diagnosis if none was feasible.
     pub fn looked(
         &mut self,
         pod: &PodInfo,
@@ -328,7 +330,8 @@ impl Rankings {
     ) {
         let labels = labels(views, cache);
         if let Some(own) = self.own(pod, &labels) {
-            // It was asked just now, and so knows all changes of nodes. What views go by may change without them.
+            // The ranking was just updated, so it reflects all node changes. Do not cache a failure
+            // that involves views: their counts can change without a change to the node.
             self.of_workloads.all[own].refusal = refusal.filter(|_| views.is_empty()).cloned();
             return;
         }
@@ -356,7 +359,8 @@ fn labels(views: &Views<'_>, cache: &Cache) -> Labels {
     }
 }
 
-/// The node with the highest total, as if all that suit had been compared: `firsts` are the best of all tiers.
+/// The feasible node with the highest total score. `firsts` holds the best node of each tier, so
+/// the result equals that of comparing all nodes.
 fn best(
     pod: &PodInfo,
     mut firsts: Vec<First<'_>>,
@@ -365,7 +369,7 @@ fn best(
     nodes: &[NodeInfo],
     reasons: &mut Vec<Reason>,
 ) -> Option<usize> {
-    // To views, the best node of a tier stands for all of it.
+    // A view gives all nodes of a tier the same result, so checking the best one is enough.
     firsts.retain(|first| {
         views.iter().all(|(_, view)| {
             reasons.clear();

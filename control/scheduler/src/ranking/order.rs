@@ -1,10 +1,11 @@
-//! Nodes in the order in which they suit pods that ask the same of them.
+//! Nodes ordered by score for pods with equal requirements.
 //!
-//! Some scores are worth more or less by what the candidates' largest is ([`Scale`]), and what is on other nodes speaks for or
-//! against whole domains ([`View`](crate::framework::View)). Nodes that are equal in both stand in one [`Tier`]; there are
-//! few, as counts of replicas and taints are small numbers, and domains mostly zones. Where each node is a domain by itself, it
-//! is what stands in the domain that is compared, and not its name. Within a tier the order is fixed by the other scores, and
-//! the tiers' best are compared anew each time.
+//! Some scores are relative to the largest among the candidates ([`Scale`]), and inter-pod
+//! constraints apply to whole topology domains ([`View`](crate::framework::View)). Nodes that are
+//! equal in both respects share a [`Tier`]. There are few tiers, because counts of replicas and
+//! taints are small and domains are usually zones. If each node is its own domain, tiers use the
+//! domain's pod counts instead of its name. The absolute scores fix the order within a tier, and
+//! the best nodes of all tiers are compared for each decision.
 
 use std::collections::BTreeSet;
 
@@ -16,40 +17,40 @@ use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 use crate::random::Random;
 
-/// Beyond so many tiers an order is no gain, and is given up.
+/// With more tiers than this, a ranking saves no work and is dropped.
 const TIERS_MAX: usize = 64;
 
-/// A node's score within its tier, a number by which chance decides among equals, and its position.
+/// A node's score within its tier, a random tie-breaker, and the node's index.
 type Rank = (i64, u32, u32);
 
 struct Tier {
-    /// What the nodes have of each relative score.
+    /// The nodes' raw value for each relative score.
     relative: Vec<i64>,
-    /// Their values of the labels by which views judge.
+    /// Their values for the shared topology keys.
     domains: Vec<Option<String>>,
-    /// What is the case in their own domains.
+    /// The hash of the pod counts in their single-node domains.
     standing: u64,
     nodes: BTreeSet<Rank>,
 }
 
-/// The labels by which views judge nodes, in order.
+/// The topology keys that the views use, sorted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Labels {
-    /// Whose domains have several nodes.
+    /// Keys whose domains can have several nodes.
     pub shared: Vec<String>,
-    /// Whose domains are a node each.
+    /// Keys whose domains have one node each.
     pub single: Vec<String>,
 }
 
-/// Where a node stands.
+/// A node's tier and rank.
 struct Place {
     tier: usize,
     rank: Rank,
 }
 
-/// The nodes that suit, as far as they were asked about.
+/// The nodes that were feasible when last evaluated.
 pub(super) struct Order {
-    /// By position.
+    /// Keyed by node index.
     places: HashMap<u32, Place>,
     tiers: Vec<Tier>,
 }
@@ -90,7 +91,8 @@ impl Order {
         }
     }
 
-    /// Asks about a node anew for pods `like` that one, and puts it in its place. `None` if there are too many tiers.
+    /// Evaluates a node for the pod `like` and moves it to its new rank. Returns `None` if there
+    /// are too many tiers.
     pub fn place(
         &mut self,
         at: u32,
@@ -111,7 +113,7 @@ impl Order {
         Some(())
     }
 
-    /// The tier of a node, which may be a new one.
+    /// Finds or creates the tier of a node.
     fn tier(
         &mut self,
         node: &NodeInfo,
@@ -163,14 +165,14 @@ impl Order {
     }
 }
 
-/// Asks the plugins about one node.
+/// Runs the plugins on one node.
 pub(super) struct Judge<'a> {
     pub plugins: &'a Plugins,
     pub views: &'a Views<'a>,
     pub random: &'a mut Random,
-    // Kept for their memory.
+    // A scratch buffer, reused to avoid allocation.
     pub reasons: &'a mut Vec<Reason>,
-    /// What they counted, of those whose scores are relative.
+    /// The raw results of the plugins with relative scores.
     pub relative: &'a mut Vec<i64>,
 }
 
@@ -184,7 +186,7 @@ impl Judge<'_> {
         numbers.fold(0, u64::wrapping_add)
     }
 
-    /// The sum of the absolute scores; `None` if the node does not suit.
+    /// The sum of the absolute scores, or `None` if the node is not feasible.
     fn score(&mut self, pod: &PodInfo, node: &NodeInfo) -> Option<i64> {
         self.reasons.clear();
         for filter in &self.plugins.filters {

@@ -8,7 +8,7 @@ use euston_client::ObjectKey;
 use k8s_openapi::api::core::v1::Node;
 use serde_json::{Value, json};
 
-/// The totals of all nodes that suit, each worked out anew.
+/// The total scores of all feasible nodes, computed without rankings.
 fn totals(pod: &PodInfo, cache: &mut Cache) -> HashMap<usize, i64> {
     cache.look_around(pod);
     let scheduler = Scheduler::new(default_plugins(), 0);
@@ -45,7 +45,7 @@ fn totals(pod: &PodInfo, cache: &mut Cache) -> HashMap<usize, i64> {
     totals
 }
 
-/// What pods of each workload request, and what they say of others.
+/// The CPU request and inter-pod constraints of each workload.
 const SORTS: [(&str, &str); 7] = [
     ("100m", "{}"),
     ("250m", "{}"),
@@ -70,7 +70,7 @@ const SORTS: [(&str, &str); 7] = [
     ),
 ];
 
-/// One node in so many has an image that a workload asks for.
+/// One node in `rare` has a given workload's image.
 fn set_node(cache: &mut Cache, random: &mut Random, name: usize, rare: usize) {
     let effect = ["NoSchedule", "PreferNoSchedule", "PreferNoSchedule"][random.below(3)];
     let taints: Vec<Value> = (0..random.below(8).saturating_sub(5))
@@ -91,7 +91,8 @@ fn set_node(cache: &mut Cache, random: &mut Random, name: usize, rare: usize) {
     cache.set_node(NodeFacts::new(&node));
 }
 
-/// Pods of several workloads come in turns and go, nodes change, come and go; and every decision is the best there is.
+/// Randomly adds and removes pods of several workloads and changes nodes. Checks that every
+/// decision picks a best node.
 fn story(seed: u64, nodes_max: usize, rare: usize) {
     let mut random = Random::new(seed);
     let (mut cache, mut scheduler) = (Cache::new(), Scheduler::new(default_plugins(), seed));
@@ -151,6 +152,6 @@ fn story(seed: u64, nodes_max: usize, rare: usize) {
 #[test]
 fn the_best_of_all_nodes_is_found_whatever_happens_between_decisions() {
     (0..12).for_each(|seed| story(seed, 40, 1));
-    // Where workloads are at home on a few nodes only. Of more nodes, not all are compared at first.
+    // Workloads with few home nodes. Stay below 100 nodes, above which a scan only takes a sample.
     (12..20).for_each(|seed| story(seed, 98, 20));
 }
