@@ -1,4 +1,5 @@
-//! Which objects a controller owns: adopt what matches and is free, release what no longer matches.
+//! Adoption and release: an owner adopts matching orphans and releases objects that no longer match
+//! its selector.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ pub(crate) struct Claims<K> {
     pub(crate) owned: Vec<Arc<K>>,
     pub(crate) adopt: Vec<Arc<K>>,
     pub(crate) release: Vec<Arc<K>>,
-    /// A finalizer that what is adopted gets, and what is released loses.
+    /// A finalizer to add on adoption and remove on release.
     pub(crate) finalizer: Option<&'static str>,
 }
 
@@ -64,8 +65,8 @@ pub(crate) fn controller_key<O: k8s_openapi::Resource>(meta: &ObjectMeta) -> Opt
     Some(ObjectKey::new(namespace, &owner.name))
 }
 
-/// The objects of the kind `O` that a changed object concerns: its controllers before and after,
-/// or, if it has none and is not ending, all of `candidates` (of a namespace) that would take it.
+/// The owners of kind `O` to reconcile after an object changed: its old and new controllers. For an
+/// orphan that is not terminating, these are the `candidates` in its namespace that would adopt it.
 pub(crate) fn concerned<K: Resource, O: Resource + k8s_openapi::Resource>(
     delta: &Delta<'_, K>,
     candidates: impl Fn(&str) -> Vec<Arc<O>>,
@@ -76,14 +77,14 @@ pub(crate) fn concerned<K: Resource, O: Resource + k8s_openapi::Resource>(
     })
 }
 
-/// Whether a selector that says anything at all chooses the object.
+/// Whether the selector is non-empty and matches the object.
 pub(crate) fn selects(selector: &meta::v1::LabelSelector, object: &ObjectMeta) -> bool {
     LabelSelector::from_api(Some(selector)).is_ok_and(|selector| {
         !selector.is_everything() && selector.matches_optional(object.labels.as_ref())
     })
 }
 
-/// [`concerned`] for owners that choose by more, or by something else, than a selector.
+/// Like [`concerned`], with a predicate instead of a selector.
 pub(crate) fn concerned_by<K: Resource, O: Resource + k8s_openapi::Resource>(
     delta: &Delta<'_, K>,
     candidates: impl Fn(&str) -> Vec<Arc<O>>,
@@ -108,7 +109,7 @@ pub(crate) fn concerned_by<K: Resource, O: Resource + k8s_openapi::Resource>(
     keys
 }
 
-/// A reference that makes `owner` the controller of what carries it.
+/// An owner reference that names `owner` as the controller.
 pub(crate) fn controller_reference<K: Resource<DynamicType = ()>>(owner: &K) -> OwnerReference {
     let meta = owner.meta();
     OwnerReference {
@@ -121,7 +122,7 @@ pub(crate) fn controller_reference<K: Resource<DynamicType = ()>>(owner: &K) -> 
     }
 }
 
-/// The object's finalizers, `with` this one among them or not.
+/// The object's finalizers, with `finalizer` added or removed according to `with`.
 fn finalizers_with(meta: &ObjectMeta, finalizer: &str, with: bool) -> Vec<String> {
     let all = meta.finalizers.iter().flatten();
     let others = all.filter(|known| *known != finalizer).cloned();
@@ -130,8 +131,8 @@ fn finalizers_with(meta: &ObjectMeta, finalizer: &str, with: bool) -> Vec<String
 
 /// Carries out adoption and release, and returns everything that `owner` owns afterwards.
 ///
-/// Before anything is adopted the owner is read afresh: one that was deleted (and maybe recreated
-/// under another uid) must not collect objects. Each patch is bound to the object's resourceVersion.
+/// The owner is read from the API before any adoption, because an owner that was deleted, or
+/// recreated with another UID, must not adopt. Each patch has a resourceVersion precondition.
 pub(crate) async fn settle<O, K>(
     client: &Client,
     owner: &O,
@@ -221,8 +222,8 @@ where
     Ok(owned)
 }
 
-/// The newest of the objects that an owner controls, as the API has them: after a write whose outcome is
-/// unknown, a cache that has this one has them all.
+/// The newest object that an owner controls, read from the API. Used after a write with an unknown
+/// outcome: a cache that contains this object contains all of them.
 pub(crate) async fn newest_owned<K>(
     client: &Client,
     owner: &ObjectKey,
@@ -259,7 +260,7 @@ mod tests {
             ..ObjectMeta::default()
         };
         let selector = LabelSelector::parse("app=web").unwrap();
-        // (owner leaving, controller, matching label, pod leaving) -> where it goes
+        // (owner terminating, controller, label matches, pod terminating) -> outcome
         for (leaving, controller, matches, pod_leaving, expect) in [
             (false, Some("me"), true, false, "owned"),
             (false, Some("me"), true, true, "owned"),

@@ -1,8 +1,8 @@
-//! The time that plans are made for.
+//! The clock used for planning.
 
 use jiff::Timestamp;
 
-/// The machine's clock; in simulations one that goes as tokio's paused time does.
+/// The system clock, or in simulations a clock that follows tokio's paused time.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
     #[cfg(test)]
@@ -18,7 +18,7 @@ impl Clock {
         Timestamp::now()
     }
 
-    /// Showed the first time at the second, and follows tokio's time.
+    /// A clock that reads `origin.0` at the instant `origin.1` and advances with tokio's time.
     #[cfg(test)]
     pub(crate) fn simulated(origin: (Timestamp, tokio::time::Instant)) -> Self {
         Self {

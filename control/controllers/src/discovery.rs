@@ -1,4 +1,4 @@
-//! Which kinds the API serves, for controllers that handle all of them.
+//! API discovery, for controllers that handle every kind.
 
 use euston_client::Api;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
@@ -48,7 +48,7 @@ impl Kind {
 pub(crate) async fn discover(client: &Client) -> Result<Vec<Kind>, Error> {
     let discovery = match Discovery::new(client.clone()).run_aggregated().await {
         Ok(discovery) => discovery,
-        // A server without the aggregated form still has the older one.
+        // Fall back to legacy discovery if the server has no aggregated discovery.
         Err(_) => Discovery::new(client.clone())
             .run()
             .await
@@ -73,7 +73,7 @@ pub(crate) async fn discover(client: &Client) -> Result<Vec<Kind>, Error> {
     Ok(kinds)
 }
 
-/// The versions of groups that API servers of others serve and that cannot be asked now: nobody knows what there is in them.
+/// The group versions of unavailable aggregated API servers. Their objects cannot be listed.
 pub(crate) async fn unanswered(client: &Client) -> Result<Vec<String>, Error> {
     let services: Api<APIService> = Api::all(client.clone());
     let services = services.list(&ListParams::default()).await;

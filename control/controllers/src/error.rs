@@ -8,12 +8,12 @@ use euston_client::{Next, errors};
 /// A failed reconcile. It is retried with back-off, so it is mostly read in logs.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The API refused or did not answer.
+    /// An API request failed.
     #[error("cannot {attempt}: {source}")]
     Api {
         /// What was attempted, on which object.
         attempt: String,
-        /// The API's answer.
+        /// The client error.
         #[source]
         source: Box<kube::Error>,
     },
@@ -26,16 +26,16 @@ pub enum Error {
         #[source]
         source: SelectorError,
     },
-    /// The settings make no sense.
+    /// The options are invalid.
     #[error("the controllers' options are wrong: {0}")]
     Options(String),
-    /// Something is not as it should be yet; trying again later will show.
+    /// A precondition does not hold yet. The reconcile is retried.
     #[error("{0}")]
     NotYet(String),
 }
 
 impl Error {
-    /// The API's answer, if that is what failed.
+    /// The client error, if an API request failed.
     pub(crate) fn api(&self) -> Option<&kube::Error> {
         match self {
             Self::Api { source, .. } => Some(source),
@@ -44,11 +44,11 @@ impl Error {
     }
 }
 
-/// After a conflict the newer object is on its way through the watch and brings its key back by
-/// itself; this is when to try again if it does not.
+/// The retry delay after a conflict. Normally the watch delivers the newer object and requeues it
+/// sooner.
 const CONFLICT_RETRY: Duration = Duration::from_millis(100);
 
-/// Takes a conflict for what it is: not a failure, but a plan made on a copy a little too old.
+/// Turns a conflict into a retry. It only means that the plan used a stale copy.
 pub(crate) fn unless_conflict(result: Result<Next, Error>) -> Result<Next, Error> {
     match result {
         Err(error) if error.api().is_some_and(errors::is_conflict) => {
@@ -59,8 +59,8 @@ pub(crate) fn unless_conflict(result: Result<Next, Error>) -> Result<Next, Error
     }
 }
 
-/// Takes an object that has gone, or is no longer the one that was meant, for no failure: whatever
-/// is there now is looked at anew. `None` then.
+/// Maps NotFound and Conflict to `None`. The object was deleted or replaced, and its watch event
+/// triggers another reconcile.
 pub(crate) fn unless_gone<T>(result: Result<T, kube::Error>) -> Result<Option<T>, kube::Error> {
     match result {
         Ok(done) => Ok(Some(done)),
@@ -69,7 +69,7 @@ pub(crate) fn unless_gone<T>(result: Result<T, kube::Error>) -> Result<Option<T>
     }
 }
 
-/// The server's own sentence, where it sent one.
+/// The server's error message, if it sent one.
 pub(crate) fn explain(error: &kube::Error) -> String {
     errors::status(error).map_or_else(|| error.to_string(), |status| status.message.clone())
 }

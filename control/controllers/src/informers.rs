@@ -46,7 +46,7 @@ const BY_SCALED: &str = "scaled";
 /// Index of deployments by the `namespace/kind/name` of each ConfigMap and Secret in their standby grant.
 pub(crate) const BY_STANDBY_CONFIG: &str = "standby-config";
 
-/// Index of volumes that nobody has, by class.
+/// Index of unclaimed volumes by class.
 pub(crate) const FREE_VOLUMES: &str = "free";
 /// Index of volumes that are directories of a node, by that node.
 pub(crate) const VOLUMES_ON_NODE: &str = "on-node";
@@ -74,20 +74,20 @@ pub(crate) struct Informers {
     pub(crate) controller_revisions: Informer<ControllerRevision>,
     pub(crate) disruption_budgets: Informer<PodDisruptionBudget>,
     pub(crate) volume_claims: Informer<PersistentVolumeClaim>,
-    /// Of these only that they changed: what they hold is nothing to keep in memory.
+    /// Metadata only: changes matter, and the contents would waste memory.
     pub(crate) config_maps: Informer<PartialObjectMeta<ConfigMap>>,
     pub(crate) secrets: Informer<PartialObjectMeta<Secret>>,
     pub(crate) service_accounts: Informer<ServiceAccount>,
     pub(crate) root_ca: Informer<ConfigMap>,
     pub(crate) cluster_roles: Informer<ClusterRole>,
-    /// Those that hold a token of a service account.
+    /// Secrets that hold service account tokens.
     pub(crate) account_secrets: Informer<Secret>,
     pub(crate) certificate_requests: Informer<CertificateSigningRequest>,
     pub(crate) jobs: Informer<Job>,
     pub(crate) cron_jobs: Informer<CronJob>,
     pub(crate) autoscalers: Informer<HorizontalPodAutoscaler>,
     pub(crate) service_cidrs: Informer<ServiceCIDR>,
-    /// Of these only that they are there: the name is the address.
+    /// Metadata only: the name is the address.
     pub(crate) ip_addresses: Informer<PartialObjectMeta<IPAddress>>,
     pub(crate) volumes: Informer<PersistentVolume>,
     pub(crate) storage_classes: Informer<StorageClass>,
@@ -136,7 +136,8 @@ fn standby_config(deployment: &Deployment) -> Vec<String> {
         .collect()
 }
 
-/// The services that may select objects with these labels. A namespace can have thousands that do not.
+/// The Services that may select these labels. The index avoids scanning the thousands of Services
+/// that a namespace can have.
 pub(crate) fn services_for(
     services: &Informer<Service>,
     namespace: &str,

@@ -1,9 +1,9 @@
-//! Controllers: ordinary API clients that make the declared state true.
+//! The controllers: API clients that reconcile the cluster with its declared state.
 //!
-//! A folder per controller. In each, `plan.rs` (and its neighbours) decide in pure functions that
-//! take the time as an argument, and `mod.rs` reads from shared [informers](euston_client::Informer)
-//! and writes through the API. All are level-driven: a reconcile gets a key and nothing else, can be
-//! repeated at any time, and carries a precondition where acting on stale knowledge could hurt.
+//! Each controller has a folder. `plan.rs` and its neighbours decide in pure functions that take
+//! the time as an argument. `mod.rs` reads from shared [informers](euston_client::Informer) and
+//! writes through the API. All controllers are level-triggered: a reconcile gets only a key, can be
+//! repeated at any time, and uses preconditions where acting on stale data could do harm.
 
 mod autoscaler;
 mod builtin;
@@ -64,7 +64,7 @@ pub use options::{Environment, Options};
 use crate::clock::Clock;
 use crate::informers::Informers;
 
-/// What every controller gets.
+/// The dependencies shared by all controllers.
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub(crate) client: Client,
@@ -72,14 +72,14 @@ pub(crate) struct Shared {
     pub(crate) options: Options,
     pub(crate) shutdown: CancellationToken,
     pub(crate) clock: Clock,
-    /// Namespaces (cluster-scoped keys) that are being deleted and are worth a look.
+    /// Terminating namespaces to check, as cluster-scoped keys.
     pub(crate) namespaces_to_empty: WorkQueue<ObjectKey>,
-    /// Nodes that may have fallen silent.
+    /// Nodes whose liveness needs checking.
     pub(crate) nodes_to_judge: WorkQueue<ObjectKey>,
 }
 
 impl Shared {
-    /// The same, with the client of one controller. Its role is in `euston_access::defaults`.
+    /// A copy that uses one controller's client. Its role is in `euston_access::defaults`.
     fn of(&self, controller: &str, environment: &Environment) -> Arc<Self> {
         let mut own = self.clone();
         if let Some(client_for) = &environment.client_for {
@@ -89,18 +89,21 @@ impl Shared {
     }
 }
 
-/// A namespace is looked at whenever something in it goes; between that, ever less often.
+/// A terminating namespace is checked whenever one of its objects is removed, and with this
+/// back-off in between.
 const NAMESPACE_RETRY: RateLimit = RateLimit {
     first: Duration::from_millis(50),
     most: Duration::from_secs(15),
 };
 
-/// Runs all controllers until `shutdown`; `pods` are [`all_pods`](euston_client::pods::all_pods).
+/// Runs all controllers until `shutdown`. `pods` must be
+/// [`all_pods`](euston_client::pods::all_pods).
 ///
-/// Returns after every controller has stopped; work under way may finish for a few seconds.
+/// Returns after every controller has stopped. Work in flight gets a few seconds to finish.
 ///
 /// # Errors
-/// If `options` make no sense. An API that cannot be reached is no error: it is waited for.
+///
+/// Fails if `options` are invalid. An unreachable API is retried instead.
 pub async fn run(
     client: Client,
     pods: Informer<Pod>,
@@ -184,15 +187,16 @@ async fn run_until_shutdown(
     controllers.spawn(namespace::run(of("namespace")));
     while let Some(ended) = controllers.join_next().await {
         if let Err(failure) = ended {
-            // The others go on: a cluster without one controller is better than one without any.
+            // Keep the other controllers running: losing one is better than losing all.
             error!(%failure, "a controller ended unexpectedly; restart the server");
         }
     }
     Ok(())
 }
 
-/// Starts the informers and waits for them; `None` if a shutdown came first. Which nodes live is found out meanwhile: those that
-/// were lost with the last leader have waited for long enough.
+/// Starts the informers and waits for them to sync. Returns `None` on shutdown. Node failure
+/// detection starts before the sync, so that nodes lost with the previous leader are not detected
+/// even later.
 async fn prepare(
     controllers: &mut JoinSet<()>,
     client: Client,

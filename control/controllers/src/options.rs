@@ -1,4 +1,4 @@
-//! What can be set from outside.
+//! The controllers' configuration.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -27,9 +27,10 @@ pub struct Environment {
 pub struct Options {
     /// The cluster's CA certificate (PEM), published to every namespace as ConfigMap `kube-root-ca.crt`.
     pub ca_pem: String,
-    /// Signs certificates for those whose requests are approved. `None` signs none.
+    /// Signs approved certificate requests. `None` disables signing.
     pub signer: Option<Arc<dyn CertificateSigner>>,
-    /// Who hears the nodes that send heartbeats. `None` judges all nodes by their leases.
+    /// The service that receives node heartbeats. With `None`, all nodes are monitored through
+    /// their Leases.
     pub heartbeats: Option<Desk>,
     /// A node without heartbeats whose lease was not renewed for this long is treated as unreachable. Default 40 s.
     pub node_monitor_grace: Duration,
@@ -37,9 +38,9 @@ pub struct Options {
     pub terminated_pods_max: usize,
     /// A node must be gone for this long before its pods are removed. Default 40 s.
     pub missing_node_grace: Duration,
-    /// The range that nodes' pod ranges are cut from: address and prefix length. Default 240.0.0.0/5: pods' addresses are
-    /// known to agents only, no machine has one of these, and no private range is as large. Nodes keep the range that they
-    /// have.
+    /// The network from which nodes' pod ranges are allocated, as address and prefix length.
+    /// Existing nodes keep their ranges. Default 240.0.0.0/5: only agents use pod addresses, no
+    /// machine has one in this block, and no private range is as large.
     pub pod_network: (Ipv4Addr, u8),
     /// Prefix length of one node's pod range. Default 18, which gives 8,192 nodes of 16,384 addresses.
     pub node_prefix: u8,

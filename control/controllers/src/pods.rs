@@ -20,7 +20,7 @@ pub(crate) fn condition<'a>(pod: &'a Pod, type_: &str) -> Option<&'a PodConditio
         .find(|condition| condition.type_ == type_)
 }
 
-/// A patch of the pod's status that says what is about to end it; `phase` too, if it is over.
+/// A status patch that sets the `DisruptionTarget` condition, and the `phase` if given.
 pub(crate) fn disruption_note(
     pod: &Pod,
     phase: Option<&str>,
@@ -48,7 +48,7 @@ pub(crate) fn is_ready(pod: &Pod) -> bool {
     condition(pod, READY).is_some_and(|ready| ready.status == "True")
 }
 
-/// Its containers have ended for good.
+/// Whether the pod is in a terminal phase.
 pub(crate) fn is_finished(pod: &Pod) -> bool {
     matches!(phase(pod), "Succeeded" | "Failed")
 }
@@ -83,8 +83,8 @@ pub(crate) fn restarts(pod: &Pod) -> i32 {
         .fold(0, i32::saturating_add)
 }
 
-/// When the pod came to its end, by the best witness there is. One that never ran has no witness but
-/// its deletion; the time at which it was created is better than none.
+/// The best estimate of when the pod finished. For a pod that never ran, that is its deletion time
+/// or, as a last resort, its creation time.
 pub(crate) fn finished_at(pod: &Pod) -> Timestamp {
     let status = pod.status.as_ref();
     let main = status.and_then(|status| status.container_statuses.as_deref());

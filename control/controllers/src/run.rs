@@ -1,5 +1,4 @@
-//! The one loop of all controllers that work by object: a key comes in, the controller makes the
-//! cluster right for it.
+//! The reconcile loop shared by all controllers that work on one object at a time.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -9,13 +8,13 @@ use euston_client::{Next, ObjectKey, WorkQueue, run_workers};
 use crate::Shared;
 use crate::error::{Error, unless_conflict};
 
-/// What a controller does with a key. It may be called twice, late, or for no reason.
+/// A controller's reconcile function. It must tolerate duplicate, late and spurious calls.
 pub(crate) trait Reconcile: Send + Sync + 'static {
-    /// Looks at what is the case, and writes what should be.
+    /// Reads the current state and writes the changes needed to reach the desired state.
     fn reconcile(&self, key: &ObjectKey) -> impl Future<Output = Result<Next, Error>> + Send;
 }
 
-/// Reconciles the keys of `queue`, so many at once, until the controllers shut down.
+/// Reconciles the keys of `queue` with `workers` concurrent tasks until shutdown.
 pub(crate) async fn run_controller(
     name: &'static str,
     queue: WorkQueue<ObjectKey>,

@@ -1,4 +1,5 @@
-//! Pods that end where they should run, again and again: each is replaced, but ever more slowly.
+//! Exponential back-off for replacing pods that keep terminating on the same node or under the same
+//! name.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,12 +10,12 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 
-/// The first replacement comes at once, the second after this, and each further one after twice the
-/// time, as Kubernetes does it for daemon pods.
+/// The first replacement is immediate. The second waits this long, and the delay then doubles, as
+/// for daemon pods in Kubernetes.
 const FIRST: Duration = Duration::from_secs(1);
 const MOST: Duration = Duration::from_secs(15 * 60);
 
-/// A place that was well for this long after its last wait starts over.
+/// The back-off resets after this long without a failure, counted from the end of the last delay.
 const FORGIVEN: Duration = Duration::from_secs(10 * 60);
 
 #[derive(Clone, Debug)]
@@ -35,16 +36,16 @@ impl Setback {
     }
 }
 
-/// Remembers where pods ended. A place is a node, or the name of a replica. Bounded by the places
-/// of owners that exist.
+/// The back-off state per owner and place. A place is a node or a replica's name. Bounded by the
+/// places of existing owners.
 #[derive(Default)]
 pub(crate) struct Setbacks {
     places: Mutex<HashMap<ObjectKey, HashMap<String, Setback>, RandomState>>,
 }
 
 impl Setbacks {
-    /// Notes that `pod` ended at `place`, once however often it is told, and returns how long its
-    /// replacement has to wait yet.
+    /// Records that `pod` terminated at `place`, and returns the remaining delay for its
+    /// replacement. Repeated calls for one pod count once.
     pub(crate) fn note(
         &self,
         key: &ObjectKey,

@@ -1,4 +1,4 @@
-//! Storing what a controller found out about an object as the object's status.
+//! Helpers for writing an object's status.
 
 use std::fmt::Debug;
 
@@ -11,20 +11,22 @@ use serde::de::DeserializeOwned;
 
 use crate::error::{Attempt, Error};
 
-/// Leaves out counts of 0, as Kubernetes does: scripts ask whether there is an `unavailableReplicas` at all.
+/// Omits counts of 0, as Kubernetes does. Scripts test for the presence of fields such as
+/// `unavailableReplicas`.
 pub(crate) fn leave_out_zeros<const N: usize>(counts: [&mut Option<i32>; N]) {
     for count in counts {
         *count = count.filter(|count| *count != 0);
     }
 }
 
-/// Replaces the status of an object by that of `wanted`, if the object is still as it was read: `wanted` carries the
-/// resourceVersion of the copy that the status was made from.
+/// Replaces an object's status with that of `wanted`, whose resourceVersion is the precondition.
 ///
-/// Returns the object as it is stored now; `None` if it is gone, which its key will tell.
+/// Returns the stored object, or `None` if it was deleted.
 ///
 /// # Errors
-/// What the API says. A conflict is one: whatever changed the object is on its way to the cache, and brings the key back.
+///
+/// Any other API error, including a conflict. The conflicting update then reaches the cache and
+/// requeues the key.
 pub(crate) async fn write_status<K>(client: &Client, wanted: &K) -> Result<Option<K>, Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>

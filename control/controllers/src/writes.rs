@@ -1,4 +1,4 @@
-//! Many writes at once, within bounds.
+//! Concurrent writes with a bound on those in flight.
 
 use std::future::Future;
 
@@ -9,16 +9,16 @@ use futures::stream::FuturesUnordered;
 /// that other clients of the API get their turn.
 pub(crate) const IN_FLIGHT_MAX: usize = 64;
 
-/// What became of a series of writes.
+/// The results of a series of writes.
 #[derive(Debug)]
 pub(crate) struct Outcome<T, E> {
     pub(crate) done: Vec<T>,
     pub(crate) failed: Vec<E>,
 }
 
-/// Runs `write` for 0..`count`, starting with one and growing with every success up to
-/// [`IN_FLIGHT_MAX`] at once; after the first failure nothing more is started. So a thousand
-/// refused pods cost one refusal, and a thousand accepted ones a few round trips.
+/// Runs `write` for 0..`count` with slow start: concurrency begins at one and grows with each
+/// success, up to [`IN_FLIGHT_MAX`]. No write starts after the first failure. A thousand invalid
+/// pods thus cost one request, and a thousand valid ones a few round trips.
 pub(crate) async fn slow_start<T, E, Fut>(
     count: usize,
     write: impl Fn(usize) -> Fut,
@@ -49,7 +49,7 @@ where
     }
 }
 
-/// Runs `write` for each of `items`, [`IN_FLIGHT_MAX`] at once, all of them whatever fails.
+/// Runs `write` for all `items`, up to [`IN_FLIGHT_MAX`] at once, and continues after failures.
 pub(crate) async fn all<I, T, E, Fut>(
     items: impl IntoIterator<Item = I>,
     write: impl Fn(I) -> Fut,

@@ -1,5 +1,5 @@
-//! How fast the number of replicas may change. Pure.
-//! <https://kubernetes.io/docs/tasks/run-application/horizontal-pod-autoscale/#configurable-scaling-behavior>
+//! Limits how fast the replica count may change. Does no I/O. See
+//! <https://kubernetes.io/docs/tasks/run-application/horizontal-pod-autoscale/#configurable-scaling-behavior>.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use euston_api::quantity::parse_milli;
 
 use super::proposal::Tolerance;
 
-/// How far a metric may be off its target where nothing is said.
+/// The default relative deviation from the target that causes no scaling.
 const TOLERANCE: f64 = 0.1;
-/// Longest window that the API allows; what is older is forgotten.
+/// The longest window that the API allows. Older history is dropped.
 const WINDOW_MAX: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ struct Policy {
     period: Duration,
 }
 
-/// What is said of one direction.
+/// The scaling rules for one direction.
 #[derive(Debug)]
 struct Rules {
     window: Duration,
@@ -73,7 +73,7 @@ impl Rules {
         }
     }
 
-    /// The furthest number of replicas that the policies allow from `current`.
+    /// The replica count furthest from `current` that the policies allow.
     fn limit(&self, current: i32, up: bool, memory: &Memory, now: Timestamp) -> i32 {
         if self.select == Select::Disabled {
             return current;
@@ -92,7 +92,7 @@ impl Rules {
         });
         let most = (self.select == Select::Most) == up;
         let limit = if most { limits.max() } else { limits.min() };
-        // What has already been done in this period may be beyond: that is not taken back.
+        // Earlier scaling in this period may already exceed the limit. Do not reverse it.
         let limit = limit.unwrap_or(current);
         if up {
             limit.max(current)
@@ -102,16 +102,16 @@ impl Rules {
     }
 }
 
-/// What was recommended and done lately. A new leader begins without, as Kubernetes does.
+/// Recent recommendations and scaling events. As in Kubernetes, a new leader starts with none.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Memory {
-    /// One for each look at the metrics, so a few hundred in the longest window.
+    /// One per evaluation, so at most a few hundred in the longest window.
     recommendations: Vec<(Timestamp, i32)>,
     changes: Vec<(Timestamp, i32)>,
 }
 
 impl Memory {
-    /// Notes the number found at first, so that a fresh start does not scale down at once.
+    /// Records the initial replica count, so that a restart does not scale down immediately.
     pub(super) fn begin(&mut self, replicas: i32, now: Timestamp) {
         if self.recommendations.is_empty() {
             self.recommendations.push((now, replicas));
@@ -124,7 +124,7 @@ impl Memory {
             .retain(|&(at, _)| is_within(at, WINDOW_MAX, now));
     }
 
-    /// By how much the number has grown in the last `period`.
+    /// The net change of the replica count in the last `period`.
     fn changed(&self, period: Duration, now: Timestamp) -> i64 {
         let within = self
             .changes
@@ -146,7 +146,8 @@ fn is_within(at: Timestamp, window: Duration, now: Timestamp) -> bool {
     Duration::try_from(now.duration_since(at)).is_ok_and(|passed| passed < window)
 }
 
-/// What becomes of a recommendation, with Kubernetes' reasons and messages for two conditions.
+/// A stabilized and rate-limited recommendation, with Kubernetes' reason and message for the
+/// `AbleToScale` and `ScalingLimited` conditions.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Settled {
     pub(super) replicas: i32,
@@ -154,7 +155,7 @@ pub(super) struct Settled {
     pub(super) limited: Option<(&'static str, &'static str)>,
 }
 
-/// Both directions of a HorizontalPodAutoscaler.
+/// The scale-up and scale-down rules of a HorizontalPodAutoscaler.
 #[derive(Debug)]
 pub(super) struct Behavior {
     up: Rules,
@@ -171,7 +172,7 @@ impl Behavior {
             let milli = rules
                 .and_then(|rules| rules.tolerance.as_ref())
                 .and_then(parse_milli);
-            #[allow(clippy::cast_precision_loss)] // a share
+            #[allow(clippy::cast_precision_loss)] // a fraction
             milli.map_or(TOLERANCE, |milli| milli as f64 / 1000.0)
         };
         Self {
@@ -184,7 +185,8 @@ impl Behavior {
         }
     }
 
-    /// How far to go now from `current` to `wanted`, between `min` and `max`. Remembers the wish.
+    /// Stabilizes and limits the move from `current` to `wanted`, within `min` and `max`. Records
+    /// the recommendation.
     pub(super) fn settle(
         &self,
         wanted: i32,

@@ -1,5 +1,5 @@
-//! HorizontalPodAutoscaler: as many replicas as the metrics ask for. Scales whatever has a `scale`
-//! subresource, custom resources too.
+//! The HorizontalPodAutoscaler controller. Scales any resource that has a `scale` subresource,
+//! including custom resources.
 
 mod behavior;
 mod plan;
@@ -36,10 +36,10 @@ use wish::{Asked, wish};
 
 const WORKERS: usize = 4;
 
-/// How often each autoscaler looks at its metrics.
+/// How often each autoscaler is evaluated.
 const PERIOD: Duration = Duration::from_secs(15);
 
-/// Pods of a selector that is empty would be all pods.
+/// An empty selector is rejected because it would match all pods.
 const NO_SELECTOR: &str = "the HPA target's scale is missing a selector";
 
 /// By namespace and name.
@@ -50,7 +50,7 @@ struct Controller {
     recorder: EventRecorder,
     /// Bounded by the number of autoscalers, and each by what fits into the longest window.
     memories: Mutex<HashMap<ObjectKey, Memory, RandomState>>,
-    /// Whose pods each autoscaler looked at last. Bounded likewise.
+    /// The pod selector that each autoscaler last used. Bounded by the number of autoscalers.
     selectors: Mutex<Selectors>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let queue = queue.clone();
         move |delta| {
             let spec = |scaler: &Arc<HorizontalPodAutoscaler>| scaler.spec.clone();
-            // Its own status is no reason to look sooner than the next time.
+            // A status update must not trigger an early evaluation.
             if delta.old.map(spec) != delta.new.map(spec)
                 && let Some(scaler) = delta.latest()
             {
@@ -77,7 +77,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     run_controller("autoscaler", queue, WORKERS, &shared, controller).await;
 }
 
-/// What is scaled: where it is, and its size.
+/// The scale target's API and its current `Scale`.
 struct Scaled {
     api: Api<DynamicObject>,
     scale: Scale,
@@ -113,7 +113,7 @@ impl Reconcile for Controller {
             .as_ref()
             .and_then(|spec| spec.replicas)
             .unwrap_or_default();
-        // Kept beside the lock: others must not wait for the metrics.
+        // Work on a copy, so that the lock is not held while metrics are fetched.
         let mut memory = self.memories.lock().get(key).cloned().unwrap_or_default();
         memory.begin(current, now);
         let decision = match plan::without_metrics(&scaler, current, now) {
@@ -218,7 +218,8 @@ impl Controller {
         plan::by_metrics(scaler, replicas, wishes, memory, now)
     }
 
-    /// All autoscalers that count some of these pods, if that are several: each would undo the others' work.
+    /// Names the autoscalers that select any of these pods, if there are several. They would undo
+    /// each other's changes.
     fn rivals(
         &self,
         key: &ObjectKey,
@@ -228,7 +229,7 @@ impl Controller {
         let mut selectors = self.selectors.lock();
         let here = selectors.entry(key.namespace.clone()).or_default();
         here.insert(key.name.clone(), selector);
-        // Replicas are alike.
+        // Replicas share their labels, so test each distinct label set once.
         let kinds: BTreeSet<_> = pods
             .iter()
             .filter_map(|p| p.metadata.labels.as_ref())
@@ -289,7 +290,7 @@ impl Controller {
                     .event(&reference(scaler), type_, reason, message);
                 Ok(status)
             }
-            // Somebody else has changed it: look again at once.
+            // The target was changed concurrently. Retry immediately.
             Err(error) if errors::is_conflict(&error) => {
                 Err(error).attempting(|| format!("scale {name} to {to}"))
             }
@@ -330,7 +331,7 @@ impl Controller {
     }
 }
 
-/// A decision to do nothing, since it is not clear whose pods are meant.
+/// A decision not to scale, because the selector is missing, invalid or ambiguous.
 fn refused(
     scaler: &HorizontalPodAutoscaler,
     current: i32,

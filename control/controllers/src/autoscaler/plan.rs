@@ -1,4 +1,4 @@
-//! What an autoscaler decides, and what it says of that. Pure.
+//! Computes an autoscaler's replica count, status and events. Does no I/O.
 
 use euston_api::time::whole_seconds;
 use euston_client::EventType;
@@ -14,7 +14,7 @@ pub(super) const ABLE: &str = "AbleToScale";
 pub(super) const ACTIVE: &str = "ScalingActive";
 pub(super) const LIMITED: &str = "ScalingLimited";
 
-/// What one metric asks for, and how it is named in events.
+/// The replica count that one metric recommends, and the metric's name for events.
 #[derive(Clone, Debug)]
 pub(super) struct Wish {
     pub(super) replicas: i32,
@@ -22,14 +22,14 @@ pub(super) struct Wish {
     pub(super) status: MetricStatus,
 }
 
-/// Why a metric says nothing.
+/// Why a metric gives no recommendation.
 #[derive(Clone, Debug)]
 pub(super) struct Trouble {
     pub(super) reason: &'static str,
     pub(super) message: String,
 }
 
-/// The number of replicas to ask for, and why.
+/// The replica count to set with its reason, and the new status.
 #[derive(Debug, Default)]
 pub(super) struct Decision {
     pub(super) replicas: Option<(i32, String)>,
@@ -38,7 +38,7 @@ pub(super) struct Decision {
     pub(super) warning: Option<(&'static str, String)>,
 }
 
-/// What the metrics need not be asked about: scaling is off, or the number is out of bounds.
+/// Decides the cases that need no metrics: scaling is disabled, or the count is out of bounds.
 pub(super) fn without_metrics(
     scaler: &HorizontalPodAutoscaler,
     current: i32,
@@ -78,7 +78,7 @@ pub(super) fn without_metrics(
     })
 }
 
-/// Takes the highest wish. Metrics that cannot be read stop it only from scaling down.
+/// Takes the highest recommendation. An unavailable metric prevents only scaling down.
 pub(super) fn by_metrics(
     scaler: &HorizontalPodAutoscaler,
     current: i32,
@@ -102,7 +102,7 @@ pub(super) fn by_metrics(
             format!("invalid metrics ({bad} invalid out of {all}), first error is: {why}");
         ("FailedComputeMetricsReplicas", message)
     });
-    // Of equal wishes the first one is named.
+    // On a tie, the first metric is reported.
     let highest = good
         .into_iter()
         .reduce(|a, b| if b.replicas > a.replicas { b } else { a });
@@ -162,7 +162,7 @@ pub(super) fn by_metrics(
     }
 }
 
-/// The status of a target whose size could be read.
+/// The initial status after the target's scale was read successfully.
 pub(super) fn begun(
     scaler: &HorizontalPodAutoscaler,
     current: i32,
@@ -177,7 +177,7 @@ pub(super) fn begun(
     status
 }
 
-/// Notes that the target was scaled.
+/// Records in the status that the target was scaled.
 pub(super) fn scaled(status: &mut HorizontalPodAutoscalerStatus, to: i32, now: Timestamp) {
     status.last_scale_time = Some(whole_seconds(now));
     status.desired_replicas = to;
@@ -215,7 +215,7 @@ pub(super) fn set(
     }
 }
 
-/// The event about a change of size.
+/// The `SuccessfulRescale` event.
 pub(super) fn news(to: i32, why: &str) -> (EventType, &'static str, String) {
     (
         EventType::Normal,

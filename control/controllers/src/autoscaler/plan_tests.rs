@@ -1,4 +1,4 @@
-//! What autoscalers decide, a line for each case.
+//! Table-driven tests of autoscaler decisions.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::pods::tests::at;
 
 const NOW: i64 = 10_000;
 
-/// `500/1000`: a pod that uses half of what it requests; further words say what else is the case.
+/// `500/1000` is a pod that uses half of its request. Further words modify the pod or its sample.
 fn pods(words: &[&str]) -> (Vec<Arc<Pod>>, HashMap<String, Sample>) {
     let (mut pods, mut samples) = (Vec::new(), HashMap::new());
     for (place, words) in words.iter().enumerate() {
@@ -94,13 +94,13 @@ fn pods_are_as_many_as_their_load_asks_for() {
         (50, &["0/1000", "0/1000"], 0),
         (50, &["1000/1000", "0/1000"], 2),
         (100, &["300/100", "300/100"], 6),
-        // Whoever has just started uses CPU for that, and more pods would not help.
+        // CPU used during startup is ignored, because more pods would not help.
         (50, &["1000/1000", "1000/1000 new old-sample"], 2),
         (50, &["1000/1000", "1000/1000 never-ready"], 2),
         (50, &["1000/1000", "1000/1000 unready"], 4),
         (50, &["900/1000", "?/1000 pending"], 2),
         (50, &["2000/1000", "?/1000 pending"], 4),
-        // What is not known counts against the change.
+        // Missing samples dampen the change.
         (50, &["1000/1000", "?/1000"], 2),
         (50, &["2000/1000", "?/1000"], 4),
         (50, &["100/1000", "100/1000", "?/1000"], 3),
@@ -149,7 +149,7 @@ fn averages_and_values_have_targets_of_their_own() {
         );
     }
     let (three, _) = pods(&["0/0", "0/0", "0/0"]);
-    // (value, value wanted, replicas, for the whole, for the share)
+    // (value, target, replicas, result for a `Value` target, result for an `AverageValue` target)
     for (is, wanted, replicas, whole, share) in [
         (100, 100, 3, 3, 1),
         (105, 100, 3, 3, 2),
@@ -186,7 +186,7 @@ fn scaler(min: i32, max: i32, behavior: serde_json::Value) -> HorizontalPodAutos
     .unwrap()
 }
 
-/// Follows wishes, one every 15 seconds, from `start` replicas on.
+/// Applies one recommendation every 15 seconds, starting from `start` replicas.
 fn follow(scaler: &HorizontalPodAutoscaler, start: i32, wishes: &[i32]) -> Vec<i32> {
     let behavior = Behavior::of(&scaler.spec);
     let bounds = (scaler.spec.min_replicas.unwrap(), scaler.spec.max_replicas);
@@ -212,7 +212,7 @@ fn it_grows_fast_and_shrinks_slowly() {
         [5, 10, 20, 40, 50]
     );
     assert_eq!(follow(&usual, 1, &[1000; 7]), [5, 10, 20, 40, 80, 100, 100]);
-    // Five minutes of lower wishes are needed before it shrinks, to the highest of them.
+    // It scales down after five minutes of lower recommendations, to the highest of them.
     let mut wishes = vec![3; 25];
     wishes[10] = 4;
     let sizes = follow(&usual, 10, &wishes);
@@ -301,7 +301,7 @@ fn the_highest_wish_wins() {
             &[None, Some(6)],
             "6 (m1 above target) ReadyForNewScale ValidMetricFound DesiredWithinRange",
         ),
-        // Who does not answer may have wanted more.
+        // The unavailable metric might have required more replicas.
         (
             4,
             &[None, Some(3)],

@@ -1,8 +1,8 @@
-//! How many replicas one metric asks for. Pure.
+//! Computes the replica count for one metric. Does no I/O.
 //!
 //! Follows the replica calculator of Kubernetes (`pkg/controller/podautoscaler`):
 //! <https://kubernetes.io/docs/tasks/run-application/horizontal-pod-autoscale/#algorithm-details>.
-//! Amounts are in thousandths, as the metrics APIs and requests are compared there.
+//! Amounts are in thousandths, as they are there.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,37 +15,37 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 
 use crate::pods;
 
-/// A pod that started so recently uses CPU to start, which says nothing about its load.
+/// The CPU initialization period. Usage this soon after a pod's start may not reflect its load.
 const CPU_WARMS_UP: Duration = Duration::from_secs(300);
-/// A pod that is first unready so soon after its start was not ready before.
+/// A pod that became unready this soon after its start is considered never to have been ready.
 const FIRST_READY: Duration = Duration::from_secs(30);
 
-/// What a pod was seen to use.
+/// A pod's measured usage.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     pub(super) milli: i64,
     pub(super) at: Timestamp,
-    /// The time that it was measured over.
+    /// The length of the measurement window.
     pub(super) window: Duration,
 }
 
-/// What each pod should use.
+/// The target usage per pod.
 #[derive(Clone, Debug)]
 pub(super) enum Aim<'a> {
-    /// So many percent of what it requests of a resource; of one container, or of all.
+    /// A percentage of the resource request, of one container or of the whole pod.
     Utilization {
         percent: i32,
         resource: &'a str,
         container: Option<&'a str>,
     },
-    /// So much, on average; of a resource, or of something else.
+    /// An average value of a resource or of a custom metric.
     Average {
         milli: i64,
         resource: Option<&'a str>,
     },
 }
 
-/// How far from its target a ratio may be without a change: below 1, and above.
+/// How far below and above 1 the usage ratio may be without scaling.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tolerance {
     pub(super) down: f64,
@@ -58,19 +58,19 @@ impl Tolerance {
     }
 }
 
-/// What is scaled, as it is.
+/// The current state of the scale target.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Target<'a> {
     pub(super) pods: &'a [Arc<Pod>],
-    /// Replicas asked for.
+    /// The desired replica count (`spec.replicas`).
     pub(super) replicas: i32,
-    /// Replicas that there are.
+    /// The actual replica count (`status.replicas`).
     pub(super) observed: i32,
     pub(super) tolerance: Tolerance,
     pub(super) now: Timestamp,
 }
 
-/// What a metric asks for, and what it was.
+/// A metric's recommended replica count and its current value.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Proposal {
     pub(super) replicas: i32,
@@ -93,19 +93,19 @@ pub(super) fn average(milli: i64) -> MetricValueStatus {
     }
 }
 
-/// Rounded up, and never beyond what a number of replicas can be.
+/// Rounds up to a replica count, saturating at the limits of `i32`.
 fn replicas(exact: f64) -> i32 {
     #[allow(clippy::cast_possible_truncation)] // a cast from a float saturates
     let replicas = exact.ceil() as i32;
     replicas.max(0)
 }
 
-#[allow(clippy::cast_precision_loss)] // ratios need no 64 bits
+#[allow(clippy::cast_precision_loss)] // ratios do not need 64 bits
 fn ratio(is: i64, wanted: i64) -> f64 {
     is as f64 / wanted.max(1) as f64
 }
 
-/// Of a metric that each pod has its own value of.
+/// The proposal for a metric that has one value per pod.
 pub(super) fn per_pod(
     aim: &Aim<'_>,
     samples: &HashMap<String, Sample>,
@@ -144,8 +144,8 @@ pub(super) fn per_pod(
             current,
         });
     }
-    // What is not known must not move the number further: it counts as idle when there should be more
-    // pods, and as busy when there should be fewer.
+    // Missing samples must not amplify the change: treat those pods as idle when scaling up and as
+    // busy when scaling down.
     for name in sorted.missing {
         let assumed = match aim {
             _ if grows => 0,
@@ -175,7 +175,7 @@ pub(super) fn per_pod(
     })
 }
 
-/// The pods by what their samples are worth. Those that are ending are nowhere.
+/// Pods grouped by whether their samples are usable. Terminating pods are omitted.
 #[derive(Default)]
 struct Sorted<'a> {
     measured: HashMap<&'a str, i64>,
@@ -229,7 +229,7 @@ fn is_warming_up(pod: &Pod, sample: &Sample, now: Timestamp) -> bool {
     ready.status == "False" && after(started.0, FIRST_READY) > changed
 }
 
-/// What pods request of a resource.
+/// Each pod's request for a resource.
 fn requests<'a>(
     pods: &'a [Arc<Pod>],
     resource: &str,
@@ -292,11 +292,11 @@ fn usage_ratio(
     Ok(Usage { ratio, status })
 }
 
-/// Of a metric that has one value for all: the value should be `wanted`.
+/// The proposal for a single-valued metric with a `Value` target of `wanted`.
 pub(super) fn of_whole(is: i64, wanted: i64, target: &Target<'_>) -> Result<Proposal, String> {
     let ratio = ratio(is, wanted);
     let wanted = if target.replicas == 0 {
-        // From nothing there is no tolerance: one request wakes it.
+        // No tolerance applies at zero replicas, so any load scales up.
         replicas(ratio)
     } else if target.tolerance.covers(ratio) {
         target.replicas
@@ -314,7 +314,7 @@ pub(super) fn of_whole(is: i64, wanted: i64, target: &Target<'_>) -> Result<Prop
     })
 }
 
-/// Of a metric that has one value for all: each pod's share should be `wanted`.
+/// The proposal for a single-valued metric with an `AverageValue` target of `wanted` per pod.
 pub(super) fn of_share(is: i64, wanted: i64, target: &Target<'_>) -> Proposal {
     let there = i64::from(target.observed);
     let stays = there > 0

@@ -1,7 +1,6 @@
-//! Reads the three metrics APIs: `metrics.k8s.io` (what pods use), `custom.metrics.k8s.io` (about objects of
-//! the cluster) and `external.metrics.k8s.io` (about anything else). `metrics.euston.dev` supplies
-//! `requests_per_second` if no adapter does.
-//! <https://github.com/kubernetes/metrics>
+//! Reads the three metrics APIs: `metrics.k8s.io` (resource usage), `custom.metrics.k8s.io`
+//! (metrics of cluster objects) and `external.metrics.k8s.io` (all others). `metrics.euston.dev`
+//! supplies `requests_per_second` if no adapter does. See <https://github.com/kubernetes/metrics>.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
@@ -23,7 +22,7 @@ use serde::de::DeserializeOwned;
 
 use super::proposal::Sample;
 
-/// The newer version first: an adapter serves one of them, or both.
+/// Newest first. An adapter may serve either version or both.
 const CUSTOM: [&str; 2] = [
     "custom.metrics.k8s.io/v1beta2",
     "custom.metrics.k8s.io/v1beta1",
@@ -82,7 +81,7 @@ fn escaped(text: &str) -> String {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
             escaped.push(char::from(byte));
         } else {
-            // A String takes whatever is written.
+            // Writing to a String cannot fail.
             let _ = write!(escaped, "%{byte:02X}");
         }
     }
@@ -97,12 +96,12 @@ async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, kube
     client.request(request).await
 }
 
-/// The server's own sentence, if it sent one.
+/// The server's error message, if it sent one.
 fn told(error: &kube::Error) -> String {
     errors::status(error).map_or_else(|| error.to_string(), |status| status.message.clone())
 }
 
-/// What pods use of a resource: one of their containers, or all.
+/// Each pod's usage of a resource, for one container or for all.
 pub(super) async fn usage(
     client: &Client,
     namespace: &str,
@@ -130,7 +129,7 @@ pub(super) async fn usage(
         .collect())
 }
 
-/// `None` if the pod, or a container that counts, says nothing about the resource.
+/// `None` if the pod or a relevant container has no value for the resource.
 fn sample(pod: PodMetrics, resource: &str, container: Option<&str>) -> Option<(String, Sample)> {
     let counted = pod
         .containers
@@ -170,7 +169,7 @@ async fn custom(client: &Client, path: &str) -> Result<Vec<MetricValue>, kube::E
     Ok(list.items)
 }
 
-/// A metric that each pod has.
+/// Reads a per-pod custom metric.
 pub(super) async fn of_pods(
     client: &Client,
     namespace: &str,
@@ -278,13 +277,13 @@ pub(super) async fn of_object(
     first.ok_or_else(|| failed("no metrics returned from custom metrics API".to_owned()))
 }
 
-/// `apps/v1` as group and version; the core group has no name.
+/// Splits `apps/v1` into group and version. The core group is the empty string.
 pub(super) fn group_version(api_version: Option<&str>) -> (&str, &str) {
     let api_version = api_version.filter(|text| !text.is_empty()).unwrap_or("v1");
     api_version.split_once('/').unwrap_or(("", api_version))
 }
 
-/// A metric about something outside, in thousandths: the sum of all its series.
+/// The sum of all series of an external metric, in thousandths.
 pub(super) async fn external(
     client: &Client,
     namespace: &str,

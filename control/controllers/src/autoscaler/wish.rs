@@ -1,4 +1,4 @@
-//! Asks about one metric of a HorizontalPodAutoscaler, and turns the answer into a number of replicas.
+//! Fetches one metric of a HorizontalPodAutoscaler and converts it to a replica count.
 
 use euston_api::quantity::parse_milli;
 use k8s_openapi::api::autoscaling::v2::{
@@ -11,12 +11,12 @@ use super::plan::{Trouble, Wish};
 use super::proposal::{Aim, Proposal, Target, of_share, of_whole, per_pod};
 use super::source;
 
-/// Where to ask.
+/// The client and scope for metric queries.
 #[derive(Clone, Copy)]
 pub(super) struct Asked<'a> {
     pub(super) client: &'a Client,
     pub(super) namespace: &'a str,
-    /// The pods of the target.
+    /// The target's pod selector.
     pub(super) selector: &'a str,
     pub(super) target: Target<'a>,
 }
@@ -29,7 +29,7 @@ fn named(name: String, proposal: Proposal, status: MetricStatus) -> Wish {
     }
 }
 
-/// The average that a target names.
+/// The target's `averageValue`, in thousandths.
 fn average(target: &MetricTarget) -> Option<i64> {
     target.average_value.as_ref().and_then(parse_milli)
 }
@@ -127,7 +127,7 @@ pub(super) async fn wish(metric: &MetricSpec, asked: Asked<'_>) -> Result<Wish, 
     )))
 }
 
-/// Of a metric with one value for all pods.
+/// The proposal for a metric that has one value for all pods.
 fn of_value(value: i64, aim: &MetricTarget, target: &Target<'_>) -> Result<Proposal, String> {
     match (average(aim), aim.value.as_ref().and_then(parse_milli)) {
         (Some(each), _) => Ok(of_share(value, each, target)),

@@ -1,5 +1,5 @@
-//! Certificate signing requests: approves what needs nobody, has the cluster's CA sign what is approved, and forgets
-//! the old ones.
+//! The CertificateSigningRequest controller: approves requests that need no manual approval, signs
+//! approved ones with the cluster's CA, and deletes old ones.
 
 mod plan;
 
@@ -27,18 +27,21 @@ use plan::{Step, plan};
 const WORKERS: usize = 2;
 const GROUP: &str = "certificates.k8s.io";
 
-/// The cluster's CA, which only a server has.
+/// Signs with the cluster's CA, which only servers hold.
 pub trait CertificateSigner: fmt::Debug + Send + Sync {
-    /// What a request (PEM) says of whom it is for.
+    /// Reads the subject of a PEM request.
     ///
     /// # Errors
-    /// Why it cannot be read.
+    ///
+    /// Fails if the request cannot be parsed.
     fn subject(&self, request: &str) -> Result<Subject, String>;
 
-    /// Signs a request (PEM) as it is, for a server or for a client. Returns the certificate in PEM.
+    /// Signs a PEM request unchanged, as a serving or a client certificate. Returns the certificate
+    /// in PEM.
     ///
     /// # Errors
-    /// Why it cannot.
+    ///
+    /// Returns the reason if signing fails.
     fn sign(&self, request: &str, serving: bool, lifetime: Duration) -> Result<String, String>;
 }
 
@@ -47,7 +50,7 @@ struct Certificates {
     signer: Arc<dyn CertificateSigner>,
 }
 
-/// Does nothing where nobody can sign.
+/// Idles until shutdown if there is no signer.
 pub(crate) async fn run(shared: Arc<Shared>) {
     let Some(signer) = shared.options.signer.clone() else {
         return shared.shutdown.cancelled().await;
@@ -168,7 +171,7 @@ impl Certificates {
         Ok(Next::Done)
     }
 
-    /// True if whoever sent the request may create the subresource.
+    /// Whether the requester is authorized to create the subresource.
     async fn may(
         &self,
         request: &CertificateSigningRequest,

@@ -1,4 +1,4 @@
-//! What becomes of a certificate signing request: approval without anybody, signature, refusal, removal.
+//! Decides whether to approve, sign, fail or delete a certificate signing request.
 
 use std::time::Duration;
 
@@ -6,29 +6,29 @@ use euston_access::csr::{self, Purpose, Subject};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 
-/// How long requests are kept that were answered, and those that nobody answers. As in Kubernetes.
+/// How long answered and pending requests are kept, as in Kubernetes.
 const ANSWERED: SignedDuration = SignedDuration::from_hours(1);
 const PENDING: SignedDuration = SignedDuration::from_hours(24);
 
-/// The longest that a certificate is good for, and how long it is if nobody asks for less.
+/// The maximum and default lifetime of a certificate.
 const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// What to do next.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Nothing, until this time.
+    /// Wait until this time.
     Wait(Timestamp),
-    /// It is old: delete it.
+    /// Delete the expired request.
     Delete,
-    /// If whoever sent it may create this subresource, approve; else wait until this time.
+    /// Approve if the requester may create this subresource. Otherwise wait until this time.
     Ask(&'static str, Timestamp),
-    /// Sign it, as a server's or not, for so long.
+    /// Sign it as a serving or client certificate with this lifetime.
     Sign { serving: bool, lifetime: Duration },
-    /// Say that it never will be, and why.
+    /// Mark it as failed, with this message.
     Fail(String),
 }
 
-/// Decides about `request`, which says that it is for `subject` (or why it cannot be read).
+/// Plans the next step for `request`. `subject` is its parsed subject, or the parse error.
 pub(crate) fn plan(
     request: &CertificateSigningRequest,
     subject: &Result<Subject, String>,
@@ -76,7 +76,7 @@ pub(crate) fn plan(
                 lifetime: lifetime(request.spec.expiration_seconds),
             },
             Some(Err(why)) => Step::Fail(why),
-            // Somebody else's to sign.
+            // Another signer is responsible.
             None => over(ANSWERED),
         };
     }

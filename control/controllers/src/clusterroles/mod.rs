@@ -1,4 +1,4 @@
-//! ClusterRoles that are made of others: their rules follow those that their selectors match.
+//! Aggregates ClusterRoles: copies the rules of the roles that an aggregation rule selects.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             let Some(shared) = shared.upgrade() else {
                 return;
             };
-            // Any role may be a part of any of them.
+            // Any role may be selected by any aggregated role.
             let roles = shared.informers.cluster_roles.list();
             for role in roles.iter().filter(|role| role.aggregation_rule.is_some()) {
                 queue.add(ObjectKey::of(&role.metadata));

@@ -1,4 +1,4 @@
-//! Starts Jobs at the times that CronJobs name.
+//! The CronJob controller: starts Jobs on schedule.
 
 mod plan;
 
@@ -25,7 +25,7 @@ const WORKERS: usize = 4;
 struct Controller {
     shared: Arc<Shared>,
     recorder: EventRecorder,
-    /// Jobs created and deleted, until the cache has them.
+    /// Waits for the cache to show the Jobs that were created or deleted.
     jobs_written: WriteFence<ObjectKey>,
     status_written: WriteFence<ObjectKey>,
 }
@@ -124,7 +124,7 @@ impl Controller {
         outcome.failed.into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// Starts the Job that is due, if one is, and notes it in the status to be written.
+    /// Starts the Job that is due, if any, and records it in the plan's status.
     async fn start(&self, cron: &CronJob, key: &ObjectKey, plan: &mut Plan) -> Result<(), Error> {
         let Some(due) = plan.start else {
             return Ok(());
@@ -140,17 +140,17 @@ impl Controller {
                     let message = format!("Created job {name}");
                     (EventType::Normal, "SuccessfulCreate", message, Ok(()))
                 }
-                // Everything in the namespace is about to go.
+                // The namespace's contents are being deleted.
                 Err(error) if errors::is_namespace_terminating(&error) => return Ok(()),
                 Err(error) if errors::is_already_exists(&error) => {
                     let there = self.jobs(key).get_metadata_opt(name).await;
                     let there = there.attempting(|| format!("read the existing Job {name}"))?;
                     let uid = cron.metadata.uid.as_deref().unwrap_or_default();
                     if there.is_none_or(|there| owners::is_controlled_by(&there.metadata, uid)) {
-                        // The cache is about to tell.
+                        // The cache has not seen this Job yet.
                         return Err(Error::NotYet(format!("Job {name} of CronJob {key} is new")));
                     }
-                    // Somebody else's. The moment is over with it.
+                    // Another owner has a Job of this name. Skip this run.
                     let message = format!("Error creating job: {}", explain(&error));
                     (EventType::Warning, "FailedCreate", message, Ok(()))
                 }

@@ -1,6 +1,6 @@
-//! Whether a CronJob is due, which of its Jobs go, and what its status says. Pure.
+//! Decides whether a CronJob is due, which Jobs to delete, and its status. Does no I/O.
 //!
-//! Follows the cronjob controller of Kubernetes (`pkg/controller/cronjob`) in what can be seen of it.
+//! Matches the observable behaviour of Kubernetes' `pkg/controller/cronjob`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,27 +16,27 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use crate::claim::controller_reference;
 use crate::job::{finished, held};
 
-/// Annotation on a Job: the moment that it is for.
+/// The annotation that holds a Job's scheduled time.
 const SCHEDULED: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 
-/// How much later than due a CronJob is looked at, so that the clocks agree that it is.
+/// Added to the requeue delay, so that the wall clock has reached the scheduled time on wakeup.
 const MARGIN: Duration = Duration::from_millis(20);
 
 pub(super) type News = (EventType, &'static str, String);
 
-/// In this order: delete, start, store the status.
+/// Applied in this order: delete Jobs, start a Job, write the status.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// Finished Jobs that are too many, and running ones that the new one replaces.
+    /// Finished Jobs beyond the history limits, and running Jobs that the new one replaces.
     pub(super) delete: Vec<Arc<Job>>,
-    /// The moment that a Job is to be started for.
+    /// The scheduled time of the Job to start.
     pub(super) start: Option<Timestamp>,
     pub(super) status: CronJobStatus,
     pub(super) next: Option<Duration>,
     pub(super) news: Vec<News>,
 }
 
-/// `jobs` are all that the CronJob owns.
+/// Plans a CronJob. `jobs` are all the Jobs that it owns.
 pub(super) fn plan(cron: &CronJob, jobs: &[Arc<Job>], now: Timestamp) -> Plan {
     let mut plan = Plan {
         status: cron.status.clone().unwrap_or_default(),
@@ -55,8 +55,8 @@ pub(super) fn plan(cron: &CronJob, jobs: &[Arc<Job>], now: Timestamp) -> Plan {
     plan
 }
 
-/// Follows the Jobs: what runs, what was started last, what succeeded last. A Job knows the moment that
-/// it is for, so one that was started just before a crash is not started again.
+/// Derives the active list and the last schedule and success times from the Jobs. Each Job records
+/// its scheduled time, so one that was created just before a crash is not started again.
 fn take_stock(plan: &mut Plan, jobs: &[Arc<Job>]) {
     let status = &mut plan.status;
     let before = status.active.take().unwrap_or_default();
@@ -89,7 +89,7 @@ fn take_stock(plan: &mut Plan, jobs: &[Arc<Job>]) {
         } else if let Some(listed) = listed {
             active.push(listed.clone());
         } else if scheduled.is_some() {
-            // What somebody started by hand runs beside the schedule.
+            // Only scheduled Jobs are added. A manually started Job runs alongside the schedule.
             active.push(reference(&**job));
         }
     }
@@ -102,7 +102,7 @@ fn scheduled_for(job: &Job) -> Option<Timestamp> {
     annotation.parse().ok()
 }
 
-/// The oldest finished Jobs beyond the limits.
+/// Deletes the oldest finished Jobs beyond the history limits.
 fn thin_out(plan: &mut Plan, cron: &CronJob, jobs: &[Arc<Job>]) {
     let spec = &cron.spec;
     for (type_, limit) in [
@@ -128,7 +128,7 @@ fn thin_out(plan: &mut Plan, cron: &CronJob, jobs: &[Arc<Job>]) {
     }
 }
 
-/// The schedule and the zone whose clock it is read on. What cannot be read waits for a better spec.
+/// Parses the schedule and its time zone. If either is invalid, adds a warning and returns `None`.
 fn schedule(cron: &CronJob, news: &mut Vec<News>) -> Option<(Schedule, TimeZone)> {
     let text = &cron.spec.schedule;
     let zone = zone_of(text)
@@ -172,7 +172,7 @@ fn decide(
     let mut since = last.or(created).unwrap_or(now);
     if let Some(seconds) = cron.spec.starting_deadline_seconds {
         let earliest = now.checked_sub(SignedDuration::from_secs(seconds));
-        // A moment exactly at the deadline is still in time.
+        // A scheduled time exactly at the deadline is still on time.
         let earliest = earliest.and_then(|time| time.checked_sub(SignedDuration::from_secs(1)));
         since = since.max(earliest.unwrap_or(Timestamp::MIN));
     }
@@ -183,7 +183,8 @@ fn decide(
         .iter()
         .any(|job| job.metadata.name.as_ref() == Some(&job_name(cron, due)))
     {
-        // Schedules by the second may name several moments of a minute, which gets one Job.
+        // A schedule with seconds can fire several times per minute, but a minute gets only one
+        // Job.
         return;
     }
     if missed > MISSED_MAX {
@@ -195,7 +196,7 @@ fn decide(
     match cron.spec.concurrency_policy.as_deref() {
         Some("Forbid") if !active.is_empty() => {
             let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
-            // Its end brings us back.
+            // The end of the active Job triggers the next reconcile.
             return plan
                 .news
                 .push((EventType::Normal, "JobAlreadyActive", message.to_owned()));
@@ -210,13 +211,13 @@ fn decide(
     plan.start = Some(due);
 }
 
-/// The name comes from the moment, so that there is never a second Job for it.
+/// The name is derived from the scheduled minute, which prevents duplicate Jobs.
 fn job_name(cron: &CronJob, due: Timestamp) -> String {
     let name = cron.metadata.name.as_deref().unwrap_or_default();
     format!("{name}-{}", due.as_second().div_euclid(60))
 }
 
-/// The Job for the moment `due`.
+/// The Job for the scheduled time `due`.
 pub(super) fn job(cron: &CronJob, due: Timestamp) -> Job {
     let template = cron.spec.job_template.clone();
     let meta = template.metadata.unwrap_or_default();
@@ -242,10 +243,10 @@ pub(super) fn job(cron: &CronJob, due: Timestamp) -> Job {
     }
 }
 
-/// In RFC 3339, on the clock of the zone.
+/// Formats the time as RFC 3339 with the zone's offset.
 fn written(due: Timestamp, zone: &TimeZone) -> String {
     let offset = zone.to_offset(due);
-    // London's winter is written as Kubernetes writes it, with a Z.
+    // A zero offset is written as `Z`, as in Kubernetes.
     if offset == Offset::UTC {
         return due.to_string();
     }
@@ -312,7 +313,7 @@ mod tests {
         Arc::new(serde_json::from_value(job).unwrap())
     }
 
-    /// What happens, shortly: `start=10:00 delete:a active:b next=59 Reason`.
+    /// A summary of the plan: `start=10:00 delete:a active:b next=59 Reason`.
     fn told(words: &str, jobs: &[&str], now: &str) -> String {
         let jobs: Vec<_> = jobs.iter().map(|words| owned(words)).collect();
         let plan = plan(&cron(words), &jobs, at(now));
@@ -357,7 +358,7 @@ mod tests {
                 "11:00:01",
                 "start=11:00 next=3599",
             ),
-            // It crashed after the Job was there and before the status said so.
+            // The controller crashed after creating the Job and before writing the status.
             (
                 "0 * * * *",
                 &["a for=10:00:00"],
@@ -469,7 +470,7 @@ mod tests {
                 "11:00:00",
                 "start=11:00 next=3600 MissingJob",
             ),
-            // Started by hand: it is in nobody's way.
+            // A manually started Job does not block a scheduled one.
             (
                 "0 * * * * | policy=Forbid last=10:00:00",
                 &["a"],

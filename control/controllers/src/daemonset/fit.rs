@@ -1,6 +1,6 @@
-//! Which nodes a DaemonSet's pods belong on, and what a pod of such a node looks like. Pure.
+//! Decides which nodes run a DaemonSet's pod, and builds the pod for a node. Does no I/O.
 //!
-//! Asks the same predicates as the scheduler, which is the one that places the pods in the end.
+//! Uses the same predicates as the scheduler, which places the pods.
 
 use euston_api::labels::{
     CONTROLLER_REVISION_HASH, TAINT_DISK_PRESSURE, TAINT_MEMORY_PRESSURE,
@@ -16,21 +16,21 @@ use k8s_openapi::api::core::v1::{
 use crate::{podcontrol, pods};
 
 const NAME_FIELD: &str = "metadata.name";
-/// Annotation by which the API server counts the templates of a DaemonSet.
+/// The annotation in which the API server counts a DaemonSet's template changes.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
-/// What a node means to a DaemonSet.
+/// Whether a node should run a DaemonSet's pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fit {
-    /// It has to have a pod.
+    /// The node must run a pod.
     Runs,
-    /// It gets no pod, but one that is there may stay: a taint came later.
+    /// No pod is created, but an existing one stays. The node was tainted after it started.
     Keeps,
-    /// No pod belongs there.
+    /// The node must not run a pod.
     Refuses,
 }
 
-/// A DaemonSet's demands, read once for all nodes.
+/// A DaemonSet's node requirements, parsed once for all nodes.
 pub(super) struct Demands {
     terms: NodeTerms,
     tolerations: Vec<Toleration>,
@@ -70,8 +70,8 @@ impl Demands {
     }
 }
 
-/// The template's tolerations, and those that every daemon pod has: it stays where nodes ail.
-/// <https://kubernetes.io/docs/concepts/workloads/controllers/daemonset/#taints-and-tolerations>
+/// The template's tolerations, plus those that keep every daemon pod on an unhealthy node. See
+/// <https://kubernetes.io/docs/concepts/workloads/controllers/daemonset/#taints-and-tolerations>.
 fn tolerations(spec: &PodSpec) -> Vec<Toleration> {
     let network = (spec.host_network == Some(true)).then_some(TAINT_NETWORK_UNAVAILABLE);
     let always = [
@@ -93,7 +93,7 @@ fn tolerations(spec: &PodSpec) -> Vec<Toleration> {
             effect: Some(effect.to_owned()),
             ..Toleration::default()
         };
-        // One that says for how long would send the pod away.
+        // Replace an equal toleration, whose `tolerationSeconds` would get the pod evicted.
         all.retain(|other| {
             (&other.key, &other.operator, &other.effect)
                 != (&toleration.key, &toleration.operator, &toleration.effect)
@@ -114,7 +114,7 @@ pub(super) fn pod(set: &DaemonSet, node: &str, hash: &str) -> Pod {
     }
     let spec = pod.spec.get_or_insert_default();
     spec.tolerations = Some(tolerations(spec));
-    // That the node suits has been decided; now it is this one and no other.
+    // The node is already known to match, so replace the required affinity with its name.
     let this = NodeSelectorTerm {
         match_expressions: None,
         match_fields: Some(vec![NodeSelectorRequirement {
@@ -133,7 +133,7 @@ pub(super) fn pod(set: &DaemonSet, node: &str, hash: &str) -> Pod {
     pod
 }
 
-/// The node that a daemon pod is on, or meant for.
+/// The node that a daemon pod is bound to, or that its affinity names.
 pub(super) fn node_of(pod: &Pod) -> Option<&str> {
     if let Some(name) = pods::node_name(pod) {
         return Some(name);
@@ -169,7 +169,7 @@ mod tests {
             json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {
                 "nodeSelectorTerms": [{"matchExpressions": [{"key": "zone", "operator": "In", "values": [zone]}]}]}}}})
         };
-        // (pod spec, taints, what the node n1 in zone a means)
+        // (pod spec, taints, expected fit of node n1 in zone a)
         let cases: Vec<(Value, Value, Fit)> = vec![
             (json!({}), json!([]), Fit::Runs),
             (json!({"nodeSelector": {"zone": "a"}}), json!([]), Fit::Runs),

@@ -1,7 +1,7 @@
-//! Runs DaemonSets: one pod on every node that suits.
+//! The DaemonSet controller: runs one pod on every matching node.
 //!
-//! A reconcile goes over the nodes and the set's own pods once. What merely changes on a pod or a
-//! node gathers first, so that the cost of a set does not grow with nodes times pods.
+//! A reconcile makes one pass over the nodes and the set's pods. Pod and node updates are batched,
+//! so that the cost of a set does not grow with nodes times pods.
 
 mod fit;
 mod plan;
@@ -37,10 +37,10 @@ use plan::View;
 /// DaemonSets reconciled at once.
 const WORKERS: usize = 4;
 
-/// Changes of pods and nodes that a set does not have to answer at once gather for this long.
+/// How long pod and node changes that are not urgent are batched.
 const SETTLE: Duration = Duration::from_millis(25);
 
-/// Old revisions kept where the set does not say how many; the API server fills it in.
+/// The default revision history limit. The API server normally sets it.
 const HISTORY: i32 = 10;
 
 struct Controller {
@@ -48,7 +48,7 @@ struct Controller {
     recorder: EventRecorder,
     pods: PodControl,
     history: History,
-    /// Daemon pods that ended, by node: a node that refuses them is not asked in a spin.
+    /// Per-node back-off for terminated pods, so that a node that rejects them causes no hot loop.
     setbacks: Setbacks,
 }
 
@@ -68,7 +68,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let queue = queue.clone();
         let sets = shared.informers.daemon_sets.clone();
         move |delta| {
-            // Heartbeats and counts are most of what changes on a node, and mean nothing here.
+            // Most node updates are heartbeats and counters, which do not affect placement.
             if let (Some(old), Some(new)) = (delta.old, delta.new)
                 && placement(old) == placement(new)
             {
@@ -105,7 +105,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     run_controller("daemonset", queue, WORKERS, &shared, controller).await;
 }
 
-/// What of a node decides whether pods may be there.
+/// The fields of a node that affect placement.
 fn placement(node: &Node) -> impl PartialEq + '_ {
     let taints = node.spec.as_ref().and_then(|spec| spec.taints.as_ref());
     (node.metadata.labels.as_ref(), taints)
@@ -199,7 +199,7 @@ impl Controller {
         settle(&self.shared.client, set, claims).await
     }
 
-    /// Makes the writes of a plan, and returns when to look again at what had to wait.
+    /// Applies a plan. Returns the delay after which postponed writes should be retried.
     async fn carry_out(
         &self,
         key: &ObjectKey,

@@ -16,7 +16,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::fit::{Fit, node_of};
 use crate::pods::{self, Availability};
 
-/// What a plan is made from.
+/// The input of a plan.
 pub(super) struct View<'a> {
     pub(super) set: &'a DaemonSet,
     /// The hash of the newest revision.
@@ -24,7 +24,7 @@ pub(super) struct View<'a> {
     pub(super) nodes: BTreeMap<&'a str, Fit>,
     /// The pods that the set owns.
     pub(super) pods: &'a [Arc<Pod>],
-    /// Whether a pod's deletion was asked for, though it looks alive.
+    /// Whether a pod's deletion was requested but is not in the cache yet.
     pub(super) is_doomed: &'a (dyn Fn(&Pod) -> bool + Sync),
     pub(super) now: Timestamp,
 }
@@ -36,7 +36,7 @@ pub(super) struct Plan {
     pub(super) delete: Vec<Arc<Pod>>,
 }
 
-/// How many pods of an update may be missing, or there twice.
+/// `maxSurge` and `maxUnavailable` as numbers of pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Bounds {
     surge: usize,
@@ -46,7 +46,7 @@ struct Bounds {
 /// A node's pods, oldest first.
 #[derive(Default)]
 struct Place<'a> {
-    /// Still there, but to be gone. Nothing new begins before.
+    /// The number of terminating pods. No new pod is created until they are gone.
     ending: usize,
     finished: Vec<&'a Arc<Pod>>,
     alive: Vec<&'a Arc<Pod>>,
@@ -70,7 +70,7 @@ impl View<'_> {
         self.availability(pod) == Availability::Yes
     }
 
-    /// `None` if pods are updated only when somebody deletes them.
+    /// `None` for the `OnDelete` strategy.
     fn bounds(&self) -> Option<Bounds> {
         let strategy = self.set.spec.update_strategy.as_ref();
         if strategy.and_then(|s| s.type_.as_deref()) == Some("OnDelete") {
@@ -85,7 +85,7 @@ impl View<'_> {
         };
         let surge = part(rolling.and_then(|r| r.max_surge.as_ref()));
         let unavailable = part(rolling.and_then(|r| r.max_unavailable.as_ref()));
-        // With neither an update could never begin.
+        // If both were 0, the update could never start.
         Some(Bounds {
             surge,
             unavailable: if surge == 0 { unavailable.max(1) } else { 0 },
@@ -107,7 +107,7 @@ impl View<'_> {
         }
         for place in places.values_mut() {
             place.alive.sort_by_key(|pod| {
-                // One that is on its node is worth more than one that only wants to be.
+                // Prefer a bound pod to an unscheduled one.
                 let created = pod.metadata.creation_timestamp.as_ref().map(|t| t.0);
                 (pods::node_name(pod).is_none(), created, &pod.metadata.name)
             });
@@ -148,7 +148,8 @@ pub(super) fn plan(view: &View<'_>) -> Plan {
             _ => replace_on(view, *fit, &place, bounds, &mut update, &mut plan),
         }
     }
-    // What was meant for a node that no longer exists. Bound pods there are the garbage collector's.
+    // Delete unscheduled pods whose node no longer exists. The pod garbage collector deletes the
+    // bound ones.
     let strays = places.into_values().flat_map(|place| place.alive);
     plan.delete
         .extend(strays.filter(|pod| pods::node_name(pod).is_none()).cloned());
@@ -162,19 +163,19 @@ pub(super) fn plan(view: &View<'_>) -> Plan {
     plan
 }
 
-/// What a pass over the nodes finds out about an update.
+/// The state of a rolling update, collected in one pass over the nodes.
 #[derive(Default)]
 struct Update<'a> {
     unavailable: usize,
-    /// Old pods that serve: they go as far as availability allows.
+    /// Available old pods, to be deleted as far as `maxUnavailable` allows.
     replaceable: Vec<&'a Arc<Pod>>,
-    /// Nodes with two pods that wait for the new one.
+    /// The number of nodes that count against `maxSurge`.
     surging: usize,
-    /// Nodes whose old pod serves: they get a second one as far as the surge allows.
+    /// Nodes with an available old pod, which get a new pod as far as `maxSurge` allows.
     doubled: Vec<String>,
 }
 
-/// One pod to a node: an old one goes first, then the new one comes.
+/// Plans one node without surge: the old pod is deleted before the new one is created.
 fn replace_on<'a>(
     view: &View<'_>,
     fit: Fit,
@@ -194,12 +195,12 @@ fn replace_on<'a>(
     if is_available {
         update.replaceable.push(pod);
     } else {
-        // It serves nobody, so nobody misses it.
+        // Deleting an unavailable pod does not reduce availability.
         plan.delete.push(pod.clone());
     }
 }
 
-/// Up to two pods to a node: an old one goes when the new one is available.
+/// Plans one node with surge: the old pod is deleted once the new one is available.
 fn surge_on<'a>(
     view: &View<'_>,
     node: &str,
@@ -223,7 +224,8 @@ fn surge_on<'a>(
     }
     match (old, new) {
         (Some(old), Some(new)) => {
-            // Until the old one is seen to go: its deletion may fail.
+            // Count the surge until the old pod's deletion is observed, because the deletion may
+            // fail.
             update.surging += 1;
             if view.is_available(new) || !pods::is_ready(old) {
                 plan.delete.push(old.clone());
@@ -231,7 +233,7 @@ fn surge_on<'a>(
         }
         (Some(old), None) if fit == Fit::Runs => {
             if place.ending > 0 || !place.finished.is_empty() {
-                // A new one that failed is on its way out; it counts until it is gone.
+                // A failed new pod is terminating. It counts as surge until it is gone.
                 update.surging += 1;
             } else if view.is_available(old) {
                 update.doubled.push(node.to_owned());
@@ -239,13 +241,13 @@ fn surge_on<'a>(
                 plan.create.push(node.to_owned());
             }
         }
-        // No new one will come here, so the old one is not waited for.
+        // This node gets no new pod, so there is nothing to wait for.
         (Some(old), None) => plan.delete.push(old.clone()),
         _ => {}
     }
 }
 
-/// The status that the pods amount to, and when it next changes by itself.
+/// Computes the status, and the delay until a pod becomes available without a further event.
 pub(super) fn status(
     view: &View<'_>,
     collisions: Option<i32>,
@@ -254,7 +256,7 @@ pub(super) fn status(
     let mut status = DaemonSetStatus {
         observed_generation: view.set.metadata.generation,
         collision_count: collisions,
-        // Kubernetes' controller has none either; what others set stays.
+        // Like Kubernetes, this controller sets no conditions and keeps those that others set.
         conditions: view.set.status.as_ref().and_then(|s| s.conditions.clone()),
         ..DaemonSetStatus::default()
     };
@@ -270,7 +272,7 @@ pub(super) fn status(
         }
         status.desired_number_scheduled += 1;
         status.current_number_scheduled += i32::from(has_any);
-        // While there are two, the one that serves speaks for the node.
+        // With two pods, the node counts if either of them does.
         status.number_ready += i32::from(pods.iter().any(|pod| pods::is_ready(pod)));
         available += i32::from(pods.iter().any(|pod| view.is_available(pod)));
         updated += i32::from(pods.first().is_some_and(|pod| view.is_updated(pod)));
@@ -286,7 +288,7 @@ pub(super) fn status(
     (status, next)
 }
 
-/// Whether two statuses say the same; a count left out means 0.
+/// Whether two statuses are equal, treating an absent count as 0.
 pub(super) fn same_status(a: &DaemonSetStatus, b: &DaemonSetStatus) -> bool {
     let filled = |s: &DaemonSetStatus| DaemonSetStatus {
         number_available: Some(s.number_available.unwrap_or_default()),

@@ -1,6 +1,6 @@
-//! Nodes in words: `a=old,unready` is a node with one pod, of the revision before and not ready;
-//! `a=old+new` has two, `a` none. `a!` only keeps what it has, `a!!` refuses pods. Plans too: `+a`
-//! creates a pod for a node, `-a` deletes one there.
+//! Notation for nodes: `a=old,unready` has one unready pod of the previous revision, `a=old+new`
+//! has two pods, and `a` has none. `a!` is `Fit::Keeps` and `a!!` is `Fit::Refuses`. Notation for
+//! plans: `+a` creates a pod on the node, and `-a` deletes one.
 
 use std::sync::Arc;
 
@@ -102,7 +102,7 @@ fn every_node_that_suits_has_one_pod() {
                 ("a!! b!", ""),
                 ("a!!=new b!=new", "-a0"),
                 ("a!!=ending", ""),
-                // Only when the last one has ended comes the next.
+                // A new pod is created only after the previous one is gone.
                 ("a=ending", ""),
                 ("a=doomed", ""),
                 ("a=failed", "-a0"),
@@ -124,7 +124,7 @@ fn an_update_replaces_as_many_as_may_be_missing() {
             ("a b=old c=old", "+a"),
             ("a=unready b=old c=old", ""),
             ("a=new b=old c=old", "-b0"),
-            // Nobody misses what does not serve.
+            // Unavailable pods are deleted regardless of the limit.
             ("a=old,unready b=old c=old", "-a0"),
             ("a=old,unready b=old,unready c=old", "-a0 -b0"),
             ("a!=old b=new", "-a0"),
@@ -224,7 +224,7 @@ fn the_status_counts_nodes() {
     }
 }
 
-/// Every state that three nodes can be in, under three strategies.
+/// Checks the invariants for every state of three nodes under three strategies.
 #[test]
 fn no_plan_breaks_a_promise() {
     const STATES: [&str; 9] = [

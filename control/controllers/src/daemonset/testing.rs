@@ -1,9 +1,9 @@
-//! Sets for tests.
+//! DaemonSet fixtures.
 
 use k8s_openapi::api::apps::v1::DaemonSet;
 use serde_json::{Value, json};
 
-/// A set `log`; `spec` replaces fields of its spec, `pod` those of its template's.
+/// A DaemonSet named `log`. `spec` overrides fields of its spec, and `pod` fields of its pod spec.
 pub(super) fn set(spec: Value, pod: Value) -> DaemonSet {
     let mut set = json!({
         "metadata": {"name": "log", "namespace": "ns", "uid": "set", "generation": 3},

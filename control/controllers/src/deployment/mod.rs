@@ -1,4 +1,4 @@
-//! Rolls deployments out: makes ReplicaSets and sizes them.
+//! The Deployment controller: creates and scales ReplicaSets.
 
 mod plan;
 mod revision;
@@ -36,9 +36,9 @@ const WORKERS: usize = 8;
 struct Controller {
     shared: Arc<Shared>,
     recorder: EventRecorder,
-    /// ReplicaSets written, until the cache has them: no plan is made on their older selves.
+    /// Waits for the cache to show written ReplicaSets, so that no plan uses stale copies.
     fence: WriteFence<ObjectKey>,
-    /// Deployments whose status was written, likewise: a status made without it would be refused.
+    /// The same for Deployment statuses. A status based on a stale copy would conflict.
     statuses: WriteFence<ObjectKey>,
 }
 
@@ -66,7 +66,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let queue = queue.clone();
         let replica_sets = shared.informers.replica_sets.clone();
         move |delta| {
-            // Only a Recreate waits for pods themselves: for the end of the last old one.
+            // Only the Recreate strategy needs pod events: it waits for the last old pod to
+            // terminate.
             if let Some(pod) = delta.old
                 && delta.new.is_none_or(|pod| pods::is_finished(pod))
                 && let Some(key) = deployment_of(pod, |key| replica_sets.get_key(key))
@@ -101,7 +102,7 @@ impl Reconcile for Controller {
             return Ok(Next::Done);
         };
         if let Some(wait) = self.statuses.behind(key, informers.deployments.revision()) {
-            // Its next event brings us back.
+            // The next event triggers another reconcile.
             return Ok(Next::After(wait));
         }
         let selector =
@@ -163,7 +164,7 @@ impl Controller {
         if let Some(rs) = &plan.create {
             match self.create(key, deployment, &sets, rs).await? {
                 Created::Now => {}
-                // The cache will show it; the plan was made without it.
+                // The plan did not include this ReplicaSet. Wait for the cache to show it.
                 Created::Before => return Ok(()),
             }
         }
@@ -209,7 +210,8 @@ impl Controller {
                 "resourceVersion": deployment.metadata.resource_version,
                 "annotations": {euston_api::labels::DEPLOYMENT_REVISION: revision},
             }});
-            // With the status: a change of the annotations alone would count as one that has yet to be carried out.
+            // Use the status subresource. An ordinary annotation update would increment the
+            // generation.
             wanted = api
                 .patch_status(&key.name, &PatchParams::default(), &Patch::Merge(patch))
                 .await
@@ -275,7 +277,7 @@ impl Controller {
                     self.fence.wrote(key.clone(), &existing.metadata);
                     return Ok(Created::Before);
                 }
-                // Another template hashes to the same name: count it, which gives another name.
+                // Hash collision with another template. Incrementing the count changes the name.
                 let mut collided = deployment.clone();
                 let status = collided.status.get_or_insert_default();
                 status.collision_count =
@@ -299,7 +301,7 @@ impl Controller {
         }
     }
 
-    /// Tells the user on the deployment itself why there is no ReplicaSet.
+    /// Reports in an event and a condition why the ReplicaSet could not be created.
     async fn report_failed_create(
         &self,
         key: &ObjectKey,
@@ -338,7 +340,7 @@ impl Controller {
         let mut wanted = deployment.clone();
         wanted.status = Some(wanted_status);
         let api: Api<Deployment> = Api::namespaced(self.shared.client.clone(), &key.namespace);
-        // A courtesy on top of the event; the failed reconcile is retried anyway.
+        // Best effort: the event is already recorded, and the reconcile is retried.
         if let Err(error) = api
             .replace_status(&key.name, &PostParams::default(), &wanted)
             .await
@@ -349,8 +351,9 @@ impl Controller {
 }
 
 enum Created {
-    /// By this call.
+    /// Created by this call.
     Now,
-    /// By an earlier one that the cache does not show yet (or not at all: the namespace is going).
+    /// Created earlier but not in the cache yet, or not created because the namespace is
+    /// terminating.
     Before,
 }

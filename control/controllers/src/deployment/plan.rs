@@ -1,4 +1,4 @@
-//! What to do for a deployment now. Pure: ReplicaSets in, writes and status out.
+//! Computes a Deployment's writes and status from its ReplicaSets. Does no I/O.
 //!
 //! Follows `pkg/controller/deployment/{deployment_controller,sync,rolling,recreate}.go` of Kubernetes.
 
@@ -20,14 +20,14 @@ pub(super) struct Plan {
     pub(super) updates: Vec<Update>,
     /// Old, empty ReplicaSets beyond the history limit.
     pub(super) deletes: Vec<ReplicaSet>,
-    /// The revision to note on the deployment, if it carries another.
+    /// The revision to record on the Deployment, if it differs from the current one.
     pub(super) revision: Option<String>,
     pub(super) status: DeploymentStatus,
     /// When the progress deadline passes.
     pub(super) look_again: Option<Duration>,
 }
 
-/// A changed ReplicaSet and, if its size changed, the sentence for the event.
+/// A changed ReplicaSet and, if its size changed, the event message.
 #[derive(Debug)]
 pub(super) struct Update {
     pub(super) rs: ReplicaSet,
@@ -77,7 +77,7 @@ impl<'a> Planner<'a> {
     fn new(deployment: &'a Deployment, mut sets: Vec<ReplicaSet>, now: Timestamp) -> Self {
         sets.sort_by(by_creation);
         let before = sets.clone();
-        // The oldest of several with the same template: so that it stays the same one.
+        // If several have this template, take the oldest, so that the choice is stable.
         let position = sets
             .iter()
             .position(|rs| revision::same_template(&deployment.spec.template, rs));
@@ -215,7 +215,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Brings the newest ReplicaSet to the size it may have now.
+    /// Scales the newest ReplicaSet as far as the strategy allows.
     fn grow_new(&mut self) -> bool {
         let old = rolling::taken(&self.old);
         let Some(rs) = &mut self.new else {
@@ -235,12 +235,12 @@ impl<'a> Planner<'a> {
         changes
     }
 
-    /// Follows a change of the deployment's size, in mid-update in proportion.
+    /// Applies a change of the replica count. During a rollout, ReplicaSets scale proportionally.
     fn scale(&mut self) {
         let desired = rolling::desired(self.deployment);
         let count_active = self.sets().filter(|rs| size(rs) > 0).count();
         if count_active <= 1 {
-            // The one that is active, else the newest there is.
+            // Scale the active ReplicaSet, or the newest one if none is active.
             let target = if let Some(old) = self.old.iter().position(|rs| size(rs) > 0) {
                 self.old.get_mut(old)
             } else if self.new.is_some() {

@@ -1,5 +1,5 @@
-//! Stories of deployments: a spec changes, plans are carried out on ReplicaSets in memory, pods
-//! become available, and at every step the promises hold.
+//! Rollout scenarios. Plans are applied to in-memory ReplicaSets, pods become available, and the
+//! invariants are checked at every step.
 
 use euston_api::labels::{DEPLOYMENT_REVISION, POD_TEMPLATE_HASH};
 use jiff::Timestamp;
@@ -19,9 +19,9 @@ struct World {
     second: i64,
     serial: u32,
     events: Vec<String>,
-    /// Pods of images that contain this never become available.
+    /// Pods whose image contains this string never become available.
     broken: &'static str,
-    /// Whether the last plan set a deadline to look again.
+    /// Whether the last plan requested a delayed reconcile.
     waits: bool,
 }
 
@@ -100,7 +100,7 @@ impl World {
             .unwrap_or_default()
     }
 
-    /// One reconcile, carried out. Returns whether it wrote anything.
+    /// Runs one reconcile and applies it. Returns whether it wrote anything.
     fn reconcile(&mut self) -> bool {
         let plan = plan(
             &self.d,
@@ -153,7 +153,8 @@ impl World {
         wrote
     }
 
-    /// Pods go as asked at once; one more becomes available per ReplicaSet, if it ever does.
+    /// Simulates pods. Deletions take effect immediately, and one more pod per working ReplicaSet
+    /// becomes available.
     fn pods_move(&mut self) -> bool {
         let mut moved = false;
         for rs in &mut self.sets {
@@ -171,7 +172,7 @@ impl World {
         moved
     }
 
-    /// Reconciles and lets pods move until nothing changes, checking every step.
+    /// Alternates reconciles and pod changes until nothing changes, checking every step.
     fn settle(&mut self) {
         let promised = self.sets.iter().map(available).sum::<i32>()
             >= desired(&self.d) - max_unavailable(&self.d);
@@ -394,7 +395,7 @@ fn a_paused_deployment_scales_but_does_not_roll_out() {
     assert_eq!(world.sizes(), [("v1", 5)]);
     world.change(|d| d.spec.paused = None);
     world.reconcile();
-    // What comes first is the note that it goes on, then the new ReplicaSet.
+    // The resume is recorded first, then the new ReplicaSet is created.
     world.settle();
     assert_eq!(world.sizes(), [("v1", 0), ("v2", 5)]);
     is(world.condition("Progressing"), COMPLETE);
@@ -430,7 +431,7 @@ fn an_update_that_cannot_work_misses_its_deadline_and_keeps_the_old_pods() {
     world.reconcile();
     is(world.condition("Progressing"), ("False", status::TIMED_OUT));
     assert!(!world.waits);
-    // Undo, and all is well.
+    // A rollback recovers.
     world.image("v1");
     world.settle();
     assert_eq!(world.sizes(), [("v1", 4), ("v2", 0)]);

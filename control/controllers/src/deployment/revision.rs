@@ -1,4 +1,4 @@
-//! Revisions of a deployment: which ReplicaSet holds which template, and what its annotations say.
+//! Deployment revisions: matching ReplicaSets to templates, and their annotations.
 //!
 //! Follows `pkg/controller/deployment/util` of Kubernetes; `kubectl rollout history|undo` reads what
 //! is written here.
@@ -22,7 +22,8 @@ const DEPRECATED_ROLLBACK: &str = "deprecated.deployment.rollback.to";
 /// The revision history annotation is cut from its oldest end to at most this many bytes.
 const HISTORY_BYTES_MAX: usize = 2000;
 
-/// A short name for a pod template: stable for equal templates, different after a collision.
+/// A short hash of a pod template. It is stable for equal templates and changes with the collision
+/// count.
 pub(super) fn template_hash(template: &PodTemplateSpec, collision_count: Option<i32>) -> String {
     // Maps are sorted and absent fields left out, so equal templates give equal bytes. Serialising
     // a template to memory cannot fail: its keys are strings.
@@ -39,7 +40,7 @@ pub(crate) fn same_template(template: &PodTemplateSpec, rs: &ReplicaSet) -> bool
         }
         let meta = bare.metadata.get_or_insert_default();
         meta.labels.get_or_insert_default();
-        // Annotations left out and empty ones are the same thing.
+        // Absent and empty annotations are equivalent.
         meta.annotations.get_or_insert_default();
         meta.creation_timestamp = None;
         bare
@@ -57,7 +58,7 @@ pub(crate) fn by_creation(a: &ReplicaSet, b: &ReplicaSet) -> std::cmp::Ordering 
         .then_with(|| a.metadata.name.cmp(&b.metadata.name))
 }
 
-/// The revision noted on an object; 0 if there is none.
+/// The object's revision annotation, or 0 if it has none.
 pub(super) fn revision(meta: &ObjectMeta) -> i64 {
     annotation(meta, DEPLOYMENT_REVISION)
         .and_then(|revision| revision.parse().ok())
@@ -68,7 +69,7 @@ pub(super) fn annotation<'a>(meta: &'a ObjectMeta, name: &str) -> Option<&'a str
     meta.annotations.as_ref()?.get(name).map(String::as_str)
 }
 
-/// Notes on `rs` how many replicas its deployment wants and may have; scaling in proportion reads it.
+/// Records the Deployment's desired and maximum replicas on `rs`, for proportional scaling.
 pub(super) fn note_replicas(rs: &mut ReplicaSet, deployment: &Deployment) {
     let desired = rolling::desired(deployment);
     let max = desired.saturating_add(rolling::max_surge(deployment));
@@ -77,8 +78,8 @@ pub(super) fn note_replicas(rs: &mut ReplicaSet, deployment: &Deployment) {
     annotations.insert(MAX_REPLICAS.to_owned(), max.to_string());
 }
 
-/// Brings the annotations of the newest ReplicaSet up to date: the deployment's own (among them the
-/// cause of the change), the revision, and the revisions it held before.
+/// Updates the annotations of the newest ReplicaSet: those copied from the Deployment (including
+/// the change cause), the revision, and the revision history.
 pub(super) fn annotate(rs: &mut ReplicaSet, deployment: &Deployment, new_revision: i64) {
     let annotations = rs.metadata.annotations.get_or_insert_default();
     for (name, value) in deployment.metadata.annotations.iter().flatten() {

@@ -1,4 +1,4 @@
-//! The numbers of a rolling update: how far each ReplicaSet may grow or shrink now. Pure.
+//! Rolling update arithmetic: how far each ReplicaSet may grow or shrink. Does no I/O.
 //!
 //! Follows `pkg/controller/deployment/{rolling,sync}.go` and `util/deployment_util.go` of Kubernetes.
 
@@ -29,10 +29,9 @@ pub(super) fn total<'a>(sets: impl IntoIterator<Item = &'a ReplicaSet>) -> i32 {
     sets.into_iter().map(size).fold(0, i32::saturating_add)
 }
 
-/// The pods that old ReplicaSets take up: those that they are to have, and those that they have yet
-/// to delete. As many as can be while one has not looked at its newest size, so that nothing grows
-/// into room that is not there yet. (Kubernetes goes by the wanted sizes alone, and may for a moment
-/// have more pods than `maxSurge` allows.)
+/// The number of pods that old ReplicaSets occupy, including those not yet deleted. Returns
+/// `i32::MAX` while a ReplicaSet has not observed its latest size, so that no room is used before
+/// it is free. (Kubernetes uses only the desired sizes and can briefly exceed `maxSurge`.)
 pub(super) fn taken<'a>(old: impl IntoIterator<Item = &'a ReplicaSet>) -> i32 {
     let taken = |rs: &ReplicaSet| {
         let status = rs.status.as_ref();
@@ -90,7 +89,7 @@ pub(super) fn max_surge(deployment: &Deployment) -> i32 {
     }
 }
 
-/// How many pods below the wanted number may be available during an update.
+/// How many of the desired pods may be unavailable during an update.
 pub(super) fn max_unavailable(deployment: &Deployment) -> i32 {
     if !is_rolling(deployment) || desired(deployment) == 0 {
         return 0;
@@ -98,7 +97,8 @@ pub(super) fn max_unavailable(deployment: &Deployment) -> i32 {
     fenceposts(deployment).1.min(desired(deployment))
 }
 
-/// The size that the newest ReplicaSet (now `current`) may have, all together counting `all` pods.
+/// The allowed size of the newest ReplicaSet. `current` is its size, and `all` the total of all
+/// ReplicaSets.
 pub(super) fn new_size(deployment: &Deployment, all: i32, current: i32) -> i32 {
     let desired = desired(deployment);
     if !is_rolling(deployment) {
@@ -114,8 +114,8 @@ pub(super) fn new_size(deployment: &Deployment, all: i32, current: i32) -> i32 {
     }
 }
 
-/// New sizes of the old ReplicaSets of a rolling update, oldest first: pods that are not available
-/// go first, then available ones as far as the wanted availability allows.
+/// The new sizes of the old ReplicaSets, oldest first. Unavailable pods are removed first, then
+/// available ones as far as `maxUnavailable` allows.
 pub(super) fn shrink_old(
     deployment: &Deployment,
     old: &[ReplicaSet],
@@ -142,7 +142,7 @@ pub(super) fn shrink_old(
         *size -= unhealthy;
         may_go -= unhealthy;
     }
-    // What a ReplicaSet has above its size is on its way out, though its last report still counts it.
+    // Pods above a ReplicaSet's size are being deleted, although its status still counts them.
     let available_now = old
         .iter()
         .chain(new)
@@ -160,8 +160,8 @@ pub(super) fn shrink_old(
     sizes
 }
 
-/// New sizes of several active ReplicaSets when the deployment itself is scaled in mid-update: each
-/// grows or shrinks in proportion, the largest takes what rounding leaves over.
+/// The new sizes of the active ReplicaSets when the Deployment is scaled during a rollout. Each
+/// scales proportionally, and the largest takes the rounding remainder.
 pub(super) fn scale_proportionally(deployment: &Deployment, sets: &[&ReplicaSet]) -> Vec<i32> {
     let desired = desired(deployment);
     let allowed = if desired > 0 {
@@ -207,7 +207,7 @@ fn share(deployment: &Deployment, rs: &ReplicaSet, to_add: i32, added: i32) -> i
     }
 }
 
-/// By how much `rs` would change if the deployment's new bound were spread as its old one was.
+/// The change in the size of `rs` that keeps its share of the Deployment's maximum replica count.
 fn fraction(deployment: &Deployment, rs: &ReplicaSet) -> i32 {
     if desired(deployment) == 0 {
         return -size(rs);
@@ -244,7 +244,7 @@ pub(super) fn is_scaling(deployment: &Deployment, sets: &[&ReplicaSet]) -> bool 
     })
 }
 
-/// Whether the newest ReplicaSet alone already carries the deployment.
+/// Whether the newest ReplicaSet has all desired replicas available.
 pub(super) fn is_saturated(deployment: &Deployment, new: Option<&ReplicaSet>) -> bool {
     let Some(rs) = new else { return false };
     let desired = desired(deployment);
@@ -275,7 +275,8 @@ mod tests {
         d
     }
 
-    /// A ReplicaSet of `size` pods of which `available` are available, noted for at most `max`.
+    /// A ReplicaSet of `size` pods, `available` of them available, with a max-replicas annotation
+    /// of `max`.
     fn set(size: i32, available: i32, max: i32) -> ReplicaSet {
         serde_json::from_value(json!({
             "metadata": {"name": "rs", "annotations": {MAX_REPLICAS: max.to_string()}},
@@ -342,7 +343,7 @@ mod tests {
 
     #[test]
     fn room_is_there_when_pods_are_gone() {
-        // (size, pods there are, whether the newest size was seen) -> pods that count
+        // (size, existing pods, whether the latest size was observed) -> pods that count
         for (wanted, there, seen, expect) in [
             (3, 3, true, 3),
             (3, 0, true, 3),
@@ -371,7 +372,7 @@ mod tests {
             (10, 0, vec![(10, 10)], (3, 2), vec![8]),
             (10, 2, vec![(8, 8)], (5, 3), vec![5]),
             (10, 0, vec![(10, 4)], (3, 0), vec![10]),
-            // Pods that serve nobody go first, whatever set they are in.
+            // Unavailable pods are removed first, from any set.
             (10, 5, vec![(10, 5)], (0, 0), vec![5]),
             (10, 2, vec![(4, 0), (8, 8)], (0, 0), vec![0, 8]),
             (10, 2, vec![(3, 3), (7, 7)], (2, 2), vec![0, 6]),
@@ -380,7 +381,7 @@ mod tests {
             (1, 0, vec![(1, 1)], (1, 1), vec![0]),
             (3, 3, vec![(3, 3)], (0, 0), vec![0]),
             (0, 0, vec![(3, 3)], (0, 0), vec![0]),
-            // The first has three pods too many, which nobody may count on.
+            // The first set has three surplus pods, which must not count as available.
             (4, 1, vec![(1, 4), (2, 2)], (3, 1), vec![0, 2]),
         ] {
             let d = deployment(replicas, json!(1), json!(unavailable));
@@ -406,7 +407,7 @@ mod tests {
         }
     }
 
-    /// Plays a whole rolling update in which pods become available one at a time.
+    /// Simulates a rolling update in which pods become available one at a time.
     fn check_rollout(d: &Deployment) {
         let desired = desired(d);
         let (mut old, mut new) = (set(desired, desired, 0), set(0, 0, 0));
@@ -418,7 +419,7 @@ mod tests {
             } else {
                 let less = shrink_old(d, std::slice::from_ref(&old), Some(&new))[0];
                 old.spec.replicas = Some(less);
-                // Pods that were asked to go are gone from the count at once: the worst case.
+                // Worst case: deleted pods become unavailable immediately.
                 old.status.as_mut().unwrap().available_replicas = Some(available(&old).min(less));
             }
             assert!(size(&old) + size(&new) <= desired + max_surge(d));

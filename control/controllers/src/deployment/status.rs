@@ -22,7 +22,7 @@ pub(super) const TIMED_OUT: &str = "ProgressDeadlineExceeded";
 pub(super) const PAUSED: &str = "DeploymentPaused";
 pub(super) const RESUMED: &str = "DeploymentResumed";
 
-/// Conditions while they are being worked out, with the API's rules for changing them.
+/// A working copy of the conditions that applies the API's update rules.
 #[derive(Clone, Debug)]
 pub(super) struct Conditions {
     list: Vec<DeploymentCondition>,
@@ -55,8 +55,8 @@ impl Conditions {
             .retain(|condition| condition.type_.as_deref() != Some(type_));
     }
 
-    /// Sets a condition. The same status for the same reason changes nothing; the same status for
-    /// another reason keeps the time of transition.
+    /// Sets a condition. Does nothing if status and reason are unchanged, and keeps the transition
+    /// time if only the reason changes.
     pub(super) fn set(
         &mut self,
         type_: &str,
@@ -100,7 +100,8 @@ impl Conditions {
     }
 }
 
-/// The counts and availability that the ReplicaSets amount to, with `conditions` to start from.
+/// Computes the counts and the `Available` condition from the ReplicaSets, starting from
+/// `conditions`.
 pub(super) fn calculate(
     deployment: &Deployment,
     old: &[ReplicaSet],
@@ -175,7 +176,7 @@ pub(super) fn is_complete(deployment: &Deployment, status: &DeploymentStatus) ->
         && status.observed_generation >= deployment.metadata.generation
 }
 
-/// More new pods, fewer old ones, or more ready or available ones than at the last look.
+/// Whether there are more new, ready or available pods, or fewer old ones, than in the old status.
 fn made_progress(old: &DeploymentStatus, new: &DeploymentStatus) -> bool {
     let n = Option::unwrap_or_default;
     let outdated = |s: &DeploymentStatus| n(s.replicas) - n(s.updated_replicas);
@@ -201,8 +202,8 @@ fn deadline(deployment: &Deployment, conditions: &Conditions) -> Option<Timestam
         .ok()
 }
 
-/// Works out Progressing and ReplicaFailure, completing `status`; returns when to look again for a
-/// deadline that passes without any event.
+/// Computes the `Progressing` and `ReplicaFailure` conditions. Returns the time until the progress
+/// deadline, which passes without an event.
 pub(super) fn progress(
     deployment: &Deployment,
     old: &[ReplicaSet],
@@ -248,7 +249,7 @@ pub(super) fn progress(
             );
         }
     }
-    // The newest ReplicaSet's trouble says more than that of old ones.
+    // A failure of the newest ReplicaSet takes precedence.
     let failure = new.into_iter().chain(old).find_map(|rs| {
         let conditions = rs.status.as_ref()?.conditions.as_ref()?;
         conditions
@@ -281,7 +282,8 @@ pub(super) fn finish(mut status: DeploymentStatus, mut conditions: Conditions) -
     status
 }
 
-/// Whether two statuses say the same; a count left out means 0, and the order of conditions nothing.
+/// Whether two statuses are equal, treating an absent count as 0 and ignoring the order of
+/// conditions.
 pub(super) fn same(a: &DeploymentStatus, b: &DeploymentStatus) -> bool {
     let counts = |s: &DeploymentStatus| {
         [

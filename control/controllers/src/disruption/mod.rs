@@ -1,4 +1,5 @@
-//! Keeps the status of PodDisruptionBudgets: how many pods the eviction subresource may take now.
+//! Maintains the status of PodDisruptionBudgets, which tells the eviction subresource how many pods
+//! it may evict.
 
 mod plan;
 mod scale;
@@ -22,7 +23,7 @@ use scale::{Scale, Scales, Unknown};
 /// Budgets reconciled at once.
 const WORKERS: usize = 4;
 
-/// Changes of pods gather for this long: a budget looks at all its pods each time.
+/// How long pod changes are batched. Each reconcile scans all pods of the budget.
 const SETTLE: Duration = Duration::from_millis(20);
 
 struct Controller {
@@ -66,7 +67,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     );
 }
 
-/// An empty selector means all pods of the namespace, none at all no pod.
+/// An empty selector matches all pods in the namespace. An absent one matches none.
 fn covers(budget: &PodDisruptionBudget, pod: &ObjectMeta) -> bool {
     let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     selector.is_some()
@@ -152,7 +153,8 @@ impl Controller {
         }))
     }
 
-    /// Bound to the version that was read: an eviction may have taken something meanwhile.
+    /// Writes the status with a resourceVersion precondition, because an eviction may have changed
+    /// it.
     async fn write_status(
         &self,
         budget: &PodDisruptionBudget,

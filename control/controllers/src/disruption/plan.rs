@@ -1,7 +1,7 @@
-//! How many pods of a PodDisruptionBudget may be evicted now. Pure.
+//! Computes how many pods of a PodDisruptionBudget may be evicted. Does no I/O.
 //!
-//! Follows `pkg/controller/disruption/disruption.go` of Kubernetes. The eviction subresource takes
-//! from what is allowed here, and notes in `disruptedPods` whom it evicted.
+//! Follows `pkg/controller/disruption/disruption.go` of Kubernetes. The eviction subresource
+//! decrements the allowance and records the evicted pod in `disruptedPods`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,24 +18,24 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use crate::pods;
 
-/// A pod whose eviction was allowed is gone, or ending, after this long; if not, it counts again.
+/// A pod in `disruptedPods` counts as healthy again if it is not terminating after this long.
 const EVICTION_MOST: Duration = Duration::from_secs(2 * 60);
 
 const ALLOWED: &str = "DisruptionAllowed";
 
-/// The budget of a spec: pods that should be there, and how many of them have to be well.
+/// The expected number of pods, and how many of them must be healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Demand {
     pub(super) expected: i32,
     pub(super) healthy: i32,
 }
 
-/// Whether the demand is a part of all pods that the owners want, not just a number.
+/// Whether the budget is relative to the owners' desired replicas instead of an absolute number.
 pub(super) fn asks_owners(spec: &PodDisruptionBudgetSpec) -> bool {
     spec.max_unavailable.is_some() || matches!(spec.min_available, Some(IntOrString::String(_)))
 }
 
-/// `selected` is the number of pods there are, `scale` that which their owners want.
+/// `selected` is the number of matching pods, and `scale` the desired replicas of their owners.
 pub(super) fn demand(spec: &PodDisruptionBudgetSpec, selected: i32, scale: i32) -> Demand {
     let part = |part: &IntOrString| scaled(part, scale, true).unwrap_or_default();
     match (&spec.max_unavailable, &spec.min_available) {
@@ -58,7 +58,7 @@ pub(super) fn demand(spec: &PodDisruptionBudgetSpec, selected: i32, scale: i32) 
     }
 }
 
-/// The status that `pods` amount to, and when it changes by itself.
+/// Computes the status, and the delay until an entry in `disruptedPods` expires.
 pub(super) fn status(
     budget: &PodDisruptionBudget,
     pods: &[Arc<Pod>],
@@ -102,7 +102,7 @@ pub(super) fn status(
     (status, next)
 }
 
-/// The status of a budget that cannot be worked out: it allows nothing, and says why.
+/// The status of a budget that cannot be computed. It allows no disruptions and gives the reason.
 pub(super) fn failed(
     budget: &PodDisruptionBudget,
     why: &str,
@@ -141,7 +141,7 @@ fn conditions(
     conditions
 }
 
-/// Whether two statuses say the same; what is left out means 0 or none.
+/// Whether two statuses are equal, treating absent fields as 0 or empty.
 pub(super) fn same_status(a: &PodDisruptionBudgetStatus, b: &PodDisruptionBudgetStatus) -> bool {
     let filled = |s: &PodDisruptionBudgetStatus| PodDisruptionBudgetStatus {
         current_healthy: Some(s.current_healthy.unwrap_or_default()),
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_demand_is_a_number_or_a_part_of_what_owners_want() {
-        // (spec, pods there are, pods that owners want) -> (asks owners, expected, healthy)
+        // (spec, matching pods, owners' replicas) -> (needs owners, expected, healthy)
         for (spec, selected, scale, expect) in [
             (json!({"minAvailable": 2}), 5, 0, (false, 5, 2)),
             (json!({"minAvailable": 9}), 5, 0, (false, 5, 9)),

@@ -1,5 +1,5 @@
-//! How many pods the owners of some pods want: from the caches for the kinds that this crate runs,
-//! through the scale subresource for all others.
+//! Finds the desired replicas of pods' owners: from the caches for built-in workloads, and through
+//! the `scale` subresource for other kinds.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::Shared;
 use crate::error::{Attempt, Error};
 use crate::informers::Informers;
 
-/// Why there is no number.
+/// Why the replica count is unknown.
 pub(super) enum Unknown {
-    /// The user has to know: this budget can never be worked out.
+    /// A permanent error, which is reported to the user.
     Never(String),
-    /// The API did not answer; it is tried again.
+    /// An API request failed and will be retried.
     NotNow(Error),
 }
 
@@ -31,23 +31,23 @@ impl From<Error> for Unknown {
     }
 }
 
-/// What was found out about the owners of some pods.
+/// The total desired replicas of some pods' owners.
 #[derive(Debug, Default)]
 pub(super) struct Scale {
     pub(super) replicas: i32,
-    /// Pods that nobody controls; nobody wants them back either.
+    /// Pods without a controller. They do not add to `replicas`.
     pub(super) unmanaged: Vec<String>,
 }
 
-/// Asks for the sizes of pods' owners.
+/// Looks up the desired replicas of pods' owners.
 #[derive(Default)]
 pub(super) struct Scales {
-    /// Where kinds that other controllers run are served. Bounded by the kinds of the API.
+    /// Cached discovery results for other kinds. Bounded by the number of kinds.
     resources: Mutex<HashMap<(String, String), ApiResource, RandomState>>,
 }
 
 impl Scales {
-    /// The sizes of all owners of `pods`, added up, each once.
+    /// Sums the desired replicas of the distinct owners of `pods`.
     pub(super) async fn of(
         &self,
         shared: &Shared,
@@ -56,7 +56,8 @@ impl Scales {
     ) -> Result<Scale, Unknown> {
         let mut unmanaged = Vec::new();
         let mut seen = HashSet::new();
-        // By the uid of who decides: the ReplicaSets of a Deployment share one size.
+        // Keyed by the top-level owner's UID, because the ReplicaSets of a Deployment share one
+        // count.
         let mut sizes: HashMap<String, i32> = HashMap::new();
         for pod in pods {
             let name = pod.metadata.name.as_deref().unwrap_or_default();
@@ -121,7 +122,7 @@ impl Scales {
                 .and_then(|spec| spec.replicas)
                 .unwrap_or_default()),
             Err(error) if errors::is_not_found(&error) => {
-                // Its definition may have changed since.
+                // Its CustomResourceDefinition may have changed.
                 self.resources.lock().remove(&place);
                 let plural = &resource.plural;
                 let why = format!(
@@ -137,7 +138,7 @@ impl Scales {
     }
 }
 
-/// The size of an owner that is in the caches, and the uid of who decides it.
+/// The UID and desired replicas of the top-level owner, if it is in the caches.
 fn known(informers: &Informers, namespace: &str, owner: &OwnerReference) -> Option<(String, i32)> {
     fn same(meta: &ObjectMeta, owner: &OwnerReference) -> bool {
         meta.uid.as_ref() == Some(&owner.uid)

@@ -1,5 +1,5 @@
-//! Takes back the word that a pod is about to be disrupted, where it was not: its eviction was allowed
-//! and then never carried out. Others, a Job's failure policy among them, act on that condition.
+//! Resets the `DisruptionTarget` condition of pods whose eviction was allowed but never carried
+//! out. Other components, such as a Job's failure policy, act on that condition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::run::{Reconcile, run_controller};
 /// Pods written at once.
 const WORKERS: usize = 2;
 
-/// A pod that is to be disrupted ends within this time, as Kubernetes has it.
+/// The condition is stale if the pod is not terminating after this long, as in Kubernetes.
 const STALE_AFTER: Duration = Duration::from_secs(2 * 60);
 
 const TARGET: &str = "DisruptionTarget";
@@ -47,7 +47,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     run_controller("stale-disruption", queue, WORKERS, &shared, controller).await;
 }
 
-/// Until when the pod may still be disrupted; `None` if nobody says that it will be, or it is.
+/// The time until the condition is stale. `None` if it is not set or the pod is no longer active.
 fn left(pod: &Pod, now: Timestamp) -> Option<Duration> {
     let target = pods::condition(pod, TARGET).filter(|target| target.status == "True")?;
     let since = target.last_transition_time.as_ref()?.0;

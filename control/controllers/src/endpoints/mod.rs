@@ -1,4 +1,4 @@
-//! Keeps the Endpoints of every service that selects pods, for clients from before EndpointSlices.
+//! Maintains the Endpoints of Services with selectors, for clients that predate EndpointSlices.
 
 mod plan;
 
@@ -19,11 +19,11 @@ use crate::run::{Reconcile, run_controller};
 const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 const MANAGER: &str = "endpoint-controller";
 
-/// Services looked at at once.
+/// Services reconciled at once.
 const WORKERS: usize = 2;
 
-/// All addresses of a service are one object here, and nothing in the cluster reads it: so a swarm of pods that come
-/// or go costs few writes.
+/// How long changes are batched. One object holds all addresses of a Service, and nothing in the
+/// cluster reads it, so fewer writes matter more than latency.
 const GATHER: Duration = Duration::from_millis(500);
 
 struct Controller {
@@ -95,7 +95,7 @@ impl Reconcile for Controller {
         };
         match written {
             Ok(written) => self.fence.wrote(key.clone(), &written.metadata),
-            // Whatever is there now comes through the watch.
+            // The watch will deliver the current state.
             Err(error)
                 if errors::is_already_exists(&error)
                     || errors::is_not_found(&error)

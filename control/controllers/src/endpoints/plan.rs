@@ -1,6 +1,6 @@
-//! What a service's Endpoints say, made of its slices. Pure.
+//! Derives a Service's Endpoints from its EndpointSlices. Does no I/O.
 //!
-//! Follows the endpoints controller of Kubernetes; there both are made of the pods.
+//! Follows the endpoints controller of Kubernetes, which derives both from the pods.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use super::{MANAGED_BY, MANAGER};
 use crate::endpointslice::{self, HEADLESS, PortKey, port_keys};
 
-/// Addresses that Endpoints hold, Kubernetes' bound; more are only in the slices.
+/// The maximum number of addresses, as in Kubernetes. The rest appear only in the slices.
 const ADDRESSES_MAX: usize = 1_000;
-/// Annotation of Endpoints that do not hold all.
+/// The annotation that marks truncated Endpoints.
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 
 /// True if a controller wrote these.
@@ -26,8 +26,8 @@ pub(super) fn is_ours(endpoints: &Endpoints) -> bool {
     labels.and_then(|labels| labels.get(MANAGED_BY)).is_some()
 }
 
-/// The Endpoints to write for a service that selects pods; `None` if they are as they should be, or somebody else's
-/// to write.
+/// The Endpoints to write for a Service with a selector. `None` if they are up to date or not
+/// managed by this controller.
 pub(super) fn plan(
     service: &Service,
     slices: &[Arc<EndpointSlice>],
@@ -40,7 +40,7 @@ pub(super) fn plan(
     });
     let family = endpointslice::families(service).swap_remove(0);
     let mut ours = ours.filter(|slice| slice.address_type == family).peekable();
-    // A service that selects pods has one at least, as soon as somebody has looked for them.
+    // A Service with a selector has at least one slice once the slice controller has processed it.
     ours.peek()?;
     if service.metadata.deletion_timestamp.is_some() {
         return None;
@@ -71,10 +71,10 @@ pub(super) fn plan(
     (existing != Some(&wanted)).then_some(wanted)
 }
 
-/// Those that get traffic, and those that do not yet.
+/// The ready and the not-ready addresses.
 type Addresses = [Vec<EndpointAddress>; 2];
 
-/// The addresses by their ports, and whether these are all.
+/// Groups the addresses by ports. Also returns whether all of them fit.
 fn subsets<'a>(
     slices: impl Iterator<Item = &'a Arc<EndpointSlice>>,
 ) -> (Vec<EndpointSubset>, bool) {
@@ -95,7 +95,7 @@ fn subsets<'a>(
     }
     let mut room = ADDRESSES_MAX;
     let mut all = true;
-    // Whoever gets traffic goes first.
+    // Ready addresses take precedence.
     for place in [0, 1] {
         for addresses in groups.values_mut() {
             let addresses = &mut addresses[place];
@@ -195,13 +195,13 @@ mod tests {
         let labels = made.metadata.labels.as_ref().unwrap();
         assert_eq!((&*labels["team"], &*labels[MANAGED_BY]), ("shop", MANAGER));
         assert!(is_ours(&made));
-        // They are not written twice, and follow.
+        // Unchanged Endpoints are not rewritten, and changed slices update them.
         assert_eq!(plan(&service(), &slices, Some(&made)), None);
         let fewer = plan(&service(), &slices[2..], Some(&made)).unwrap();
         assert_eq!(shown(&fewer), "81:10.0.0.5/");
         let none = plan(&service(), &[slice(ours, 80, &[])], Some(&made)).unwrap();
         assert_eq!(none.subsets, None);
-        // What nobody has looked for yet is not written down as nothing.
+        // No empty Endpoints are written before the slice controller has processed the Service.
         assert_eq!(plan(&service(), &slices[3..], None), None);
     }
 

@@ -1,7 +1,8 @@
-//! Slices for Endpoints that somebody wrote by hand, for a service that selects no pods. Pure.
+//! Mirrors user-managed Endpoints of Services without selectors into EndpointSlices. Does no I/O.
 //!
-//! Nodes know slices alone, and many manifests name a database outside the cluster by Endpoints. A service that no
-//! longer selects pods keeps the Endpoints that it had, and so its slices. Follows the EndpointSliceMirroring controller.
+//! Nodes read only slices, but many manifests use Endpoints to name an external database. A Service
+//! whose selector is removed keeps its Endpoints, and therefore its slices. Follows the
+//! EndpointSliceMirroring controller.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,15 +15,15 @@ use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointSlic
 use super::slices::{Frame, Groups, Plan, PortKey, arrange, identity};
 use crate::claim::controller_reference;
 
-/// Who manages these slices.
+/// The `managed-by` label of mirrored slices.
 pub(super) const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
-/// Label of Endpoints that are nobody's to mirror: `true`.
+/// Endpoints with this label set to `true` are not mirrored.
 const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
-/// Annotation of Endpoints that are no addresses but somebody's lock.
+/// Marks Endpoints that serve as a leader election lock.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 
-/// Compares the `endpoints` of the service's name with the `existing` slices. Those of services that select pods are
-/// not asked about.
+/// Compares the Service's `endpoints` with the `existing` slices. The Endpoints of a Service with a
+/// selector are not mirrored.
 pub(super) fn plan(
     service: &Service,
     endpoints: Option<&Endpoints>,
@@ -68,7 +69,7 @@ fn groups(endpoints: &Endpoints) -> Groups {
         let ready = subset.addresses.iter().flatten().map(|a| (a, true));
         let others = subset.not_ready_addresses.iter().flatten();
         for (address, ready) in ready.chain(others.map(|a| (a, false))) {
-            // The API lets nothing else in.
+            // The API server accepts only valid IP addresses.
             let Ok(ip) = address.ip.parse::<IpAddr>() else {
                 continue;
             };
@@ -115,7 +116,7 @@ mod tests {
         serde_json::from_value(object).unwrap()
     }
 
-    /// The addresses of each slice that is made, with what they are.
+    /// A summary of the ports and addresses of each created slice.
     fn made(service: &Service, endpoints: &Endpoints) -> Vec<String> {
         let plan = plan(service, Some(endpoints), &[]);
         let shown = plan.create.iter().map(|slice| {

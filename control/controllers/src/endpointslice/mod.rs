@@ -1,4 +1,5 @@
-//! Keeps the EndpointSlices of every service: of the pods that it selects, or of the Endpoints that somebody wrote for it.
+//! Maintains the EndpointSlices of every Service, from its selected pods or from user-managed
+//! Endpoints.
 
 mod mirror;
 mod plan;
@@ -34,14 +35,14 @@ pub(crate) use slices::{PortKey, port_keys};
 /// Services reconciled at once.
 const WORKERS: usize = 8;
 
-/// Pods that become ready wait this long for others, so that a swarm of them costs few writes. A
-/// pod that stops serving waits for nothing: requests are on their way to it.
+/// How long newly ready pods are batched, to save writes. A pod that stops serving is handled
+/// immediately, because it is still receiving requests.
 const GATHER: Duration = Duration::from_millis(3);
 
 struct Controller {
     shared: Arc<Shared>,
     recorder: EventRecorder,
-    /// Slices written, until the cache has them: otherwise endpoints would be placed twice.
+    /// Waits for the cache to show written slices. Otherwise an endpoint could be added twice.
     fence: WriteFence<ObjectKey>,
 }
 
@@ -69,7 +70,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             }
         }
     });
-    // They are called like their service.
+    // Endpoints have the name of their Service.
     shared.informers.endpoints.on_change({
         let queue = queue.clone();
         move |delta| {
@@ -83,7 +84,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let services = shared.informers.services.clone();
         move |delta| {
             let Some(urgent) = urgency(delta) else { return };
-            // Twice the same service is one key in the queue.
+            // The queue deduplicates keys.
             for pod in delta.old.into_iter().chain(delta.new) {
                 for key in services_of(&services, pod) {
                     if urgent {
@@ -95,7 +96,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             }
         }
     });
-    // Endpoints say in which zone they are.
+    // Endpoints include the zone of their node.
     shared.informers.nodes.on_change({
         let queue = queue.clone();
         let pods = shared.informers.pods.clone();
@@ -106,7 +107,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             let Some(name) = name.filter(|_| zones[0] != zones[1]) else {
                 return;
             };
-            // They go by all zones.
+            // Automatic topology hints depend on all zones.
             for service in services.list() {
                 if topology::is_auto(&service) {
                     queue.add(ObjectKey::of(&service.metadata));
@@ -141,7 +142,8 @@ fn zone(node: &Node) -> Option<&String> {
     node.metadata.labels.as_ref()?.get(TOPOLOGY_ZONE)
 }
 
-/// Whether a change of a pod matters to endpoints, and if so, whether it takes traffic away from it.
+/// `None` if a pod change does not affect endpoints. Otherwise, whether it removes traffic from the
+/// pod.
 fn urgency(delta: &Delta<'_, Pod>) -> Option<bool> {
     let serves = |pod: &Arc<Pod>| {
         pods::is_ready(pod) && !pods::is_terminating(pod) && !pods::is_finished(pod)
@@ -169,7 +171,7 @@ impl Reconcile for Controller {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, Error> {
         let informers = &self.shared.informers;
         let Some(service) = informers.services.get_key(key) else {
-            // Its slices carry an owner reference and are collected.
+            // The garbage collector deletes its slices.
             self.fence.forget(key);
             return Ok(Next::Done);
         };
@@ -230,7 +232,8 @@ impl Controller {
     async fn carry_out(&self, key: &ObjectKey, plan: slices::Plan) -> Result<(), Error> {
         let api: Api<EndpointSlice> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let api = &api;
-        // What takes traffic away comes first; additions next; slices that nobody is in last.
+        // Update first, because updates remove traffic. Then create slices, and delete empty ones
+        // last.
         let updated = writes::all(plan.update, |slice| async move {
             let name = slice.metadata.name.as_deref().unwrap_or_default();
             match api.replace(name, &PostParams::default(), &slice).await {
@@ -238,7 +241,8 @@ impl Controller {
                     self.fence.wrote(key.clone(), &written.metadata);
                     Ok(())
                 }
-                // Deleted a moment ago; when the cache knows too, its endpoints go elsewhere.
+                // Just deleted. Its endpoints move to another slice once the cache shows the
+                // deletion.
                 Err(error) if errors::is_not_found(&error) => Err(Error::NotYet(format!(
                     "EndpointSlice {}/{name} is gone already",
                     key.namespace

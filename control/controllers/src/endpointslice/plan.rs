@@ -1,4 +1,4 @@
-//! Which endpoints a service has for the pods that it selects. Pure.
+//! Computes a Service's endpoints from its selected pods. Does no I/O.
 //!
 //! Follows `k8s.io/endpointslice` (the EndpointSlice controller's reconciler).
 
@@ -17,11 +17,11 @@ use super::slices::{Frame, Groups, Plan, PortKey, arrange, identity};
 use crate::claim::controller_reference;
 use crate::pods;
 
-/// Who manages these slices; consumers tell them from hand-made ones by it.
+/// The `managed-by` label of these slices, which distinguishes them from user-managed ones.
 pub(crate) const MANAGER: &str = "endpointslice-controller.k8s.io";
 pub(crate) const HEADLESS: &str = "service.kubernetes.io/headless";
 
-/// Whether the service's endpoints are for this controller to find.
+/// Whether this controller manages the Service's endpoints.
 pub(super) fn is_managed(service: &Service) -> bool {
     let Some(spec) = &service.spec else {
         return false;
@@ -33,7 +33,7 @@ pub(super) fn is_managed(service: &Service) -> bool {
             .is_some_and(|selector| !selector.is_empty())
 }
 
-/// The labels that all pods have that the service selects.
+/// The labels in the Service's selector.
 pub(super) fn selector(service: &Service) -> impl Iterator<Item = (&String, &String)> {
     let specs = service.spec.iter();
     specs.flat_map(|spec| spec.selector.iter().flatten())
@@ -44,10 +44,10 @@ pub(super) fn selects(service: &Service, labels: &BTreeMap<String, String>) -> b
     is_managed(service) && selector(service).all(|(name, value)| labels.get(name) == Some(value))
 }
 
-/// Which zone a node is in, by its name.
+/// Maps a node name to its zone.
 pub(super) type Zones<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Compares what `pods` (those that the service selects) amount to with the `existing` slices.
+/// Compares the endpoints of the selected `pods` with the `existing` slices.
 pub(super) fn plan(
     service: &Service,
     pods: &[Arc<Pod>],
@@ -151,7 +151,7 @@ fn protocol(port: &ServicePort) -> &str {
     port.protocol.as_deref().unwrap_or("TCP")
 }
 
-/// The pod's port that a service port leads to: by number, or by the name a container gives it.
+/// Resolves a Service port's `targetPort`, which is a number or the name of a container port.
 fn target(port: &ServicePort, pod: &Pod) -> Option<i32> {
     match &port.target_port {
         None => Some(port.port),
@@ -225,7 +225,7 @@ fn endpoint(service: &Service, pod: &Pod, zones: Zones<'_>, address: String) -> 
     }
 }
 
-/// Whose calls an endpoint is meant for: those from its zone, and where the service prefers that from its node.
+/// The topology hints of an endpoint: its zone, and also its node for `PreferSameNode`.
 fn hints(
     distribution: Option<&str>,
     zone: Option<&str>,

@@ -1,4 +1,4 @@
-//! What slices a service gets for its pods, and how they change.
+//! Tests how a Service's slices follow its pods.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ fn service(ports: Value) -> Service {
     .unwrap()
 }
 
-/// On nodes that are in no zone.
+/// Plans with nodes that have no zone.
 fn plan(service: &Service, pods: &[Arc<Pod>], existing: &[Arc<EndpointSlice>]) -> Plan {
     plan::plan(service, pods, &|_| None, existing)
 }
@@ -249,7 +249,7 @@ fn pods_whose_ports_differ_live_in_different_slices() {
         .collect();
     sizes.sort_unstable();
     assert_eq!(sizes, [1, 2]);
-    // When the last pod of one kind of ports goes, so does its slice.
+    // A slice is deleted with the last pod that has its set of ports.
     let (slices, counts) = apply(&service, &pods[..1], &slices);
     assert_eq!((slices.len(), counts), (1, [0, 1, 1]));
 }
@@ -283,16 +283,16 @@ fn slices_hold_a_hundred_and_change_as_little_as_possible() {
     replaced[3] = Arc::new(with_ip("new", "10.129.0.1", true));
     let (slices, counts) = apply(&service, &replaced, &slices);
     assert_eq!((counts, endpoints(&slices)), ([0, 1, 0], 1000));
-    // A thousand and one need another slice.
+    // Pod 1,001 needs another slice.
     let mut more = replaced;
     more.push(Arc::new(with_ip("more", "10.129.0.2", true)));
     let (slices, counts) = apply(&service, &more, &slices);
     assert_eq!((counts, endpoints(&slices)), ([1, 0, 0], 1001));
-    // Gone: one empty slice stays.
+    // Without pods, one empty slice remains.
     let (slices, _) = apply(&service, &[], &slices);
     assert_eq!((slices.len(), endpoints(&slices)), (1, 0));
     assert_eq!(apply(&service, &[], &slices).1, [0, 0, 0]);
-    // And is used again.
+    // The empty slice is reused.
     let (slices, counts) = apply(&service, &many(3), &slices);
     assert_eq!(
         (slices.len(), counts, endpoints(&slices)),
@@ -320,7 +320,7 @@ fn services_that_name_their_endpoints_themselves_are_left_alone() {
         assert!(!selects(&service, &labels));
         assert_eq!(apply(&service, &many(2), &[]).1, [0, 0, 0]);
     }
-    // Slices that somebody else made are nobody's business here.
+    // Slices of other managers are left alone.
     let mut foreign = plan(&plain(), &many(1), &[]).create.remove(0);
     foreign.metadata.name = Some("theirs".into());
     foreign

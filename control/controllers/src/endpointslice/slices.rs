@@ -1,4 +1,4 @@
-//! How endpoints are laid out in slices, whoever knows them. Pure.
+//! Distributes endpoints over slices, for both selected pods and mirrored Endpoints. Does no I/O.
 //!
 //! Slices hold at most 100 endpoints, endpoints stay in the slice they are in, and as few slices as possible change.
 
@@ -20,7 +20,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Both plans, which are about different slices.
+    /// Merges two plans that affect different slices.
     #[must_use]
     pub(super) fn and(mut self, other: Plan) -> Plan {
         self.create.extend(other.create);
@@ -30,25 +30,25 @@ impl Plan {
     }
 }
 
-/// A port in an order that can be compared: name, protocol, number, application protocol.
+/// A sortable port: name, protocol, number, application protocol.
 pub(crate) type PortKey = (String, String, Option<i32>, Option<String>);
-/// What tells one endpoint from another: the address and the pod behind it.
+/// An endpoint's identity: its address and its pod.
 pub(super) type Identity = (String, String);
-/// Endpoints by the type of their addresses and by their ports: each of these has slices of its own.
+/// Endpoints grouped by address type and ports. Each group has its own slices.
 pub(super) type Groups = BTreeMap<(String, Vec<PortKey>), BTreeMap<Identity, Endpoint>>;
 
 /// What all slices of a service have in common.
 pub(super) struct Frame<'a> {
-    /// What their names begin with.
+    /// The prefix of their names.
     pub(super) base: &'a str,
     pub(super) namespace: Option<&'a str>,
-    /// The service, and who manages them: slices of other managers are left alone.
+    /// Labels that name the Service and the manager. Slices of other managers are left alone.
     pub(super) labels: BTreeMap<String, String>,
     pub(super) owner: Option<OwnerReference>,
 }
 
-/// How the `existing` slices change to hold these endpoints and no others. With a `placeholder`, which is a type of
-/// addresses, one slice says that there are none.
+/// Plans the changes that make the `existing` slices hold exactly these endpoints. If there are
+/// none and `placeholder` gives an address type, one empty slice is kept.
 pub(super) fn arrange(
     frame: &Frame<'_>,
     mut groups: Groups,
@@ -117,7 +117,7 @@ fn fit(
         })
         .collect();
     let mut rest = endpoints.into_values().peekable();
-    // First where a write is due anyway, then where the fewest slices are touched.
+    // Fill slices that must be written anyway, then the emptiest, to touch as few as possible.
     slices.sort_by_key(|(slice, changed)| (!changed, len(slice)));
     for (slice, changed) in &mut slices {
         let held = slice.endpoints.get_or_insert_default();
@@ -187,7 +187,7 @@ fn new_slice(
     }
 }
 
-/// What tells the ports of a slice apart from those of others.
+/// The sorted ports that identify a slice's group.
 pub(crate) fn port_keys(ports: &[EndpointPort]) -> Vec<PortKey> {
     let mut keys: Vec<PortKey> = ports
         .iter()

@@ -1,8 +1,9 @@
-//! Services that want calls to stay in their zone where that is fair (`service.kubernetes.io/topology-mode: Auto`). Pure.
+//! Automatic topology-aware routing (`service.kubernetes.io/topology-mode: Auto`). Does no I/O.
 //!
-//! Zones call as much as they have CPUs. Where one has too few pods for that, its pods would have more to do than others,
-//! and no endpoint is meant for anybody. Follows
-//! <https://kubernetes.io/docs/concepts/services-networking/topology-aware-routing/>; pods are not lent from zone to zone.
+//! A zone's share of the traffic is assumed to equal its share of the CPUs. If any zone has too few
+//! pods for its share, they would be overloaded, so no hints are set. Follows
+//! <https://kubernetes.io/docs/concepts/services-networking/topology-aware-routing/>, except that
+//! endpoints are never assigned to another zone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,17 +19,17 @@ const MODE: [&str; 2] = [
     "service.kubernetes.io/topology-mode",
     "service.kubernetes.io/topology-aware-hints",
 ];
-/// Work that a pod may have beyond its share, as a part of that: Kubernetes' threshold.
+/// The fraction by which a pod's load may exceed its share, as in Kubernetes.
 const OVERLOAD_MAX: f64 = 0.2;
 
-/// Whether the Service leaves it to the cluster.
+/// Whether the Service's topology mode is `Auto`.
 pub(super) fn is_auto(service: &Service) -> bool {
     let annotations = service.metadata.annotations.as_ref();
     let mut modes = MODE.iter().filter_map(|name| annotations?.get(*name));
     modes.any(|mode| mode.eq_ignore_ascii_case("auto"))
 }
 
-/// The Service with what that comes to now, in the words that others say it in themselves (`trafficDistribution`).
+/// A copy of the Service with the `trafficDistribution` that `Auto` currently resolves to.
 pub(super) fn decided(service: &Service, pods: &[Arc<Pod>], nodes: &[Arc<Node>]) -> Service {
     let mut service = service.clone();
     let near = is_fair(pods, nodes).then(|| "PreferSameZone".to_owned());
@@ -36,14 +37,14 @@ pub(super) fn decided(service: &Service, pods: &[Arc<Pod>], nodes: &[Arc<Node>])
     service
 }
 
-/// Whether every zone has as many pods that serve as its CPUs will ask for.
+/// Whether every zone has enough serving pods for its share of the CPUs.
 fn is_fair(pods: &[Arc<Pod>], nodes: &[Arc<Node>]) -> bool {
     let mut zones: BTreeMap<&str, (f64, f64)> = BTreeMap::new();
     let mut homes: BTreeMap<&str, &str> = BTreeMap::new();
     for node in nodes {
         let capacity = node.status.as_ref().and_then(|s| s.allocatable.as_ref());
         let cpus = capacity.and_then(|all| parse_milli(all.get("cpu")?));
-        // It may call from anywhere.
+        // Traffic from this node cannot be attributed to a zone.
         let (Some(zone), Some(cpus)) = (zone(node), cpus) else {
             return false;
         };
@@ -73,7 +74,7 @@ mod tests {
     use crate::pods::tests::pod;
     use serde_json::json;
 
-    /// Nodes by their zone and CPUs, each with so many pods.
+    /// Each node is given as (zone, CPUs, number of pods).
     fn check(nodes: &[(&str, u32, usize)], expect: bool) {
         let mut pods = Vec::new();
         let nodes = nodes

@@ -1,7 +1,7 @@
-//! Who owns whom: every object by uid, and the dependents of every uid. Pure.
+//! The ownership graph: every object and its dependents, by UID. Does no I/O.
 //!
-//! The graph is only a hint at what to look at. It never proves that an owner is gone: that is read
-//! from the API before anything is deleted.
+//! The graph only suggests which objects to check. It never proves that an owner is gone; that is
+//! confirmed with the API before anything is deleted.
 
 use std::collections::{HashMap as StdHashMap, HashSet as StdHashSet};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(super) struct Node {
     pub(super) resource_version: Option<String>,
     pub(super) owners: Vec<OwnerReference>,
     pub(super) deletion: Deletion,
-    /// What its finalizers ask for, should it be deleted.
+    /// The propagation policy that its finalizers select.
     pub(super) policy: PropagationPolicy,
 }
 
@@ -35,11 +35,11 @@ pub(super) struct Node {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Deletion {
     No,
-    /// Under way; the collector has no part in it (any more).
+    /// Terminating, with nothing left for the collector to do.
     Going,
     /// Waits until its dependents are gone.
     Foreground,
-    /// Waits until its dependents are let go.
+    /// Waits until its dependents are orphaned.
     Orphan,
 }
 
@@ -81,8 +81,8 @@ impl Node {
         }
     }
 
-    /// True if it is what an object in `namespace` means by `owner`. A namespaced owner is
-    /// looked for in that namespace alone, whatever uid the reference names.
+    /// Whether `owner`, a reference from an object in `namespace`, refers to this object. A
+    /// namespaced owner must be in that namespace, whatever UID the reference has.
     pub(super) fn is_meant_by(&self, owner: &OwnerReference, namespace: &str) -> bool {
         let resource = &self.kind.resource;
         resource.kind == owner.kind
@@ -135,7 +135,7 @@ impl Graph {
             .is_some_and(|uids| !uids.is_empty())
     }
 
-    /// Takes in the present state of an object; returns the uids that are worth a look now.
+    /// Adds or updates an object. Returns the UIDs to check.
     pub(super) fn observe(&mut self, kind: &Arc<Kind>, meta: &ObjectMeta) -> Vec<Uid> {
         let Some(uid) = meta.uid.as_deref().map(Uid::from) else {
             return Vec::new();
@@ -152,7 +152,7 @@ impl Graph {
             if same.is_none() {
                 self.unlink(&owner.uid, &uid);
             }
-            // It no longer holds its owner back: the owner may be free to go.
+            // If it no longer blocks its owner, the owner's deletion may be able to finish.
             let released = same.is_none_or(|new| blocks(owner) && !blocks(new));
             if released && self.deletion(&owner.uid) == Deletion::Foreground {
                 work.push(Uid::from(owner.uid.as_str()));
@@ -194,7 +194,7 @@ impl Graph {
         work
     }
 
-    /// Forgets an object that is gone; returns the uids that are worth a look now.
+    /// Removes a deleted object. Returns the UIDs to check.
     pub(super) fn forget(&mut self, uid: &str) -> Vec<Uid> {
         let Some(node) = self.nodes.remove(uid) else {
             return Vec::new();
@@ -224,8 +224,8 @@ impl Graph {
         }
     }
 
-    /// True if one of the object's own dependents waits for its dependents: then they may
-    /// wait for one another.
+    /// Whether one of the object's dependents is in foreground deletion, which may indicate an
+    /// ownership cycle.
     pub(super) fn may_be_in_a_circle(&self, uid: &str) -> bool {
         let mut dependents = self.dependents.get(uid).into_iter().flatten();
         dependents.any(|dependent| self.deletion(dependent) == Deletion::Foreground)
@@ -259,8 +259,8 @@ mod tests {
         })
     }
 
-    /// `name<owner!` : an object owned by `owner`, `!` if it blocks the owner's deletion. A name
-    /// is a uid as well; behind a `/` stands the namespace.
+    /// `name<owner!` is an object owned by `owner`, with `!` if it blocks the owner's deletion.
+    /// Names double as UIDs and may have a `namespace/` prefix.
     fn meta(words: &str) -> ObjectMeta {
         let mut words = words.split_whitespace();
         let (name, owner) = words

@@ -1,5 +1,5 @@
-//! Garbage collection: what lost its last owner is deleted, foreground and orphaning deletions are
-//! seen through, and pods that nothing cares for any more are removed.
+//! Garbage collection: deletes objects whose owners are gone, completes foreground and orphan
+//! deletions, and removes leftover pods.
 
 mod graph;
 mod monitor;
@@ -26,11 +26,11 @@ use crate::error::{Attempt, Error};
 use graph::{Deletion, Graph, Node, Uid, blocks, group_of};
 use plan::{Owner, Verdict};
 
-/// Objects judged at once.
+/// Objects checked at once.
 const WORKERS: usize = 32;
 
-/// Owners known to be gone are remembered (they never come back) so that a thousand pods of one
-/// deleted ReplicaSet cost one read of it. Cleared when full: then they are read again.
+/// The size of the cache of deleted owners, which never reappear. It lets a thousand pods of one
+/// deleted ReplicaSet share one read. The cache is cleared when full.
 const ABSENT_MAX: usize = 10_000;
 
 pub(crate) struct Collector {
@@ -42,8 +42,8 @@ pub(crate) struct Collector {
     /// See [`absence`].
     absent: Mutex<HashSet<String, RandomState>>,
     rediscover: Arc<Notify>,
-    /// Every kind has been listed once. Before that an object may look as if it had no
-    /// dependents, and would be let go without them.
+    /// Cancelled once every kind has been listed. Before that, an owner may wrongly appear to have
+    /// no dependents, and its deletion would finish too early.
     complete: CancellationToken,
 }
 
@@ -80,8 +80,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     );
 }
 
-/// Under which words an owner is remembered as gone: the uid alone would let a reference from
-/// the wrong namespace speak for the right one.
+/// The cache key for a deleted owner. With the UID alone, a reference from the wrong namespace
+/// would mark an existing owner as deleted.
 fn absence(node: &Node, owner: &OwnerReference) -> String {
     format!(
         "{} {} {} {}/{}",
@@ -106,7 +106,7 @@ impl Collector {
         }
     }
 
-    /// Reads the object as it is now; `None` if it is gone or another one bears its name.
+    /// Reads the object from the API. `None` if it was deleted or replaced.
     async fn live(&self, uid: &str, node: &Node) -> Result<Option<ObjectMeta>, Error> {
         let found = node
             .kind
@@ -119,8 +119,9 @@ impl Collector {
             .filter(|meta| meta.uid.as_deref() == Some(uid)))
     }
 
-    /// Decides about an object with owners. First on the state that the cache has, with every write
-    /// bound to its resourceVersion; if that is outdated, once more on the live state.
+    /// Checks an object that has owners. The first attempt uses the cached state, with
+    /// resourceVersion preconditions on all writes. After a conflict, a second attempt uses the
+    /// live state.
     async fn judge(&self, uid: &Uid, mut node: Node) -> Result<Next, Error> {
         for fresh in [false, true] {
             if fresh {
@@ -142,7 +143,7 @@ impl Collector {
             };
             let verdict = plan::verdict(&owners, node.policy.clone(), has_dependents);
             let outcome = if circle && verdict == Verdict::Delete(PropagationPolicy::Foreground) {
-                // The change brings it back here, and then it holds nobody back.
+                // The update requeues the object, which then no longer blocks its owners.
                 self.stop_blocking(uid, &node).await
             } else {
                 self.carry_out(uid, &node, verdict).await
@@ -158,8 +159,8 @@ impl Collector {
         )))
     }
 
-    /// The state of one owner. Absence, and the wish to see dependents gone, are believed only from
-    /// the API; presence may be believed from the cache, since it leads to nothing.
+    /// The state of one owner. Absence and foreground deletion are confirmed with the API. Presence
+    /// is taken from the cache, because it causes no deletion.
     async fn state_of(&self, node: &Node, owner: &OwnerReference) -> Result<Owner, Error> {
         let absence = absence(node, owner);
         if self.absent.lock().contains(&absence) {
@@ -175,7 +176,7 @@ impl Collector {
             known.is_some() && meant.is_none()
         };
         let kind = self.kind_of(owner).ok_or_else(|| {
-            // It may have been defined a moment ago.
+            // The kind may have just been defined.
             self.rediscover.notify_one();
             Error::NotYet(format!(
                 "{} has an owner of a kind that is not served: {} {}",
@@ -249,7 +250,7 @@ impl Collector {
         );
     }
 
-    /// Takes back the object's wish that its owners wait for it.
+    /// Clears `blockOwnerDeletion` in all of the object's owner references.
     async fn stop_blocking(&self, uid: &str, node: &Node) -> Result<(), Error> {
         let free = node.owners.iter().map(|owner| OwnerReference {
             block_owner_deletion: Some(false),
@@ -296,7 +297,7 @@ impl Collector {
         }
     }
 
-    /// Patches metadata, bound to the uid and resourceVersion that the decision was made on.
+    /// Patches metadata, with the UID and resourceVersion used for the decision as preconditions.
     async fn patch_metadata(
         &self,
         uid: &str,
@@ -323,7 +324,8 @@ impl Collector {
         }
     }
 
-    /// Lets an object go whose blocking dependents are gone; before that, sees to them.
+    /// Handles a foreground deletion: processes the blocking dependents, and removes the finalizer
+    /// once they are gone.
     async fn wait_for_dependents(&self, uid: &Uid, node: &Node) -> Result<Next, Error> {
         let dependents = self.graph.lock().dependents(uid);
         let blocking: Vec<&(Uid, Node)> = dependents
@@ -346,11 +348,12 @@ impl Collector {
         {
             self.queue.add(dependent.clone());
         }
-        // The last one to go brings us back.
+        // The deletion of the last dependent requeues the owner.
         Ok(Next::Done)
     }
 
-    /// Takes this owner out of every dependent, then lets it go.
+    /// Handles an orphan deletion: removes the owner reference from every dependent, then the
+    /// finalizer.
     async fn let_dependents_go(&self, uid: &Uid, node: &Node) -> Result<Next, Error> {
         let dependents = self.graph.lock().dependents(uid);
         let outcome = crate::writes::all(dependents, |(dependent_uid, dependent)| async move {

@@ -1,5 +1,5 @@
-//! Keeps the graph current: every kind that the API serves is followed, the ones that other
-//! controllers follow anyway through their informers, the rest by metadata alone.
+//! Keeps the graph current by watching every served kind. Uses a shared informer where one exists,
+//! and a metadata-only watch otherwise.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use tracing::warn;
 use super::Collector;
 use crate::discovery::{self, Kind};
 
-/// A kind was added or removed: wait until its definition has settled, then discover anew.
+/// The delay between a change to the served kinds and the next discovery.
 const SETTLE: Duration = Duration::from_millis(200);
 
-/// Follows what the API serves until shutdown.
+/// Watches all served kinds until shutdown.
 pub(super) async fn run(collector: Arc<Collector>) {
     let shutdown = collector.shared.shutdown.clone();
     let mut followed: HashMap<ApiResource, CancellationToken> = HashMap::new();
@@ -82,7 +82,7 @@ async fn follow(
             new.push(informer);
         }
     }
-    // Judging a dependent before its owners are known costs a needless read of the owner.
+    // Checking a dependent before its owners are listed would cost an extra read of each owner.
     for informer in new {
         if tokio::time::timeout(Duration::from_secs(30), informer.synced())
             .await

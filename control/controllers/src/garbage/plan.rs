@@ -1,4 +1,4 @@
-//! What becomes of an object, given what is known of its owners. Pure.
+//! Decides whether to delete an object, given the state of its owners. Does no I/O.
 //!
 //! Follows `attemptToDeleteItem` in `pkg/controller/garbagecollector` of Kubernetes.
 
@@ -9,7 +9,7 @@ use kube::api::PropagationPolicy;
 pub(super) enum Owner {
     /// It exists: the object stays.
     Solid,
-    /// It is gone, or another object bears its name: read from the API.
+    /// The API confirmed that it was deleted or replaced.
     Absent,
     /// It waits for its dependents to be gone.
     Waiting,
@@ -18,13 +18,13 @@ pub(super) enum Owner {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Verdict {
     Keep,
-    /// Someone still owns it: drop the references at these positions.
+    /// Another owner remains. Remove the references at these indexes.
     DropReferences(Vec<usize>),
     Delete(PropagationPolicy),
 }
 
-/// Decides for an object with these owners. `policy` is what its own finalizers ask for, `blocking`
-/// whether its dependents hold it back in a foreground deletion.
+/// Decides for an object with these owners. `policy` is the propagation policy that the object's
+/// own finalizers select.
 pub(super) fn verdict(
     owners: &[Owner],
     policy: PropagationPolicy,
@@ -46,7 +46,7 @@ pub(super) fn verdict(
             Verdict::DropReferences(useless)
         };
     }
-    // An owner that waits for it waits for its dependents too.
+    // A foreground deletion cascades to the dependents' own dependents.
     if owners.contains(&Owner::Waiting) && has_dependents {
         return Verdict::Delete(PropagationPolicy::Foreground);
     }

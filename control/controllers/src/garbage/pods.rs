@@ -1,5 +1,5 @@
-//! Removes pods that nothing else will: on nodes that are gone, terminating without ever having
-//! had a node or on one whose machine is known to be off, and old finished ones above a number.
+//! Deletes pods that nothing else would: pods on deleted nodes, terminating pods that are
+//! unscheduled or on an out-of-service node, and the oldest finished pods above a threshold.
 //!
 //! Follows `pkg/controller/podgc` of Kubernetes.
 
@@ -21,16 +21,16 @@ use crate::node::is_ready;
 use crate::pods::{self, disruption_note};
 use crate::writes;
 
-/// What is to be looked at.
+/// A work queue item.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Work {
-    /// A pod that may have to go by itself.
+    /// Check one pod.
     Pod(ObjectKey),
-    /// All finished pods: there may be too many.
+    /// Check the number of finished pods.
     Finished,
 }
 
-/// Finished pods are counted this long after one more has finished, not after each.
+/// The delay before finished pods are counted, so that one count covers many of them.
 const COUNT_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(shared: Arc<Shared>) {
@@ -68,7 +68,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             if let (Some(gone), None) = (delta.old, delta.new) {
                 for pod in pods.by_index(BY_NODE, gone.metadata.name.as_deref().unwrap_or_default())
                 {
-                    // A node that merely re-registers is back within the grace.
+                    // The grace period gives a node time to register again.
                     queue.add_after(Work::Pod(ObjectKey::of(&pod.metadata)), grace);
                 }
             }
@@ -98,8 +98,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
     .await;
 }
 
-/// Whether somebody has said that the node's machine is off, and nothing speaks against it.
-/// <https://kubernetes.io/docs/concepts/cluster-administration/node-shutdown/#non-graceful-node-shutdown>
+/// Whether the node has the out-of-service taint and is not ready. See
+/// <https://kubernetes.io/docs/concepts/cluster-administration/node-shutdown/#non-graceful-node-shutdown>.
 fn is_off(node: &Node) -> bool {
     let spec = node.spec.as_ref();
     let mut taints = spec.into_iter().flat_map(|s| s.taints.iter().flatten());
@@ -109,7 +109,7 @@ fn is_off(node: &Node) -> bool {
 struct PodCollector {
     shared: Arc<Shared>,
     recorder: EventRecorder,
-    /// When each missing node was first missed; an entry lives while pods of it are looked at.
+    /// When each node was first found missing. An entry exists while its pods are being checked.
     missing_since: parking_lot::Mutex<std::collections::HashMap<String, tokio::time::Instant>>,
 }
 
@@ -167,7 +167,7 @@ impl PodCollector {
         Ok(Next::Done)
     }
 
-    /// Deletes a pod at once: there is no node that could end it in order.
+    /// Force-deletes a pod that no node can terminate gracefully.
     async fn remove(
         &self,
         pod: &Pod,
@@ -177,7 +177,7 @@ impl PodCollector {
     ) -> Result<(), Error> {
         let api: Api<Pod> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         if !pods::is_finished(pod) {
-            // Whoever counts pods by how they ended would wait for this one's end for ever.
+            // Set a terminal phase, or controllers that count finished pods would wait forever.
             let about = match disruption {
                 Some(message) => disruption_note(pod, Some("Failed"), "DeletionByPodGC", message),
                 None => Patch::Strategic(json!({

@@ -1,9 +1,10 @@
-//! Short names for contents.
+//! Short content hashes for object names.
 
 /// Letters and digits that cannot form a word by accident; the alphabet of generated names.
 const SAFE: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 
-/// A name of at most ten letters: stable for equal `bytes`, different after a collision.
+/// A hash of at most ten characters. It is stable for equal `bytes` and changes with the collision
+/// count.
 pub(crate) fn short_hash(bytes: &[u8], collision_count: Option<i32>) -> String {
     let mut hash = Fnv32::new();
     hash.write(bytes);

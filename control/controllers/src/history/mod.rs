@@ -1,4 +1,4 @@
-//! ControllerRevisions: the templates that StatefulSets and DaemonSets had, to come back to.
+//! ControllerRevisions: the template history of StatefulSets and DaemonSets, used for rollbacks.
 
 mod hash;
 mod owner;
@@ -26,7 +26,7 @@ use owner::Revisioned;
 use plan::{Source, Write, newest};
 pub(crate) use plan::{surplus, template_of};
 
-/// Looks at owners of a kind again when somebody has deleted one of their revisions: it may be the one in use.
+/// Requeues an owner when one of its revisions is deleted, because that may be the current one.
 pub(crate) fn miss<O: Revisioned + 'static>(shared: &Shared, owners: &WorkQueue<ObjectKey>) {
     let queue = owners.clone();
     shared
@@ -43,11 +43,11 @@ pub(crate) fn miss<O: Revisioned + 'static>(shared: &Shared, owners: &WorkQueue<
         });
 }
 
-/// Keeps the revisions of one controller's owners.
+/// Manages the ControllerRevisions for one controller.
 pub(crate) struct History {
     client: Client,
     cache: Informer<ControllerRevision>,
-    /// Revisions written, until the cache has them: numbers are given by what it shows.
+    /// Waits for the cache to show written revisions, because new numbers are derived from it.
     fence: WriteFence<ObjectKey>,
 }
 
@@ -84,11 +84,12 @@ impl History {
         settle(&self.client, owner, claims(meta, selector, candidates)).await
     }
 
-    /// The revision for the owner's template, which is the newest of `known` after this.
+    /// Returns the revision for the owner's template, and makes it the newest of `known`.
     ///
     /// # Errors
-    /// [`Error::NotYet`] if another template has its name. That is counted in the owner's status then, which gives it
-    /// another name the next time.
+    ///
+    /// [`Error::NotYet`] on a hash collision. The collision count in the owner's status is
+    /// incremented, so the next attempt uses another name.
     pub(crate) async fn newest<O: Revisioned>(
         &self,
         key: &ObjectKey,
@@ -166,7 +167,7 @@ impl History {
         Ok(Some(written))
     }
 
-    /// Deletes revisions that nobody needs any longer.
+    /// Deletes unused revisions.
     pub(crate) async fn drop_old(&self, old: Vec<Arc<ControllerRevision>>) -> Result<(), Error> {
         for revision in old {
             let namespace = revision.metadata.namespace.as_deref().unwrap_or_default();

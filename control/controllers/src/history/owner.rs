@@ -1,4 +1,4 @@
-//! Who has revisions: StatefulSets and DaemonSets.
+//! The kinds that have revisions: StatefulSets and DaemonSets.
 
 use std::fmt::Debug;
 
@@ -21,13 +21,13 @@ pub(crate) trait Revisioned:
     /// The label that carries a revision's hash, as Kubernetes has it for the kind.
     const HASH_LABEL: &'static str;
 
-    /// What revisions are made of.
+    /// The pod template that revisions store.
     fn template(&self) -> &PodTemplateSpec;
 
-    /// How many names turned out to belong to another template.
+    /// The number of hash collisions so far.
     fn collision_count(&self) -> Option<i32>;
 
-    /// The same, with another count of collisions in its status.
+    /// A copy with this collision count in its status.
     fn with_collision_count(&self, count: i32) -> Self;
 }
 

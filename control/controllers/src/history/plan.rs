@@ -1,4 +1,4 @@
-//! Which ControllerRevision stands for a template, and which old ones may go. Pure.
+//! Finds the ControllerRevision for a template and the old revisions to delete. Does no I/O.
 //!
 //! Follows `pkg/controller/history` of Kubernetes. `kubectl rollout undo` sends a revision's data
 //! back as a strategic merge patch, so it has the form of one.
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::hash::short_hash;
 
-/// What revisions are made of.
+/// The input for a revision.
 pub(crate) struct Source<'a> {
     pub(crate) owner: &'a ObjectMeta,
     pub(crate) reference: OwnerReference,
@@ -24,12 +24,12 @@ pub(crate) struct Source<'a> {
     pub(crate) hash_label: &'static str,
 }
 
-/// What has to be written before a revision is the newest one.
+/// The write needed to make a revision the newest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Write {
     Nothing,
     Create,
-    /// An old template is back: its revision gets the next number.
+    /// An old template was restored, so its revision gets the next number.
     Renumber,
 }
 
@@ -43,14 +43,14 @@ pub(crate) fn data(template: &PodTemplateSpec) -> Value {
     json!({ "spec": { "template": template } })
 }
 
-/// The template that a revision keeps; `None` if there is none that can be read.
+/// The template stored in a revision, or `None` if it is missing or invalid.
 pub(crate) fn template_of(revision: &ControllerRevision) -> Option<PodTemplateSpec> {
     let template = revision.data.0.pointer("/spec/template")?;
     // What it does not know, `$patch` among it, is left out.
     euston_json::from_value(template).ok()
 }
 
-/// The revision for the source's template, and how it comes to be the newest of `known`.
+/// The revision for the source's template, and the write that makes it the newest of `known`.
 pub(crate) fn newest(
     source: &Source<'_>,
     known: &[Arc<ControllerRevision>],
@@ -58,7 +58,7 @@ pub(crate) fn newest(
     let data = data(source.template);
     let number = |r: &ControllerRevision| r.revision.unwrap_or_default();
     let next = known.iter().map(|r| number(r)).max().unwrap_or_default() + 1;
-    // One that somebody made by hand may lack the label by which pods are told apart.
+    // A manually created revision may lack the hash label that identifies its pods.
     let has_hash = |r: &ControllerRevision| {
         let labels = r.metadata.labels.as_ref();
         labels.is_some_and(|labels| labels.contains_key(source.hash_label))
@@ -99,7 +99,7 @@ pub(crate) fn newest(
     (revision, Write::Create)
 }
 
-/// Longer names of owners are cut, as Kubernetes does it: a name has 253 characters at most.
+/// Longer owner names are truncated, as in Kubernetes, to stay within 253 characters.
 const OWNER_NAME_MAX: usize = 223;
 
 fn revision_name(owner: &str, hash: &str) -> String {
@@ -107,7 +107,7 @@ fn revision_name(owner: &str, hash: &str) -> String {
     format!("{cut}-{hash}")
 }
 
-/// The owner's annotations say why its template changed (`kubernetes.io/change-cause`).
+/// Copies the owner's annotations, which include `kubernetes.io/change-cause`.
 fn note_cause(revision: &mut ControllerRevision, owner: &ObjectMeta) {
     let mut annotations = owner.annotations.clone().unwrap_or_default();
     annotations.remove(LAST_APPLIED);

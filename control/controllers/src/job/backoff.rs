@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-/// After the first failure; doubled with each further one in a row.
+/// The delay after the first failure. It doubles with each consecutive failure.
 const FIRST: Duration = Duration::from_secs(10);
 const MOST: Duration = Duration::from_secs(600);
 
@@ -17,7 +17,7 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    /// What these further ends of pods make of it.
+    /// The back-off after pods succeeded and failed at these times.
     pub(super) fn after(self, succeeded: &[Timestamp], failed: &[Timestamp]) -> Self {
         let success = succeeded.iter().max();
         let before = if success.is_some() {
@@ -41,12 +41,12 @@ impl Backoff {
     }
 }
 
-/// How long is left after so many failures in a row, the last of them at `last`.
+/// The remaining delay after `failures` consecutive failures, the latest at `last`.
 pub(super) fn left(failures: u32, last: Timestamp, now: Timestamp) -> Duration {
     if failures == 0 {
         return Duration::ZERO;
     }
-    // 2^10 times the first is beyond the most.
+    // 2^10 times the initial delay already exceeds the maximum.
     let whole = FIRST.saturating_mul(1 << (failures - 1).min(10)).min(MOST);
     // A node's clock that is ahead of ours must not make the pause longer.
     let passed = Duration::try_from(now.duration_since(last)).unwrap_or_default();

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-/// A set of indexes that takes as much room as it has gaps, not as it has members.
+/// A set of indexes stored as runs, so its size depends on the number of gaps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Indexes {
     /// First and last index of each run. Runs rise and do not touch.
@@ -11,8 +11,8 @@ pub(super) struct Indexes {
 }
 
 impl Indexes {
-    /// The indexes of `text` that are below `below`. Parts that nobody can read are left out: a
-    /// status that was damaged by hand costs repeated work, not the Job.
+    /// Parses the indexes in `text` that are less than `below`. Invalid parts are skipped, so a
+    /// corrupted status repeats some work instead of breaking the Job.
     pub(super) fn parse(text: &str, below: i32) -> Self {
         let runs = text.split(',').filter_map(|part| {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -37,7 +37,7 @@ impl Indexes {
         Self { runs: joined }
     }
 
-    /// All indexes of both.
+    /// The union of both sets.
     pub(super) fn with(&self, other: &Self) -> Self {
         Self::of_runs([&self.runs[..], &other.runs[..]].concat())
     }
@@ -94,7 +94,7 @@ impl fmt::Display for Indexes {
             }
             match length((first, last)) {
                 1 => write!(f, "{first}")?,
-                // Two are shorter as a list, and Kubernetes writes them so.
+                // Kubernetes writes a run of two as a list.
                 2 => write!(f, "{first},{last}")?,
                 _ => write!(f, "{first}-{last}")?,
             }

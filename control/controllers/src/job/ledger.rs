@@ -1,10 +1,10 @@
-//! Which pods have been counted. Pure.
+//! Counts a Job's terminated pods exactly once. Does no I/O.
 //!
-//! A pod carries a finalizer until its end is in the Job's status, so that none is lost however soon
-//! somebody deletes it. And its uid stands in `status.uncountedTerminatedPods` until the finalizer is
-//! gone, so that none is counted twice: the steps are "name it", "let it go", "count it", each
-//! of which can be repeated. An index needs no uid: a set holds each of its members once.
-//! <https://kubernetes.io/docs/concepts/workloads/controllers/job/#job-tracking-with-finalizers>
+//! A pod keeps a finalizer until its result is in the Job's status, so an early deletion loses
+//! nothing. Its UID stays in `status.uncountedTerminatedPods` until the finalizer is gone, so it is
+//! not counted twice. The three steps are idempotent: record the UID, remove the finalizer,
+//! increment the counter. An index needs no UID, because adding it to a set is idempotent. See
+//! <https://kubernetes.io/docs/concepts/workloads/controllers/job/#job-tracking-with-finalizers>.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use super::policy::{Verdict, judge};
 use super::wanted::{FAILURE_TARGET, SUCCESS_CRITERIA_MET, Wanted, held};
 use crate::pods;
 
-/// Pods that are let go in one reconcile; the next goes on. Bounds the uids in the status to 20 KB.
+/// Maximum finalizer removals per reconcile. Limits the UIDs in the status to 20 KB.
 pub(super) const LET_GO_MAX: usize = 500;
 
-/// How a pod ended.
+/// A pod's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Succeeded,
@@ -33,37 +33,38 @@ pub(super) enum End {
 pub(super) struct Tracked<'a> {
     pub(super) pod: &'a Arc<Pod>,
     pub(super) index: Option<i32>,
-    /// Whether the Job has that index. It may have shrunk.
+    /// Whether the index is in the Job's range, which may have shrunk.
     pub(super) belongs: bool,
     pub(super) end: Option<End>,
-    /// Its end is in the status: it only has to be let go.
+    /// Its result is already in the status, so only the finalizer has to be removed.
     named: bool,
 }
 
-/// What becomes of a tracked pod.
+/// What to do with a tracked pod.
 #[derive(Debug)]
 pub(super) enum Fate {
     Stays,
-    /// It is counted and let go.
+    /// Count it and remove the finalizer.
     Counts(End),
-    /// It is let go and never counted.
+    /// Remove the finalizer without counting it.
     Goes,
 }
 
-/// What is known of a Job's pods.
+/// The counted and uncounted pods of a Job.
 pub(super) struct Ledger<'a> {
     pub(super) tracked: Vec<Tracked<'a>>,
     uncounted: UncountedTerminatedPods,
-    /// Counted for good.
+    /// The number already counted in the status.
     succeeded: i32,
     failed: i32,
-    /// With the pods that nobody has named yet, as are all totals.
+    /// Like all totals, this includes pods that are not in the status yet.
     pub(super) succeeded_indexes: Indexes,
-    /// Where indexes have limits of their own.
+    /// Set if the Job has `backoffLimitPerIndex`.
     pub(super) failed_indexes: Option<Indexes>,
 }
 
-/// Whether and how the pod ended. One that is being deleted has failed, unless the Job waits for its end.
+/// The pod's result, if it has one. A terminating pod counts as failed, unless the Job waits for
+/// pods to reach a terminal phase.
 pub(super) fn end_of(pod: &Pod, job: &Job, wanted: &Wanted) -> Option<End> {
     match pods::phase(pod) {
         "Succeeded" => return Some(End::Succeeded),
@@ -119,7 +120,8 @@ impl<'a> Ledger<'a> {
         let new_successes = news().filter(|new| new.end == Some(End::Succeeded));
         let succeeded_indexes = read(status.completed_indexes.as_ref())
             .with(&new_successes.filter_map(|new| new.index).collect());
-        // Once the Job is decided its pods are stopped, which is no failure of their indexes.
+        // Once the Job's outcome is decided, its pods are stopped. That does not fail their
+        // indexes.
         let is_decided = [FAILURE_TARGET, SUCCESS_CRITERIA_MET]
             .iter()
             .any(|type_| held(Some(status), type_).is_some());
@@ -148,12 +150,13 @@ impl<'a> Ledger<'a> {
         }
     }
 
-    /// Pods whose end the status does not know.
+    /// Pods whose result is not in the status yet.
     pub(super) fn news(&self) -> impl Iterator<Item = &Tracked<'a>> {
         self.tracked.iter().filter(|one| one.is_news())
     }
 
-    /// All that succeeded, counted or not; of an Indexed Job the indexes.
+    /// The number of succeeded pods, counted or not. For an Indexed Job, the number of succeeded
+    /// indexes.
     pub(super) fn succeeded(&self, wanted: &Wanted) -> i32 {
         if wanted.indexed {
             return count(self.succeeded_indexes.len());
@@ -163,7 +166,7 @@ impl<'a> Ledger<'a> {
         self.succeeded.saturating_add(count(named + new.count()))
     }
 
-    /// All that failed, but for those that the failure policy ignores.
+    /// The number of failed pods, except those that the failure policy ignores.
     pub(super) fn failed(&self) -> i32 {
         let counts =
             |new: &&Tracked| matches!(&new.end, Some(End::Failed(v)) if *v != Verdict::Ignore);
@@ -172,7 +175,7 @@ impl<'a> Ledger<'a> {
             .saturating_add(count(named + self.news().filter(counts).count()))
     }
 
-    /// Writes into `status` what is known, and returns the pods that may be let go once it is stored.
+    /// Updates `status`. Returns the pods whose finalizers may be removed once it is stored.
     pub(super) fn write(
         mut self,
         status: &mut JobStatus,

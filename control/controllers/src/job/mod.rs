@@ -1,4 +1,4 @@
-//! Runs pods to their end, as often as each Job asks.
+//! The Job controller: runs pods to completion.
 
 mod backoff;
 mod indexes;
@@ -52,12 +52,12 @@ pub(crate) use wanted::{finished, held};
 /// Jobs reconciled at once.
 const WORKERS: usize = 8;
 
-/// After the lead has changed, the one that led before may still be finishing its writes for this long
-/// (it gets 5 s). Until then what the caches say is confirmed by the API before pods are created or
-/// counted, since neither can be taken back.
+/// After a leader change, the previous leader has 5 s to finish its writes. During this longer
+/// period the caches are confirmed with the API before pods are created or counted, because neither
+/// can be undone.
 const IN_DOUBT: Duration = Duration::from_secs(10);
 
-/// When to look again if a copy turned out to be old. Its news are on their way and usually come first.
+/// The retry delay after a stale copy was detected. The watch event usually arrives sooner.
 const OUTDATED_RETRY: Duration = Duration::from_millis(50);
 
 static NO_SELECTOR: meta::LabelSelector = meta::LabelSelector {
@@ -65,7 +65,6 @@ static NO_SELECTOR: meta::LabelSelector = meta::LabelSelector {
     match_labels: None,
 };
 
-/// What the pods of a Job are known by.
 fn selector(job: &Job) -> &meta::LabelSelector {
     let selector = job.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     selector.unwrap_or(&NO_SELECTOR)
@@ -75,14 +74,15 @@ struct Controller {
     shared: Arc<Shared>,
     recorder: EventRecorder,
     started: Instant,
-    /// Pods created and deleted, until the cache has them.
+    /// Waits for the cache to show created and deleted pods.
     pods_written: WriteFence<ObjectKey>,
-    /// Statuses written, until the cache has them: the next plan counts on from there.
+    /// Waits for the cache to show written statuses, whose counters the next plan builds on.
     status_written: WriteFence<ObjectKey>,
-    /// Failures in a row, of pods that may be gone by now, with the uid of the Job: the next one of that
-    /// name begins anew. Bounded by the number of unfinished Jobs.
+    /// Consecutive pod failures, kept here because the pods may be deleted. The UID makes a new Job
+    /// of the same name start from zero. Bounded by the number of unfinished Jobs.
     failures: Mutex<HashMap<ObjectKey, (Option<String>, Backoff), RandomState>>,
-    /// Jobs with a creation whose outcome is unknown: they look at the API itself once. Bounded likewise.
+    /// Jobs with a pod creation whose outcome is unknown. They are checked against the API once.
+    /// Bounded by the number of unfinished Jobs.
     unsure: Mutex<HashSet<ObjectKey, RandomState>>,
     crowded: Crowded,
 }
@@ -154,7 +154,7 @@ impl Reconcile for Controller {
             .behind(key, informers.jobs.revision())
             .or_else(|| self.pods_written.behind(key, informers.pods.revision()));
         if let Some(wait) = behind {
-            // The next event brings us back; this is for the case that it never comes.
+            // The next event requeues the Job. The delay is a fallback in case none arrives.
             return Ok(Next::After(wait));
         }
         let selector =
@@ -168,7 +168,7 @@ impl Reconcile for Controller {
         if self.started.elapsed() < IN_DOUBT && !self.is_current(&job, &plan).await? {
             return Ok(Next::After(OUTDATED_RETRY));
         }
-        // A Job has no condition for this: the event has to do.
+        // Jobs have no condition for this, so only the event reports it.
         let _ = self
             .crowded
             .note(key, &reference(&*job), &self.recorder, plan.is_crowded);
@@ -189,7 +189,7 @@ impl Controller {
         self.crowded.forget(key);
     }
 
-    /// The failures in a row that the last plan knew of, if it was for this very Job.
+    /// The consecutive failures recorded by the last plan, if it was for the same Job UID.
     fn known_failures(&self, job: &Job, key: &ObjectKey) -> Option<Backoff> {
         let failures = self.failures.lock();
         let (uid, backoff) = failures.get(key)?;
@@ -219,7 +219,7 @@ impl Controller {
         settle(&self.shared.client, job, claims).await
     }
 
-    /// Whether the API has nothing newer than what `plan` was made of.
+    /// Whether the objects that `plan` was based on are still current in the API.
     async fn is_current(&self, job: &Job, plan: &Plan) -> Result<bool, Error> {
         if plan.create.is_empty() && plan.let_go.is_empty() {
             return Ok(true);
@@ -251,7 +251,7 @@ impl Controller {
         }
     }
 
-    /// Creates and deletes pods, and corrects the status by what was done.
+    /// Creates and deletes pods, and adjusts the status to the writes that succeeded.
     async fn act(&self, job: &Job, key: &ObjectKey, plan: &mut Plan) -> Result<(), Error> {
         let created = self.create(job, key, &plan.create).await;
         let discarded = self
@@ -306,7 +306,7 @@ impl Controller {
         }
         let done = i32::try_from(outcome.done.len()).unwrap_or(i32::MAX);
         let failure = outcome.failed.into_iter().next();
-        // Everything in a namespace that is going is about to go, this Job included.
+        // The namespace is terminating, so this Job is about to be deleted too.
         let failure = failure.filter(|e| !e.api().is_some_and(errors::is_namespace_terminating));
         if let Some(error) = &failure {
             let why = error.api().map_or_else(|| error.to_string(), explain);
@@ -332,7 +332,7 @@ impl Controller {
             let name = pod.metadata.name.as_deref().unwrap_or_default();
             let attempt = || format!("delete pod {name} of Job {key}");
             if uncounted && pod::is_tracked(&pod) {
-                // If it has changed it may have ended, and then it counts.
+                // If the pod changed, it may have finished, and must then be counted.
                 let version = pod.metadata.resource_version.as_deref();
                 let Some(patched) = let_go(api, &pod, version).await.attempting(attempt)? else {
                     return Err(Error::NotYet(format!(
@@ -423,7 +423,7 @@ impl Controller {
         }
         let preconditions = Preconditions {
             uid: job.metadata.uid.clone(),
-            // Somebody may have asked for more time since.
+            // The TTL may have been extended since the Job was read.
             resource_version: job.metadata.resource_version.clone(),
         };
         let params = DeleteParams::foreground().preconditions(preconditions);
@@ -436,7 +436,7 @@ impl Controller {
     }
 }
 
-/// What became of pods that were to be deleted.
+/// The result of deleting pods.
 #[derive(Default)]
 struct Deleted {
     gone: i32,

@@ -1,4 +1,5 @@
-//! Lets go of pods whose Job is no more, or no longer theirs: nobody else takes the finalizer off.
+//! Removes the tracking finalizer from pods whose Job was deleted or released them. Nothing else
+//! would remove it.
 
 use std::sync::Arc;
 
@@ -90,10 +91,10 @@ impl Orphans {
         let cached = self.shared.informers.jobs.get(&key.namespace, &owner.name);
         let cached = cached.filter(|job| job.metadata.uid.as_ref() == Some(&owner.uid));
         if cached.is_some_and(|job| finished(&job).is_some()) {
-            // It ended with all its pods counted; this one came too late.
+            // The Job finished with all its pods counted. This pod appeared too late.
             return Ok(false);
         }
-        // The copy may be older than the pod.
+        // The cached Job may be older than the pod.
         let jobs: Api<Job> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let live = jobs.get_metadata_opt(&owner.name).await;
         let live = live.attempting(|| format!("read Job {}, which pod {key} names", owner.name))?;

@@ -1,7 +1,7 @@
-//! What a Job needs next: pods to create and to stop, what its status says, and whether it has ended. Pure.
+//! Plans a Job: the pods to create and stop, its status, and whether it has finished. Does no I/O.
 //!
-//! Follows the job controller of Kubernetes (`pkg/controller/job`) in what can be seen of it: conditions,
-//! reasons, messages, events, counts.
+//! Matches the conditions, reasons, messages, events and counts of Kubernetes'
+//! `pkg/controller/job`.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -25,42 +25,43 @@ use crate::podcontrol::{is_crowded, room};
 use crate::pods;
 use crate::replicaset::deletion_order;
 
-/// Pods created or deleted in one reconcile; the next one goes on. Keeps one huge Job from holding a
-/// worker for long.
+/// Maximum pods created or deleted per reconcile, so that a huge Job does not hold a worker for
+/// long.
 const BURST_MAX: usize = 500;
 
 /// A pod to create.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Birth {
     pub(super) index: Option<i32>,
-    /// Failures of the index so far: those that count, and those ignored. `None` where nobody asks.
+    /// The index's counted and ignored failures so far. `None` without `backoffLimitPerIndex`.
     pub(super) failures: Option<(i32, i32)>,
 }
 
-/// Something to tell about the Job once its status is stored.
+/// An event to record once the Job's status is stored.
 pub(super) type News = (EventType, String, String);
 
-/// In this order: create, discard and stop; store the status; let pods go.
+/// Applied in this order: create, discard and stop pods; write the status; remove finalizers.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) create: Vec<Birth>,
-    /// Pods are missing, and too many wait for a node already.
+    /// More pods are needed, but too many are already unscheduled.
     pub(super) is_crowded: bool,
-    /// Running pods that are too many. That is no failure of theirs: they lose the finalizer first.
+    /// Surplus running pods. Their finalizers are removed first, so that they do not count as
+    /// failed.
     pub(super) discard: Vec<Arc<Pod>>,
-    /// Running pods of a Job that is over. They are counted when they are seen to go.
+    /// Running pods of a Job whose outcome is decided. They are counted when they terminate.
     pub(super) stop: Vec<Arc<Pod>>,
-    /// As of the pods seen; what is created and deleted now changes it.
+    /// Based on the observed pods. The caller adjusts it for the pods that it creates and deletes.
     pub(super) status: JobStatus,
-    /// Pods that the status accounts for.
+    /// Pods already recorded in the status, whose finalizers can be removed.
     pub(super) let_go: Vec<Arc<Pod>>,
     pub(super) backoff: Backoff,
-    /// When the Job has to be looked at again, whatever happens.
+    /// The delay after which the Job must be reconciled even without an event.
     pub(super) next: Option<Duration>,
     pub(super) news: Vec<News>,
 }
 
-/// Why a Job ends, and how.
+/// A Job's outcome and its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Ending {
     succeeds: bool,
@@ -89,7 +90,7 @@ impl Ending {
     }
 }
 
-/// `pods` are all that the Job owns, and `backoff` is what the last plan said, if that is known.
+/// Plans a Job. `pods` are all that it owns, and `backoff` comes from the previous plan, if any.
 pub(super) fn plan(job: &Job, pods: &[Arc<Pod>], backoff: Option<Backoff>, now: Timestamp) -> Plan {
     let wanted = Wanted::of(job);
     let ledger = Ledger::open(job, &wanted, pods);
@@ -107,7 +108,7 @@ pub(super) fn plan(job: &Job, pods: &[Arc<Pod>], backoff: Option<Backoff>, now: 
         backoff: looked_back(job, &wanted, pods, &ledger, backoff),
         ..Plan::default()
     };
-    // The time that a Job may take begins anew when it goes on.
+    // Resuming a Job restarts its active deadline.
     let resumes = held(job.status.as_ref(), SUSPENDED).is_some();
     if !wanted.suspended && (resumes || plan.status.start_time.is_none()) {
         plan.status.start_time = Some(whole_seconds(now));
@@ -143,13 +144,13 @@ pub(super) fn plan(job: &Job, pods: &[Arc<Pod>], backoff: Option<Backoff>, now: 
         let dying = pods::is_terminating(one.pod) && !pods::is_finished(one.pod);
         match (&one.end, over) {
             (Some(_), _) if !one.belongs => Fate::Goes,
-            // Ended because the others were enough.
+            // Stopped because the Job already succeeded. Do not count it.
             (_, Some(true)) if dying => Fate::Goes,
             (Some(End::Failed(_)), _) if was_enough && pods::is_terminating(one.pod) => Fate::Goes,
             (None, Some(false)) if dying => Fate::Counts(End::Failed(Verdict::Count)),
             (None, _) if wanted.leaving => Fate::Goes,
             (None, _) => Fate::Stays,
-            // The one that replaces it has to know how many failed before.
+            // Keep it until its replacement has inherited the failure count.
             (Some(End::Failed(_)), None) if !wanted.leaving && is_waiting(&waiting, one.pod) => {
                 Fate::Stays
             }
@@ -165,7 +166,8 @@ pub(super) fn plan(job: &Job, pods: &[Arc<Pod>], backoff: Option<Backoff>, now: 
     plan
 }
 
-/// The failures in a row as of now. Who has just begun to look reads them off the pods that are left.
+/// The current consecutive failures. Without a `known` value, they are derived from the remaining
+/// pods.
 fn looked_back(
     job: &Job,
     wanted: &Wanted,
@@ -201,13 +203,13 @@ fn left_of_deadline(
 ) -> Option<Duration> {
     let seconds = job.spec.as_ref()?.active_deadline_seconds?;
     let start = status.start_time.as_ref().filter(|_| !wanted.suspended)?;
-    // The status has whole seconds: the Job began up to one later, and is not to end before its time.
+    // The start time is truncated to seconds. Add one, so that the deadline never passes early.
     let allowed = SignedDuration::from_secs(seconds.saturating_add(1));
     let left = allowed.saturating_sub(now.duration_since(start.0));
     Some(Duration::try_from(left).unwrap_or_default())
 }
 
-/// The first reason for which the Job is over. What has once been decided stays.
+/// The Job's outcome, from the first rule that applies. An outcome already in the status is final.
 fn ending(
     job: &Job,
     wanted: &Wanted,
@@ -271,7 +273,8 @@ fn ending(
             return Some(Ending::success("SuccessPolicy", &which));
         }
     }
-    // Without a number, one success tells that the work is done, and the others may finish theirs.
+    // Without `completions`, one success means that the work is done. The other pods may still
+    // finish.
     let enough = wanted
         .completions
         .map_or(succeeded > 0, |all| succeeded >= all);
@@ -281,7 +284,7 @@ fn ending(
     })
 }
 
-/// Containers that are started again in their pod count as failures, too.
+/// Whether container restarts, which also count as failures, have reached the back-off limit.
 fn restarted_too_often(job: &Job, wanted: &Wanted, pods: &[Arc<Pod>]) -> bool {
     let template = job
         .spec
@@ -297,14 +300,15 @@ fn restarted_too_often(job: &Job, wanted: &Wanted, pods: &[Arc<Pod>]) -> bool {
     restarts >= wanted.failures_max.max(1)
 }
 
-/// Says that the Job is over: first that it will be, and when nothing is left of it, that it is.
+/// Sets the interim condition (`SuccessCriteriaMet` or `FailureTarget`), and the terminal condition
+/// once no pods are left.
 fn end(plan: &mut Plan, ending: &Ending, nothing_left: bool, now: Timestamp) {
     let (target, last) = if ending.succeeds {
         (SUCCESS_CRITERIA_MET, COMPLETE)
     } else {
         (FAILURE_TARGET, FAILED)
     };
-    // One that was never begun, because it was suspended, begins as it ends.
+    // A Job that was always suspended has no start time yet.
     plan.status
         .start_time
         .get_or_insert_with(|| whole_seconds(now));
@@ -331,7 +335,7 @@ fn end(plan: &mut Plan, ending: &Ending, nothing_left: bool, now: Timestamp) {
     });
 }
 
-/// Creates pods that are missing, or discards those that are too many.
+/// Creates missing pods or discards surplus ones.
 fn manage(
     plan: &mut Plan,
     wanted: &Wanted,
@@ -414,15 +418,15 @@ fn manage(
     }
 }
 
-/// Active pods beyond `aim`, those that nobody would count (a controller died while it discarded them), and
-/// those that are for no index, or for one that another has.
+/// The active pods to discard: those beyond `aim`, those without the finalizer (left by a
+/// controller that crashed while discarding them), and those with an invalid or duplicate index.
 fn surplus(wanted: &Wanted, active: &[Arc<Pod>], aim: usize, now: Timestamp) -> Vec<Arc<Pod>> {
     let mut order: Vec<&Arc<Pod>> = active.iter().collect();
     let nowhere = HashMap::new();
     order.sort_by(|a, b| deletion_order(a, b, &nowhere, now));
     let mut seen = HashSet::new();
     let (mut surplus, mut rest) = (Vec::new(), Vec::new());
-    // From the one to keep first to the one to delete first.
+    // Iterate from the best pod to keep to the worst.
     for pod in order.into_iter().rev() {
         let index = pod::index(pod);
         let alone = !wanted.indexed || (wanted.has(index) && seen.insert(index));
@@ -438,8 +442,8 @@ fn surplus(wanted: &Wanted, active: &[Arc<Pod>], aim: usize, now: Timestamp) -> 
     surplus.into_iter().take(BURST_MAX).cloned().collect()
 }
 
-/// The last failed pod of each index that is to be tried again. It is kept until then, since it knows how
-/// often the index has failed.
+/// The last failed pod of each index that will be retried. It is kept until the retry because it
+/// carries the index's failure count.
 fn last_failures<'a>(active: &[Arc<Pod>], ledger: &Ledger<'a>) -> HashMap<i32, &'a Arc<Pod>> {
     let mut last: HashMap<i32, &'a Arc<Pod>> = HashMap::new();
     let Some(failed) = &ledger.failed_indexes else {

@@ -1,4 +1,4 @@
-//! What Jobs do, a line for each case.
+//! Table-driven tests of Job plans.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::plan::plan;
 use super::testing::{job, pod, told};
 use crate::pods::tests::at;
 
-/// At second 1000, when the pauses after all failures of the pods are over.
+/// A time in seconds at which all back-offs have expired.
 const LATER: i64 = 1000;
 
 fn check_at(second: i64, cases: &[(&str, &[&str], &str)]) {
@@ -107,9 +107,10 @@ fn each_pod_is_named_then_let_go_then_counted() {
     check_at(
         LATER,
         &[
-            // Seen to have ended.
+            // The pod has just succeeded.
             ("completions=2", &["a ok"], "+1 go:a named:a"),
-            // Stored, but it crashed before the finalizer was off: no second name, no count yet.
+            // A crash left the UID recorded and the finalizer in place. It is not recorded twice or
+            // counted yet.
             ("completions=2 .named=a", &["a ok"], "+1 go:a named:a"),
             // The finalizer is off.
             ("completions=2 .named=a", &["a ok free"], "+1 ok=1"),
@@ -123,7 +124,7 @@ fn each_pod_is_named_then_let_go_then_counted() {
             ),
             ("", &["a bad"], "+1 go:a failed-named:a"),
             ("  .failed-named=a", &["a bad free"], "+1 bad=1"),
-            // Counted as failed while it was dying; that it succeeded after all comes too late.
+            // A pod recorded as failed while terminating stays failed, even if it then succeeds.
             (
                 " .failed-named=a",
                 &["a ok dying"],
@@ -175,7 +176,7 @@ fn the_end_is_announced_and_then_declared() {
                 &["a bad", "b run"],
                 "stop:b go:a failed-named:a FailureTarget(BackoffLimitExceeded)",
             ),
-            // Its pods are on their way out: that is not over yet.
+            // The Job is not finished while pods are terminating.
             (
                 ".is=FailureTarget",
                 &["b run dying"],
@@ -191,7 +192,7 @@ fn the_end_is_announced_and_then_declared() {
                 &[],
                 "bad=1 FailureTarget(Why) Failed(Why)",
             ),
-            // What was once decided stays, whatever the pods do.
+            // A decided outcome is final.
             (
                 ".is=FailureTarget",
                 &["a ok"],
@@ -250,7 +251,7 @@ fn a_pod_that_failed_is_replaced_after_a_pause() {
                 &["a bad free", "b ok free at=1"],
                 "+1 ok=1",
             ),
-            // One that runs is not touched by the pause.
+            // The back-off does not affect running pods.
             (
                 "completions=2 parallelism=2",
                 &["a bad", "b run"],
@@ -337,7 +338,7 @@ fn every_index_gets_a_pod_and_only_one() {
                 &["a ok i=1"],
                 "+[0,2] go:a ok=1 done:1",
             ),
-            // The index says it all: nothing is counted again after a crash.
+            // The index set prevents double counting after a crash.
             (
                 "indexed completions=3 parallelism=3 .completedIndexes=1",
                 &["a ok i=1"],
@@ -348,7 +349,7 @@ fn every_index_gets_a_pod_and_only_one() {
                 &["a bad i=1"],
                 "+[0,1,2] go:a failed-named:a",
             ),
-            // It shrank: what is above its end is forgotten.
+            // After `completions` shrinks, indexes out of range are dropped.
             (
                 "indexed completions=2 parallelism=2 .completedIndexes=0,5",
                 &["a ok i=4"],
@@ -370,7 +371,7 @@ fn indexes_fail_on_their_own() {
     let check = |second: i64, more: &str, pods: &[&str], expect: &str| {
         check_at(second, &[(&format!("{limits} {more}"), pods, expect)]);
     };
-    // The failed pod stays until its successor is there, which knows its number.
+    // The failed pod stays until its replacement has inherited the failure count.
     check(5, "", &["a bad i=0", "b run i=1", "c run i=2"], "next=5");
     check(LATER, "", &["a bad i=0", "b run i=1", "c run i=2"], "+[0]");
     check(
@@ -456,7 +457,7 @@ fn policies_decide_what_a_failure_means() {
                 &["a run i=0", "b ok i=1"],
                 "stop:a go:b ok=1 done:1 SuccessCriteriaMet(SuccessPolicy)",
             ),
-            // Those who were stopped because others were enough have not failed.
+            // Pods stopped after the success policy was met do not count as failed.
             (
                 "indexed completions=3 parallelism=3 enough=1 .is=SuccessCriteriaMet .completedIndexes=1",
                 &["a run dying i=0"],
@@ -499,7 +500,7 @@ fn a_dying_pod_is_replaced_at_once_or_when_it_has_ended() {
                 &["a bad dying i=0", "b run i=1"],
                 "+[0]",
             ),
-            // The end of the Job waits for nobody.
+            // A Job whose outcome is decided does not wait for terminal phases.
             (
                 "replace=Failed .is=FailureTarget",
                 &["a run dying"],

@@ -1,4 +1,4 @@
-//! What a pod is to its Job.
+//! A pod's Job finalizer, annotations and restart count.
 
 use k8s_openapi::api::core::v1::Pod;
 
@@ -13,7 +13,7 @@ pub(super) const INDEX_FAILURES: &str = "batch.kubernetes.io/job-index-failure-c
 /// Annotation: how many more failed and were ignored by the pod failure policy.
 pub(super) const INDEX_IGNORED: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
 
-/// Not counted yet.
+/// Whether the pod still has the tracking finalizer.
 pub(super) fn is_tracked(pod: &Pod) -> bool {
     let finalizers = pod.metadata.finalizers.iter().flatten();
     finalizers
@@ -36,7 +36,7 @@ pub(super) fn earlier_failures(pod: &Pod) -> (i32, i32) {
     (count(INDEX_FAILURES), count(INDEX_IGNORED))
 }
 
-/// Restarts of all containers, those of its beginning too.
+/// The restarts of all containers, including init containers.
 pub(super) fn restarts(pod: &Pod) -> i32 {
     let init = pod
         .status

@@ -1,6 +1,6 @@
-//! What a failed pod means for its Job, and when enough indexes have succeeded.
+//! Evaluates a Job's pod failure policy and success policy. See
 //! <https://kubernetes.io/docs/concepts/workloads/controllers/job/#pod-failure-policy> and
-//! <https://kubernetes.io/docs/concepts/workloads/controllers/job/#success-policy>
+//! <https://kubernetes.io/docs/concepts/workloads/controllers/job/#success-policy>.
 
 use k8s_openapi::api::batch::v1::{
     PodFailurePolicy, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyRule, SuccessPolicy,
@@ -10,14 +10,14 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 
 use super::indexes::Indexes;
 
-/// What the first rule that matches says of a failed pod.
+/// The action of the first rule that matches a failed pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It counts towards the limit; also what no rule matches.
+    /// The failure counts towards the back-off limit. This is the default.
     Count,
-    /// As if it had not been.
+    /// The failure is not counted.
     Ignore,
-    /// Its index has failed, whatever is left of the limit.
+    /// The index fails immediately, regardless of its limit.
     FailIndex,
     /// The Job has failed, for this reason.
     FailJob(String),
@@ -40,7 +40,7 @@ pub(super) fn judge(policy: Option<&PodFailurePolicy>, pod: &Pod) -> Verdict {
     }
 }
 
-/// What about the pod the rule matches, as the start of a sentence.
+/// If the rule matches the pod, the start of a message that describes the match.
 fn matches(rule: &PodFailurePolicyRule, pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let meta = &pod.metadata;
@@ -84,13 +84,13 @@ fn wants(
     code: i32,
 ) -> bool {
     let named = wanted.container_name.as_ref();
-    // A container that ended well is no reason for a failure, whatever a rule's list leaves out.
+    // Exit code 0 never matches, even with `NotIn`.
     code != 0
         && named.is_none_or(|name| *name == container.name)
         && wanted.values.contains(&code) == (wanted.operator == "In")
 }
 
-/// Which rule the succeeded indexes fulfil, in Kubernetes' words.
+/// Kubernetes' message for the first success rule that is met, if any.
 pub(super) fn fulfilled(
     policy: Option<&SuccessPolicy>,
     succeeded: &Indexes,

@@ -1,5 +1,6 @@
-//! Jobs in a world that fails: pods end as they like, people interfere, copies are old, and the controller
-//! dies at any write. At every step no pod may be counted twice or lost; in the end the Job has ended.
+//! Simulates Jobs with injected faults: random pod results, user interference, stale caches, and
+//! controller crashes at any write. No pod may ever be lost or counted twice, and the Job must
+//! finish.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use super::wanted::finished;
 use crate::pods;
 use crate::pods::tests::at;
 
-/// A seed is enough to see a failure again.
+/// A seeded generator, so that failures can be reproduced.
 struct Dice(SplitMix64);
 
 impl Dice {
@@ -34,7 +35,7 @@ impl Dice {
 
 type Pods = BTreeMap<String, Arc<Pod>>;
 
-/// The controller died, or the API refused.
+/// The controller crashed, or the API rejected a write.
 struct Stopped;
 
 struct World {
@@ -42,18 +43,18 @@ struct World {
     dice: Dice,
     second: i64,
     serial: u32,
-    /// All states that the API has been in, the newest last. A copy is an index into it.
+    /// Every version of the object, oldest first. A cache is an index into this list.
     jobs: Vec<Job>,
     pods: Vec<Pods>,
-    /// How far the controller's copies are, and how far they have to be before it plans.
+    /// The versions in the controller's caches, and those that they must reach before it plans.
     job_copy: usize,
     pod_copy: usize,
     job_fence: usize,
     pod_fence: usize,
     backoff: Option<Backoff>,
-    /// Uids that the status has ever named.
+    /// All UIDs that were ever recorded in the status.
     named: HashSet<String>,
-    /// One write in so many is the last of its controller.
+    /// The controller crashes after one in this many writes.
     mortality: u64,
 }
 
@@ -84,7 +85,8 @@ impl World {
         self.pods.last().unwrap()
     }
 
-    /// Replaces a pod (`None`: it goes). One that is being deleted and has nothing to wait for is gone.
+    /// Replaces a pod, or removes it for `None`. A terminating pod is removed once it is finished
+    /// and untracked.
     fn put(&mut self, name: &str, pod: Option<Pod>) {
         let mut pods = self.now().clone();
         let stays = pod
@@ -96,10 +98,10 @@ impl World {
         self.pods.push(pods);
     }
 
-    /// After a write of the controller: it may have been its last.
+    /// Called after each write. Randomly crashes the controller.
     fn survives(&mut self) -> Result<(), Stopped> {
         if self.dice.one_in(self.mortality) {
-            // Its successor lists everything anew and remembers nothing.
+            // The next controller relists everything and has no in-memory state.
             self.job_copy = self.jobs.len() - 1;
             self.pod_copy = self.pods.len() - 1;
             (self.job_fence, self.pod_fence) = (0, 0);
@@ -110,7 +112,7 @@ impl World {
     }
 
     fn reconcile(&mut self) {
-        // Copies catch up as they like, but never go back.
+        // Caches advance at random but never go back.
         for (copy, len) in [
             (&mut self.job_copy, self.jobs.len()),
             (&mut self.pod_copy, self.pods.len()),
@@ -249,7 +251,7 @@ impl World {
         );
         let known =
             self.named.contains(&name) || index(&pod).is_some_and(|index| done.contains(index));
-        // Of a Job that is complete, those that were only stopped count as nothing.
+        // Pods stopped after the Job succeeded are not counted.
         let needless = super::held(self.job().status.as_ref(), "SuccessCriteriaMet").is_some()
             && pods::is_terminating(&pod);
         assert!(
@@ -265,7 +267,7 @@ impl World {
         self.put(&name, Some(pod));
     }
 
-    /// Something happens to some pod, or to the Job.
+    /// Applies a random event to a pod or to the Job.
     fn happen(&mut self, failures: u64) {
         self.second += self.dice.below(4) as i64;
         let names: Vec<String> = self.now().keys().cloned().collect();
@@ -297,7 +299,7 @@ impl World {
         self.edit(job);
     }
 
-    /// Lives until the Job has ended, and a little longer.
+    /// Runs until the Job has finished, and a little longer.
     fn run(mut self, failures: u64, meddling: bool) -> Job {
         let most = self.job().spec.as_ref().unwrap().parallelism.unwrap() as usize;
         for step in 0..20_000 {

@@ -1,4 +1,4 @@
-//! The pod that a Job makes.
+//! Builds a Job's pods from its template.
 
 use bytes::Bytes;
 use k8s_openapi::api::batch::v1::Job;
@@ -53,7 +53,7 @@ fn pod(job: &Job, birth: &Birth) -> Pod {
     pod
 }
 
-/// The index stays readable, however long the Job's name is.
+/// Truncates the Job's name so that the index always fits.
 fn indexed_name(name: &str, index: i32) -> String {
     let end = format!("-{index}-");
     let room = GENERATE_NAME_BYTES_MAX.saturating_sub(end.len());

@@ -1,4 +1,4 @@
-//! Jobs, pods and plans in words, so that a case is a line.
+//! A compact notation for Jobs, pods and plans, so that a test case fits on one line.
 
 use std::sync::Arc;
 
@@ -19,8 +19,8 @@ fn number(text: &str) -> Value {
     json!(text.parse::<i64>().unwrap())
 }
 
-/// `completions=3 parallelism=2`: a Job with these fields, begun at second 0. Words that begin with `.`
-/// are about its status.
+/// `completions=3 parallelism=2` is a Job with these fields that started at second 0. Words that
+/// begin with `.` set status fields.
 pub(super) fn job(words: &str) -> Job {
     let mut spec = json!({ "completions": 1, "parallelism": 1, "backoffLimit": 6,
         "template": { "spec": { "containers": [], "restartPolicy": "Never" } } });
@@ -74,7 +74,7 @@ pub(super) fn job(words: &str) -> Job {
     serde_json::from_value(json!({ "metadata": meta, "spec": spec, "status": status })).unwrap()
 }
 
-/// `a run`: a pod by its name and what is the case with it. It ended, if it did, at second 0.
+/// `a run` is a pod name followed by its state. A finished pod finished at second 0.
 pub(super) fn pod(words: &str) -> Arc<Pod> {
     let (name, words) = words.split_once(' ').unwrap_or((words, ""));
     let mut meta = json!({ "name": name, "namespace": "ns", "uid": name, "creationTimestamp": Time(at(0)),
@@ -124,7 +124,8 @@ fn names(pods: &[Arc<Pod>]) -> String {
     names.join(",")
 }
 
-/// What a plan does, shortly: `+2` pods are created (`+[0,3]`: for these indexes), and so on.
+/// A summary of a plan. For example, `+2` creates two pods, and `+[0,3]` creates pods for these
+/// indexes.
 pub(super) fn told(plan: &Plan) -> String {
     let mut told = Vec::new();
     if !plan.create.is_empty() {

@@ -1,4 +1,4 @@
-//! A Job's spec with its defaults read out, and its conditions.
+//! A Job's spec with defaults applied, and helpers for its conditions.
 
 use euston_api::time::whole_seconds;
 use jiff::Timestamp;
@@ -6,17 +6,16 @@ use k8s_openapi::api::batch::v1::{Job, JobCondition, JobStatus};
 
 pub(super) const COMPLETE: &str = "Complete";
 pub(super) const FAILED: &str = "Failed";
-/// Holds from the moment at which a Job will end as `Complete`, while its pods are still counted.
+/// Set once a Job is certain to become `Complete`, while its pods are still being counted.
 pub(super) const SUCCESS_CRITERIA_MET: &str = "SuccessCriteriaMet";
 /// The same for `Failed`.
 pub(super) const FAILURE_TARGET: &str = "FailureTarget";
 pub(super) const SUSPENDED: &str = "Suspended";
 
-/// The value of `spec.managedBy` that means this controller, as does none.
+/// The `spec.managedBy` value of this controller, which is also the default.
 const MANAGER: &str = "kubernetes.io/job-controller";
 
-/// What a Job asks for. The API server sets the defaults; what is missing all the same has the value
-/// that it would have got.
+/// A Job's effective spec. Missing fields get the defaults that the API server would set.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
     pub(super) indexed: bool,
@@ -25,9 +24,9 @@ pub(super) struct Wanted {
     pub(super) failures_max: i32,
     pub(super) failures_max_per_index: Option<i32>,
     pub(super) suspended: bool,
-    /// A pod that is being deleted is replaced only once it has ended.
+    /// A terminating pod is replaced only after it reaches a terminal phase.
     pub(super) waits_for_end: bool,
-    /// The Job itself is being deleted: nothing new is begun.
+    /// The Job is being deleted, so no pods are created.
     pub(super) leaving: bool,
 }
 
@@ -49,7 +48,7 @@ impl Wanted {
         }
     }
 
-    /// Whether an index is one of this Job's; of a Job without indexes every pod is.
+    /// Whether an index is in the Job's range. Always true for a non-indexed Job.
     pub(super) fn has(&self, index: Option<i32>) -> bool {
         !self.indexed
             || index
@@ -58,7 +57,7 @@ impl Wanted {
     }
 }
 
-/// Another controller looks after the Job.
+/// Whether another controller manages the Job.
 pub(super) fn is_managed_elsewhere(job: &Job) -> bool {
     let manager = job
         .spec
@@ -79,7 +78,8 @@ pub(crate) fn finished(job: &Job) -> Option<&JobCondition> {
     held(status, COMPLETE).or_else(|| held(status, FAILED))
 }
 
-/// Sets a condition; whether that is news. A condition that does not hold is only set where it did.
+/// Sets a condition and returns whether it changed. A false condition is written only over an
+/// existing one.
 pub(super) fn set(
     status: &mut JobStatus,
     type_: &str,

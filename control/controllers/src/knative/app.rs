@@ -1,4 +1,5 @@
-//! Services of Knative: a Configuration and a Route of the same name, and what is known of both. Pure.
+//! Knative Services: builds the Configuration and Route of the same name, and combines their
+//! statuses. Does no I/O.
 
 use euston_api::labels::LAST_APPLIED;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
@@ -14,7 +15,7 @@ fn part(app: &App) -> ObjectMeta {
     let mut own = app.metadata.labels.clone().unwrap_or_default();
     own.insert(labels::SERVICE.to_owned(), app.name().to_owned());
     let mut annotations = app.metadata.annotations.clone().unwrap_or_default();
-    // That is about the Service alone.
+    // This annotation describes only the Service.
     annotations.retain(|name, _| name != LAST_APPLIED);
     ObjectMeta {
         name: app.metadata.name.clone(),
@@ -26,7 +27,8 @@ fn part(app: &App) -> ObjectMeta {
     }
 }
 
-/// What is wrong with annotations that were put on the Service and are meant for its template, where Knative refuses them.
+/// An error if the Service has autoscaling annotations that belong on its template. Knative rejects
+/// those too.
 pub(super) fn misplaced(app: &App) -> Option<String> {
     let annotations = app.metadata.annotations.iter().flatten();
     let mut names = annotations.map(|(name, _)| name);
@@ -44,7 +46,7 @@ pub(super) fn configuration(app: &App) -> Configuration {
     Configuration::new(part(app), spec)
 }
 
-/// The Service's Route. What it says of the latest revision is meant of its own Configuration.
+/// The Service's Route. Targets without a revision name follow the Service's own Configuration.
 pub(super) fn route(app: &App) -> Route {
     let mut traffic = app.spec.traffic.clone();
     if traffic.is_empty() {
@@ -62,7 +64,7 @@ pub(super) fn route(app: &App) -> Route {
     Route::new(part(app), RouteSpec { traffic })
 }
 
-/// What another object says of itself, if it has seen its newest specification.
+/// An owned object's condition, or unknown if it has not observed its latest generation.
 fn said<S: Spec>(
     object: Result<&Object<S>, &Verdict>,
     conditions: impl Fn(&S::Status) -> (i64, Verdict),
@@ -81,7 +83,7 @@ fn said<S: Spec>(
     }
 }
 
-/// What is known of a Service.
+/// The status of a Service.
 pub(super) fn status(
     app: &App,
     configuration: Result<&Configuration, &Verdict>,

@@ -1,4 +1,4 @@
-//! Conditions as Knative has them: some count, and `Ready` is the worst of these.
+//! Knative-style conditions, in which `Ready` is the worst of the conditions that it depends on.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -7,14 +7,14 @@ use super::kinds::{Condition, Revision};
 /// The condition that sums up the others.
 pub(super) const READY: &str = "Ready";
 
-/// What is known of one condition.
+/// The state of one condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It holds.
+    /// True.
     Yes,
-    /// It does not, for a reason (a word) and in a sentence.
+    /// False, with a reason and a message.
     No(String, String),
-    /// It is not known yet.
+    /// Unknown, with a reason and a message.
     NotYet(String, String),
 }
 
@@ -27,7 +27,8 @@ impl Verdict {
         Self::NotYet(reason.to_owned(), message.into())
     }
 
-    /// What a condition of another object says; `missing` is the reason if it says nothing.
+    /// Reads a condition of another object. If it is absent, the result is unknown with the reason
+    /// `missing`.
     pub(super) fn of(conditions: &[Condition], kind: &str, missing: &str) -> Self {
         let Some(condition) = conditions.iter().find(|one| one.kind == kind) else {
             return Self::not_yet(missing, "");
@@ -59,8 +60,8 @@ impl Revision {
     }
 }
 
-/// The conditions of an object: those that count, those that merely tell, and `Ready`. A condition whose status is as
-/// before keeps its time.
+/// Builds an object's conditions. `Ready` summarizes those in `counting`; those in `telling` are
+/// informational. A condition with an unchanged status keeps its transition time.
 pub(super) fn sum_up(
     before: &[Condition],
     counting: &[(&str, Verdict)],

@@ -1,4 +1,4 @@
-//! Configurations: each state of a template becomes a revision. Pure.
+//! Configurations: each version of the template becomes a revision. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +12,11 @@ use super::conditions::{READY, Verdict, sum_up};
 use super::kinds::{Configuration, ConfigurationStatus, Revision, labels};
 use crate::claim::controller_reference;
 
-/// Revisions without requests that are kept, and the age up to which they all are: Knative's defaults.
+/// Knative's retention defaults: the number of inactive revisions to keep, and the age below which
+/// all are kept.
 const KEPT: usize = 20;
 const KEPT_FOR: SignedDuration = SignedDuration::from_hours(48);
-/// However young they are, no more are kept.
+/// The maximum number kept, regardless of age.
 const KEPT_MAX: usize = 1_000;
 
 fn given_name(configuration: &Configuration) -> Option<&str> {
@@ -51,14 +52,14 @@ pub(super) fn bad_name(configuration: &Configuration) -> Option<String> {
     })
 }
 
-/// The generation that a revision was made of; 0 if it does not say.
+/// The Configuration generation in a revision's label, or 0 if it has none.
 pub(super) fn generation_of(revision: &Revision) -> i64 {
     let labels = revision.metadata.labels.as_ref();
     let label = labels.and_then(|all| all.get(labels::GENERATION));
     label.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-/// The revision for the template of now.
+/// The revision for the current template.
 pub(super) fn revision(configuration: &Configuration) -> Revision {
     let template = &configuration.spec.template;
     let mut own = template.metadata.labels.clone().unwrap_or_default();
@@ -83,7 +84,8 @@ pub(super) fn revision(configuration: &Configuration) -> Revision {
     Revision::new(metadata, template.spec.clone())
 }
 
-/// What is known of a Configuration. `newest` is the revision for the template of now, or why there is none.
+/// The status of a Configuration. `newest` is the revision for the current template, or why there
+/// is none.
 pub(super) fn status(
     configuration: &Configuration,
     newest: Result<&Revision, String>,
@@ -123,7 +125,8 @@ pub(super) fn status(
     }
 }
 
-/// Old revisions that nobody needs: no Route names them, and there are enough newer ones.
+/// The revisions to delete: those that no Route references and that are beyond the retention
+/// limits.
 pub(super) fn surplus(
     all: &[Arc<Revision>],
     needed: &BTreeSet<&str>,

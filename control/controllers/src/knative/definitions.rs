@@ -1,7 +1,7 @@
-//! The definitions of the kinds, which every cluster has.
+//! The built-in CustomResourceDefinitions of Knative Serving.
 //!
-//! They are those of Knative as far as clients see them: names, short names, categories, columns, defaults. Somebody who
-//! applies Knative's own definitions puts them in the place of these.
+//! They match Knative's in what clients see: names, short names, categories, columns and defaults.
+//! Applying Knative's own definitions replaces them.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use serde_json::{Value, json};
@@ -10,10 +10,11 @@ use super::domain::{CLAIMS_GROUP, DomainSpec};
 use super::kinds::{AppSpec, ConfigurationSpec, GROUP, RevisionSpec, RouteSpec, Spec};
 use crate::builtin::MANAGED_BY;
 
-/// The definitions.
+/// All definitions.
 ///
 /// # Errors
-/// Never, unless what stands here is wrong; a test reads it.
+///
+/// Only if the JSON in this file is invalid, which a test rules out.
 pub(super) fn all() -> Result<Vec<CustomResourceDefinition>, serde_json::Error> {
     let template = json!({"template": template()});
     let with_traffic = json!({"template": template["template"], "traffic": traffic(true)});
@@ -80,7 +81,7 @@ fn definition<S: Spec>(
     let open = "x-kubernetes-preserve-unknown-fields";
     let mut spec = json!({"type": "object", "properties": spec});
     if S::IS_OPEN {
-        // Only `true` may stand there.
+        // This key may only be `true` or absent.
         spec[open] = true.into();
     }
     json!({
@@ -129,7 +130,7 @@ fn conditions() -> Value {
 
 /// Admission validates the fields of the pod, and applies the defaults and limits of `config-defaults`.
 fn revision_fields() -> Value {
-    // What is often mistyped is said at once, where it stands: numbers and `true` without quotation marks.
+    // Catch a common mistake early, with its field path: unquoted numbers and booleans.
     let texts = json!({"type": "array", "items": {"type": "string"}});
     let variable = json!({
         "type": "object", "x-kubernetes-preserve-unknown-fields": true,
@@ -176,7 +177,7 @@ fn template() -> Value {
     })
 }
 
-/// What a DomainMapping says.
+/// The schema of a DomainMapping's spec.
 fn domain() -> Value {
     let text = json!({"type": "string"});
     json!({
@@ -194,7 +195,7 @@ fn domain() -> Value {
     })
 }
 
-/// Who may map a domain: of another group, and of the whole cluster.
+/// The ClusterDomainClaim definition, which is cluster-scoped and in another group.
 fn claims() -> Value {
     let namespace = json!({"type": "string", "minLength": 1});
     let spec = json!({"type": "object", "required": ["namespace"], "properties": {"namespace": namespace}});

@@ -1,7 +1,7 @@
-//! Domains of one's own: a DomainMapping leads a name to an application, by an Ingress.
+//! Custom domains: a DomainMapping routes a host name to an application through an Ingress.
 //!
-//! Whose a domain is, a ClusterDomainClaim says. Where there is none, whoever maps it first has it, as where Knative's
-//! setting `autocreate-cluster-domain-claims` is on.
+//! A ClusterDomainClaim assigns a domain to a namespace. Without one, the oldest mapping wins, as
+//! with Knative's `autocreate-cluster-domain-claims` setting.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(super) const CLAIMS_GROUP: &str = "networking.internal.knative.dev";
 /// Index of mappings by their name, which is the domain.
 const BY_DOMAIN: &str = "domain";
 
-/// A name that leads to an application.
+/// Maps a host name to an application.
 type DomainMapping = Object<DomainSpec>;
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
@@ -109,7 +109,8 @@ fn namespace(meta: &ObjectMeta) -> &str {
     meta.namespace.as_deref().unwrap_or_default()
 }
 
-/// The Service that a mapping leads to: an application, a Route and an ordinary Service all have one of their name.
+/// The Kubernetes Service that a mapping routes to. For a Knative Service or a Route, it has the
+/// target's name.
 fn target(mapping: &DomainMapping) -> Result<ObjectKey, Verdict> {
     let target = &mapping.spec.target;
     let group = target.api_version.split_once('/');
@@ -131,7 +132,7 @@ fn target(mapping: &DomainMapping) -> Result<ObjectKey, Verdict> {
     }
 }
 
-/// Whether a mapping has its domain, among `all` that want it.
+/// Whether a mapping owns its domain. `all` are the mappings for that domain.
 fn claimed(mapping: &DomainMapping, claim: Option<&Claim>, all: &[Arc<DomainMapping>]) -> Verdict {
     let first = all.iter().min_by_key(|one| {
         let created = one.metadata.creation_timestamp.as_ref();
@@ -214,7 +215,7 @@ struct Domains {
     ingresses: Informer<Ingress>,
 }
 
-/// Runs the controller until the others stop too.
+/// Runs the controller until shutdown.
 pub(super) async fn run(world: Arc<World>) {
     let shared = world.shared.clone();
     let (client, stop) = (&shared.client, || shared.shutdown.clone());
@@ -250,7 +251,7 @@ impl Domains {
                 }
             }
         };
-        // Whoever goes leaves the domain to the next.
+        // A change to one mapping may pass the domain to another.
         let rivals = all_of(BY_DOMAIN);
         self.mappings.on_change(move |delta| {
             if let Some(mapping) = delta.latest() {
@@ -278,7 +279,7 @@ impl Domains {
         let leading = all_of(BY_TARGET);
         let services = &self.world.shared.informers.services;
         services.on_change(move |delta| {
-            // What else changes of a Service is nothing to a mapping.
+            // Only the Service's existence affects a mapping.
             if delta.old.is_some() != delta.new.is_some()
                 && let Some(service) = delta.latest()
             {

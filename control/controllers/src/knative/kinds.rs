@@ -1,8 +1,8 @@
-//! The kinds of Knative Serving, as far as they are read here.
+//! The Knative Serving types, with the fields that these controllers use.
 //!
 //! They follow `pkg/apis/serving/v1` of Knative
-//! (<https://github.com/knative/specs/blob/main/specs/serving/knative-api-specification-1.0.md>). What a field of a pod means
-//! is Kubernetes' affair: a revision has a whole pod specification.
+//! (<https://github.com/knative/specs/blob/main/specs/serving/knative-api-specification-1.0.md>). A
+//! revision embeds a complete pod spec, whose fields have their Kubernetes meaning.
 
 use std::fmt::Debug;
 
@@ -15,20 +15,20 @@ use k8s_openapi::{Metadata, NamespaceResourceScope, Resource};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// What one kind has that the others have not.
+/// The spec type of a Knative kind, with the kind's metadata.
 pub(super) trait Spec:
     Clone + Debug + Default + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static
 {
     /// The kind's name.
     const KIND: &'static str;
-    /// Its name in paths.
+    /// The plural resource name.
     const PLURAL: &'static str;
     /// Its version, alone and with the group.
     const VERSION: &'static str = "v1";
     const API_VERSION: &'static str = "serving.knative.dev/v1";
-    /// Whether a specification has fields that the definition does not list: those of pods.
+    /// Whether the spec has pod fields that the CustomResourceDefinition does not list.
     const IS_OPEN: bool = false;
-    /// What is found out about an object.
+    /// The status type.
     type Status: Clone
         + Debug
         + Default
@@ -74,7 +74,8 @@ impl<S: Spec> Object<S> {
         self.metadata.generation.unwrap_or_default()
     }
 
-    /// The same with another status. Lists leave out what every object of them is; a write has to say it.
+    /// A copy with another status. It also sets `apiVersion` and `kind`, which list items omit and
+    /// writes require.
     pub(super) fn with_status(&self, status: S::Status) -> Self {
         Self {
             status: Some(status),
@@ -108,9 +109,9 @@ impl<S: Spec> Metadata for Object<S> {
 pub(super) type App = Object<AppSpec>;
 /// A Configuration: the template of the next revision.
 pub(super) type Configuration = Object<ConfigurationSpec>;
-/// A Revision: one state of an application, which never changes.
+/// A Revision: an immutable version of an application.
 pub(super) type Revision = Object<RevisionSpec>;
-/// A Route: which revisions get how much of the requests.
+/// A Route: splits requests between revisions.
 pub(super) type Route = Object<RouteSpec>;
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
@@ -151,7 +152,7 @@ pub(super) struct Traffic {
     pub(super) url: Option<String>,
 }
 
-/// Where an application is found inside of the cluster.
+/// An application's cluster-internal address.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(default)]
 pub(super) struct Address {
@@ -164,7 +165,7 @@ pub(super) struct Condition {
     #[serde(rename = "type")]
     pub(super) kind: String,
     pub(super) status: String,
-    /// Absent where it counts for `Ready`.
+    /// Absent if `Ready` depends on this condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) severity: Option<String>,
     #[serde(default = "never")]
@@ -216,7 +217,7 @@ pub(super) struct RevisionStatus {
     pub(super) desired_replicas: i32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) log_url: Option<String>,
-    /// That of the serving container.
+    /// The digest of the serving container's image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) image_digest: Option<String>,
     #[serde(flatten)]
@@ -304,7 +305,7 @@ mod tests {
         let app: App = serde_json::from_value(given.clone()).unwrap();
         assert_eq!(app.spec.template.spec.pod.containers.len(), 1);
         assert_eq!(serde_json::to_value(&app).unwrap(), given);
-        // In a list nobody says what the items are.
+        // List items have no `apiVersion` or `kind`.
         let bare: App = serde_json::from_value(json!({"metadata": {"name": "a"}})).unwrap();
         let written = serde_json::to_value(bare.with_status(AppStatus::default())).unwrap();
         assert_eq!(written["kind"], "Service");

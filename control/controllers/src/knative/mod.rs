@@ -71,7 +71,7 @@ struct World {
     config: Informer<ConfigMap>,
 }
 
-/// Runs the controllers until the others stop too.
+/// Runs the controllers until shutdown.
 pub(crate) async fn run(shared: Arc<Shared>) {
     if !crate::builtin::install(&shared, "knative-serving", kinds::GROUP, definitions::all).await {
         return;
@@ -164,7 +164,7 @@ fn labelled(meta: &ObjectMeta, label: &str) -> Option<ObjectKey> {
 }
 
 impl World {
-    /// Has every change wake those that it matters to.
+    /// Registers the event handlers that enqueue the objects affected by each change.
     fn wake(&self, queues: &Queues) {
         fn own<S: Spec>(informer: &Informer<Object<S>>, queue: &WorkQueue<ObjectKey>) {
             let queue = queue.clone();
@@ -207,7 +207,7 @@ impl World {
         owner(&informers.autoscalers, labels::REVISION, &queues.revisions);
         owner(&informers.services, labels::ROUTE, &queues.routes);
         reach::wake(&self.routes, &queues.revisions);
-        // Which Routes mean an object they say themselves.
+        // Routes are indexed by the objects that they reference.
         let near = |routes: &Informer<Route>, queue: &WorkQueue<ObjectKey>| {
             let (routes, queue) = (routes.clone(), queue.clone());
             move |meta: &ObjectMeta| {
@@ -228,7 +228,7 @@ impl World {
                 tell(&object.metadata);
             }
         });
-        // Where applications are found from outside.
+        // These changes affect the external address of every Route.
         let everybody = {
             let (routes, queue) = (self.routes.clone(), queues.routes.clone());
             move || {
@@ -247,7 +247,7 @@ impl World {
                 }
             }
         });
-        // Whether a revision is reached depends on its being the latest.
+        // Whether a revision is reachable depends on whether it is the latest.
         let queue = queues.revisions.clone();
         self.configurations.on_change(move |delta| {
             for configuration in delta.old.into_iter().chain(delta.new) {
@@ -286,7 +286,7 @@ impl World {
         euston_api::time::whole_seconds(self.shared.clock.now())
     }
 
-    /// Stores what is known of an object, if it is news.
+    /// Writes an object's status if it changed.
     async fn tell<S: Spec>(&self, object: &Object<S>, status: S::Status) -> Result<(), Error> {
         if object.status.as_ref() != Some(&status) {
             write_status(&self.shared.client, &object.with_status(status)).await?;
@@ -377,7 +377,7 @@ impl Reconcile for Apps {
 struct Configurations(Arc<World>);
 
 impl Configurations {
-    /// The revision for the template of now, or why there is none.
+    /// The revision for the current template, or why there is none.
     async fn newest(
         &self,
         configuration: &Configuration,
@@ -402,7 +402,7 @@ impl Configurations {
         };
         let uid = configuration.metadata.uid.as_deref().unwrap_or_default();
         if !is_controlled_by(&there.metadata, uid) || there.spec != wanted.spec {
-            // A revision never changes. Another template needs another name.
+            // Revisions are immutable, so a different template needs a different name.
             return Ok(Err(format!(
                 "Revision {:?} already exists with a different spec",
                 key.name
@@ -493,7 +493,7 @@ impl Reconcile for Routes {
                 world.shared.clock.now(),
             );
             next = step.again.map_or(Next::Done, Next::After);
-            // That nothing moves is said only where something did.
+            // Write an empty rollout annotation only to clear an earlier one.
             let under_way = step.under_way.as_ref().map(rollout::Move::write);
             let note = under_way.or_else(|| moving.map(|_| String::new()));
             let targets = step.targets;

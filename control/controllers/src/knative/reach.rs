@@ -1,5 +1,5 @@
-//! Revisions that requests may come to keep the pods that `min-scale` asks for. The others sleep like any: an application
-//! that is deployed every day would otherwise keep those of all its past.
+//! Revision reachability. `min-scale` applies only to revisions that can receive requests.
+//! Otherwise an application that is deployed daily would keep pods for all its old revisions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::conditions::Verdict;
 use super::kinds::{Revision, Route, labels};
 use super::{BY_TARGET, World, labelled, route};
 
-/// Looks at revisions again when a Route begins or ceases to lead to them.
+/// Requeues a revision when a Route starts or stops referencing it.
 pub(super) fn wake(routes: &Informer<Route>, revisions: &WorkQueue<ObjectKey>) {
     let queue = revisions.clone();
     routes.on_change(move |delta| {
@@ -22,7 +22,7 @@ pub(super) fn wake(routes: &Informer<Route>, revisions: &WorkQueue<ObjectKey>) {
             });
             keys.collect()
         };
-        // Configurations among them are nothing in that queue.
+        // Some keys name Configurations. They are harmless in the revision queue.
         for key in named(delta.old).symmetric_difference(&named(delta.new)) {
             queue.add(key.clone());
         }

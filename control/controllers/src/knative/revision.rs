@@ -86,8 +86,8 @@ pub(super) fn status(
     } else if available > 0 || asks_for_none {
         (Verdict::Yes, Verdict::Yes)
     } else if desired == 0 {
-        // Nobody waits for its first pod any more. What was known of it is still so. And one that was put to sleep has had
-        // pods, whether they were seen here or not.
+        // A revision at zero replicas keeps its previous conditions. One that was scaled to zero
+        // had pods, even if this controller never saw them.
         let is_asleep = deployment.is_some_and(|one| {
             let annotations = one.metadata.annotations.as_ref();
             annotations.is_some_and(|all| all.contains_key(REPLICAS_AWAKE))
@@ -191,7 +191,7 @@ mod tests {
             &[waiting("ImagePullBackOff")],
             ("False", "ImagePullBackOff"),
         );
-        // Given up on for want of requests it is as broken as before.
+        // Scaling down a broken revision does not clear its error.
         check(&broken, (0, 0), &[], ("False", "ImagePullBackOff"));
         let mut slept = deployment(0, 0);
         let note = (REPLICAS_AWAKE.to_owned(), "1".to_owned());

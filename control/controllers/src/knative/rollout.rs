@@ -1,7 +1,7 @@
-//! Gradual rollouts: requests move from the revision that was the latest to the one that is. Pure.
+//! Gradual rollouts: shifts traffic from the previous latest revision to the new one. Does no I/O.
 //!
-//! Follows <https://knative.dev/docs/serving/rolling-out-latest-revision/>: one percent at first, then equal steps, by time
-//! alone.
+//! Follows <https://knative.dev/docs/serving/rolling-out-latest-revision/>: one percent first, then
+//! equal steps that depend only on time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,21 +14,23 @@ use serde::{Deserialize, Serialize};
 use super::kinds::{Route, Traffic};
 use super::route::Target;
 
-/// Annotation on a Route's Service: the move that is under way. Empty when it is over.
+/// The annotation on a Route's Service that holds the rollout in progress. Empty once it has
+/// finished.
 pub(super) const MOVE: &str = "euston.dev/rollout";
 
-/// A move that is under way.
+/// A rollout in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(super) struct Move {
     to: String,
     /// When it began, in milliseconds of Unix time.
     since: i64,
-    /// Where requests went then, in percent of those that move.
+    /// The share of each earlier revision at the start, in percent of the traffic being shifted.
     from: BTreeMap<String, u32>,
 }
 
 impl Move {
-    /// Reads the annotation. What cannot be read is no move: requests then go where they should in the end.
+    /// Parses the annotation. An invalid value means no rollout, so traffic goes to its final
+    /// target.
     pub(super) fn read(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
@@ -37,7 +39,7 @@ impl Move {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// How many of `percent` have moved, from the first on.
+    /// How many of the `percent` points have been shifted. The first is shifted immediately.
     fn moved(&self, percent: u32, takes: Duration, now: Timestamp) -> u32 {
         let passed = now.as_millisecond().saturating_sub(self.since);
         let passed = u128::try_from(passed).unwrap_or_default();
@@ -46,12 +48,12 @@ impl Move {
     }
 }
 
-/// What a Route does now about its revisions.
+/// A Route's current traffic split.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) targets: Vec<Target>,
     pub(super) under_way: Option<Move>,
-    /// When the next requests move.
+    /// The time until the next step.
     pub(super) again: Option<Duration>,
 }
 
@@ -63,8 +65,8 @@ pub(super) fn takes(route: &Route, default: Duration) -> Duration {
         .unwrap_or(default)
 }
 
-/// Shares the requests for the latest revision with those that had them before. `said` is what the Route's status says,
-/// `before` the move that was under way.
+/// Splits the latest revision's traffic between it and its predecessors. `said` is the traffic in
+/// the Route's status, and `before` the rollout in progress.
 pub(super) fn step(
     mut targets: Vec<Target>,
     said: &[Traffic],
@@ -80,7 +82,7 @@ pub(super) fn step(
     let mut latest = targets
         .iter_mut()
         .filter(|one| one.latest && one.percent > 0);
-    // With several of them nobody could say which requests are whose.
+    // With several latest targets, the previous traffic cannot be attributed to one of them.
     let (Some(target), None, false) = (latest.next(), latest.next(), takes.is_zero()) else {
         return done(targets);
     };
@@ -128,7 +130,7 @@ pub(super) fn step(
     }
 }
 
-/// Divides `percent` by shares, without a rest.
+/// Divides `percent` in proportion to `shares`, without a remainder.
 fn share(shares: &BTreeMap<String, u32>, percent: u32) -> BTreeMap<String, u32> {
     let all: u32 = shares.values().sum();
     let (mut seen, mut given) = (0, 0);
@@ -187,7 +189,7 @@ mod tests {
             (99, &[("new", 100)]),
             (200, &[("new", 100)]),
         ] {
-            // Once it has begun, the status speaks of the new one.
+            // After the first step, the status names the new revision.
             let said = said(if second == 0 { "old" } else { "new" });
             let step = step(
                 vec![target("new", 100, true)],

@@ -1,7 +1,7 @@
-//! Routes: which revisions get how much of the requests, and under which names. Pure.
+//! Routes: traffic splitting between revisions, and their host names. Does no I/O.
 //!
-//! A Route is a Service of the cluster that stands for the revisions' Services, by shares; and an Ingress that leads to it
-//! from outside. A tag is the same for one revision alone.
+//! A Route is implemented as a Service that splits traffic between the revisions' Services, and an
+//! Ingress for external access. Each tag gets the same for a single revision.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -29,11 +29,11 @@ pub(super) struct Target {
     pub(super) revision: String,
     pub(super) percent: u32,
     pub(super) tag: Option<String>,
-    /// It is what the newest of a Configuration is now.
+    /// Whether it follows the latest revision of a Configuration.
     pub(super) latest: bool,
 }
 
-/// The revisions and Configurations that a Route names, and the revisions that it leads to.
+/// The revisions and Configurations named in a Route's spec or status.
 pub(super) fn named(route: &Route) -> impl Iterator<Item = &str> {
     let said = route.status.iter().flat_map(|status| &status.traffic);
     let all = route.spec.traffic.iter().chain(said);
@@ -41,11 +41,12 @@ pub(super) fn named(route: &Route) -> impl Iterator<Item = &str> {
         .filter_map(|name| name.as_deref())
 }
 
-/// Finds the revisions that a Route means. `latest` tells the newest ready revision of a Configuration (`None`: there is
-/// no such Configuration), `ready` whether a revision can take requests (`None`: it does not exist).
+/// Resolves a Route's traffic targets to revisions. `latest` returns a Configuration's newest ready
+/// revision, and `ready` a revision's readiness. Both return `None` if the object does not exist.
 ///
 /// # Errors
-/// The first that cannot be used yet, or at all. Requests go on as before then.
+///
+/// Returns the condition of the first unusable target. Traffic then stays unchanged.
 pub(super) fn targets(
     route: &Route,
     latest: impl Fn(&str) -> Option<Option<String>>,
@@ -138,8 +139,9 @@ fn meta(route: &Route, name: &str) -> ObjectMeta {
     }
 }
 
-/// The Services that stand for the Route and its tags. The first notes which requests are moving, if that is to be said.
-/// `protocol` gives the `appProtocol` of a revision; a Service has one if all its revisions agree.
+/// The Services for the Route and its tags. The first gets `moving`, if any, as its rollout
+/// annotation. `protocol` gives the `appProtocol` of a revision; a Service has one if all its
+/// revisions agree.
 pub(super) fn services(
     route: &Route,
     targets: &[Target],
@@ -179,22 +181,22 @@ pub(super) fn services(
     names(route, targets).into_iter().map(service).collect()
 }
 
-/// Where applications are found from outside.
+/// The external address of applications.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Place {
-    /// What their names end with.
+    /// The domain suffix of their host names.
     domain: String,
-    /// Unless it is 80.
+    /// The HTTP port, unless it is 80.
     port: Option<u16>,
-    /// Unless it is 443.
+    /// The HTTPS port, unless it is 443.
     tls_port: Option<u16>,
     /// Whether the Route gets a certificate.
     pub(super) tls: bool,
 }
 
-/// Reads it off the nodes and off Knative's ConfigMap `config-domain`, which names the domain where there is one.
-/// Without, names are chosen that lead to a node without any DNS server being set up: `localhost` on the machine itself,
-/// `ADDRESS.sslip.io` elsewhere.
+/// Derives the external address from the nodes and Knative's `config-domain` ConfigMap. If that
+/// sets no domain, uses one that needs no DNS setup: `localhost` for a loopback node,
+/// `ADDRESS.sslip.io` otherwise.
 pub(super) fn place(nodes: &[Arc<Node>], config: Option<&ConfigMap>) -> Place {
     let gate = |node: &Node| {
         let ports = node.metadata.annotations.as_ref()?.get(GATEWAY_PORTS)?;
@@ -205,10 +207,10 @@ pub(super) fn place(nodes: &[Arc<Node>], config: Option<&ConfigMap>) -> Place {
             .find_map(|one| one.address.parse().ok())?;
         Some((node.metadata.name.clone(), address, port?, tls_port))
     };
-    // Always the same one as long as it is there.
+    // Take the minimum, so that the choice is stable.
     let gate = nodes.iter().filter_map(|node| gate(node)).min();
     let named = config.and_then(|config| config.data.as_ref());
-    // Those with a value are for objects with certain labels.
+    // Entries with a value apply only to objects with certain labels.
     let named = named.and_then(|data| {
         let mut plain = data.iter().filter(|(_, value)| value.trim().is_empty());
         plain.find(|(name, _)| !name.starts_with('_'))
@@ -267,7 +269,7 @@ fn url(route: &Route, name: &str, place: &Place) -> String {
     }
 }
 
-/// Leads a host to a Service.
+/// An Ingress rule that routes a host to a Service.
 pub(super) fn rule(host: String, service: String) -> IngressRule {
     let service = IngressServiceBackend {
         name: service,
@@ -312,7 +314,7 @@ pub(super) fn ingress(route: &Route, services: &[String], place: &Place) -> Opti
     Some(ingress)
 }
 
-/// What is known of a Route. While its targets are not to be used, requests go where they went before.
+/// The status of a Route. While its targets are unusable, the previous traffic stays in place.
 pub(super) fn status(
     route: &Route,
     targets: &Result<Vec<Target>, Verdict>,
@@ -369,7 +371,8 @@ mod tests {
         .unwrap()
     }
 
-    /// `shop-00002` is the newest, `shop-00003` on its way, `shop-00004` broken.
+    /// `shop-00002` is the latest ready revision, `shop-00003` is deploying, and `shop-00004` has
+    /// failed.
     fn find(route: &Route) -> Result<Vec<Target>, Verdict> {
         targets(
             route,

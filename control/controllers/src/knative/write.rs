@@ -1,4 +1,4 @@
-//! Writes of the controllers: objects that belong to others.
+//! Creates, updates and deletes the objects that Knative resources own.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use super::rollout::MOVE;
 use super::workload::{BY_HPA, SCALING_KEYS};
 use crate::error::{Attempt, Error, unless_gone};
 
-/// An object whose wanted state can be put onto the one that there is.
+/// An object whose desired state can be merged into the existing object.
 pub(super) trait Onto:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone
@@ -36,7 +36,7 @@ pub(super) trait Onto:
     + PartialEq
     + Serialize
 {
-    /// `current` with what is wanted, and all else as it is.
+    /// A copy of `current` with the desired fields applied and all others unchanged.
     fn onto(&self, current: &Self) -> Self;
 }
 
@@ -220,10 +220,11 @@ pub(super) async fn keep<K: Onto>(
     Ok(Some(Arc::new(written)))
 }
 
-/// Creates an object; `None` if there is one of its name already.
+/// Creates an object. Returns `None` if the name is taken.
 ///
 /// # Errors
-/// What the API says.
+///
+/// Any other API error.
 pub(super) async fn create_missing<K>(client: &Client, wanted: &K) -> Result<Option<K>, Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
@@ -241,10 +242,11 @@ where
     }
 }
 
-/// Deletes an object of `owner`'s that is no longer wanted.
+/// Deletes an object if `owner` controls it.
 ///
 /// # Errors
-/// What the API says.
+///
+/// Fails if the API request fails.
 pub(super) async fn delete<K, O>(client: &Client, owner: &O, object: &K) -> Result<(), Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>

@@ -1,4 +1,5 @@
-//! Fills in where Ingresses and Services of type LoadBalancer are reached: on every node, since every node is a gateway.
+//! Writes the addresses of Ingresses and LoadBalancer Services. Every node is a gateway, so these
+//! are node addresses.
 
 mod plan;
 
@@ -16,9 +17,9 @@ use crate::Shared;
 use crate::error::{Attempt, Error};
 use crate::run::{Reconcile, run_controller};
 
-/// Objects written at once: a change of nodes concerns all of them, and nobody waits for it.
+/// Objects written at once. A node change updates all of them, but that is not urgent.
 const WORKERS: usize = 4;
-/// Nodes mostly come and go together; one write for all of them is enough.
+/// Node changes tend to come in bursts, so they are batched for this long.
 const GATHER: Duration = Duration::from_millis(100);
 
 struct Ingresses {
@@ -116,7 +117,7 @@ impl Reconcile for Ingresses {
         };
         let class = class_of(&ingress).and_then(|class| self.classes.get("", class));
         if !class.is_some_and(|class| is_ours(&class)) {
-            // Somebody else's, who writes its status too.
+            // Another ingress controller owns it and writes its status.
             return Ok(Next::Done);
         }
         let points = plan::points(&self.shared.informers.nodes.list());

@@ -6,14 +6,14 @@ use euston_api::ingress::{GATEWAY_PORTS, read_ports};
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, PortStatus, Service};
 use k8s_openapi::api::networking::v1::{Ingress, IngressLoadBalancerIngress, IngressPortStatus};
 
-/// Addresses in a status. Any node will do, and name servers hand out a few; a status with a thousand would be written
-/// to every object whenever a node comes or goes.
+/// The maximum number of nodes in a status. Any node works, and DNS returns only a few. Listing a
+/// thousand would rewrite every object whenever a node joins or leaves.
 const POINTS_MAX: usize = 16;
 
-/// In place of a port that the nodes may not open for HTTP or HTTPS.
+/// The port error for an HTTP or HTTPS port that a node could not open.
 const NOT_OPEN: &str = "euston.dev/PortNotOpen";
 
-/// A node that serves.
+/// A node with a gateway.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Point {
     name: String,
@@ -38,7 +38,7 @@ pub(super) fn point(node: &Arc<Node>) -> Option<Point> {
     })
 }
 
-/// The first gateways by name: the same as long as nothing changes.
+/// The first gateways in name order, which keeps the selection stable.
 pub(super) fn points(nodes: &[Arc<Node>]) -> Vec<Point> {
     let mut points: Vec<Point> = nodes.iter().filter_map(point).collect();
     points.sort();
@@ -87,7 +87,7 @@ pub(super) fn of_service(service: &Service, points: &[Point]) -> Vec<LoadBalance
     let ports: Vec<_> = spec.flat_map(|spec| spec.ports.iter().flatten()).collect();
     let serving = points.iter().flat_map(each).map(|(ip, point)| {
         let status = ports.iter().map(|port| {
-            // Those two are the gateway's, which may have had to take others.
+            // Ports 80 and 443 belong to the gateway, which may have fallen back to other ports.
             let open = match port.port {
                 80 => point.http == Some(80),
                 443 => point.https == Some(443),

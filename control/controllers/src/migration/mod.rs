@@ -1,5 +1,5 @@
-//! Storage version migrations: who asks for one has all objects of a kind written anew, so that each is stored as objects of its
-//! kind are stored today. Follows <https://kep.k8s.io/4192>.
+//! Storage version migrations: rewrites all objects of a kind, so that each is stored in the
+//! current storage version. Follows <https://kep.k8s.io/4192>.
 
 mod plan;
 
@@ -18,7 +18,7 @@ use crate::run::{Reconcile, run_controller};
 use crate::{Shared, writes};
 use plan::{Phase, conditions, is_over, stored_as, stored_in};
 
-/// Each writes as many objects at once as the API takes well.
+/// One migration at a time. Each already makes as many concurrent writes as the API handles well.
 const WORKERS: usize = 1;
 /// Objects listed at a time.
 const PAGE: u32 = 500;
@@ -101,7 +101,8 @@ impl Reconcile for Migrations {
 }
 
 impl Migrations {
-    /// Fails if the API does not yet store objects as their definition says: it follows a change a few milliseconds later.
+    /// Fails if the API server does not use the definition's storage version yet. It lags a change
+    /// by a few milliseconds.
     async fn check_served(
         &self,
         definition: &CustomResourceDefinition,
@@ -123,7 +124,7 @@ impl Migrations {
         Err(Error::NotYet(why))
     }
 
-    /// Writes every object as it is.
+    /// Rewrites every object unchanged.
     async fn write_all(&self, migration: &str, kind: &Kind) -> Result<Phase, Error> {
         let everywhere = kind.api(&self.shared.client, "");
         let mut page = ListParams::default().limit(PAGE);
@@ -137,7 +138,7 @@ impl Migrations {
             let written = writes::all(list.items, |object| self.write(kind, object)).await;
             if let Some(error) = written.failed.into_iter().next() {
                 let refused = error.api().and_then(errors::status);
-                // It would be refused again.
+                // A retry would be rejected too.
                 if refused.is_some_and(|status| matches!(status.code, 400 | 403 | 422)) {
                     return Ok(Phase::Failed(error.to_string()));
                 }
@@ -150,7 +151,7 @@ impl Migrations {
         }
     }
 
-    /// One that somebody else wrote meanwhile needs it no more.
+    /// Rewrites one object, unless another client has written it since it was listed.
     async fn write(&self, kind: &Kind, object: Meta) -> Result<(), Error> {
         let meta = object.metadata;
         let [namespace, name] = [meta.namespace, meta.name].map(Option::unwrap_or_default);
@@ -165,7 +166,7 @@ impl Migrations {
             .attempting(|| format!("write {} {namespace}/{name} anew", kind.qualified()))
     }
 
-    /// Notes where a migration is; `version` is that of the first list.
+    /// Writes the migration's status. `version` is the resourceVersion of the first list.
     async fn say(&self, name: &str, phase: &Phase, version: Option<&str>) -> Result<Next, Error> {
         let mut status = json!({ "conditions": conditions(phase, Timestamp::now()) });
         if let Some(version) = version {

@@ -1,4 +1,4 @@
-//! What a migration says of itself, and what follows of one that is done.
+//! The status of a migration, and the `storedVersions` that result from a finished one.
 
 use euston_api::storage_version::storage_version_hash;
 use euston_api::time::whole_seconds;
@@ -11,18 +11,18 @@ const RUNNING: &str = "Running";
 const SUCCEEDED: &str = "Succeeded";
 const FAILED: &str = "Failed";
 
-/// Where a migration is.
+/// The phase of a migration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Phase {
     /// Objects are being written.
     Running,
     /// All are written.
     Done,
-    /// They cannot be, for that reason.
+    /// The migration failed, with this message.
     Failed(String),
 }
 
-/// True if a migration has come to its end, whatever that was.
+/// Whether a migration has succeeded or failed.
 pub(super) fn is_over(migration: &StorageVersionMigration) -> bool {
     let conditions = migration
         .status
@@ -32,7 +32,7 @@ pub(super) fn is_over(migration: &StorageVersionMigration) -> bool {
     conditions.any(|c| [SUCCEEDED, FAILED].contains(&c.type_.as_str()) && c.status == "True")
 }
 
-/// What it says then.
+/// The conditions for a phase.
 pub(super) fn conditions(phase: &Phase, now: Timestamp) -> Vec<Condition> {
     let condition = |of: &str, holds: bool, reason: &str, message: &str| Condition {
         type_: of.to_owned(),
@@ -62,7 +62,7 @@ pub(super) fn conditions(phase: &Phase, now: Timestamp) -> Vec<Condition> {
     }
 }
 
-/// What discovery says once objects are stored as a definition says.
+/// The storage version hash that discovery reports once the definition is in effect.
 pub(super) fn stored_as(definition: &CustomResourceDefinition) -> Option<String> {
     let spec = &definition.spec;
     let version = spec.versions.iter().find(|version| version.storage)?;
@@ -70,8 +70,8 @@ pub(super) fn stored_as(definition: &CustomResourceDefinition) -> Option<String>
     Some(storage_version_hash(&version, &spec.names.kind))
 }
 
-/// The one version that objects of a definition are stored in once all were written anew. `None` if that is known already, or if
-/// the definition was another one when the writing began.
+/// The only stored version after a migration. `None` if the status already says so, or if the
+/// definition changed during the migration.
 pub(super) fn stored_in<'d>(
     before: &CustomResourceDefinition,
     now: &'d CustomResourceDefinition,

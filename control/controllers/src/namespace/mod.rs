@@ -1,4 +1,4 @@
-//! Empties namespaces that are being deleted, and lets them go.
+//! Deletes the contents of terminating namespaces, then finalizes them.
 
 mod plan;
 
@@ -24,8 +24,8 @@ const KINDS_AT_ONCE: usize = 8;
 const PAGE: u32 = 500;
 
 pub(crate) async fn run(shared: Arc<Shared>) {
-    // The queue is shared with the garbage collector, which sees every object of every kind go and
-    // so knows when it is worth looking again.
+    // The garbage collector also feeds this queue, because it sees the deletion of objects of every
+    // kind.
     let queue = shared.namespaces_to_empty.clone();
     shared.informers.namespaces.on_change({
         let queue = queue.clone();
@@ -62,7 +62,7 @@ async fn reconcile(shared: &Shared, name: &str) -> Result<Next, Error> {
     if cached.metadata.deletion_timestamp.is_none() {
         return Ok(Next::Done);
     }
-    // Emptying a namespace is final: the decision is not left to a copy.
+    // Deleting the contents is irreversible, so do not rely on the cache.
     let Some(namespace) = api
         .get_opt(name)
         .await
@@ -87,7 +87,7 @@ async fn reconcile(shared: &Shared, name: &str) -> Result<Next, Error> {
         .iter()
         .any(|finalizer| finalizer == FINALIZER_KUBERNETES)
     {
-        // Ours is done; others hold it.
+        // This controller is done. Other finalizers remain.
         return Ok(Next::Done);
     }
     let findings = empty(shared, name).await;
@@ -101,7 +101,7 @@ async fn reconcile(shared: &Shared, name: &str) -> Result<Next, Error> {
     finalize(&api, namespace, name).await
 }
 
-/// Asks once more for a namespace that nothing holds any more.
+/// Repeats the deletion of a namespace that has no finalizers left.
 async fn finish_deletion(
     api: &Api<Namespace>,
     namespace: &Namespace,
@@ -170,8 +170,8 @@ async fn write_conditions(
     }
 }
 
-/// Deletes everything in the namespace and reports what is left. Pods go first, and what they may still
-/// need while they end (a NetworkPolicy that guards them, a ConfigMap) goes when they are gone:
+/// Deletes everything in the namespace and reports what is left. Pods go first, because they may
+/// need other objects, such as NetworkPolicies and ConfigMaps, while they terminate. See
 /// <https://kep.k8s.io/5080>.
 async fn empty(shared: &Shared, namespace: &str) -> Findings {
     let mut findings = Findings::default();
@@ -188,7 +188,7 @@ async fn empty(shared: &Shared, namespace: &str) -> Findings {
     if findings.is_empty() {
         empty_all(shared, others, namespace, &mut findings).await;
     }
-    // What these may still have would be left behind for ever.
+    // Objects in unavailable API groups would be left behind permanently.
     findings.discovery_error = match discovery::unanswered(&shared.client).await {
         Ok(silent) => plan::discovery_error(&silent),
         Err(error) => Some(error.to_string()),

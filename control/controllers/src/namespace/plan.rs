@@ -1,4 +1,4 @@
-//! What a namespace that is being deleted says about itself. Pure.
+//! The conditions of a terminating namespace. Does no I/O.
 //!
 //! Conditions, reasons and messages follow `pkg/controller/namespace/deletion` of Kubernetes.
 
@@ -22,7 +22,7 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    /// Nothing holds the namespace any more.
+    /// Whether nothing blocks the namespace's removal.
     pub(super) fn is_empty(&self) -> bool {
         self.discovery_error.is_none()
             && self.content_errors.is_empty()
@@ -41,7 +41,7 @@ impl Findings {
     }
 }
 
-/// Why it is not known what a namespace holds, if versions of groups are `silent`.
+/// The discovery error for the unavailable group versions in `silent`, if there are any.
 pub(super) fn discovery_error(silent: &[String]) -> Option<String> {
     let each = silent
         .iter()

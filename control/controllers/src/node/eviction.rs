@@ -1,8 +1,8 @@
-//! When a pod must leave a tainted node. Pure.
+//! Decides when a pod is evicted from a tainted node. Does no I/O.
 //!
-//! Follows `pkg/controller/tainteviction` of Kubernetes, with one difference: the time a pod is
-//! tolerated for counts from when the taint was added, so that a restart of this controller
-//! neither shortens nor lengthens it. For a pod that came later it counts from its own beginning.
+//! Follows `pkg/controller/tainteviction` of Kubernetes, with one difference: toleration time
+//! counts from when the taint was added, so that a controller restart does not change it. For a pod
+//! that is newer than the taint, it counts from the pod's start.
 
 use std::time::Duration;
 
@@ -135,7 +135,7 @@ mod tests {
         };
         let for_seconds = |key: &str, seconds: i64| json!({"key": key, "operator": "Exists", "effect": NO_EXECUTE, "tolerationSeconds": seconds});
         let left = |seconds| Verdict::LeaveIn(Duration::from_secs(seconds));
-        // At second 100.
+        // All cases are evaluated at second 100.
         let cases: Vec<(Vec<Taint>, Vec<Value>, Verdict)> = vec![
             (vec![], vec![], Verdict::Stay),
             (

@@ -1,9 +1,9 @@
-//! Lets StatefulSets go on when a node is lost: their pods there have to be gone before others may have their names,
-//! and no agent will say that they are. Once it is certain that the node has stopped them, they are removed.
+//! Force-deletes StatefulSet pods on lost nodes. Their names cannot be reused until they are gone,
+//! and no agent will confirm that. They are deleted once the node is certain to have stopped them.
 //!
-//! In this order: the pod is read, its node is found fenced, this server is confirmed as the leader, and the pod is
-//! removed on the condition that it is as it was read. A node that came back meanwhile has written to the pod before it
-//! runs it again, and the removal fails.
+//! The order matters: read the pod, find its node fenced, confirm that this server is the leader,
+//! and delete the pod with a precondition on the version read. A node that returns in between
+//! writes to the pod before resuming it, which makes the deletion fail.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,8 @@ use crate::run::{Reconcile, run_controller};
 
 /// Pods removed at once.
 const WORKERS: usize = 16;
-/// After the group of servers did not answer, and for a leader that does not know yet whether the node lives.
+/// The retry delay if leadership could not be confirmed, or if the leader does not know yet whether
+/// the node is alive.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 struct Controller {
@@ -88,8 +89,8 @@ impl Reconcile for Controller {
             return Ok(Next::Done);
         };
         if self.desk.is_silent(node) != Some(true) {
-            // A node that is not ready may have been found lost by an earlier leader. This one has yet to find out, and
-            // nothing about the node changes then.
+            // An earlier leader may have marked the node as not ready. When this leader finds it
+            // silent, the Node object will not change, so poll.
             let informer = &self.shared.informers.nodes;
             let is_ailing = informer
                 .get("", node)

@@ -1,4 +1,4 @@
-//! Cuts the pod network into one range per node. Pure.
+//! Divides the pod network into one range per node. Does no I/O.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -47,12 +47,12 @@ impl Network {
     }
 }
 
-/// Which node has which of the network's ranges. Costs a node little to join, however many there are.
+/// The allocation of ranges to nodes. Adding a node is cheap at any cluster size.
 pub(super) struct Ranges {
     network: Network,
     /// The first and the last range that a node's addresses lie in, by its uid.
     nodes: HashMap<String, (u64, u64)>,
-    /// How many nodes a range is taken by: those that people give may overlap.
+    /// The number of nodes that use each range. Manually assigned CIDRs may overlap.
     taken: BTreeMap<u64, u32>,
 }
 
@@ -65,7 +65,7 @@ impl Ranges {
         }
     }
 
-    /// Notes that a node has these addresses, whoever gave them. Some lie outside of the network and take nothing.
+    /// Records a node's CIDR, however it was assigned. A CIDR outside the network takes no range.
     pub(super) fn set(&mut self, node: &str, cidr: &str) {
         let ranges = self.network.overlapped(cidr);
         if self.nodes.get(node).copied() == ranges {
@@ -80,7 +80,7 @@ impl Ranges {
         }
     }
 
-    /// Frees what a node had.
+    /// Frees a node's ranges.
     pub(super) fn remove(&mut self, node: &str) {
         let Some((first, last)) = self.nodes.remove(node) else {
             return;
@@ -95,14 +95,14 @@ impl Ranges {
         }
     }
 
-    /// The range that a node without one gets: the lowest that is free, and the same again until it is seen to have
-    /// it. `None` if all are taken.
+    /// Allocates the lowest free range to a node. Repeated calls return the same range. `None` if
+    /// all are taken.
     pub(super) fn give(&mut self, node: &str) -> Option<String> {
         if let Some((range, _)) = self.nodes.get(node) {
             return Some(self.network.range(*range));
         }
         let all = 0..self.network.ranges();
-        // The first number that the sorted ones leave out.
+        // The first gap in the sorted indexes.
         let free = all
             .zip(self.taken.keys().map(Some).chain(std::iter::repeat(None)))
             .find(|(range, taken)| *taken != Some(range))
@@ -141,7 +141,7 @@ mod tests {
             (vec!["240.0.0.0/4"], "none"),
             (
                 vec![
-                    // As earlier versions gave them.
+                    // A range assigned by an earlier version.
                     "10.128.0.0/18",
                     "nonsense",
                     "240.0.0.0",
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(given.len(), 8192);
         assert!(given.contains("247.255.192.0/18"));
         assert_eq!(ranges.give("more"), None);
-        // Seen to be what was given: nothing changes.
+        // Observing the allocated range changes nothing.
         ranges.set("7", "240.1.192.0/18");
         assert_eq!(ranges.give("more"), None);
         ranges.remove("7");

@@ -1,4 +1,4 @@
-//! Whether a node is alive, and what its conditions and taints say. Pure.
+//! Computes a node's conditions and taints from its liveness. Does no I/O.
 //!
 //! Follows `pkg/controller/nodelifecycle` of Kubernetes.
 
@@ -16,7 +16,7 @@ use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint};
 const NO_SCHEDULE: &str = "NoSchedule";
 pub(super) const NO_EXECUTE: &str = "NoExecute";
 
-/// Conditions that only the node itself can know; without news of it they are unknown.
+/// Conditions that only the node reports. They become `Unknown` when it is silent.
 const REPORTED: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
 
 /// What to write for one node.
@@ -26,9 +26,9 @@ pub(super) struct Plan {
     pub(super) conditions: Option<Vec<NodeCondition>>,
     /// New taints, if they change.
     pub(super) taints: Option<Vec<Taint>>,
-    /// Nothing was heard for too long: its pods serve nobody, whatever they said last.
+    /// The node has been silent for too long, so its pods must be marked unready.
     pub(super) silent: bool,
-    /// When it will have been silent for too long unless it is heard.
+    /// The time until the grace period expires without another heartbeat.
     pub(super) look_again: Option<Duration>,
 }
 
@@ -49,9 +49,9 @@ pub(crate) fn is_ready(node: &Node) -> bool {
     ready(node).is_some_and(|ready| ready.status == "True")
 }
 
-/// Decides for `node`, last heard of `silent_for` ago. `another_ready`: some other node could take
-/// its pods; if none can, evicting them would only make things worse (and if no node at all is
-/// heard, it is probably this side that is cut off).
+/// Plans for `node`, whose last heartbeat was `silent_for` ago. `another_ready` says whether
+/// another node could take its pods. If none can, eviction would only do harm, and if all nodes are
+/// silent, the control plane is probably the one that is partitioned.
 pub(super) fn plan(
     node: &Node,
     silent_for: Duration,
@@ -117,7 +117,7 @@ fn mark_unknown(conditions: &mut Vec<NodeCondition>, type_: &str, now: Timestamp
     }
 }
 
-/// The node's taints as its conditions ask for; those that others put there stay as they are.
+/// The taints that the node's conditions require. Other taints are kept.
 fn taints(
     node: &Node,
     conditions: &[NodeCondition],
@@ -264,7 +264,7 @@ mod tests {
             tainted(&plan),
             ["unreachable:NoSchedule", "unreachable:NoExecute"]
         );
-        // Done once, it is not done again.
+        // A second plan changes nothing.
         let mut marked = silent;
         marked.status.as_mut().unwrap().conditions = plan.conditions;
         marked.spec.as_mut().unwrap().taints = plan.taints;

@@ -1,5 +1,6 @@
-//! The life of nodes: pod ranges for new ones, taints and unready pods for silent ones, and
-//! eviction of pods that do not tolerate it, removal of those that hold up others.
+//! Node lifecycle controllers: allocate pod CIDRs, taint silent nodes and mark their pods unready,
+//! evict pods that do not tolerate a taint, and force-delete fenced pods that block their
+//! replacements.
 
 mod eviction;
 mod fence;

@@ -1,4 +1,5 @@
-//! Notices nodes that fall silent, by their heartbeats or else by their leases, and nodes that come back.
+//! Detects failed and recovered nodes from their heartbeats, or from their Leases if they send
+//! none.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,13 +29,14 @@ use crate::pods;
 use crate::run::{Reconcile, run_controller};
 use crate::writes;
 
-/// Nodes looked at at once.
+/// Nodes reconciled at once.
 const WORKERS: usize = 8;
-/// Agents knocked at at once, each for less than a second on a fast network. The others are late for longer, and their turn comes.
+/// Maximum concurrent TCP probes of agents. Each takes under a second on a fast network. Nodes over
+/// the limit stay overdue and are probed later.
 const KNOCKS_MAX: usize = 256;
 
-/// When each node was last heard of, by this process's own clock: clocks of nodes are not trusted.
-/// Nodes count as heard when this controller starts. Bounded by the number of nodes and leases.
+/// When each node was last heard from, by the local clock, because node clocks are not trusted. All
+/// nodes count as heard at startup. Bounded by the number of nodes and leases.
 type Heard = Arc<Mutex<HashMap<String, Instant, RandomState>>>;
 
 struct Controller {
@@ -52,7 +54,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let recorder = EventRecorder::new(shared.client.clone(), "node-controller", None);
     shared.informers.leases.on_change({
         let heard = heard.clone();
-        // Renewals only move the clock on; the deadline computed before is looked at when it comes.
+        // A renewal only updates the timestamp. The node is checked when its earlier deadline
+        // arrives.
         move |delta| {
             let renewed = |lease: &k8s_openapi::api::coordination::v1::Lease| {
                 lease.spec.as_ref().and_then(|spec| spec.renew_time.clone())
@@ -85,7 +88,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             queue.add(ObjectKey::of(&node.metadata));
             let was = delta.old.is_some_and(|old| is_ready(old));
             let is = delta.new.is_some_and(|new| is_ready(new));
-            // Whoever reads that a node was lost wants to know when it was back.
+            // Record the recovery, to match the earlier event about the loss.
             if is && !was && delta.old.is_some() {
                 let node = reference(&**node);
                 let name = node.name.as_deref().unwrap_or_default();
@@ -97,8 +100,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 (true, false) => ready.fetch_sub(1, Ordering::Relaxed) - 1,
                 _ => return,
             };
-            // Whether any node could take its pods decides about the taints of one that is not ready. That changes with the
-            // first node that is ready and with the last.
+            // The taints of unready nodes depend on whether any node is ready, which changes with
+            // the first and the last ready node.
             if others == 0 {
                 for other in nodes.list().iter().filter(|other| !is_ready(other)) {
                     queue.add(ObjectKey::of(&other.metadata));
@@ -121,7 +124,8 @@ pub(super) fn beats(node: &Node) -> bool {
     annotations.is_some_and(|all| all.contains_key(HEARTBEAT_ANNOTATION))
 }
 
-/// Has all nodes missed that send heartbeats, those too that were lost together with the last leader.
+/// Registers all nodes that send heartbeats with the failure detector, so that it also notices
+/// those lost together with the previous leader.
 fn expect_nodes(nodes: &Informer<Node>, desk: Desk) {
     nodes.on_change(move |delta| {
         let name = |node: &Node| node.metadata.name.clone().unwrap_or_default();
@@ -133,7 +137,7 @@ fn expect_nodes(nodes: &Informer<Node>, desk: Desk) {
     });
 }
 
-/// Finds the nodes that fall silent, for others to look at. One that comes back says so itself.
+/// Enqueues nodes that become silent. A node that recovers updates its own status.
 pub(crate) async fn listen(nodes: Informer<Node>, desk: Desk, queue: WorkQueue<ObjectKey>) {
     expect_nodes(&nodes, desk.clone());
     let mut knocks = JoinSet::new();
@@ -162,7 +166,7 @@ pub(crate) async fn listen(nodes: Informer<Node>, desk: Desk, queue: WorkQueue<O
     }
 }
 
-/// Whether the node itself wrote: a newer heartbeat, which nobody else moves.
+/// Whether the node itself made the update. No other writer changes the heartbeat time.
 fn spoke(old: &Node, new: &Node) -> bool {
     let heartbeat =
         |node: &Node| lifecycle::ready(node).and_then(|ready| ready.last_heartbeat_time.clone());
@@ -188,12 +192,14 @@ impl Reconcile for Controller {
             Some(_) => Duration::ZERO,
             None => self.by_lease(name),
         };
-        // Many at once are rather this side's fault, and moving all their pods would make things worse.
+        // If many nodes fail at once, the fault is probably on this side, and evicting all their
+        // pods would do harm.
         let believed = desk.is_none_or(|desk| !desk.is_doubtful());
         let others = self.ready.load(Ordering::Relaxed);
         let another_ready = believed && others > usize::from(is_ready(&node));
         let plan = lifecycle::plan(&node, silent_for, grace, another_ready, now);
-        // At once: neither traffic nor those that are to take the pods' place have to wait for the other.
+        // Update the pods and the node concurrently, so that traffic failover and pod replacement
+        // do not wait for each other.
         let pods = async {
             match plan.silent {
                 true => self.mark_pods_unready(name, now).await,
@@ -210,7 +216,7 @@ impl Reconcile for Controller {
 }
 
 impl Controller {
-    /// For how long nothing was heard of a node that sends no heartbeats.
+    /// The time since the last sign of life from a node that sends no heartbeats.
     fn by_lease(&self, node: &str) -> Duration {
         let mut heard = self.heard.lock();
         heard
@@ -219,7 +225,7 @@ impl Controller {
             .elapsed()
     }
 
-    /// Writes what was found out about a node on the node.
+    /// Writes the node's new conditions and taints.
     async fn note(
         &self,
         node: &Node,
@@ -252,7 +258,8 @@ impl Controller {
         }
     }
 
-    /// Bound to the resourceVersion: if the node has spoken meanwhile, this fails and is thought over.
+    /// Writes with a resourceVersion precondition. If the node has reported in the meantime, the
+    /// write fails and the node is reconciled again.
     async fn write_conditions(
         &self,
         name: &str,
@@ -266,7 +273,7 @@ impl Controller {
             .attempting(|| format!("mark Node {name} as unknown"))
     }
 
-    /// Takes pods of a silent node out of service: endpoints leave within milliseconds.
+    /// Marks a silent node's pods unready, which removes their endpoints within milliseconds.
     async fn mark_pods_unready(&self, node: &str, now: Timestamp) -> Result<(), Error> {
         let mut ready = self.shared.informers.pods.by_index(BY_NODE, node);
         ready.retain(|pod| pods::is_ready(pod));

@@ -19,7 +19,7 @@ const WORKERS: usize = 8;
 struct Controller {
     shared: Arc<Shared>,
     recorder: EventRecorder,
-    /// What nodes have, and what they were given that the cache does not show yet.
+    /// All allocations, including those that the cache does not show yet.
     ranges: Arc<Mutex<Ranges>>,
 }
 
@@ -87,7 +87,7 @@ impl Reconcile for Controller {
             )));
         };
         let api: Api<Node> = Api::all(self.shared.client.clone());
-        // The uid makes sure that a node of that name registered anew gets its own range.
+        // The UID ensures that a new node of the same name gets its own range.
         let patch =
             json!({"metadata": {"uid": uid}, "spec": {"podCIDR": range, "podCIDRs": [range]}});
         match api
@@ -96,7 +96,7 @@ impl Reconcile for Controller {
         {
             Ok(_) => Ok(Next::Done),
             Err(error) if errors::is_not_found(&error) => {
-                // Its end may have been seen before it was given this.
+                // Its deletion may have been observed before the range was allocated.
                 self.ranges.lock().remove(&uid);
                 Ok(Next::Done)
             }

@@ -23,11 +23,12 @@ use crate::run::{Reconcile, run_controller};
 
 /// Pods evicted at once.
 const WORKERS: usize = 16;
-/// When a pod was not there as it had been seen: another one of its name may be, on the same node.
+/// The retry delay if a pod was deleted or changed. Another pod of that name may be on the same
+/// node.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-/// When taints were first seen that do not say when they were added, as those of `kubectl taint`: by node. Bounded by the
-/// taints that there are.
+/// When each taint without `timeAdded`, such as one from `kubectl taint`, was first seen, by node.
+/// Bounded by the number of taints.
 #[derive(Clone, Default)]
 struct Noticed(Arc<Mutex<HashMap<String, Undated, RandomState>>>);
 
@@ -35,7 +36,7 @@ struct Noticed(Arc<Mutex<HashMap<String, Undated, RandomState>>>);
 type Undated = Vec<(Taint, Timestamp)>;
 
 impl Noticed {
-    /// Follows a node: these are its taints now.
+    /// Records a node's current taints.
     fn follow(&self, node: &str, taints: &[Taint], now: Timestamp) {
         let mut all = self.0.lock();
         let before = all.remove(node).unwrap_or_default();
@@ -51,7 +52,7 @@ impl Noticed {
         }
     }
 
-    /// Fills in when they were first seen.
+    /// Sets a missing `timeAdded` to the time when the taint was first seen.
     fn date(&self, node: &str, taints: &mut [Taint]) {
         let all = self.0.lock();
         for taint in taints {
@@ -151,7 +152,7 @@ impl Reconcile for Controller {
             Verdict::LeaveIn(left) => return Ok(Next::After(left)),
             Verdict::Leave => {}
         }
-        // The node may have recovered and this copy not know it yet: an eviction cannot be undone.
+        // Read the live node, which may have recovered. An eviction cannot be undone.
         let nodes: Api<Node> = Api::all(self.shared.client.clone());
         let live = nodes
             .get_opt(node_name)
@@ -224,7 +225,7 @@ mod tests {
         noticed.follow("n1", &[taint("a")], at(10));
         noticed.follow("n1", &[taint("a"), taint("b")], at(20));
         assert_eq!((since("a"), since("b")), (Some(at(10)), Some(at(20))));
-        // Taken away and added anew, it begins anew.
+        // A taint that is removed and added again gets a new time.
         noticed.follow("n1", &[taint("b")], at(30));
         noticed.follow("n1", &[taint("a")], at(40));
         assert_eq!((since("a"), since("b")), (Some(at(40)), None));

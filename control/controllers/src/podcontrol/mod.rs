@@ -1,5 +1,5 @@
-//! Creating and deleting the pods of an owner, whatever its kind, without being misled by a cache
-//! that does not show one's own last writes yet.
+//! Creates and deletes pods for any kind of owner, and accounts for writes that the cache does not
+//! show yet.
 
 mod room;
 mod template;
@@ -26,8 +26,8 @@ use crate::{pods, writes};
 pub(crate) use room::{Crowded, is_crowded, room};
 pub(crate) use template::{encode, pod, post};
 
-/// Pods created or deleted in one reconcile; the next one goes on. Keeps one huge owner from holding
-/// a worker for long.
+/// Maximum pods created or deleted per reconcile, so that a huge owner does not hold a worker for
+/// long.
 pub(crate) const BURST_MAX: usize = 2048;
 
 /// A create or delete that failed, for a condition of the owner.
@@ -53,20 +53,20 @@ pub(crate) struct PodControl {
     client: Client,
     cache: Informer<Pod>,
     recorder: EventRecorder,
-    /// Pods created, until the cache has them.
+    /// Waits for the cache to show created pods.
     fence: WriteFence<ObjectKey>,
-    /// Uids of pods whose deletion was asked for and that the cache still shows alive. Bounded by
-    /// deletions in flight: the pod's next event takes its uid out.
+    /// UIDs of deleted pods that the cache still shows as active. Bounded by the deletions in
+    /// flight, because a pod's next event removes its UID.
     doomed: Uids,
-    /// Owners with a write whose outcome is unknown: they look at the API itself once.
-    /// Bounded by the number of owners.
+    /// Owners with a write whose outcome is unknown. They are checked against the API once. Bounded
+    /// by the number of owners.
     unsure: Mutex<HashSet<ObjectKey, RandomState>>,
     crowded: Crowded,
 }
 
 impl PodControl {
-    /// Follows the pods' changes from now on. Make it before the controller's own handler is added
-    /// to the pods' informer: so a key that an event puts into the queue finds that event seen here.
+    /// Starts watching pods. Call this before adding the controller's own handler to the pod
+    /// informer, so that each event is processed here before it queues a key.
     pub(crate) fn new(shared: &Shared, recorder: EventRecorder) -> Self {
         let doomed = Uids::default();
         shared.informers.pods.on_change({
@@ -100,7 +100,8 @@ impl PodControl {
         self.crowded.forget(key);
     }
 
-    /// Tells the owner `about` when it lacks pods that there is no room for, and returns what is to stand in its status.
+    /// Records an event if the owner `about` has reached the limit of pending pods, and returns the
+    /// failure for its status.
     pub(crate) fn note_crowd(
         &self,
         key: &ObjectKey,
@@ -110,8 +111,8 @@ impl PodControl {
         self.crowded.note(key, about, &self.recorder, is_crowded)
     }
 
-    /// `None` if the cache has all pods that were created for the owner; otherwise how long to wait
-    /// for them at most. The pods' next events end the wait.
+    /// `None` if the cache has all pods created for the owner. Otherwise the longest time to wait;
+    /// the pods' events normally requeue the owner sooner.
     pub(crate) async fn behind(
         &self,
         key: &ObjectKey,
@@ -125,8 +126,9 @@ impl PodControl {
         Ok(self.fence.behind(key, self.cache.revision()))
     }
 
-    /// After a write whose outcome is unknown, or that the cache does not show for long: reads from the API which pods
-    /// exist, so that the fence waits for every one of them, and for none that has gone again.
+    /// Resets the fence from the pods that exist in the API. Used after a write whose outcome is
+    /// unknown or that the cache has not shown for too long, so that the fence waits for all
+    /// existing pods and for no deleted ones.
     async fn look_again(
         &self,
         key: &ObjectKey,
@@ -142,7 +144,7 @@ impl PodControl {
         Ok(())
     }
 
-    /// Whether the pod's deletion was asked for and the cache does not show it yet.
+    /// Whether the pod's deletion was requested and the cache does not show it yet.
     pub(crate) fn is_doomed(&self, pod: &Pod) -> bool {
         let doomed = self.doomed.lock();
         !doomed.is_empty()
@@ -153,7 +155,7 @@ impl PodControl {
                 .is_some_and(|uid| doomed.contains(uid))
     }
 
-    /// Leaves out the pods whose deletion is under way.
+    /// Filters out the pods whose deletion was requested.
     pub(crate) fn without_doomed(&self, mut owned: Vec<Arc<Pod>>) -> Vec<Arc<Pod>> {
         let doomed = self.doomed.lock();
         if !doomed.is_empty() {
@@ -167,8 +169,8 @@ impl PodControl {
         owned
     }
 
-    /// Creates `count` pods for the owner `about`, the first alone and then ever more at once;
-    /// `body` gives the encoded pod for each. Nothing more is started after a failure.
+    /// Creates `count` pods for the owner `about` with slow start. `body` returns each encoded pod.
+    /// No more are started after a failure.
     pub(crate) async fn create(
         &self,
         key: &ObjectKey,
@@ -200,11 +202,11 @@ impl PodControl {
             return Ok(());
         };
         if error.api().is_some_and(errors::is_namespace_terminating) {
-            // Everything here is about to go, the owner included.
+            // The namespace is terminating, so the owner is about to be deleted too.
             return Ok(());
         }
         let failure = Failure::new("FailedCreate", &error);
-        // A name that is taken is mostly one's own write that the cache does not show yet.
+        // A taken name usually means an earlier write that the cache does not show yet.
         if !error.api().is_some_and(errors::is_already_exists) {
             let message = format!("Error creating: {}", failure.message);
             self.recorder
@@ -213,8 +215,7 @@ impl PodControl {
         Err((failure, error))
     }
 
-    /// Deletes `surplus`, many at once. A pod that is gone already, or that was replaced by another
-    /// of its name, is no failure.
+    /// Deletes `surplus` concurrently. A pod that is already gone is not an error.
     pub(crate) async fn delete(
         &self,
         about: &ObjectReference,
@@ -226,7 +227,7 @@ impl PodControl {
         let outcome = writes::all(surplus, |pod| async move {
             let name = pod.metadata.name.as_deref().unwrap_or_default();
             let uid = pod.metadata.uid.clone().unwrap_or_default();
-            // Before the request: the watch may be quicker than the answer.
+            // Record it before the request, because the watch event may arrive before the response.
             self.doomed.lock().insert(uid.clone());
             let preconditions = Preconditions {
                 uid: Some(uid.clone()),
@@ -247,8 +248,8 @@ impl PodControl {
                     self.settled(&pod, &uid);
                     Ok(())
                 }
-                // Another pod has its name by now, which the cache will show, or somebody wrote to it at that moment: then
-                // it is still there.
+                // The pod was replaced, which the cache will show, or it was updated concurrently
+                // and still exists.
                 Err(error) if errors::is_conflict(&error) => {
                     self.doomed.lock().remove(&uid);
                     Err(error).attempting(|| format!("delete pod {namespace}/{name}"))
@@ -273,8 +274,8 @@ impl PodControl {
         }
     }
 
-    /// Forgets a doomed pod that the cache already knows to be gone or going: its event came before
-    /// the answer and will not come again.
+    /// Removes a pod from `doomed` if the cache already shows its deletion. In that case the event
+    /// came before the response and will not come again.
     fn settled(&self, pod: &Pod, uid: &str) {
         let cached = self.cache.get_key(&ObjectKey::of(&pod.metadata));
         if cached.is_none_or(|now| {

@@ -1,5 +1,5 @@
-//! How many pods an owner may get at one time. Kubernetes knows no bound: a Deployment of 2,147,483,647 replicas, by a typing
-//! error, fills its store until nothing works any more.
+//! Limits the pending pods per owner. Kubernetes has no such limit, so a mistyped replica count of
+//! 2,147,483,647 fills its store until the cluster fails.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,21 +12,21 @@ use parking_lot::Mutex;
 use super::{BURST_MAX, Failure};
 use crate::pods;
 
-/// Pods of one owner that may wait for a node: some 200 MB in the servers. Those that are missing are made as others get theirs,
-/// so that an owner of any size comes to all the pods that there are nodes for.
+/// The maximum number of unscheduled pods per owner, which take about 200 MB in the servers. More
+/// are created as these are scheduled, so an owner of any size gets all the pods that fit on nodes.
 pub(crate) const WAITING_MAX: usize = 10_000;
 
 fn waits(pod: &&Arc<Pod>) -> bool {
     pods::is_active(pod) && pods::node_name(pod).is_none()
 }
 
-/// How many more pods may be made now for whom `owned` belong to.
+/// How many more pods may be created now for the owner of `owned`.
 pub(crate) fn room(owned: &[Arc<Pod>]) -> usize {
     let waiting = owned.iter().filter(waits).count();
     WAITING_MAX.saturating_sub(waiting).min(BURST_MAX)
 }
 
-/// Whether there is no room, and not just because the scheduler has yet to come to all these pods.
+/// Whether the limit is reached and a pod is unschedulable, as opposed to not yet attempted.
 pub(crate) fn is_crowded(owned: &[Arc<Pod>]) -> bool {
     let refused = |pod: &Arc<Pod>| {
         pods::condition(pod, "PodScheduled").is_some_and(|scheduled| scheduled.status == "False")
@@ -34,12 +34,13 @@ pub(crate) fn is_crowded(owned: &[Arc<Pod>]) -> bool {
     room(owned) == 0 && owned.iter().filter(waits).any(refused)
 }
 
-/// Owners that lack pods which there is no room for, and were told. Bounded by the number of owners.
+/// Owners that have reached the limit and already have an event. Bounded by the number of owners.
 #[derive(Default)]
 pub(crate) struct Crowded(Mutex<HashSet<ObjectKey, RandomState>>);
 
 impl Crowded {
-    /// Notes whether the owner `about` is one, tells it if that is news, and returns what is to stand in its status.
+    /// Tracks whether the owner `about` is at the limit, records an event when it first is, and
+    /// returns the failure for its status.
     pub(crate) fn note(
         &self,
         key: &ObjectKey,
@@ -64,7 +65,7 @@ impl Crowded {
         Some(failure)
     }
 
-    /// Also drops what is known about an owner that no longer exists.
+    /// Clears the state of an owner that is below the limit or was deleted.
     pub(crate) fn forget(&self, key: &ObjectKey) {
         self.0.lock().remove(key);
     }

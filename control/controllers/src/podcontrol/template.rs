@@ -1,5 +1,5 @@
-//! Pods from templates. A body is encoded once for all pods that are alike, and of each answer only
-//! the metadata is decoded.
+//! Creates pods from templates. Identical pods share one encoded body, and only the metadata of
+//! each response is decoded.
 
 use bytes::Bytes;
 use http::HeaderValue;
@@ -14,7 +14,7 @@ use serde::Deserialize;
 use crate::claim::controller_reference;
 use crate::error::{Attempt, Error};
 
-/// A pod of `owner`. The API server completes its name from `generateName`, unless it gets one.
+/// A pod of `owner`. Unless the caller sets a name, the API server derives one from `generateName`.
 pub(crate) fn pod<O: Resource<DynamicType = ()>>(owner: &O, template: PodTemplateSpec) -> Pod {
     let meta = template.metadata.unwrap_or_default();
     let owner_name = owner.meta().name.as_deref().unwrap_or_default();
@@ -33,7 +33,7 @@ pub(crate) fn pod<O: Resource<DynamicType = ()>>(owner: &O, template: PodTemplat
     }
 }
 
-/// The pod as the API takes it.
+/// Encodes the pod as JSON.
 pub(crate) fn encode(pod: &Pod) -> Result<Bytes, Error> {
     euston_json::to_vec(pod)
         .map(Bytes::from)
@@ -45,13 +45,13 @@ pub(crate) fn encode(pod: &Pod) -> Result<Bytes, Error> {
         })
 }
 
-/// What is read of an answer; the rest is skipped.
+/// The only part of the response that is decoded.
 #[derive(Deserialize)]
 struct Created {
     metadata: ObjectMeta,
 }
 
-/// Creates one pod from an encoded body and returns its metadata, without owners of fields.
+/// Creates one pod from an encoded body and returns its metadata without `managedFields`.
 pub(crate) async fn post(
     client: &Client,
     namespace: &str,

@@ -1,4 +1,4 @@
-//! What owners say of their pods, in the words that people and scripts know from Kubernetes.
+//! Event messages about created and deleted pods, in Kubernetes' wording.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 
@@ -12,7 +12,7 @@ pub(super) fn deleted(about: &ObjectReference, pod: &str) -> String {
     of_replica(about, "delete", pod).unwrap_or_else(|| format!("Deleted pod: {pod}"))
 }
 
-/// Replicas with names of their own are spoken of as such.
+/// StatefulSets use a different wording.
 fn of_replica(about: &ObjectReference, verb: &str, pod: &str) -> Option<String> {
     let owner = about.name.as_deref().unwrap_or_default();
     let has_names = about.kind.as_deref() == Some("StatefulSet");

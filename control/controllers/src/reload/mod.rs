@@ -1,8 +1,8 @@
-//! Restarts the pods of workloads that ask for it when a ConfigMap or Secret that they use changes.
+//! Restarts a workload's pods when a ConfigMap or Secret that they use changes.
 //!
-//! A workload asks with the annotation `euston.dev/restart-on-config-change: "true"`. Its template
-//! then gets a new annotation, as by `kubectl rollout restart`, and the workload's own controller
-//! rolls that out by its own rules.
+//! A workload opts in with the annotation `euston.dev/restart-on-config-change: "true"`. On a
+//! change its template gets a new annotation, as with `kubectl rollout restart`, and the workload's
+//! own controller rolls it out.
 
 mod kinds;
 mod plan;
@@ -32,13 +32,13 @@ pub(crate) use plan::{Source, sources};
 /// Workloads of one kind reconciled at once.
 const WORKERS: usize = 2;
 
-/// Several files are often changed together; the pods are restarted once for all of them.
+/// Changes are batched for this long, because several objects are often changed together.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// The index of workloads by what they are configured with, of those that ask for restarts.
+/// The index of opted-in workloads by the ConfigMaps and Secrets that they use.
 pub(crate) const BY_CONFIG: &str = "config";
 
-/// The values of [`BY_CONFIG`] for a workload; none, and so no cost, for one that does not ask.
+/// The [`BY_CONFIG`] values of a workload. Empty for one that has not opted in.
 pub(crate) fn config_values(
     meta: &ObjectMeta,
     template: &k8s_openapi::api::core::v1::PodTemplateSpec,
@@ -95,7 +95,7 @@ async fn run_kind<W: Workload>(shared: Arc<Shared>) {
     run_controller("config", queue, WORKERS, &shared, controller).await;
 }
 
-/// Looks at the workloads that use an object whenever that may have changed.
+/// Requeues the workloads that use a ConfigMap or Secret whenever it may have changed.
 fn follow<W: Workload, K>(
     sources: &Informer<PartialObjectMeta<K>>,
     workloads: &Informer<W>,
@@ -131,14 +131,15 @@ impl<W: Workload> Reconcile for Controller<W> {
         let noted = annotation(meta, CONFIG_SEEN);
         if !is_asked_for(meta) {
             if noted.is_some() {
-                // Or what changes until it is asked for again would count then.
+                // Otherwise changes made while opted out would cause a restart after opting in
+                // again.
                 self.patch(key, meta, json!({ CONFIG_SEEN: null }), None)
                     .await?;
             }
             return Ok(Next::Done);
         }
         let now = self.look(key, &sources(workload.template())).await?;
-        // One that somebody spoilt counts as none: nothing is known to have changed.
+        // Treat an invalid annotation as absent, so that it causes no restart.
         let before: Seen = noted
             .and_then(|noted| serde_json::from_str(noted).ok())
             .unwrap_or_default();
@@ -166,7 +167,7 @@ impl<W: Workload> Reconcile for Controller<W> {
 }
 
 impl<W: Workload> Controller<W> {
-    /// Reads the sources from the API: the caches know no more of them than that they changed.
+    /// Reads the sources from the API, because the caches hold only their metadata.
     async fn look(
         &self,
         key: &ObjectKey,
@@ -193,7 +194,7 @@ impl<W: Workload> Controller<W> {
         Ok(seen)
     }
 
-    /// Notes what was seen, and restarts the pods, in one write: neither happens without the other.
+    /// Records the fingerprints and triggers the restart in one atomic write.
     async fn patch(
         &self,
         key: &ObjectKey,

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use euston_api::labels::RESTART_ON_CONFIG_CHANGE;
 
-/// Something that pods are configured with.
+/// A ConfigMap or Secret that pods use.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub(crate) enum Source {
@@ -47,7 +47,7 @@ impl TryFrom<String> for Source {
     }
 }
 
-/// Whether the workload asks to be restarted.
+/// Whether the workload has opted in to restarts.
 pub(crate) fn is_asked_for(workload: &ObjectMeta) -> bool {
     let annotations = workload.annotations.as_ref();
     annotations
@@ -118,8 +118,8 @@ pub(crate) fn sources(template: &PodTemplateSpec) -> BTreeSet<Source> {
 /// What was last seen of each source: a fingerprint, empty where it did not exist.
 pub(crate) type Seen = BTreeMap<Source, String>;
 
-/// The sources that changed since `before`. One that the template did not refer to then, or no
-/// longer does, is none: that was a change of the template, which rolls out by itself.
+/// The sources that changed since `before`. Added and removed references do not count, because a
+/// template change triggers its own rollout.
 pub(crate) fn changed<'a>(before: &Seen, now: &'a Seen) -> Vec<&'a Source> {
     now.iter()
         .filter(|(source, fingerprint)| before.get(*source).is_some_and(|old| old != *fingerprint))
@@ -127,8 +127,8 @@ pub(crate) fn changed<'a>(before: &Seen, now: &'a Seen) -> Vec<&'a Source> {
         .collect()
 }
 
-/// Fingerprints are written where more people may read than may read Secrets. So the object's uid is
-/// in them, which only those know who may read the object: nobody else can try out what it says.
+/// Hashes an object's data, salted with its UID. Users who may not read the Secret can see
+/// fingerprints, but without the UID they cannot test guesses of its contents.
 fn fingerprint<'a>(
     meta: &ObjectMeta,
     entries: impl Iterator<Item = (&'a String, &'a [u8])>,

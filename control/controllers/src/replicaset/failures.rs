@@ -1,5 +1,6 @@
-//! Pods that fail as soon as they are made: a node refuses them, or they fill up their disk at once. Kubernetes replaces them
-//! without pause, and people find thousands of evicted pods. Here each further one comes later. Pure.
+//! Back-off for pods that fail immediately, for example because a node rejects them or they fill
+//! their disk. Kubernetes replaces them without delay, which can leave thousands of evicted pods.
+//! Here the delay grows with each failure. Does no I/O.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +10,11 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::pods;
 
-/// Failures that are older say nothing any more.
+/// Older failures are ignored.
 const REMEMBERED: SignedDuration = SignedDuration::from_mins(10);
-/// Before the third pod in a row; doubled with each further one.
+/// The delay before the third consecutive pod. It doubles with each further one.
 const FIRST: Duration = Duration::from_secs(1);
-/// What held them off may be over.
+/// The maximum delay. It is short because the cause may have gone away.
 const MOST: Duration = Duration::from_secs(30);
 
 /// How much longer the owner of `owned` has to wait for a new pod.
@@ -27,7 +28,8 @@ pub(super) fn pause(owned: &[Arc<Pod>], now: Timestamp) -> Option<Duration> {
         .filter(|(end, _)| now.duration_since(*end) < REMEMBERED)
         .collect();
     lives.sort_unstable();
-    // Those of which each began after the end of the one before: many that fail at one moment, with their node, are one.
+    // Count only pods created after the previous failure, so that many pods lost with one node
+    // count once.
     let (mut in_a_row, mut last) = (0u32, None::<Timestamp>);
     for (end, born) in lives {
         if last.is_none_or(|last| born > last) {
@@ -65,7 +67,7 @@ mod tests {
                 Some(30),
             ),
             ((0..50).map(|n| (n * 10, n * 10 + 1)).collect(), 1200, None),
-            // Each lived for long.
+            // Each pod ran for a long time.
             (vec![(0, 500), (501, 1000), (1001, 1500)], 1500, Some(1)),
         ] {
             let failed = |(born, end): &(i64, i64)| {

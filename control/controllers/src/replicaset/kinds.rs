@@ -1,5 +1,5 @@
-//! The two kinds that keep a number of pods. All is decided on a ReplicaSet; a ReplicationController
-//! is put as one first, as Kubernetes does it.
+//! Abstracts over ReplicaSets and ReplicationControllers. As in Kubernetes, a ReplicationController
+//! is converted to a ReplicaSet for planning.
 
 use std::borrow::Cow;
 use std::fmt::Debug;

@@ -1,4 +1,4 @@
-//! Keeps the number of pods of each ReplicaSet, and of each ReplicationController, its ancestor.
+//! Maintains the replica count of ReplicaSets and of the older ReplicationControllers.
 
 mod failures;
 mod kinds;
@@ -29,13 +29,13 @@ pub(crate) use plan::deletion_order;
 /// Owners of one kind reconciled at once.
 const WORKERS: usize = 8;
 
-/// Pods that merely change their readiness come in swarms; their owner looks at them together.
+/// Readiness changes come in bursts, so they are batched for this long.
 pub(crate) const SETTLE: Duration = Duration::from_millis(10);
 
 struct Controller<O> {
     shared: Arc<Shared>,
     pods: PodControl,
-    /// Owners whose status was written, until the cache has it: one made without it would be refused.
+    /// Waits for the cache to show written statuses. A status based on a stale copy would conflict.
     statuses: WriteFence<ObjectKey>,
     owner: std::marker::PhantomData<fn() -> O>,
 }
@@ -87,7 +87,7 @@ async fn run_kind<O: Replicator>(shared: Arc<Shared>) {
     run_controller(O::NAME, queue, WORKERS, &shared, controller).await;
 }
 
-/// An update after which the pod still counts as it did before.
+/// Whether the pod is active before and after the update, so that the replica count is unchanged.
 pub(crate) fn is_swarm_change(delta: &Delta<'_, Pod>) -> bool {
     match (delta.old, delta.new) {
         (Some(old), Some(new)) => pods::is_active(old) && pods::is_active(new),
@@ -104,7 +104,7 @@ impl<O: Replicator> Reconcile for Controller<O> {
             return Ok(Next::Done);
         };
         if let Some(wait) = self.statuses.behind(key, owners.revision()) {
-            // Its next event brings us back.
+            // The next event triggers another reconcile.
             return Ok(Next::After(wait));
         }
         let rs = owner.as_replica_set();
@@ -115,7 +115,8 @@ impl<O: Replicator> Reconcile for Controller<O> {
             })?;
         let uid = rs.metadata.uid.as_deref().unwrap_or_default();
         if let Some(wait) = self.pods.behind(key, uid, &rs.spec.selector).await? {
-            // The pods' next events bring us back; this is for the case that they never come.
+            // The pods' next events requeue the owner. The delay is a fallback in case none
+            // arrives.
             return Ok(Next::After(wait));
         }
         let owned = self.owned(&owner, &selector).await?;
@@ -161,7 +162,7 @@ impl<O: Replicator> Reconcile for Controller<O> {
 }
 
 impl<O: Replicator> Controller<O> {
-    /// Everything that belongs to `owner`, without the pods whose deletion is under way.
+    /// The pods of `owner`, except those whose deletion was requested.
     async fn owned(&self, owner: &O, selector: &LabelSelector) -> Result<Vec<Arc<Pod>>, Error> {
         let informer = &self.shared.informers.pods;
         let meta = owner.meta();
@@ -172,7 +173,7 @@ impl<O: Replicator> Controller<O> {
             &orphans_of(meta.namespace.as_deref().unwrap_or_default()),
         ));
         let mut claims = claims(meta, selector, candidates);
-        // Finished pods are nobody's replicas; they are not worth adopting.
+        // Finished pods do not count as replicas, so do not adopt them.
         claims.adopt.retain(|pod| pods::is_active(pod));
         let owned = settle(&self.shared.client, owner, claims).await?;
         Ok(self.pods.without_doomed(owned))
@@ -195,7 +196,7 @@ impl<O: Replicator> Controller<O> {
             .collect()
     }
 
-    /// Writes the status that `owned` amounts to, and returns when it next changes by itself.
+    /// Writes the status for `owned`. Returns the delay until it changes without an event.
     async fn report(
         &self,
         owner: &O,
@@ -212,7 +213,7 @@ impl<O: Replicator> Controller<O> {
             &mut status.available_replicas,
         ]);
         let wanted = owner.with_status(status);
-        // Compared as the kind can say it: not every count has a field in both.
+        // Compare after conversion, because a ReplicationController lacks some of the counts.
         let same = match (&rs.status, &wanted.as_replica_set().status) {
             (Some(old), Some(new)) => plan::same_status(old, new),
             _ => false,

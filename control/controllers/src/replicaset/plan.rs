@@ -24,9 +24,9 @@ pub(crate) const REPLICA_FAILURE: &str = "ReplicaFailure";
 pub(crate) struct Plan {
     pub(crate) create: usize,
     pub(crate) delete: Vec<Arc<Pod>>,
-    /// Pods are missing, and too many wait for a node already.
+    /// More pods are needed, but too many are already unscheduled.
     pub(crate) is_crowded: bool,
-    /// Pods are missing that come after this time: too many have failed.
+    /// More pods are needed, but must wait this long after repeated failures.
     pub(crate) pause: Option<Duration>,
 }
 
@@ -110,7 +110,7 @@ pub(crate) fn deletion_order(
         })
         .then_with(|| pods::restarts(b).cmp(&pods::restarts(a)))
         .then_with(|| age(a).cmp(&age(b)))
-        // Of pods that are about as old, any: by uid, which is random yet stable.
+        // Among pods of similar age, use the UID, which is random but stable.
         .then_with(|| a.metadata.uid.cmp(&b.metadata.uid))
 }
 
@@ -124,7 +124,7 @@ fn magnitude(then: Timestamp, now: Timestamp) -> u32 {
         .map_or(0, |log| log + 1)
 }
 
-/// The pod's deletion cost; what is no number counts as 0, as the API documents.
+/// The pod's deletion cost. An invalid value counts as 0, as the API documents.
 fn deletion_cost(pod: &Pod) -> i32 {
     let cost = pod
         .metadata
@@ -134,8 +134,7 @@ fn deletion_cost(pod: &Pod) -> i32 {
     cost.and_then(|cost| cost.parse().ok()).unwrap_or_default()
 }
 
-/// The status that `owned` amounts to, and when it next changes by itself (a pod having been ready
-/// for minReadySeconds).
+/// Computes the status, and the delay until the next pod has been ready for `minReadySeconds`.
 pub(crate) fn status(
     rs: &ReplicaSet,
     owned: &[Arc<Pod>],
@@ -219,7 +218,7 @@ fn set_failure(
     }
 }
 
-/// Whether two statuses say the same; a count left out means 0.
+/// Whether two statuses are equal, treating an absent count as 0.
 pub(crate) fn same_status(a: &ReplicaSetStatus, b: &ReplicaSetStatus) -> bool {
     let counts = |s: &ReplicaSetStatus| {
         [
@@ -337,7 +336,7 @@ mod tests {
     #[test]
     fn the_least_useful_pod_goes_first() {
         let crowding = HashMap::from([("full", 3), ("empty", 1)]);
-        // The first of each pair is deleted, whatever else speaks for it.
+        // The first pod of each pair is deleted first.
         for (first, second) in [
             ("unassigned", ""),
             ("unassigned cost=100", "unready"),

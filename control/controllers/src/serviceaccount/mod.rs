@@ -136,7 +136,8 @@ async fn reconcile(shared: &Shared, namespace: &str) -> Result<Next, Error> {
     Ok(Next::Done)
 }
 
-/// Somebody else was quicker, or the namespace is going or gone: all the same to us.
+/// Ignores errors which mean that the object exists already, or that the namespace is terminating
+/// or deleted.
 fn tolerate(result: Result<(), kube::Error>) -> Result<(), kube::Error> {
     match result {
         Err(error)

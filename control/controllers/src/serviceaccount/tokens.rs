@@ -1,5 +1,5 @@
-//! Secrets that hold a token of a service account: filled in, and gone with the account.
-//! Follows <https://kubernetes.io/docs/concepts/configuration/secret/#serviceaccount-token-secrets>.
+//! Populates service account token Secrets, and deletes them with their account. Follows
+//! <https://kubernetes.io/docs/concepts/configuration/secret/#serviceaccount-token-secrets>.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,16 +19,17 @@ const WORKERS: usize = 2;
 const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 
-/// Such a token has no end of its own: it is bound to the Secret. The most that may be asked for, in seconds.
+/// The longest lifetime that can be requested, in seconds. The token is bound to the Secret and
+/// should not expire by itself.
 const SECONDS: i64 = 1 << 32;
 
-/// What becomes of a Secret.
+/// What to do with a Secret.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Nothing,
     /// Its account is gone, or was replaced by another one of the same name.
     Delete,
-    /// It lacks something.
+    /// Some of its fields are missing.
     Fill,
 }
 
@@ -48,7 +49,7 @@ fn plan(secret: &Secret, account: Option<&ServiceAccount>, ca_pem: &str) -> Step
         .and_then(|a| a.get(ACCOUNT_UID))
         .map(String::as_str);
     let Some(account) = account else {
-        // Not there yet, or gone: what was filled in once goes with it.
+        // The account is missing. Delete the Secret only if it was populated before.
         return if uid.is_some() {
             Step::Delete
         } else {

@@ -1,4 +1,4 @@
-//! Keeps ServiceCIDRs for as long as Services have addresses of them.
+//! Blocks the deletion of a ServiceCIDR while Services use its addresses.
 
 mod plan;
 
@@ -20,7 +20,7 @@ use plan::Step;
 
 /// There are few of them, and they hardly change.
 const WORKERS: usize = 1;
-/// Why one is not ready that is to go, and is still needed.
+/// The `Ready` condition's reason for a terminating ServiceCIDR that is still in use.
 const TERMINATING: &str = "Terminating";
 
 struct Controller(Arc<Shared>);
@@ -31,7 +31,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let queue = queue.clone();
         let networks = shared.informers.service_cidrs.clone();
         move |delta| {
-            // A new one may cover the addresses of one that is to go.
+            // A new ServiceCIDR may cover the addresses of a terminating one.
             for network in networks.list().iter().chain(delta.new) {
                 queue.add(ObjectKey::of(&network.metadata));
             }
@@ -81,7 +81,7 @@ impl Controller {
         Api::all(self.0.client.clone())
     }
 
-    /// Gives it its finalizer, or takes that away.
+    /// Adds or removes the finalizer.
     async fn finalize(
         &self,
         key: &ObjectKey,
@@ -102,7 +102,7 @@ impl Controller {
             .attempting(|| format!("change the finalizers of ServiceCIDR {key}"))
     }
 
-    /// Says why it does not go.
+    /// Reports in the `Ready` condition why the deletion is blocked.
     async fn hold(&self, key: &ObjectKey, network: &ServiceCIDR) -> Result<(), Error> {
         let conditions = network.status.as_ref().and_then(|s| s.conditions.as_ref());
         let (ready, mut conditions): (Vec<_>, Vec<_>) = conditions

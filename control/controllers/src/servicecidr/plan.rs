@@ -1,4 +1,4 @@
-//! When a ServiceCIDR may go. Pure.
+//! Decides when a ServiceCIDR can be removed. Does no I/O.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,22 +9,23 @@ use euston_api::names::{Cidr, parse_cidr};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::networking::v1::ServiceCIDR;
 
-/// Between its deletion and its end: a server that has not heard of the deletion may still be giving out an address.
-/// Times of deletion are whole seconds, so this is one second at least.
+/// The minimum time from deletion to removal. A server that has not seen the deletion may still
+/// allocate an address. Deletion timestamps have whole seconds, so the real delay is at least one
+/// second.
 const SETTLE: SignedDuration = SignedDuration::from_secs(2);
 
-/// What becomes of one.
+/// What to do with a ServiceCIDR.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// Nothing, until something changes.
     Stay,
-    /// It gets a finalizer, which it has while Services may have addresses of it.
+    /// Add the finalizer.
     Protect,
-    /// It is to go, and Services still have addresses of it: that is to be said.
+    /// It is terminating but still in use. Report that in the status.
     Hold,
-    /// As `Hold`, for as long.
+    /// Like `Hold`, and check again after this time.
     Wait(Duration),
-    /// It may go.
+    /// Remove the finalizer.
     Release,
 }
 
@@ -33,12 +34,12 @@ fn cidrs(network: &ServiceCIDR) -> impl Iterator<Item = Cidr> {
     cidrs.filter_map(|cidr| parse_cidr(cidr))
 }
 
-/// True if the address is in a network of it.
+/// Whether one of its CIDRs contains the address.
 fn has(network: &ServiceCIDR, ip: IpAddr) -> bool {
     cidrs(network).any(|cidr| cidr.contains(ip))
 }
 
-/// What becomes of `network`, one of `all`, while these addresses are given out.
+/// The next step for `network`, one of `all`, given the allocated `addresses`.
 pub(super) fn step(
     network: &ServiceCIDR,
     all: &[Arc<ServiceCIDR>],

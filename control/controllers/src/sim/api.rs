@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 /// Namespace and name.
 pub(super) type Key = (String, String);
 
-/// One object as it came, changed or went.
+/// The creation, update or deletion of one object.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) revision: u64,
@@ -19,7 +19,7 @@ pub(super) struct Change {
     pub(super) object: Arc<Value>,
 }
 
-/// All objects, and all that ever happened to them.
+/// All objects and the complete change log.
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) now: Timestamp,
@@ -28,7 +28,7 @@ pub(super) struct State {
     made: u64,
 }
 
-/// What a request is about: `pods`, a namespace, maybe a name and a subresource.
+/// The resource, namespace, name and subresource of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Target {
     pub(super) resource: String,
@@ -62,7 +62,7 @@ impl Target {
     }
 }
 
-/// An answer that is none.
+/// An error response: status code and reason.
 #[derive(Debug)]
 pub(super) struct Refusal(pub(super) u16, pub(super) &'static str);
 
@@ -115,7 +115,7 @@ impl State {
         self.objects.get(resource)?.get(&key)
     }
 
-    /// Stores an object, or removes it where there is none.
+    /// Stores an object, or removes it for `None`.
     fn commit(&mut self, resource: &str, key: Key, object: Option<Value>) -> Arc<Value> {
         let revision = self.revision() + 1;
         let all = self.objects.entry(resource.to_owned()).or_default();
@@ -166,7 +166,7 @@ impl State {
             .0
             .to_string()
             .into();
-        // Always there, so that an update that says nothing of it changes nothing.
+        // Always set `status`, so that an update without one is not seen as a change.
         let begin = target.resource == "pods";
         object["status"] = if begin {
             json!({"phase": "Pending"})
@@ -219,7 +219,7 @@ impl State {
             .ok_or(NOT_FOUND)?
             .clone();
         check(&before, &options["preconditions"])?;
-        // What runs on a node is gone when the node says so.
+        // A running pod is removed only after its node confirms the termination.
         let runs = target.resource == "pods"
             && !text(&before, "/spec/nodeName").is_empty()
             && !matches!(text(&before, "/status/phase"), "Failed" | "Succeeded");
@@ -240,14 +240,14 @@ impl State {
         let mut held = (*before).clone();
         held["metadata"]["deletionTimestamp"] = self.now.to_string().into();
         if target.resource == "pods" && !is_finished(&held) {
-            // Its node says so, or the collector of pods.
+            // The node or the pod garbage collector would set this.
             held["status"]["phase"] = "Failed".into();
         }
         Ok(self.commit(&target.resource, key, Some(held)))
     }
 }
 
-/// Whether somebody has to agree before the object goes.
+/// Whether the object has finalizers.
 pub(super) fn is_held(object: &Value) -> bool {
     let finalizers = at(object, "/metadata/finalizers").and_then(Value::as_array);
     finalizers.is_some_and(|finalizers| !finalizers.is_empty())
@@ -326,7 +326,7 @@ pub(super) fn merge(into: &mut Value, patch: &Value) {
             && let Some(new) = value.as_array()
             && let Some(known) = into.get_mut(name).and_then(Value::as_array_mut)
         {
-            // Each by its type.
+            // Conditions are merged by type.
             for condition in new {
                 match known.iter_mut().find(|k| k["type"] == condition["type"]) {
                     Some(known) => merge(known, condition),

@@ -1,4 +1,4 @@
-//! Leaders that come and go over one simulated API.
+//! Runs a succession of leaders against one simulated API.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,13 +15,13 @@ use super::serve::Server;
 use crate::clock::Clock;
 use crate::options::Options;
 
-/// Controllers, nodes and the collector of garbage, which all end with their handle.
+/// The controllers, nodes and garbage collector. Dropping it stops them.
 pub(super) struct Cluster {
     _tasks: JoinSet<()>,
     stop: CancellationToken,
 }
 
-/// Counts the terms of leaders. Whoever asks is the one that leads.
+/// The current leader term. Every caller is treated as the leader.
 #[derive(Default)]
 pub(super) struct Term(AtomicU64);
 
@@ -41,7 +41,7 @@ impl Group for Term {
     }
 }
 
-/// Who hears the nodes' heartbeats, in which term.
+/// The heartbeat service and the leader term.
 #[derive(Clone)]
 pub(super) struct Hearing {
     pub(super) desk: Desk,
@@ -57,7 +57,7 @@ impl Hearing {
 }
 
 impl Cluster {
-    /// With those who look after nodes, if somebody hears their heartbeats.
+    /// Starts the cluster. With `hearing`, the node controllers run too.
     pub(super) fn start(server: &Server, hearing: Option<Hearing>) -> Self {
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
@@ -76,7 +76,7 @@ impl Drop for Cluster {
     }
 }
 
-/// One leader after the other, each from what the API says.
+/// Runs one leader after another. Each starts from the state in the API.
 async fn lead(server: Server, hearing: Option<Hearing>, stop: CancellationToken) {
     loop {
         let term = stop.child_token();

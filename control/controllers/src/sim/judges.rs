@@ -1,4 +1,4 @@
-//! What each kind promises at every moment, and where it has to come to in the end.
+//! The invariants and the expected final state of each workload kind.
 
 use std::collections::BTreeSet;
 
@@ -6,22 +6,22 @@ use serde_json::Value;
 
 use super::api::{Change, State, at, is_held, number, owner, text};
 
-/// The pods of a workload as they are, and how many there may and must be.
+/// A workload's pod counts and their bounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Promise {
     of: String,
-    /// Pods that are neither finished nor ending, and the most there may be.
+    /// The number of active pods, and its maximum.
     active: (i64, i64),
-    /// Those of them that are ready, and the fewest that an update may leave.
+    /// The number of ready pods, and its minimum during an update.
     ready: (i64, i64),
 }
 
-/// A row for each kind.
+/// The checks for one kind.
 struct Judge {
     resource: &'static str,
-    /// `None` if the kind promises nothing about single moments.
+    /// `None` if the kind has no invariant.
     promise: Option<fn(&State, &Value) -> Promise>,
-    /// What is still wrong once everything had time to settle.
+    /// Checks the final state.
     settled: fn(&State, &Value) -> Result<(), String>,
 }
 
@@ -58,10 +58,11 @@ const JUDGES: [Judge; 6] = [
     },
 ];
 
-/// Compares the promises before and after each write of a controller.
+/// Checks the invariants across each controller write.
 #[derive(Debug, Default)]
 pub(super) struct Watchman {
-    /// Nothing is judged before this time: what users and nodes did is not known everywhere yet.
+    /// Checks are suspended until this time, while controllers may not have seen an external
+    /// change.
     pub(super) excused_until: jiff::Timestamp,
     pub(super) broken: Vec<String>,
 }
@@ -101,7 +102,7 @@ impl Watchman {
     }
 }
 
-/// What became of the pods of an app, up to now.
+/// The recent history of an app's pods.
 fn lately(state: &State, app: &str) -> Vec<String> {
     let pods = state.log.iter().rev().filter(|change| {
         change.resource == "pods" && text(&change.object, "/metadata/labels/app") == app
@@ -119,7 +120,7 @@ fn lately(state: &State, app: &str) -> Vec<String> {
     pods.take(40).map(line).collect()
 }
 
-/// The first thing that is not as it should be.
+/// Checks the final state of all workloads and returns the first error.
 pub(super) fn settled(state: &State) -> Result<(), String> {
     for judge in &JUDGES {
         for object in state.list(judge.resource) {
@@ -168,7 +169,8 @@ fn promise(object: &Value, pods: &[&Value], most: i64, least: i64) -> Promise {
     }
 }
 
-/// Every pod of the present template and ready, none ending, and the status says so.
+/// Checks that all pods are ready, have the current template and are not terminating, and that the
+/// status agrees.
 fn all_well(object: &Value, pods: &[&Value], wanted: i64, counts: &[&str]) -> Result<(), String> {
     let image = text(object, "/spec/template/spec/containers/0/image");
     let marks = at(object, "/spec/template/metadata/annotations");
@@ -265,8 +267,8 @@ fn stateful_settled(state: &State, object: &Value) -> Result<(), String> {
             ));
         }
     }
-    // A claim stays if its replica was just not there when the set was scaled, as in Kubernetes: better
-    // one too many than somebody's data gone.
+    // As in Kubernetes, a claim stays if its replica was absent during the scale-down. A leftover
+    // claim is better than lost data.
     revisions_kept(state, object)
 }
 

@@ -1,7 +1,8 @@
-//! Nodes that die, are cut off and come back, while leaders die too. Their pods are to run elsewhere soon, and those with
-//! names of their own never twice.
+//! Simulates node crashes, partitions and recoveries together with leader failures. Pods must move
+//! to other nodes quickly, and a StatefulSet replica must never run twice.
 //!
-//! Agents are played by what they owe: heartbeats, and that nothing runs on a node whose lease has run out.
+//! Agents are modelled by their contract: they send heartbeats, and run nothing after their lease
+//! expires.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,13 +21,14 @@ use super::serve::{Server, Trouble};
 use super::story::{create, seeds, target, template};
 
 const NODES: u64 = 5;
-/// For servers that are new, nodes that were never heard may be starting.
+/// The initial wait. A newly started server assumes that nodes it has not heard from may still be
+/// starting.
 const AGED: Duration = Duration::from_secs(20);
-/// For pods to run elsewhere once nothing else happens. The leader may have died just before, and controllers that saw
-/// requests fail wait before they try again.
+/// The time allowed for pods to move after the last fault. It covers a leader change and the
+/// back-off of controllers whose requests failed.
 const SOON: Duration = Duration::from_secs(30);
 
-/// A node's way to the servers: up, or not.
+/// Whether a node can reach the servers.
 type Link = Arc<Mutex<bool>>;
 
 /// Sends heartbeats while the node can reach a server, and stops everything when the lease is over.
@@ -94,7 +96,7 @@ fn set_up(server: &Server, random: &mut Random) {
     create(server, "statefulsets", once, "once");
 }
 
-/// How many pods of an app are ready on nodes that live.
+/// The number of an app's ready pods on live nodes.
 fn serving(state: &State, app: &str, halted: &BTreeSet<String>) -> usize {
     let pods = state.list("pods").filter(|pod| {
         text(pod, "/metadata/labels/app") == app
@@ -158,7 +160,7 @@ async fn play(seed: u64, trouble: Trouble) {
         if random.percent(40) {
             *server.0.writes_left.lock() = Some(1 + random.below(12));
         }
-        // Two at a time are no reason to doubt the servers' own network.
+        // Lose at most two nodes, so that the servers do not suspect their own network.
         let lost = links.iter().filter(|link| !*link.lock()).count();
         let link = random.pick(&links);
         let mut is_up = link.lock();

@@ -1,19 +1,19 @@
-//! The controllers that run pods, in a simulated cluster under a seed.
+//! A seeded simulation of the workload controllers.
 //!
-//! The controllers are the real ones, with their informers, queues and fences. The API ([`api`]) is a
-//! small model of the real one: objects, versions, preconditions, watches. Between the two
-//! ([`serve`]) requests are delayed, refused, applied without an answer, and watches lag, break off
-//! and expire. Nodes ([`nodes`]) start and end pods in their own time. The leader may die before or
-//! after any write, and another one begins ([`cluster`]). Time is tokio's paused time, so minutes
-//! cost milliseconds.
+//! The controllers are the real ones, with their informers, queues and fences. The API ([`api`]) is
+//! a small model with objects, versions, preconditions and watches. The transport ([`serve`])
+//! delays and rejects requests, loses responses, and makes watches lag, break and expire. Nodes
+//! ([`nodes`]) start and stop pods after random delays. The leader can crash before or after any
+//! write and is then replaced ([`cluster`]). Time is tokio's paused time, so minutes take
+//! milliseconds.
 //!
-//! What is judged ([`judges`]) is a table with a row for each kind: the promises that hold at every
-//! moment ("never more than"), and the state that all must come to when nothing disturbs any longer.
-//! A new workload controller is started in `spawn_workloads`, gets a row there, and steps in [`story`].
+//! [`judges`] has one row per kind, with the invariants that always hold and the state that must be
+//! reached once faults stop. To add a workload controller, start it in `spawn_workloads`, and add a
+//! row there and steps in [`story`].
 //!
-//! In [`loss`] nodes are lost and come back, and the controllers that look after nodes run as well.
+//! [`loss`] adds node failures and recoveries, and runs the node controllers too.
 //!
-//! `EUSTON_CONTROLLERS_SEEDS=100..5000` plays more stories than a test run does.
+//! `EUSTON_CONTROLLERS_SEEDS=100..5000` runs more seeds than the default.
 
 mod api;
 mod cluster;

@@ -16,11 +16,11 @@ pub(super) const BROKEN: &str = "broken";
 
 struct Nodes {
     random: Random,
-    /// What runs where names are: a pod of that uid.
+    /// The UID of the pod that is running under each name.
     running: BTreeMap<Key, String>,
-    /// Up to here the collector knows what went.
+    /// The revision up to which garbage has been collected.
     collected: u64,
-    /// By uid, what a pod's node does with it, and when that is done.
+    /// Each pod's current step and its completion time, by UID.
     due: BTreeMap<String, (&'static str, Instant)>,
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn run(server: Server) {
             }
             state.revision()
         });
-        // What this very look changed may ask for more.
+        // Changes made by this pass may require another.
         if server.with(|state| state.revision()) != seen {
             continue;
         }
@@ -112,7 +112,7 @@ impl Nodes {
                     self.place(state, pod, &open);
                 }
             } else if !names.iter().any(|name| name == node) {
-                // A node that is gone takes its pods along.
+                // Pods on a deleted node are removed.
                 self.end(pod);
                 state
                     .delete(&target(pod), &json!({"gracePeriodSeconds": 0}))
@@ -129,7 +129,7 @@ impl Nodes {
             } else if text(pod, "/status/phase") == "Pending" && self.is_done(pod, "start", 100) {
                 self.begin(state, pod);
             } else if text(pod, "/status/conditions/0/reason") == "NodeNotReady" {
-                // The node is back, and says how its pods are.
+                // The node has recovered and reports its pods again.
                 self.begin(state, pod);
             } else if text(pod, "/status/phase") == "Running"
                 && text(pod, "/spec/restartPolicy") == "Never"
@@ -170,7 +170,7 @@ impl Nodes {
         });
     }
 
-    /// One in seven fails at its work.
+    /// Finishes a pod. About one in seven fails.
     fn finish(&mut self, state: &mut State, pod: &Value) {
         self.end(pod);
         let phase = if self.random.percent(15) {
@@ -187,7 +187,7 @@ impl Nodes {
     }
 
     fn end(&mut self, pod: &Value) {
-        // Whatever its node was about to do with it: a moment that has passed would keep simulated time from going on.
+        // Drop any pending step. A deadline in the past would stop simulated time from advancing.
         self.due.remove(text(pod, "/metadata/uid"));
         let key = (target(pod).namespace, target(pod).name.unwrap());
         if self.running.get(&key).map(String::as_str) == Some(text(pod, "/metadata/uid")) {
@@ -196,7 +196,7 @@ impl Nodes {
     }
 }
 
-/// Deletes what belonged to something that no longer exists.
+/// Deletes objects whose owners no longer exist.
 fn collect(state: &mut State) {
     let mut uids: BTreeSet<String> = BTreeSet::new();
     for objects in state.objects.values() {

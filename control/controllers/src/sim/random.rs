@@ -1,4 +1,4 @@
-//! Numbers by seed.
+//! A seeded random number generator.
 
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{RngCore, SeedableRng};
@@ -15,12 +15,12 @@ impl Random {
         self.0.next_u64()
     }
 
-    /// A number of 0..`bound`.
+    /// A random number in `0..bound`.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound.max(1)
     }
 
-    /// True so many times in a hundred.
+    /// True with a probability of `percent` in 100.
     pub(super) fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }

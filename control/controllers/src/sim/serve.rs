@@ -1,4 +1,5 @@
-//! The way between controllers and the model: a client whose requests and watches have accidents.
+//! The transport between the controllers and the API model. It injects faults into requests and
+//! watches.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -25,14 +26,14 @@ use super::random::Random;
 
 type AnswerBody = UnsyncBoxBody<Bytes, std::io::Error>;
 
-/// How much goes wrong.
+/// The fault rates.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Trouble {
-    /// Of a hundred writes so many are refused, or applied without an answer.
+    /// The percentage of writes that are rejected, or applied without a response.
     pub(super) writes: u64,
-    /// Of a hundred deliveries to a watch so many end it.
+    /// The percentage of watch deliveries that end the watch.
     pub(super) watches: u64,
-    /// An event reaches a watch after up to so many milliseconds.
+    /// The maximum delay of a watch event, in milliseconds.
     pub(super) lag_ms: u64,
 }
 
@@ -42,10 +43,10 @@ pub(super) struct Shared {
     pub(super) random: Mutex<Random>,
     pub(super) trouble: Mutex<Trouble>,
     pub(super) watchman: Mutex<Watchman>,
-    /// Writes of controllers until the leader dies, and the signal that it did.
+    /// The number of writes until the leader crashes.
     pub(super) writes_left: Mutex<Option<u64>>,
     pub(super) died: Notify,
-    /// Nodes on which nothing runs, and of which nothing is heard.
+    /// Nodes that run nothing and send no heartbeats.
     pub(super) halted: Mutex<BTreeSet<String>>,
     pub(super) origin: (Timestamp, Instant),
 }
@@ -77,7 +78,7 @@ impl Server {
         self.0.origin.0 + self.0.origin.1.elapsed()
     }
 
-    /// Looks at, or changes, the objects directly: the hand of users and nodes.
+    /// Gives direct access to the objects, without faults. Used to act as users and nodes.
     pub(super) fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.0.state.lock();
         state.now = self.now();
@@ -141,7 +142,7 @@ impl Server {
         if target.resource == "events" {
             return reply(Ok(Arc::new(body)));
         }
-        // Whoever asked may be gone before it is done; it happens all the same.
+        // The write completes even if the caller is cancelled.
         let server = self.clone();
         let write = tokio::spawn(async move { server.write(&head.method, target, body).await });
         match write.await {
@@ -160,7 +161,7 @@ impl Server {
         if dies {
             *self.0.writes_left.lock() = None;
             if self.chance(50) {
-                // Who would read the answer is gone.
+                // The write is applied, but the leader crashes before the response.
                 drop(self.apply(method, &target, &body));
             }
             self.0.died.notify_one();

@@ -1,4 +1,4 @@
-//! What users do, and what must come of it.
+//! Random scenarios of user actions, and their expected results.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use super::nodes::BROKEN;
 use super::random::Random;
 use super::serve::{Server, Trouble};
 
-/// Seeds of every test run, and those that once found something.
+/// The seeds of every test run, including those that have found a bug.
 const SEEDS: Range<u64> = 0..12;
 const FOUND: [u64; 2] = [104, 10_006];
 
-/// Time in which a cluster that nothing disturbs has to settle.
+/// The time within which the cluster must converge after faults stop.
 const SETTLES_IN: Duration = Duration::from_secs(20 * 60);
 
-/// How long what a user or a node did may be unknown to a controller: a broken watch backs off, and
-/// own writes that do not come back are waited for.
+/// How long a controller may take to observe an external change. It covers the back-off of a broken
+/// watch and the wait for the controller's own writes.
 const NEWS_TAKE: Duration = Duration::from_secs(60);
 
 pub(super) fn target(resource: &str, name: &str) -> Target {
@@ -130,7 +130,7 @@ fn set_up(server: &Server, random: &mut Random) {
     create(server, "jobs", sum, "sum");
 }
 
-/// One thing that a user does, or that befalls a node.
+/// Performs one random user action or node event.
 fn step(server: &Server, random: &mut Random) -> String {
     let workload = random.pick(&[
         ("deployments", "web"),
@@ -208,7 +208,7 @@ fn step(server: &Server, random: &mut Random) -> String {
     }
 }
 
-/// Waits until everything is as it should be and nobody writes any longer.
+/// Waits until the final state is reached and no more writes occur.
 async fn settle(server: &Server, told: &dyn Fn() -> String) {
     let end = Instant::now() + SETTLES_IN;
     loop {
@@ -240,8 +240,8 @@ async fn settle(server: &Server, told: &dyn Fn() -> String) {
     }
 }
 
-/// A story: things happen while much goes wrong, then nothing does. `dies_at` kills the leader at
-/// that write.
+/// Runs one scenario with faults, then lets it converge without them. `dies_at` crashes the leader
+/// at that write.
 async fn play(seed: u64, trouble: Trouble, dies_at: Option<u64>) {
     let server = Server::new(seed);
     let mut random = Random::new(seed ^ 0xbeef);

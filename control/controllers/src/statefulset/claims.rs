@@ -1,5 +1,5 @@
-//! The volume claims of a StatefulSet's replicas, and who owns them: so that the garbage collector
-//! deletes those that `persistentVolumeClaimRetentionPolicy` gives up, and no others. Pure.
+//! The volume claims of a StatefulSet's replicas. Their owner references make the garbage collector
+//! delete exactly those that `persistentVolumeClaimRetentionPolicy` does not retain. Does no I/O.
 //!
 //! See <https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#persistentvolumeclaim-retention>.
 
@@ -29,7 +29,7 @@ pub(super) fn is_of(set: &StatefulSet, claim_name: &str) -> bool {
     })
 }
 
-/// Whether claims go with replicas that are scaled away.
+/// Whether claims are deleted when their replicas are scaled down.
 pub(super) fn are_given_up(set: &StatefulSet) -> bool {
     let policy = set.spec.persistent_volume_claim_retention_policy.as_ref();
     policy.and_then(|p| p.when_scaled.as_deref()) == Some("Delete")
@@ -54,7 +54,7 @@ pub(super) fn wanted(set: &StatefulSet, ordinal: i32) -> Vec<PersistentVolumeCla
                 spec: template.spec.clone(),
                 status: None,
             };
-            // What a claim is given up with, it has from its beginning.
+            // Set the owner references at creation.
             if let Some(owners) = owners_of(set, ordinal, &claim, None) {
                 claim.metadata.owner_references = Some(owners);
             }
@@ -63,8 +63,8 @@ pub(super) fn wanted(set: &StatefulSet, ordinal: i32) -> Vec<PersistentVolumeCla
         .collect()
 }
 
-/// The owners that a replica's claim should have; `None` if it has them. A replica that is scaled
-/// away takes its claims along by owning them, and `pod` is that replica.
+/// The owner references that a replica's claim should have, or `None` if they are correct. `pod` is
+/// the replica. On scale-down it becomes the owner, so that the claim is deleted with it.
 pub(super) fn owners_of(
     set: &StatefulSet,
     ordinal: i32,
@@ -86,7 +86,7 @@ pub(super) fn owners_of(
             || (reference.kind == "Pod" && reference.name == pod_name)
     };
     if owners::controller_of(&claim.metadata).is_some_and(|other| !is_ours(other)) {
-        // Somebody else looks after it.
+        // Another controller manages the claim.
         return None;
     }
     let mut after = before.clone();
@@ -95,8 +95,8 @@ pub(super) fn owners_of(
     (after != before).then_some(after)
 }
 
-/// Whether the claim is about to go: it is being deleted, or belongs to an earlier pod of the name
-/// and the garbage collector has not come to it yet. A new replica waits, so as not to lose it later.
+/// Whether the claim is terminating, or is owned by an earlier pod of this name and awaits garbage
+/// collection. A new replica must wait, or it would lose the claim later.
 pub(super) fn is_going(claim: &PersistentVolumeClaim, pod_name: &str) -> bool {
     claim.metadata.deletion_timestamp.is_some()
         || claim
@@ -176,7 +176,7 @@ mod tests {
             ("Retain", "Delete", 0, vec![], None),
             ("Retain", "Delete", 5, vec![], Some(vec![by_pod(5)])),
             ("Retain", "Delete", 5, vec![by_pod(5)], None),
-            // Back in the set before it was gone.
+            // Scaled up again before the pod was removed.
             ("Retain", "Delete", 2, vec![by_pod(2)], Some(vec![])),
             ("Delete", "Delete", 0, vec![], Some(vec![by_set()])),
             ("Delete", "Delete", 5, vec![by_set()], Some(vec![by_pod(5)])),

@@ -1,4 +1,4 @@
-//! What makes a replica of a StatefulSet itself: its ordinal, and all that follows from it. Pure.
+//! The identity of a StatefulSet replica: its ordinal and everything derived from it. Does no I/O.
 //!
 //! See <https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#pod-identity>.
 
@@ -30,7 +30,7 @@ pub(super) fn pod_name(set: &StatefulSet, ordinal: i32) -> String {
 pub(super) fn ordinal(set: &StatefulSet, pod_name: &str) -> Option<i32> {
     let digits = pod_name.strip_prefix(name(set))?.strip_prefix('-')?;
     let ordinal: i32 = digits.parse().ok()?;
-    // `+1` and `01` are numbers too, but other names.
+    // `+1` and `01` parse as numbers but are different names.
     (ordinal >= 0 && ordinal.to_string() == digits).then_some(ordinal)
 }
 
@@ -47,7 +47,7 @@ fn own_labels(set: &StatefulSet, ordinal: i32) -> [(String, String); 2] {
     ]
 }
 
-/// Labels of its identity that a pod lacks: one that was adopted, or that somebody edited.
+/// The identity labels that a pod lacks because it was adopted or edited.
 pub(super) fn missing_labels(
     set: &StatefulSet,
     ordinal: i32,

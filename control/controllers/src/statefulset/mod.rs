@@ -1,4 +1,4 @@
-//! Runs StatefulSets: replicas with names, and volumes, of their own.
+//! The StatefulSet controller: runs replicas with stable names and their own volumes.
 
 mod claims;
 mod identity;
@@ -39,10 +39,10 @@ use plan::View;
 /// StatefulSets reconciled at once.
 const WORKERS: usize = 8;
 
-/// Old revisions kept where the set does not say how many; the API server fills it in.
+/// The default revision history limit. The API server normally sets it.
 const HISTORY: i32 = 10;
 
-/// A claim that is about to go is looked at again after this long, if no event comes before.
+/// The retry delay while a claim is being deleted, in case no event arrives.
 const CLAIM_RETRY: Duration = Duration::from_secs(5);
 
 struct Controller {
@@ -50,7 +50,7 @@ struct Controller {
     recorder: EventRecorder,
     pods: PodControl,
     history: History,
-    /// Replicas that ended and were made again, so that one that always ends does not do so in a spin.
+    /// Back-off for terminated replicas, so that one that always fails causes no hot loop.
     setbacks: Setbacks,
     name_reuse: Arc<Mutex<NameReuse>>,
 }
@@ -87,7 +87,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let queue = queue.clone();
         let sets = shared.informers.stateful_sets.clone();
         move |delta| {
-            // A replica may wait for the end of its claim.
+            // A replica may be waiting for the deletion of its old claim.
             let (Some(claim), None) = (delta.old, delta.new) else {
                 return;
             };
@@ -146,7 +146,7 @@ impl Reconcile for Controller {
             .status
             .as_ref()
             .and_then(|s| s.current_revision.as_deref());
-        // One that is gone cannot be gone back to.
+        // If the current revision was deleted, use the update revision.
         let current = known
             .iter()
             .find(|revision| revision.metadata.name.as_deref() == noted)
@@ -162,7 +162,7 @@ impl Reconcile for Controller {
         let plan = plan::plan(&view);
         let done = self.carry_out(key, &view, plan, current, &update).await;
         let collisions = set.status.as_ref().and_then(|s| s.collision_count);
-        // Of the pods as they are after this, as far as that is known.
+        // The status reflects these writes as far as their result is known.
         let (status, settles) = plan::status(&view, collisions);
         self.write_status(&set, status).await?;
         let waits = done?;
@@ -197,13 +197,13 @@ impl Controller {
         let namespace = set.metadata.namespace.as_deref().unwrap_or_default();
         let mut candidates = informer.by_index(BY_CONTROLLER, uid);
         candidates.extend(informer.by_index(BY_CONTROLLER, &orphans_of(namespace)));
-        // What has no ordinal is no replica, whatever its labels say.
+        // A pod without an ordinal is not a replica, whatever its labels.
         candidates.retain(|pod| ordinal_of(set, &pod.metadata).is_some());
         let claims = claims(&set.metadata, selector, candidates);
         settle(&self.shared.client, set, claims).await
     }
 
-    /// Makes the writes of a plan, and returns when to look again at what had to wait.
+    /// Applies a plan. Returns the delay after which postponed writes should be retried.
     async fn carry_out(
         &self,
         key: &ObjectKey,
@@ -236,13 +236,13 @@ impl Controller {
             } else {
                 update
             };
-            // A revision that cannot be read any longer is no reason to have no pod.
+            // If the revision is unreadable, use the set's template instead of creating no pod.
             let template = template_of(revision).unwrap_or_else(|| set.spec.template.clone());
             let pod = identity::pod(set, ordinal, name_of(&revision.metadata), template);
             bodies.push(podcontrol::encode(&pod)?);
         }
         let about = reference(set);
-        // A StatefulSet has no conditions: the event has to do.
+        // This controller sets no conditions, so only the event reports it.
         let _ = self.pods.note_crowd(key, &about, plan.is_crowded);
         let created = self
             .pods
@@ -290,7 +290,7 @@ impl Controller {
             let claim_name = claims::name(template, name);
             let Some(claim) = informer.get(namespace, &claim_name) else {
                 if pods::phase(pod) == "Pending" && !pods::is_terminating(pod) {
-                    // Somebody deleted it; the pod cannot begin without.
+                    // The claim was deleted, and the pod cannot start without it.
                     self.create_claims(set, ordinal).await?;
                 }
                 continue;
@@ -316,7 +316,8 @@ impl Controller {
         Ok(())
     }
 
-    /// Creates the claims that a new replica needs; `false` if one of an earlier replica has yet to go.
+    /// Creates the claims of a new replica. Returns `false` while a claim of an earlier replica
+    /// awaits deletion.
     async fn claims_are_there(&self, set: &StatefulSet, ordinal: i32) -> Result<bool, Error> {
         let namespace = set.metadata.namespace.as_deref().unwrap_or_default();
         let pod_name = identity::pod_name(set, ordinal);
@@ -324,8 +325,8 @@ impl Controller {
             Api::namespaced(self.shared.client.clone(), namespace);
         for template in set.spec.volume_claim_templates.iter().flatten() {
             let name = claims::name(template, &pod_name);
-            // Asked of the API itself: what belongs to an earlier replica may be on its way out,
-            // and a cache that does not know it yet would give a new replica a volume to lose.
+            // Bypass the cache. The claim may be about to be deleted with an earlier replica, and a
+            // stale copy would give the new replica a volume that it then loses.
             let there = if claims::are_given_up(set) {
                 api.get_opt(&name)
                     .await

@@ -1,8 +1,8 @@
-//! Which replicas to create and which to delete now, and what status to report. Pure.
+//! Plans the replicas to create and delete, and the status. Does no I/O.
 //!
 //! Follows `pkg/controller/statefulset/stateful_set_control.go` of Kubernetes, with one difference:
-//! a replica that is not ready and is to be updated anyway is replaced at once. There, an update to
-//! a template that never becomes ready cannot be repaired by a further one; here it can.
+//! an outdated replica that is not ready is replaced immediately. A rollout of a template that
+//! never becomes ready can therefore be fixed by another update, which Kubernetes does not allow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use super::identity;
 use crate::podcontrol::{is_crowded, room};
 use crate::pods::{self, Availability};
 
-/// What a plan is made from.
+/// The input of a plan.
 pub(super) struct View<'a> {
     pub(super) set: &'a StatefulSet,
     /// The pods that the set owns.
     pub(super) pods: &'a [Arc<Pod>],
-    /// Whether a pod's deletion was asked for, though it looks alive.
+    /// Whether a pod's deletion was requested but is not in the cache yet.
     pub(super) is_doomed: &'a (dyn Fn(&Pod) -> bool + Sync),
     /// Name of the revision that replicas below the partition have.
     pub(super) current: &'a str,
@@ -36,15 +36,15 @@ pub(super) struct Plan {
     /// Ordinals to create, in this order.
     pub(super) create: Vec<i32>,
     pub(super) delete: Vec<Arc<Pod>>,
-    /// Replicas are missing, and too many wait for a node already.
+    /// More replicas are needed, but too many are already unscheduled.
     pub(super) is_crowded: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Health {
-    /// Its containers have ended for good.
+    /// In a terminal phase.
     Finished,
-    /// Waited for: no other pod may have its name, and its data, before it is gone.
+    /// Terminating. No other pod may use its name and data until it is gone.
     Ending,
     Unready,
     /// Ready, but not for long enough.
@@ -72,7 +72,7 @@ impl View<'_> {
         self.set.spec.pod_management_policy.as_deref() != Some("Parallel")
     }
 
-    /// The ordinals from this one on get the new revision by themselves; `None` if none does.
+    /// The lowest ordinal that is updated automatically. `None` for the `OnDelete` strategy.
     fn updated_from(&self) -> Option<i32> {
         let strategy = self.set.spec.update_strategy.as_ref();
         if strategy.and_then(|s| s.type_.as_deref()) == Some("OnDelete") {
@@ -90,7 +90,7 @@ impl View<'_> {
         let most = rolling
             .and_then(|r| r.max_unavailable.as_ref())
             .and_then(|most| scaled(most, replicas, false));
-        // A small share of a few replicas is none, and an update could never begin.
+        // A percentage may round down to 0, which would block the update.
         usize::try_from(most.unwrap_or(1))
             .unwrap_or_default()
             .max(1)
@@ -107,7 +107,7 @@ pub(super) fn is_held_back(view: &View<'_>, ordinal: i32) -> bool {
     view.updated_from().is_some_and(|from| ordinal < from)
 }
 
-/// What to do now. With ordered replicas that is one step, and the next one has to wait for it.
+/// Plans the next writes. With `OrderedReady`, that is one step at a time.
 pub(super) fn plan(view: &View<'_>) -> Plan {
     let mut plan = Plan::default();
     if view.set.metadata.deletion_timestamp.is_some() {
@@ -132,7 +132,7 @@ pub(super) fn plan(view: &View<'_>) -> Plan {
     for ordinal in wanted {
         let Some((pod, health)) = replicas.get(&ordinal) else {
             if plan.create.len() >= room {
-                // There may be billions more, and each is missing.
+                // Stop scanning. There may be billions more ordinals, all of them missing.
                 plan.is_crowded = is_crowded(view.pods);
                 unavailable = usize::MAX;
                 break;
@@ -169,7 +169,8 @@ pub(super) fn plan(view: &View<'_>) -> Plan {
     plan
 }
 
-/// Deletes what is beyond the wanted ordinals, the highest first; `false` if the rest has to wait.
+/// Deletes replicas outside the desired ordinals, highest first. Returns `false` if the rest of the
+/// plan must wait.
 fn scale_down(
     leaving: &BTreeMap<i32, (&Arc<Pod>, Health)>,
     ordered: bool,
@@ -187,7 +188,8 @@ fn scale_down(
             }
             continue;
         }
-        // A set that is not well keeps its members, as Kubernetes has it: only the last ailing one may go.
+        // As in Kubernetes, an unhealthy replica is deleted only if no lower surplus replica is
+        // unhealthy.
         let may_go =
             *health != Health::Ending && (healthy(*health) || first_ailing == Some(*ordinal));
         if may_go {
@@ -198,7 +200,7 @@ fn scale_down(
     true
 }
 
-/// The status that the pods amount to, and when it next changes by itself.
+/// Computes the status, and the delay until a pod becomes available without a further event.
 pub(super) fn status(
     view: &View<'_>,
     collisions: Option<i32>,
@@ -240,13 +242,13 @@ pub(super) fn status(
         update_revision: Some(view.update.to_owned()),
         observed_generation: view.set.metadata.generation,
         collision_count: collisions,
-        // Kubernetes' controller has none either; what others set stays.
+        // Like Kubernetes, this controller sets no conditions and keeps those that others set.
         conditions: view.set.status.as_ref().and_then(|s| s.conditions.clone()),
     };
     (status, next)
 }
 
-/// Whether two statuses say the same; a count left out means 0.
+/// Whether two statuses are equal, treating an absent count as 0.
 pub(super) fn same_status(a: &StatefulSetStatus, b: &StatefulSetStatus) -> bool {
     let filled = |s: &StatefulSetStatus| StatefulSetStatus {
         ready_replicas: Some(s.ready_replicas.unwrap_or_default()),

@@ -1,5 +1,5 @@
-//! Replicas in words: `2:old,unready` is the pod of ordinal 2, made from the current revision and not
-//! ready. Plans too: `+1` creates ordinal 1, `-2` deletes it.
+//! Notation for replicas: `2:old,unready` is the pod with ordinal 2, of the current revision and
+//! not ready. Notation for plans: `+1` creates ordinal 1, and `-2` deletes ordinal 2.
 
 use std::sync::Arc;
 
@@ -86,11 +86,11 @@ fn ordered_replicas_come_one_after_the_other() {
             ("0 1:unready", ""),
             ("0 1", "+2"),
             ("0 1 2", ""),
-            // One in the middle is gone: it comes before anything else.
+            // A missing lower ordinal is created first.
             ("0 2", "+1"),
             ("1 2", "+0"),
             ("0:unready 2", ""),
-            // A pod that ends is waited for, however it came to that.
+            // The plan waits for a terminating pod, whatever the cause.
             ("0 1:ending 2", ""),
             ("0:ending", ""),
             ("0 1:doomed", ""),
@@ -135,7 +135,7 @@ fn ordered_replicas_go_one_after_the_other_from_the_top() {
             ("0 1 2:doomed", ""),
             ("0 1", "-1"),
             ("0", ""),
-            // A set that is not well keeps what it has.
+            // Unhealthy replicas block a scale-down.
             ("0:unready 1 2", ""),
             ("0 1:unready 2", "-2"),
             ("0 1:unready 2:unready", ""),
@@ -230,7 +230,7 @@ fn a_broken_update_is_repaired_by_the_next_one() {
     check(
         &json!({}),
         &[
-            // Neither the revision before nor the new one: it was to be, and never became ready.
+            // The pod has an intermediate revision that never became ready.
             ("0:old 1:old 2:older,unready", "-2"),
             ("0:old 1:old 2:older,pending,unready", "-2"),
             ("0:old,unready", "-0"),
@@ -242,7 +242,7 @@ fn a_broken_update_is_repaired_by_the_next_one() {
         &json!({"podManagementPolicy": "Parallel"}),
         &[("0:old,unready 1:old,unready 2:old", "-0 -1")],
     );
-    // Not what the partition holds back.
+    // Replicas below the partition are not replaced.
     check(
         &json!({"updateStrategy": {"rollingUpdate": {"partition": 2}}}),
         &[("0:old,unready 1:old 2:old", "")],
@@ -327,7 +327,7 @@ fn the_status_counts_replicas_by_revision() {
     }
 }
 
-/// Every state that up to four replicas can be in, under eight policies: 19,208 plans.
+/// Checks the invariants for every state of up to four replicas under eight policies: 19,208 plans.
 #[test]
 fn no_plan_breaks_a_promise() {
     const STATES: [&str; 6] = ["", ":old", ":unready", ":old,unready", ":ending", ":failed"];
@@ -376,7 +376,7 @@ fn replicas_of(pods: &str) -> Vec<String> {
         .collect()
 }
 
-/// Of the wanted replicas no more are taken out of service than the update may.
+/// Checks that the plan keeps unavailable replicas within `maxUnavailable`.
 fn check_availability(plan: &plan::Plan, pods: &str, replicas: usize, most: usize, case: &str) {
     let serving: Vec<usize> = pods
         .split_whitespace()

@@ -1,6 +1,6 @@
-//! Deletes bootstrap tokens whose time is over. They let nobody in any longer; this is for tidiness, and so that a token is
-//! not taken for a good one.
-//! <https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/#token-management>
+//! Deletes expired bootstrap tokens. They no longer authenticate, so this only removes clutter and
+//! keeps them from being mistaken for valid ones. See
+//! <https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/#token-management>.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use crate::error::{Attempt, Error, unless_gone};
 use crate::run::{Reconcile, run_controller};
 
 const WORKERS: usize = 1;
-/// What the Secrets are that hold bootstrap tokens.
+/// The field selector for bootstrap token Secrets.
 const TOKENS: &str = "type=bootstrap.kubernetes.io/token";
-/// The field with the end of a token, in RFC 3339.
+/// The data key that holds the expiry time, in RFC 3339.
 const EXPIRATION: &str = "expiration";
 
 struct Controller {
@@ -58,7 +58,7 @@ impl Reconcile for Controller {
         if !left.is_zero() {
             return Ok(Next::After(left));
         }
-        // Somebody may have prolonged it.
+        // The expiry may have been extended since the Secret was read.
         let preconditions = Preconditions {
             uid: secret.metadata.uid.clone(),
             resource_version: secret.metadata.resource_version.clone(),
@@ -71,7 +71,7 @@ impl Reconcile for Controller {
     }
 }
 
-/// How long a token is good yet; `None` if it has no end, or one that cannot be read.
+/// The time until the token expires. `None` if its expiry is absent or invalid.
 fn left(token: &Secret, now: Timestamp) -> Option<Duration> {
     let end = token.data.as_ref()?.get(EXPIRATION)?;
     let end: Timestamp = std::str::from_utf8(&end.0).ok()?.parse().ok()?;
