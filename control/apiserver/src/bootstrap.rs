@@ -1,6 +1,5 @@
-//! What every cluster has from its first moment: the namespaces that Kubernetes
-//! starts with, its roles, the objects that describe the cluster itself, and the Service that stands for
-//! the API.
+//! Creates a cluster's initial objects: the system namespaces, the default roles, the objects that
+//! describe the cluster, and the API's Service.
 
 mod flow_control;
 mod objects;
@@ -26,21 +25,22 @@ const NAMESPACES: &[&str] = &["default", "kube-system", "kube-public", "kube-nod
 /// The API's own Service address: the first of the service network, as in Kubernetes.
 const API_SERVICE_IP: &str = "10.96.0.1";
 
-/// Who owns what is created here.
+/// The field manager of these objects.
 const MANAGER: &str = "euston";
 
-/// What a cluster needs that depends on how its servers are run.
+/// The bootstrap inputs that depend on the server's configuration.
 pub struct Basics {
-    /// The API's port, if it is reached by a Service.
+    /// The API's port, if it has a Service.
     pub port: Option<u16>,
-    /// Who signs the certificates of clients, and that which API servers of others are shown (PEM).
+    /// The CA (PEM) that signs client certificates, including the one for aggregated API servers.
     pub front_proxy: Option<String>,
 }
 
-/// Creates what is missing.
+/// Creates the missing objects.
 ///
 /// # Errors
-/// The store's.
+///
+/// Store errors.
 pub async fn run(registry: &Registry, needed: &Basics) -> Result<()> {
     namespaces(registry).await?;
     roles::run(registry).await?;
@@ -50,11 +50,12 @@ pub async fn run(registry: &Registry, needed: &Basics) -> Result<()> {
     service(registry, needed.port).await
 }
 
-/// Creates what is missing of that without which a cluster does not work, whoever deleted it: `kubectl delete services
-/// --all` is soon said. As Kubernetes does.
+/// Recreates the essential objects, as Kubernetes does, for example after
+/// `kubectl delete services --all`.
 ///
 /// # Errors
-/// The store's.
+///
+/// Store errors.
 pub async fn keep(registry: &Registry, needed: &Basics) -> Result<()> {
     namespaces(registry).await?;
     objects::ensure_all(registry, true).await?;
@@ -63,7 +64,8 @@ pub async fn keep(registry: &Registry, needed: &Basics) -> Result<()> {
     service(registry, needed.port).await
 }
 
-/// By what API servers of others know this one, and whom it asks for:
+/// Publishes the CA and header names with which aggregated API servers authenticate this server and
+/// its users:
 /// <https://kubernetes.io/docs/tasks/extend-kubernetes/configure-aggregation-layer/#kubernetes-apiserver-client-authentication>.
 async fn for_others(registry: &Registry, needed: &Basics) -> Result<()> {
     let Some(ca_pem) = &needed.front_proxy else {

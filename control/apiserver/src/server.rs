@@ -1,4 +1,4 @@
-//! Puts the parts together.
+//! Assembles and starts the API server.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -31,17 +31,18 @@ use crate::storage::Storage;
 use crate::storage::encryption::Encryption;
 use crate::{custom, maintenance, servers};
 
-/// What an API server is made of.
+/// The dependencies of an API server.
 pub struct Config {
-    /// Where objects are kept.
+    /// The store for objects.
     pub store: raft_store::Store,
-    /// Where images are kept; served under `/v2/`.
+    /// The image registry, served under `/v2/`.
     pub images: euston_images::Registry,
-    /// What nodes are asked with, for logs. Without it those requests get 503.
+    /// The client for requests to nodes, such as logs. Without it, those requests get 503.
     pub node_client: Option<HttpsClient>,
-    /// How this server shows itself to API servers of others. Without it they take it for anybody.
+    /// The client certificate for aggregated API servers. Without it, requests to them are
+    /// anonymous.
     pub front_proxy: Option<FrontProxy>,
-    /// Where this server is reached, for the Service `default/kubernetes`.
+    /// This server's address, for the Service `default/kubernetes`.
     pub advertise: Option<(IpAddr, u16)>,
     /// Ends watches and maintenance.
     pub shutdown: CancellationToken,
@@ -63,8 +64,8 @@ pub struct Options {
     pub cloud_load_balancers: bool,
 }
 
-/// A running API server. It listens nowhere by itself: serve its [`router`](Self::router),
-/// or call it in process through a [`client`](Self::client).
+/// A running API server. It opens no socket: serve its [`router`](Self::router), or call it in
+/// process through a [`client`](Self::client).
 #[derive(Clone)]
 pub struct ApiServer {
     router: Router,
@@ -73,9 +74,10 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    /// Loads the caches, creates what every cluster has, starts maintenance.
+    /// Loads the caches, creates the initial objects and starts maintenance.
     ///
     /// # Errors
+    ///
     /// If the store cannot be read or written.
     pub async fn start(config: Config) -> Result<Self> {
         Self::start_with(config, Options::default()).await
@@ -271,8 +273,8 @@ impl ApiServer {
         self.router.clone()
     }
 
-    /// A client of this API in the same process: no socket, no TLS, everything else alike. Without a name it is
-    /// whoever its requests say: by a token, or nobody.
+    /// An in-process client. It skips sockets and TLS but otherwise behaves like a remote one. With
+    /// an empty `user`, requests are authenticated by their token or are anonymous.
     pub fn client(&self, user: &str, groups: &[&str]) -> kube::Client {
         let agent = user.rsplit(':').next().unwrap_or_default();
         let agent = HeaderValue::from_str(agent).unwrap_or(HeaderValue::from_static("euston"));
@@ -285,7 +287,7 @@ impl ApiServer {
             if let Some(user) = user.clone() {
                 request.extensions_mut().insert(user);
             }
-            // Who owns what it writes is told by this where it says nothing else.
+            // The user agent provides the default field manager.
             request
                 .headers_mut()
                 .entry(USER_AGENT)

@@ -1,7 +1,8 @@
-//! The addresses behind the Service `default/kubernetes`: those of every API server that answers.
+//! Maintains the endpoints of the Service `default/kubernetes`: the addresses of all live API
+//! servers.
 //!
-//! Each server says that it is there, and each sees to it that the objects tell of all: so it does not matter which of
-//! them goes, or when. Follows kube-apiserver's lease endpoint reconciler.
+//! Each server renews its own lease and reconciles the endpoints of all, so any of them may fail at
+//! any time. Follows kube-apiserver's lease endpoint reconciler.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -23,24 +24,24 @@ use crate::registry::{Precondition, Registry};
 use crate::resources::table::ServedResource;
 use crate::storage::{ObjectKey, ServerChanges};
 
-/// The Service, and all that belongs to it.
+/// The name of the Service and of its endpoint objects.
 const NAME: &str = "kubernetes";
 const PORT: &str = "https";
-/// Who owns what is written here.
+/// The field manager of these objects.
 const MANAGER: &str = "euston";
-/// Label of Endpoints whose slices somebody else writes.
+/// The label that stops Endpoints from being mirrored to slices.
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 
-/// How often a server says that it is there: three times before it is missed.
+/// How often a server renews its lease, which lasts three intervals.
 const APPEAR_EVERY: Duration = Duration::from_secs(5);
-/// How long a server that stops takes to say so. If it does not come to that, it is missed later.
+/// How long a stopping server tries to revoke its lease. After that, the lease just expires.
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 
 type Kind = (&'static str, &'static str, &'static str);
 const ENDPOINTS: Kind = ("", "v1", "endpoints");
 const SLICES: Kind = ("discovery.k8s.io", "v1", "endpointslices");
 
-/// Keeps `address` among them until `shutdown`.
+/// Keeps `address` registered until `shutdown`.
 pub async fn run(registry: Arc<Registry>, address: SocketAddr, shutdown: CancellationToken) {
     let storage = registry.storage();
     let mut lease = None;
@@ -66,12 +67,12 @@ pub async fn run(registry: Arc<Registry>, address: SocketAddr, shutdown: Cancell
         }
     }
     if let Some(lease) = lease {
-        // What cannot be said any more shows within 15 s.
+        // If this fails, the lease expires within 15 s.
         let _ = tokio::time::timeout(FAREWELL_MAX, storage.disappear(lease)).await;
     }
 }
 
-/// Waits until a server comes or goes; for ever if nobody would tell.
+/// Waits until a server joins or leaves. Without a watch, it waits forever.
 async fn change(changes: &mut Option<ServerChanges>) {
     match changes {
         None => std::future::pending().await,
@@ -83,7 +84,7 @@ async fn change(changes: &mut Option<ServerChanges>) {
     }
 }
 
-/// Makes the objects tell of the servers that there are.
+/// Updates the Endpoints and EndpointSlices from the live servers.
 async fn settle(registry: &Registry) -> Result<()> {
     let servers = registry.storage().servers().await?;
     if servers.is_empty() {
@@ -98,7 +99,7 @@ async fn settle(registry: &Registry) -> Result<()> {
     for slice in slices {
         put(registry, SLICES, Box::new(slice)).await?;
     }
-    // Those of ports and families that no server has any more.
+    // Delete the slices of ports and address families that no server uses.
     let row = row(registry, SLICES)?;
     for entry in row.cache.within(NAMESPACE_DEFAULT) {
         let ours = entry.name().strip_prefix(NAME);
@@ -118,7 +119,7 @@ fn row(registry: &Registry, (group, version, plural): Kind) -> Result<ServedReso
     row.ok_or_else(|| ApiError::internal(format!("the kind {plural} is not registered")))
 }
 
-/// Writes an object, if it is not there already and the same.
+/// Creates or updates an object if it differs.
 async fn put(registry: &Registry, kind: Kind, wanted: BoxObject) -> Result<()> {
     let row = row(registry, kind)?;
     let name = wanted.meta().name.clone().unwrap_or_default();
@@ -147,7 +148,7 @@ async fn put(registry: &Registry, kind: Kind, wanted: BoxObject) -> Result<()> {
         .await
     {
         Err(error) if error.reason != "AlreadyExists" => Err(error),
-        // Another server was quicker.
+        // Another server wrote it first.
         _ => Ok(()),
     }
 }
@@ -161,7 +162,7 @@ fn meta(name: String, label: (&str, &str)) -> ObjectMeta {
     }
 }
 
-/// Servers usually have one port, and addresses of one family; what differs cannot stand together.
+/// Groups servers by address family and port, which a slice cannot mix. Usually there is one group.
 fn groups(servers: &[SocketAddr]) -> BTreeMap<(bool, u16), Vec<IpAddr>> {
     let mut groups: BTreeMap<(bool, u16), Vec<IpAddr>> = BTreeMap::new();
     for server in servers {

@@ -17,7 +17,7 @@ const GROUP: &str = "impersonate-group";
 const UID: &str = "impersonate-uid";
 const EXTRA: &str = "impersonate-extra-";
 
-/// The group of what users are made of, where it is not core.
+/// The API group of the impersonation resources that are not in the core group.
 const AUTHENTICATION: &str = "authentication.k8s.io";
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>> {
@@ -45,10 +45,11 @@ fn thing<'a>(group: &'a str, resource: &'a str, name: &'a str) -> Action<'a> {
 }
 
 impl Access {
-    /// The user to go on with: the one that the headers ask to be, if `user` may, else `user`.
+    /// The effective user: the one named in the impersonation headers, or `user` if there are none.
     ///
     /// # Errors
-    /// 403 for each thing that may not be impersonated, 400 for headers that make no sense.
+    ///
+    /// 403 if `user` may not impersonate one of the attributes; 400 for invalid headers.
     pub fn impersonate(&self, user: Arc<User>, headers: &HeaderMap) -> Result<Arc<User>> {
         let named = |name: &str| [USER, GROUP, UID].contains(&name) || name.starts_with(EXTRA);
         if !headers.keys().any(|name| named(name.as_str())) {
@@ -111,7 +112,7 @@ impl Access {
         {
             other.groups.extend(service_account_groups(namespace));
         }
-        // Nobody has to ask to be what everybody is.
+        // The implied group needs no permission to impersonate.
         let implied = if other.name == ANONYMOUS {
             UNAUTHENTICATED
         } else {

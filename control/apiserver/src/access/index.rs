@@ -1,4 +1,4 @@
-//! Roles and bindings, as the caches have them.
+//! An index of the cached RBAC roles and bindings.
 
 use euston_access::{Policy, Scope};
 use k8s_openapi::api::rbac::v1::{PolicyRule, RoleRef, Subject};
@@ -7,18 +7,19 @@ use serde::de::DeserializeOwned;
 
 use crate::storage::{Derive, Entry, ObjectKey};
 
-/// Follows [`super::DECIDING`]'s first four: roles, then bindings, of the cluster and of namespaces.
+/// Derived from the kinds in [`super::DECIDING`], in order: cluster roles and their bindings, then
+/// roles and theirs.
 #[derive(Default)]
 pub struct PolicyIndex(pub Policy);
 
-/// What decides, of a role.
+/// The fields of a role that authorization uses.
 #[derive(Deserialize)]
 struct Role {
     #[serde(default)]
     rules: Option<Vec<PolicyRule>>,
 }
 
-/// What decides, of a binding.
+/// The fields of a binding that authorization uses.
 #[derive(Deserialize)]
 struct Binding {
     #[serde(rename = "roleRef")]

@@ -1,4 +1,4 @@
-//! The certificates that nodes may read for their gateways, by the Ingresses that the caches have.
+//! The TLS Secrets that nodes may read for their gateways, derived from the cached Ingresses.
 
 use euston_access::node::Certificates;
 use euston_kinds::FromJson;
@@ -11,7 +11,7 @@ pub const SOURCES: [(&str, &str); 2] = [
     ("networking.k8s.io", "ingressclasses"),
 ];
 
-/// Follows [`SOURCES`].
+/// Derived from [`SOURCES`].
 #[derive(Default)]
 pub struct CertificateIndex(pub Certificates);
 

@@ -1,7 +1,8 @@
-//! Who asks, and whether they may.
+//! Authentication and authorization.
 //!
-//! A decision is made from what this server's caches hold: no I/O, and no copy of a rule. Whoever takes a right away
-//! is answered when this server knows it; other servers follow with their caches.
+//! Decisions use only this server's caches, so they need no I/O and copy no rules. A write that
+//! revokes a permission returns once this server's cache has it. Other servers apply it as their
+//! caches catch up.
 
 mod impersonation;
 mod index;
@@ -31,8 +32,8 @@ use standby::StandbyIndex;
 
 pub use tokens::Tokens;
 
-/// The kinds that decisions are made from, by group and plural. A write to one of them is answered when this
-/// server's cache holds it.
+/// The kinds that authorization reads, by group and plural. A write to one of them returns only
+/// once this server's cache has it.
 pub const DECIDING: &[(&str, &str)] = &[
     (euston_access::defaults::GROUP, "clusterroles"),
     (euston_access::defaults::GROUP, "clusterrolebindings"),
@@ -40,7 +41,7 @@ pub const DECIDING: &[(&str, &str)] = &[
     (euston_access::defaults::GROUP, "rolebindings"),
 ];
 
-/// What may be said of a request before it is looked at.
+/// The authenticators and authorizers.
 pub struct Access {
     policy: Derived<PolicyIndex>,
     nodes: Derived<NodeIndex>,
@@ -53,11 +54,12 @@ pub struct Access {
 }
 
 impl Access {
-    /// Follows the caches of `storage`, whose kinds are `table`'s. `keys_url` is where others find the keys that
-    /// tokens are signed with.
+    /// Builds the indexes from the caches of `table`'s kinds. `keys_url` is where the token signing
+    /// keys are published.
     ///
     /// # Errors
-    /// The store's; 500 if a kind is missing that decisions are made from.
+    ///
+    /// Store errors; 500 if a required kind is not registered.
     pub async fn start(
         table: &Table,
         storage: &Storage,
@@ -95,19 +97,19 @@ impl Access {
         &self.tokens
     }
 
-    /// The roles and bindings as of now.
+    /// The current roles and bindings.
     pub fn policy(&self) -> MappedRwLockReadGuard<'_, Policy> {
         MappedRwLockReadGuard::map(self.policy.now(), |index| &index.0)
     }
 
-    /// True if `user` may do what is asked.
+    /// Whether `user` is authorized for the request.
     pub fn may(&self, user: &User, asked: &Asked<'_>) -> bool {
         user.is_master()
             || self.rules_allow(user, asked)
             || self.policy().allows(user, asked).is_some()
     }
 
-    /// True if the rules for nodes allow it.
+    /// Whether the node authorizer allows the request.
     fn rules_allow(&self, user: &User, asked: &Asked<'_>) -> bool {
         match asked {
             Asked::Resource(action) => self.node_may(user, action).is_ok(),
@@ -115,10 +117,11 @@ impl Access {
         }
     }
 
-    /// Refuses what `user` may not.
+    /// Authorizes a request.
     ///
     /// # Errors
-    /// 403 with Kubernetes' sentence.
+    ///
+    /// 403 with Kubernetes' message.
     pub fn authorize(&self, user: &User, asked: &Asked<'_>) -> Result<()> {
         if self.may(user, asked) {
             return Ok(());
@@ -141,12 +144,14 @@ impl Access {
 }
 
 impl Access {
-    /// Who asks, before anybody is impersonated: by certificate, else by token, else nobody known.
+    /// Authenticates a request, before impersonation: by client certificate, then by token,
+    /// otherwise as anonymous.
     ///
     /// # Errors
-    /// 401 for a token that shows nobody.
+    ///
+    /// 401 for an invalid token.
     pub async fn authenticate(&self, request: &Parts) -> Result<Arc<User>> {
-        // A part of this process, with the identity that it was handed.
+        // An in-process client carries its identity in the request.
         if let Some(user) = request.extensions.get::<Arc<User>>() {
             return Ok(user.clone());
         }
@@ -170,7 +175,7 @@ impl Access {
     }
 }
 
-/// The token that a request shows (RFC 6750).
+/// The request's bearer token (RFC 6750).
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers
         .get(AUTHORIZATION)?

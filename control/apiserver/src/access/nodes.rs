@@ -1,4 +1,4 @@
-//! What agents may, by the pods that the cache has on their nodes.
+//! The node authorizer: what an agent may access, based on the pods bound to its node.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::Access;
 use crate::storage::{Derive, Entry, ObjectKey, ResourceCache};
 
-/// Follows the pods.
+/// Derived from the pod cache.
 #[derive(Default)]
 pub struct NodeIndex(pub Graph);
 
@@ -22,7 +22,7 @@ impl Derive for NodeIndex {
             self.0.remove(namespace, name);
             return;
         };
-        // Most changes of pods are of their status: nothing of a placed pod matters here any more.
+        // Most pod updates change the status. A pod that is already indexed needs no update.
         if self.0.is_placed(namespace, name) {
             return;
         }
@@ -35,7 +35,7 @@ impl Derive for NodeIndex {
     }
 }
 
-/// Whose a PersistentVolume is.
+/// The fields of a PersistentVolume that identify its claim.
 #[derive(Deserialize)]
 struct Volume {
     spec: VolumeSpec,
@@ -60,8 +60,8 @@ fn claim_of(volumes: Option<&Arc<ResourceCache>>, name: &str) -> Option<ClaimRef
 }
 
 impl Access {
-    /// Whether the rules for nodes let `user` act; `Err` with the reason if not, which is empty for those who are no
-    /// node.
+    /// Runs the node authorizer. The error is the reason for a denial, and is empty if `user` is
+    /// not a node.
     pub(super) fn node_may(
         &self,
         user: &User,
@@ -97,9 +97,10 @@ impl Access {
         }
     }
 
-    /// Refuses a node a token that is not for a pod on it.
+    /// Rejects a node's token request unless the token is bound to a pod on that node.
     ///
     /// # Errors
+    ///
     /// 403 with the reason.
     pub fn may_have_token(
         &self,

@@ -1,7 +1,7 @@
-//! Bearer tokens: whose they are, and new ones for service accounts.
+//! Authenticates bearer tokens and issues service account tokens.
 //!
-//! A signature is verified once. Whether what a token is bound to still exists is looked at with every request, in the
-//! caches, and costs a comparison of revisions as long as nothing changed.
+//! A token's signature is verified once. Every request checks in the caches that the objects bound
+//! to the token still exist, which costs only a revision comparison while they are unchanged.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -25,23 +25,25 @@ use super::standby::StandbyIndex;
 use crate::resources::table::Table;
 use crate::storage::{Derived, Entry, ObjectKey, ResourceCache, Storage};
 
-/// Verified tokens that are remembered, at about 1 KiB each: those of 8,000 pods that talk to the API. When it is
-/// full, those that ended go; if none did, all go and are verified again as they come.
+/// The size of the verified-token cache: about 1 KiB each, enough for 8,000 pods that use the API.
+/// When it is full, expired tokens are evicted. If none have expired, the cache is cleared.
 const KNOWN_MAX: usize = 8_192;
 
-/// For how long after its deletion an object's tokens are good, in seconds: it takes its leave with them.
+/// How long tokens stay valid after their object's deletion timestamp, in seconds, to allow a
+/// graceful shutdown.
 const FAREWELL: i64 = 60;
 
 const EXTRA: &str = "authentication.kubernetes.io/";
 
-/// What the first key is kept as. That of each other has the time from which it signs behind it.
+/// The storage name of the first signing key. Later keys append the time at which they become
+/// active.
 const KEYS: &str = "serviceaccounts";
 
-/// How long a new key is only shown, in seconds: every server must know it before one signs with it. They look every
-/// [`KEYS_EVERY`](crate::maintenance::KEYS_EVERY).
+/// How long a new key is published before it signs, in seconds. Every server must know it by then,
+/// and they reload the keys every [`KEYS_EVERY`](crate::maintenance::KEYS_EVERY).
 const SHOWN: i64 = 10;
 
-/// Verifies and makes tokens.
+/// Verifies and issues tokens.
 pub struct Tokens {
     keys: ArcSwap<KeyRing>,
     /// Where the key set is published.
@@ -58,18 +60,18 @@ struct Caches {
     standbys: Arc<Derived<StandbyIndex>>,
 }
 
-/// A token whose signature is good.
+/// A token with a verified signature.
 struct Known {
-    /// Which key that is by.
+    /// The ID of the key that signed it.
     key: String,
     claims: Claims,
     user: Arc<User>,
-    /// The revisions at which its account, and what it is bound to, were found as they should be.
+    /// The revisions at which its account and its bound object were last checked.
     account_seen: AtomicU64,
     bound_seen: AtomicU64,
 }
 
-/// What is looked at of an object.
+/// The fields of an object that token checks read.
 #[derive(Deserialize)]
 struct Live {
     metadata: LiveMeta,
@@ -84,7 +86,7 @@ struct LiveMeta {
     deletion_timestamp: Option<Time>,
 }
 
-/// What is looked at of a bootstrap token's Secret.
+/// The fields read from a bootstrap token's Secret.
 #[derive(Deserialize)]
 struct Plain {
     #[serde(rename = "type", default)]
@@ -98,10 +100,12 @@ fn now() -> i64 {
 }
 
 impl Tokens {
-    /// Reads the cluster's keys, or makes the first. `keys_url` is where others find their public halves.
+    /// Loads the cluster's signing keys, or creates the first. `keys_url` is where the public keys
+    /// are published.
     ///
     /// # Errors
-    /// The store's; 500 for a key that cannot be used.
+    ///
+    /// Store errors; 500 for an invalid key.
     pub(super) async fn start(
         table: &Table,
         storage: &Storage,
@@ -135,20 +139,22 @@ impl Tokens {
         self.keys.load().key_set()
     }
 
-    /// Looks which keys the cluster has by now.
+    /// Reloads the signing keys from the store.
     ///
     /// # Errors
-    /// The store's; 500 for a key that cannot be used.
+    ///
+    /// Store errors; 500 for an invalid key.
     pub async fn look(&self, storage: &Storage) -> Result<()> {
         let keys = keys(storage).await?;
         self.keys.store(Arc::new(keys));
         Ok(())
     }
 
-    /// Gives the cluster another key, which soon signs in place of those that there are. Returns its public half.
+    /// Adds a signing key that takes over after a short delay. Returns its public key.
     ///
     /// # Errors
-    /// The store's; 409 if somebody else did the same in this second.
+    ///
+    /// Store errors; 409 if another key was added in the same second.
     pub async fn add_key(&self, storage: &Storage) -> Result<Value> {
         let pkcs8 = SigningKey::generate().map_err(ApiError::internal)?;
         let public = SigningKey::open(&pkcs8)
@@ -163,10 +169,11 @@ impl Tokens {
         Ok(public)
     }
 
-    /// Takes a key from the cluster: what it signed is good no more.
+    /// Removes a signing key, which invalidates the tokens that it signed.
     ///
     /// # Errors
-    /// The store's; 404 for a key that it does not have, 409 for the only one that signs.
+    ///
+    /// Store errors; 404 for an unknown key; 409 for the only active key.
     pub async fn remove_key(&self, storage: &Storage, id: &str) -> Result<()> {
         self.look(storage).await?;
         let keys = self.keys.load_full();
@@ -180,23 +187,26 @@ impl Tokens {
         self.look(storage).await
     }
 
-    /// Where others find them.
+    /// The OpenID discovery document.
     pub fn discovery(&self) -> Value {
         key::discovery(ISSUER, &self.keys_url)
     }
 
-    /// The user whom a token for this API shows.
+    /// Authenticates a token for this API server's audience.
     ///
     /// # Errors
-    /// Why it shows nobody, for logs and reviews: a client learns no more than 401.
+    ///
+    /// The reason for rejection, for logs and reviews. The client sees only 401.
     pub fn user(&self, token: &str) -> std::result::Result<Arc<User>, String> {
         self.review(token, None).map(|(user, _)| user)
     }
 
-    /// The user whom a token shows, and for which of the `audiences` (this API alone, if none are given) it does.
+    /// Authenticates a token. Returns its user and those of `audiences` for which it is valid. The
+    /// default audience is this API server.
     ///
     /// # Errors
-    /// Why it shows nobody.
+    ///
+    /// The reason for rejection.
     pub fn review(
         &self,
         token: &str,
@@ -208,7 +218,7 @@ impl Tokens {
             let user = self
                 .bootstrap_user(parts)
                 .ok_or("no such bootstrap token")?;
-            // It says of no audience, so it is for this API.
+            // A bootstrap token names no audience, so it is valid only for this API server.
             let shared = wanted.contains(&own[0]).then(|| own.to_vec());
             return Ok((
                 Arc::new(user),
@@ -275,11 +285,13 @@ impl Tokens {
         )
     }
 
-    /// A new token for the service account `name`, and until when its holder should use it. `spec` has its defaults.
+    /// Issues a token for the service account `name`, and returns it with the expiry to report.
+    /// `spec` must be defaulted.
     ///
     /// # Errors
-    /// 404 for an account or a bound object that is not there, 409 for one of another uid, 400 for one that cannot
-    /// be bound to.
+    ///
+    /// 404 for a missing account or bound object; 409 for a UID mismatch; 400 for a kind that
+    /// tokens cannot be bound to.
     pub fn make(
         &self,
         namespace: &str,
@@ -374,7 +386,7 @@ impl Tokens {
     }
 }
 
-/// The keys that the store has.
+/// Loads the signing keys from the store.
 async fn keys(storage: &Storage) -> Result<KeyRing> {
     let mut keys = Vec::new();
     for (name, pkcs8) in storage.all_kept(KEYS).await? {
@@ -386,7 +398,7 @@ async fn keys(storage: &Storage) -> Result<KeyRing> {
     KeyRing::new(keys).map_err(ApiError::internal)
 }
 
-/// What the key that signs from that time on is kept as.
+/// The storage name of the key that becomes active at `from`.
 fn name_of(from: i64) -> String {
     match from {
         0 => KEYS.to_owned(),
@@ -422,7 +434,7 @@ fn user_of(claims: &Claims) -> User {
 }
 
 impl Caches {
-    /// Refuses a token whose account, or what it is bound to, is gone or another by now.
+    /// Rejects a token whose account or bound object was deleted or replaced.
     fn exists(&self, known: &Known, now: i64) -> std::result::Result<(), String> {
         let about = &known.claims.kubernetes;
         let place = Some(about.namespace.as_str());

@@ -18,29 +18,30 @@ use crate::resources::Resource;
 use crate::resources::table::Table;
 use crate::storage::{Entry, ObjectKey, ResourceCache};
 
-/// The group whose objects neither are about: who locked themselves out could not get in again.
+/// Policies and webhooks never apply to this group, so that a broken one can always be removed.
 const OWN_GROUP: &str = "admissionregistration.k8s.io";
 
 /// A request under dynamic admission control.
 #[derive(Clone, Copy)]
 pub struct AdmissionAttributes<'a> {
-    /// Of which kind, and on whose behalf.
+    /// The kind and the requesting user.
     pub resource: Resource<'a>,
-    /// Through what; empty for the object itself.
+    /// Empty for the object itself.
     pub subresource: &'static str,
-    /// The object before; `None` if it is created.
+    /// The old object. `None` on creation.
     pub old: Option<&'a dyn AnyObject>,
-    /// The object after; `None` if it is deleted.
+    /// The new object. `None` on deletion.
     pub new: Option<&'a dyn AnyObject>,
-    /// In place of both where nothing is written.
+    /// Replaces `old` and `new` for requests that store nothing.
     pub connection: Option<&'a Connection<'a>>,
     /// Nothing will be written.
     pub dry_run: bool,
 }
 
-/// What a client wants of an object besides reading and writing it: a command in a pod, a port of it, its eviction.
+/// A subresource request that neither reads nor stores the object, such as exec, port forwarding or
+/// eviction.
 pub struct Connection<'a> {
-    /// `CONNECT`; `CREATE` for what is made below the object and not kept.
+    /// `CONNECT`, or `CREATE` for a subresource object that is not stored.
     pub operation: &'static str,
     /// The object's name.
     pub name: &'a str,
@@ -48,14 +49,14 @@ pub struct Connection<'a> {
     pub namespace: Option<&'a str>,
     /// Group, version and kind of the options.
     pub kind: (&'a str, &'a str, &'a str),
-    /// What exactly is wanted.
+    /// The options object.
     pub options: Value,
-    /// The labels of that, which an eviction may have.
+    /// The labels of the options object. An Eviction may have some.
     pub labels: Option<&'a BTreeMap<String, String>>,
 }
 
 impl<'a> AdmissionAttributes<'a> {
-    /// The same about another state of the object.
+    /// The same request with another new object.
     pub fn of<'b>(&self, new: &'b dyn AnyObject) -> AdmissionAttributes<'b>
     where
         'a: 'b,
@@ -66,7 +67,8 @@ impl<'a> AdmissionAttributes<'a> {
         }
     }
 
-    /// False for what this server does by itself, and for what decides about requests.
+    /// Whether dynamic admission applies. It skips this server's own writes and the admission
+    /// configuration itself.
     pub(super) fn is_open(&self) -> bool {
         self.resource.by.is_some() && self.resource.kind.names.group != OWN_GROUP
     }
@@ -81,7 +83,7 @@ impl<'a> AdmissionAttributes<'a> {
     }
 }
 
-/// A request, and what is around it.
+/// A request with the context needed to match it.
 pub(super) struct Scene<'a> {
     ask: &'a AdmissionAttributes<'a>,
     table: &'a Table,
@@ -91,26 +93,26 @@ pub(super) struct Scene<'a> {
     pub(super) name: &'a str,
     /// Its namespace.
     pub(super) namespace: Option<&'a str>,
-    /// The namespace itself.
+    /// The Namespace object.
     home: Option<Arc<Entry>>,
     /// The labels of the namespace, or of the object if it is one.
     labels_of_home: Option<Labels>,
-    /// Those of the object before and after.
+    /// The labels of the old and the new object.
     labels: [Option<&'a Labels>; 2],
-    /// What all that are asked see, made for the first of them.
+    /// The variables for policies and webhooks, computed on first use.
     known: OnceLock<Facts>,
 }
 
-/// A request as one of those sees it who are asked.
+/// A request as one policy or webhook sees it.
 pub(super) struct View<'s> {
-    /// What is known.
+    /// The variables.
     pub(super) known: Cow<'s, Facts>,
     /// The version of the kind that it is in, if that is not the request's.
     pub(super) version: Option<Arc<Kind>>,
 }
 
 impl<'a> Scene<'a> {
-    /// Looks around.
+    /// Looks up the request's context.
     pub(super) fn new(
         ask: &'a AdmissionAttributes<'a>,
         namespaces: &ResourceCache,
@@ -156,7 +158,7 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// The request, as rules speak of it.
+    /// The attributes that rules match against.
     pub(super) fn subject(&self) -> Subject<'_> {
         let names = &self.ask.resource.kind.names;
         Subject {
@@ -171,10 +173,11 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// What expressions may speak of: `object`, `oldObject`, `request` and `namespaceObject`.
+    /// The CEL variables `object`, `oldObject`, `request` and `namespaceObject`.
     ///
     /// # Errors
-    /// 500 if an object has no JSON form.
+    ///
+    /// 500 if an object cannot be encoded as JSON.
     pub(super) fn facts(&self) -> Result<&Facts> {
         if let Some(known) = self.known.get() {
             return Ok(known);
@@ -183,10 +186,12 @@ impl<'a> Scene<'a> {
         Ok(self.known.get_or_init(|| known))
     }
 
-    /// The same for somebody who is asked about what `of` means: objects are in a version that it names.
+    /// The variables for a policy or webhook with the match rules `of`. Objects are converted to a
+    /// version that those rules name.
     ///
     /// # Errors
-    /// 500 if they cannot be.
+    ///
+    /// 500 if the conversion fails.
     pub(super) async fn seen_by(&self, of: Option<&MatchResources>) -> Result<View<'_>> {
         let known = Cow::Borrowed(self.facts()?);
         let version = of.and_then(|of| version_for(of, &self.subject()));
@@ -278,13 +283,14 @@ impl<'a> Scene<'a> {
     }
 }
 
-/// Values by the names that expressions have for them.
+/// CEL variables by name.
 pub(super) type Facts = BTreeMap<&'static str, Value>;
 
-/// An object as the client sees it in its version, through the subresource.
+/// An object as the client sees it, in the request's version and through its subresource.
 ///
 /// # Errors
-/// 500 if it has no JSON form.
+///
+/// 500 if it cannot be encoded as JSON.
 pub(super) fn shown(
     ask: &AdmissionAttributes<'_>,
     object: Option<&dyn AnyObject>,
@@ -302,7 +308,7 @@ pub(super) fn shown(
         }));
     }
     let mut json = Bytes::from(object.to_json().map_err(ApiError::internal)?);
-    // It is of the type that is stored, and some versions are of others.
+    // The object has the stored type, which differs from that of some served versions.
     let rules = &ask.resource.kind.rules;
     if rules.presents_later() {
         json = rules.present(&json).unwrap_or(json);

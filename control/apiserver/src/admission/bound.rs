@@ -1,4 +1,4 @@
-//! Policies and their bindings, as the caches have them, with expressions that are read once.
+//! An index of the cached policies and their bindings. Expressions are compiled once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,24 +8,24 @@ use euston_kinds::FromJson;
 use super::plugin::read;
 use crate::storage::{Derive, Entry, ObjectKey};
 
-/// A policy that is ready to be asked.
+/// A compiled policy.
 pub trait Ready: Sized + Send + Sync {
-    /// The kind that it is stored as.
+    /// The policy's API type.
     type Policy: FromJson;
-    /// The kind that says where it holds.
+    /// The binding's API type.
     type Binding: FromJson + Send + Sync;
 
-    /// Reads its expressions. `None` if it has nothing to say.
+    /// Compiles a policy. Returns `None` if there is nothing to evaluate.
     fn new(name: &str, policy: Self::Policy) -> Option<Self>;
 
-    /// The name of the policy that is bound.
+    /// The name of the policy that a binding refers to.
     fn bound_by(binding: &Self::Binding) -> Option<&str>;
 }
 
-/// A policy, and where it holds.
+/// A policy with one of its bindings.
 pub type Bound<P> = (Arc<P>, Arc<<P as Ready>::Binding>);
 
-/// Follows policies, then bindings.
+/// Derived from two caches, in order: policies, then bindings.
 pub struct Index<P: Ready> {
     policies: BTreeMap<String, Arc<P>>,
     bindings: BTreeMap<String, Arc<P::Binding>>,
@@ -46,7 +46,7 @@ impl<P: Ready> Index<P> {
         self.bindings.is_empty()
     }
 
-    /// All that is in force, by the names of the bindings. A binding without its policy is not.
+    /// The active pairs in order of binding name. Bindings whose policy is missing are skipped.
     pub fn bound(&self) -> Vec<Bound<P>> {
         let bound = self.bindings.values().filter_map(|binding| {
             let policy = self.policies.get(P::bound_by(binding)?)?;

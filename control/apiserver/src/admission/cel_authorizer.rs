@@ -9,7 +9,7 @@ use euston_custom::cel::{Authorizer, Question};
 use super::attributes::AdmissionAttributes;
 use crate::access::Access;
 
-/// Answers about whoever made a request.
+/// Answers authorization checks for the requesting user.
 pub(super) struct CelAuthorizer {
     access: Arc<Access>,
     user: User,
@@ -25,7 +25,7 @@ impl fmt::Debug for CelAuthorizer {
 }
 
 impl CelAuthorizer {
-    /// One for the request `ask`, about an object of that name.
+    /// An authorizer for the request `ask` and the named object.
     pub(super) fn new(
         access: &Arc<Access>,
         ask: &AdmissionAttributes<'_>,

@@ -1,5 +1,5 @@
-//! DefaultStorageClass and DefaultIngressClass: the class of what names none. Follows
-//! <https://kubernetes.io/docs/concepts/storage/storage-classes/#default-storageclass> and
+//! DefaultStorageClass and DefaultIngressClass: set the default class on objects that name none.
+//! Follows <https://kubernetes.io/docs/concepts/storage/storage-classes/#default-storageclass> and
 //! <https://kubernetes.io/docs/concepts/services-networking/ingress/#default-ingress-class>.
 
 use euston_kinds::core::volumes;

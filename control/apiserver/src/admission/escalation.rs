@@ -1,5 +1,5 @@
-//! Nobody grants what they do not hold themselves.
-//! Follows `k8s.io/kubernetes/pkg/registry/rbac/*/policybased`.
+//! Prevents privilege escalation: users cannot grant permissions that they lack. Follows
+//! `k8s.io/kubernetes/pkg/registry/rbac/*/policybased`.
 
 use std::sync::Arc;
 
@@ -15,9 +15,9 @@ use super::plugin::{Plugin, Request};
 use crate::access::Access;
 use crate::resources::Resource;
 
-/// Refuses new or changed roles and bindings that give more than who writes them holds.
+/// Rejects roles and bindings that grant more than the requesting user has.
 pub struct Escalation {
-    /// Who may do what.
+    /// The authorizer.
     pub access: Arc<Access>,
 }
 
@@ -30,7 +30,8 @@ impl Plugin for Escalation {
     }
 }
 
-/// 403 with what is missing; 404 for a role that is not there, to whoever may not bind it anyway.
+/// Fails with 403 and the missing permissions, or with 404 for a missing role unless the user may
+/// bind it anyway.
 fn check(
     access: &Access,
     by: &User,
@@ -57,7 +58,7 @@ fn check(
             .is_some_and(|b| b.rules == role.rules && b.aggregation_rule == role.aggregation_rule);
         check.role(same, role.rules.as_deref())?;
         if !same && role.aggregation_rule.is_some() {
-            // Whatever will be labelled so: everything.
+            // An aggregation rule can select any role, so it requires all permissions.
             return check.role(false, Some(&everything()));
         }
         return Ok(());

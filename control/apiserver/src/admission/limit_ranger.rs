@@ -1,5 +1,6 @@
-//! LimitRanger: containers get a namespace's defaults, and pods and claims stay within its bounds.
-//! Follows <https://kubernetes.io/docs/concepts/policy/limit-range/> and the plugin of that name.
+//! LimitRanger: applies a namespace's default resources to containers, and enforces its limits on
+//! pods and claims. Follows <https://kubernetes.io/docs/concepts/policy/limit-range/> and the
+//! plugin of that name.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 
 use super::plugin::{Lookup, Plugin, Request};
 
-/// Where a pod says what it got unasked.
+/// The pod annotation that lists the applied defaults.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 /// Applies the LimitRanges of a namespace.
@@ -50,7 +51,7 @@ impl Plugin for LimitRanger {
     }
 
     fn validate(&self, request: &Request<'_>, object: &dyn AnyObject) -> Result<()> {
-        // What is going away is let go, however large it is.
+        // Never block an object that is being deleted.
         if request.part != Part::Main || object.meta().deletion_timestamp.is_some() {
             return Ok(());
         }

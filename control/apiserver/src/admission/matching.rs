@@ -1,5 +1,5 @@
-//! Which requests a policy or a webhook is about. Follows `k8s.io/apiserver/pkg/admission/plugin/policy/matching` and
-//! `webhook/predicates/rules`.
+//! Matches requests against the rules of policies and webhooks. Follows
+//! `k8s.io/apiserver/pkg/admission/plugin/policy/matching` and `webhook/predicates/rules`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ const ALL: &str = "*";
 
 pub(super) type Labels = BTreeMap<String, String>;
 
-/// A request, as rules speak of it.
+/// The attributes of a request that rules match against.
 #[derive(Clone, Copy)]
 pub struct Subject<'a> {
     /// `CREATE`, `UPDATE`, `DELETE` or `CONNECT`.
@@ -23,17 +23,18 @@ pub struct Subject<'a> {
     pub others: &'a [String],
     /// Empty for the object itself.
     pub subresource: &'a str,
-    /// The object's; empty if the server is to find one.
+    /// The object's name. Empty if the server will generate it.
     pub name: &'a str,
     /// True for an object that is in a namespace.
     pub namespaced: bool,
-    /// The labels of its namespace, or of itself if it is one; `None` for what has nothing to do with any.
+    /// The labels of the object's namespace, or its own if it is a Namespace. `None` for other
+    /// cluster-scoped objects.
     pub namespace: Option<&'a Labels>,
-    /// The labels of the object before and after.
+    /// The labels of the old and the new object.
     pub labels: [Option<&'a Labels>; 2],
 }
 
-/// True if `of` means the request.
+/// Whether the request matches `of`.
 pub fn matches(of: &MatchResources, subject: &Subject<'_>) -> bool {
     let exactly = of.match_policy.as_deref() == Some("Exact");
     let named = |rule: &NamedRuleWithOperations| rule_matches(rule, subject, exactly);
@@ -49,7 +50,8 @@ pub fn matches(of: &MatchResources, subject: &Subject<'_>) -> bool {
         && subject.labels.iter().any(|labels| selects(object, *labels))
 }
 
-/// The version in which a request that `of` means is to be shown to whoever wants it so. `None`: its own.
+/// The version to which a matching request must be converted for the rules in `of`. `None` if its
+/// own version matches.
 pub fn version_for<'a>(of: &MatchResources, subject: &Subject<'a>) -> Option<&'a str> {
     let rules = of.resource_rules.as_deref().unwrap_or_default();
     if rules.is_empty() || rules.iter().any(|rule| rule_matches(rule, subject, true)) {
@@ -73,11 +75,11 @@ pub fn version_for<'a>(of: &MatchResources, subject: &Subject<'a>) -> Option<&'a
     rules.iter().find_map(named)
 }
 
-/// A selector that is absent selects all here, as an empty one does.
+/// Here an absent selector matches everything, like an empty one.
 fn selects(selector: Option<&ApiSelector>, labels: Option<&Labels>) -> bool {
     match selector {
         None => true,
-        // It was validated; what cannot be read all the same means nothing.
+        // Selectors are validated on write. An invalid one matches nothing.
         Some(selector) => LabelSelector::from_api(Some(selector))
             .is_ok_and(|selector| selector.matches_optional(labels)),
     }
@@ -102,17 +104,18 @@ fn rule_matches(rule: &NamedRuleWithOperations, subject: &Subject<'_>, exactly: 
     scope
         && has(&rule.operations, subject.operation)
         && has(&rule.api_groups, group)
-        // A request in one version is as good as in another: they are of the same objects.
+        // With the `Equivalent` policy, a rule for any served version matches.
         && (has(&rule.api_versions, version)
             || !exactly && subject.others.iter().any(|other| has(&rule.api_versions, other)))
         && rule.resources.iter().flatten().any(resource)
         && (names.is_empty() || names.iter().any(|name| name == subject.name))
 }
 
-/// Whether all conditions are met. One that is not decides, whatever is wrong with others.
+/// Whether all match conditions hold. A false condition takes precedence over errors in others.
 ///
 /// # Errors
-/// What is wrong with the first that cannot be answered.
+///
+/// The first evaluation error.
 pub fn are_met(facts: &mut Facts, conditions: &[Expression]) -> Result<bool, String> {
     let mut failed = None;
     for condition in conditions {
@@ -125,7 +128,7 @@ pub fn are_met(facts: &mut Facts, conditions: &[Expression]) -> Result<bool, Str
     failed.map_or(Ok(true), Err)
 }
 
-/// What is said of an expression that cannot be answered.
+/// The message for an expression that failed to evaluate.
 pub fn failure(expression: &Expression, why: &str) -> String {
     format!(
         "expression '{}' resulted in error: {why}",

@@ -1,5 +1,5 @@
-//! Between decoding and validation: what a request meets besides its kind's own
-//! rules. Each admission is a file; [`Admission`] is their chain.
+//! Admission control: the checks and mutations applied to a decoded request in addition to its
+//! kind's own rules. Each plugin has a file, and [`Admission`] is the chain.
 
 mod attributes;
 mod bound;
@@ -98,17 +98,19 @@ const ADMISSION_INPUTS: &[(&str, &str)] = &[
     ("storage.k8s.io", "storageclasses"),
 ];
 
-/// True if the objects of this kind decide what becomes of others.
+/// Whether objects of this kind are inputs to admission or authorization.
 pub fn decides_by(kind: &Kind) -> bool {
     ADMISSION_INPUTS.contains(&kind.stored_as())
 }
 
-/// The chain.
+/// The admission chain.
 ///
-/// A created object meets [`namespace`](Self::namespace), [`mutate`](Self::mutate), [`permit`](Self::permit),
-/// [`reserve`](Self::reserve), its kind's own validation, [`validate`](Self::validate), [`validate_workload`](Self::validate_workload),
-/// [`validate_dynamic`](Self::validate_dynamic), and with each try to write it [`charge`](Self::charge). An updated one the same without the first.
-/// What calls out of this process is asked in `mutate` and `validate_dynamic`, which may wait therefore.
+/// A new object passes through [`namespace`](Self::namespace), [`mutate`](Self::mutate),
+/// [`permit`](Self::permit), [`reserve`](Self::reserve), its kind's own validation,
+/// [`validate`](Self::validate), [`validate_workload`](Self::validate_workload),
+/// [`validate_dynamic`](Self::validate_dynamic), and [`charge`](Self::charge) on each write
+/// attempt. An update skips the first step. `mutate` and `validate_dynamic` call webhooks and may
+/// therefore wait.
 pub struct Admission {
     namespaces: Arc<ResourceCache>,
     addresses: Arc<ServiceAddresses>,
@@ -123,25 +125,26 @@ pub struct Admission {
 
 /// Admission policies and webhooks.
 pub struct DynamicAdmission {
-    /// What must be so.
+    /// ValidatingAdmissionPolicies.
     pub policies: Policies,
-    /// What becomes of objects.
+    /// MutatingAdmissionPolicies.
     pub mutations: Mutations,
-    /// Whoever else is asked.
+    /// Validating and mutating webhooks.
     pub webhooks: Webhooks,
 }
 
-/// The parts of the chain that look things up, in Kubernetes' order. `cache` finds the objects of
-/// a kind by group and plural; `access` says who may do what.
+/// The built-in plugins, in Kubernetes' order. `cache` finds a kind's cache by group and plural,
+/// and `access` is the authorizer.
 ///
 /// # Errors
+///
 /// Those of `cache`.
 pub fn plugins(
     access: &Arc<Access>,
     cache: impl Fn(&str, &str) -> Result<Arc<ResourceCache>>,
 ) -> Result<Vec<Box<dyn Plugin>>> {
     let cache = |group: &str, plural: &str| {
-        // Where there are several servers, a decision by anything else could be one by stale data.
+        // With several servers, a decision based on any other kind could use stale data.
         debug_assert!(
             ADMISSION_INPUTS.contains(&(group, plural)),
             "{plural} are looked up, and not in ADMISSION_INPUTS"
@@ -182,8 +185,7 @@ pub fn plugins(
 }
 
 impl Admission {
-    /// A chain that looks namespaces up in `namespaces`, gives out `addresses`, asks each of
-    /// `plugins` in their order, and holds namespaces to their `quotas` and everything to what the `dynamic` say.
+    /// Builds the chain. `plugins` run in the given order.
     pub fn new(
         namespaces: Arc<ResourceCache>,
         addresses: Arc<ServiceAddresses>,
@@ -205,7 +207,8 @@ impl Admission {
         }
     }
 
-    /// True if policies or webhooks are in force. They may look at anything, here and elsewhere.
+    /// Whether any policy or webhook is active. Their decisions can depend on any data, inside or
+    /// outside the cluster.
     pub fn has_dynamic(&self) -> bool {
         let dynamic = &self.dynamic;
         dynamic.policies.are_in_force()
@@ -213,11 +216,11 @@ impl Admission {
             || dynamic.webhooks.are_in_force()
     }
 
-    /// Refuses what the cluster's own policies deny, or one of its webhooks, once all else is settled. Returns what the
-    /// client is to be warned of.
+    /// Runs the validating policies and webhooks on the final object, and returns the warnings.
     ///
     /// # Errors
-    /// 422, or what the policy or the webhook says; 500 if a webhook cannot be asked.
+    ///
+    /// 422 or the status chosen by the policy or webhook; 500 if a webhook call fails.
     pub async fn validate_dynamic(&self, ask: &AdmissionAttributes<'_>) -> Result<Vec<String>> {
         let mut warnings = Box::pin(self.dynamic.policies.validate_dynamic(ask)).await?;
         if self.dynamic.webhooks.may_care(ask) {
@@ -226,9 +229,11 @@ impl Admission {
         Ok(warnings)
     }
 
-    /// The same about what is made below an object and not kept: an eviction, a binding, a token.
+    /// The same for a subresource object that is not stored, such as an Eviction, Binding or
+    /// TokenRequest.
     ///
     /// # Errors
+    ///
     /// As [`validate_dynamic`](Self::validate_dynamic).
     pub async fn validate_dynamic_subresource<T>(
         &self,
@@ -262,11 +267,12 @@ impl Admission {
         self.validate_dynamic(&ask).await
     }
 
-    /// Fills in what the client left out, and lets policies and webhooks change the object; `ask` is about it. Returns what the
-    /// client is to be warned of.
+    /// Runs the mutating plugins, policies and webhooks, and returns the warnings. `ask` describes
+    /// the same request.
     ///
     /// # Errors
-    /// 403, if what it wrote rules that out; what policies and webhooks say.
+    ///
+    /// 403 if the object conflicts with what a plugin must set; errors from policies and webhooks.
     pub async fn mutate(
         &self,
         request: &Request<'_>,
@@ -281,7 +287,7 @@ impl Admission {
             ..
         } = &self.dynamic;
         if mutations.are_in_force() && Box::pin(mutations.change(ask, object, false)).await? {
-            // What they made of it may leave out something again.
+            // The mutations may have added fields that need defaults.
             self.fill(request, object.as_mut())?;
         }
         if !webhooks.may_care(ask) {
@@ -308,11 +314,12 @@ impl Admission {
             .try_for_each(|plugin| plugin.mutate(request, object))
     }
 
-    /// Refuses an object that is valid by itself. A quota's status is counted here: `at` is the
-    /// revision that it is stored at, 0 if it is new.
+    /// Runs the validating plugins on an object that passed its kind's validation. Also computes a
+    /// ResourceQuota's status. `at` is the object's stored revision, or 0 if it is new.
     ///
     /// # Errors
-    /// 403 with the reason; 504 if the caches are behind for long.
+    ///
+    /// 403 with the reason; 504 if the caches lag for too long.
     pub async fn validate(
         &self,
         request: &Request<'_>,
@@ -337,10 +344,11 @@ impl Admission {
         self.workloads.validate(ask).await
     }
 
-    /// Refuses what depends on who writes: what no rule about verbs and resources says. This server's own writes
-    /// are not asked about.
+    /// Runs the checks that depend on the requesting user and that RBAC cannot express. This
+    /// server's own writes are exempt.
     ///
     /// # Errors
+    ///
     /// 403 with the reason.
     pub fn permit(&self, request: &Request<'_>, object: &dyn AnyObject) -> Result<()> {
         let Some(by) = request.resource.by else {
@@ -351,9 +359,10 @@ impl Admission {
             .try_for_each(|plugin| plugin.permit(request, by, object))
     }
 
-    /// Refuses the deletion of an object.
+    /// Checks whether an object may be deleted.
     ///
     /// # Errors
+    ///
     /// 403 with the reason.
     pub fn delete(&self, resource: Resource<'_>, object: &dyn AnyObject) -> Result<()> {
         namespace::check_deletion(resource, object.meta())?;
@@ -362,11 +371,13 @@ impl Admission {
             .try_for_each(|plugin| plugin.delete(resource, object))
     }
 
-    /// What the write of `new` changes in quotas; `None`: the object goes. Held until the write
-    /// is done.
+    /// Computes the quota updates for writing `new`, or for a deletion if it is `None`. Keep the
+    /// result until the write is done.
     ///
     /// # Errors
-    /// 403 if it does not fit; 429 if too many write in the namespace; the store's.
+    ///
+    /// 403 if a quota is exceeded; 429 if the namespace has too many concurrent writes; store
+    /// errors.
     pub async fn charge(
         &self,
         request: &Request<'_>,
@@ -389,13 +400,12 @@ impl Admission {
         namespace::stored_at(&self.namespaces, name)
     }
 
-    /// What the buckets of a namespace may hold.
+    /// The limits on a namespace's key-value buckets.
     pub fn limits_of_buckets(&self, namespace: &str) -> Limits {
         self.quotas.limits_of_buckets(namespace)
     }
 
-    /// Gives the object the addresses and ports that it asks for and lacks.
-    /// What cannot be had is added to `errors`.
+    /// Allocates the addresses and ports that a Service needs. Failures are added to `errors`.
     pub fn reserve(
         &self,
         object: &mut dyn AnyObject,
@@ -416,7 +426,7 @@ impl Admission {
         object.as_any().is::<Service>()
     }
 
-    /// What the deletion of an object gives up.
+    /// The addresses and ports that deleting the object releases.
     pub fn given_up(&self, object: &dyn AnyObject) -> Claims {
         match object.as_any().downcast_ref::<Service>() {
             Some(service) => self.addresses.given_up(service),

@@ -1,4 +1,5 @@
-//! NamespaceLifecycle: nothing new in a namespace that is missing or going away, and some never go.
+//! NamespaceLifecycle: rejects new objects in missing or terminating namespaces, and protects the
+//! system namespaces.
 
 use euston_model::error::{ApiError, Result};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, StatusCause};
@@ -6,10 +7,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, StatusCause};
 use crate::resources::Resource;
 use crate::storage::{ObjectKey, ResourceCache, prefix};
 
-/// What every cluster has, and would not be one without.
+/// The namespaces that cannot be deleted.
 const LASTING: [&str; 3] = ["default", "kube-public", "kube-system"];
 
-/// Refuses the deletion of namespaces that stay.
+/// Rejects the deletion of a protected namespace.
 pub(super) fn check_deletion(resource: Resource<'_>, meta: &ObjectMeta) -> Result<()> {
     let names = &resource.kind.names;
     let name = meta.name.as_deref().unwrap_or_default();

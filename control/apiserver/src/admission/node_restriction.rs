@@ -1,5 +1,6 @@
-//! NodeRestriction: an agent writes its own node and the pods on it, and nothing that would draw others' pods to it.
-//! Follows `k8s.io/kubernetes/plugin/pkg/admission/noderestriction`.
+//! NodeRestriction: an agent may write only its own Node and the pods on it, and nothing that would
+//! attract other pods to that node. Follows
+//! `k8s.io/kubernetes/plugin/pkg/admission/noderestriction`.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +17,10 @@ use k8s_openapi::api::storage::v1::CSINode;
 use super::plugin::{Plugin, Request};
 use crate::resources::Resource;
 
-/// Refuses agents what is not their own affair.
+/// Rejects an agent's writes outside its own node.
 pub struct NodeRestriction;
 
-/// What an agent does with an object.
+/// The operation that an agent requests.
 #[derive(Clone, Copy, PartialEq)]
 enum Does {
     Create,
@@ -162,7 +163,7 @@ fn taints(node: &Node) -> &[k8s_openapi::api::core::v1::Taint] {
     spec.and_then(|s| s.taints.as_deref()).unwrap_or_default()
 }
 
-/// The labels that differ and are not the agent's to change, in order.
+/// The changed labels that an agent may not set, sorted.
 fn foreign_labels(new: &BTreeMap<String, String>, old: &BTreeMap<String, String>) -> Vec<String> {
     let mut changed: Vec<&String> = new
         .keys()

@@ -1,4 +1,4 @@
-//! The parameters of a policy: objects of any kind, as its binding names them.
+//! Resolves the parameter objects that a policy binding refers to.
 
 use std::sync::Arc;
 
@@ -9,11 +9,12 @@ use serde_json::Value;
 use crate::resources::table::{ServedResource, Table};
 use crate::storage::{Entry, ObjectKey};
 
-/// The parameters that a binding means, for an object in `namespace`. One that has none, or is bound without them, is asked once,
-/// with null.
+/// The parameters of a binding, for an object in `namespace`. Without a `paramKind` or `paramRef`,
+/// the policy is evaluated once with null.
 ///
 /// # Errors
-/// Why there are none, in Kubernetes' words.
+///
+/// Kubernetes' message if they cannot be resolved.
 pub fn params(
     table: &Table,
     kind: Option<&ParamKind>,

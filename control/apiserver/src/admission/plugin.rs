@@ -1,4 +1,4 @@
-//! What the parts of the chain have in common.
+//! The admission plugin trait and shared helpers.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use crate::resources::Resource;
 use crate::storage::{Entry, ObjectKey, ResourceCache};
 
-/// A write, as the chain sees it.
+/// A write under admission.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
-    /// Of which kind.
+    /// The kind and the requesting user.
     pub resource: Resource<'a>,
-    /// Which half of the object.
+    /// The part of the object that is written.
     pub part: Part,
-    /// The object as it is stored; `None` if it is to be created.
+    /// The stored object. `None` on creation.
     pub old: Option<&'a dyn AnyObject>,
 }
 
@@ -34,7 +34,7 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// The change of a part of an object.
+    /// An update of one part of an object.
     pub fn update(resource: Resource<'a>, part: Part, old: &'a dyn AnyObject) -> Self {
         Request {
             resource,
@@ -43,7 +43,7 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// True if it is to be created.
+    /// Whether the request creates the object.
     pub(super) fn creates(&self) -> bool {
         self.old.is_none()
     }
@@ -56,60 +56,64 @@ impl<'a> Request<'a> {
     }
 }
 
-/// A part of the chain. It reads caches, waits for nothing, and keeps nothing.
+/// An admission plugin. It reads only caches, never waits, and keeps no state.
 pub trait Plugin: Send + Sync {
-    /// Fills in what a client left out. The object has its defaults, and is not validated yet.
+    /// Fills in fields that the client omitted. The object is defaulted but not yet validated.
     ///
     /// # Errors
-    /// 403, if what the client wrote rules out what is to be filled in.
+    ///
+    /// 403 if the object conflicts with what the plugin must set.
     fn mutate(&self, _request: &Request<'_>, _object: &mut dyn AnyObject) -> Result<()> {
         Ok(())
     }
 
-    /// Refuses an object that is valid by itself.
+    /// Checks an object that passed its kind's validation.
     ///
     /// # Errors
+    ///
     /// 403.
     fn validate(&self, _request: &Request<'_>, _object: &dyn AnyObject) -> Result<()> {
         Ok(())
     }
 
-    /// Refuses what `by` may not write although the rules about verbs and resources allow it. Asked about every part
-    /// of an object, and not about this server's own writes.
+    /// Checks whether `by` may make a write that RBAC allows. Called for every part of an object,
+    /// but not for this server's own writes.
     ///
     /// # Errors
+    ///
     /// 403.
     fn permit(&self, _request: &Request<'_>, _by: &User, _object: &dyn AnyObject) -> Result<()> {
         Ok(())
     }
 
-    /// Refuses the deletion of an object.
+    /// Checks whether an object may be deleted.
     ///
     /// # Errors
+    ///
     /// 403.
     fn delete(&self, _resource: Resource<'_>, _object: &dyn AnyObject) -> Result<()> {
         Ok(())
     }
 }
 
-/// A stored object that the chain follows; `None` for one that is gone.
+/// Decodes a cached admission configuration. `None` if it was deleted or cannot be decoded.
 pub fn read<T: FromJson>(key: &ObjectKey, entry: Option<&Entry>) -> Option<T> {
     T::from_json(&entry?.value)
         .inspect_err(|error| {
-            // Only a write by another version could do this.
+            // Only another server version could have stored such an object.
             tracing::error!(key = key.as_str(), %error, "failed to decode a stored admission configuration");
         })
         .ok()
 }
 
-/// The objects of a kind that the chain looks things up in.
+/// Typed access to the cache of one kind.
 pub struct Lookup<T> {
     cache: Arc<ResourceCache>,
     of: std::marker::PhantomData<fn() -> T>,
 }
 
 impl<T: AnyObject + Clone> Lookup<T> {
-    /// Looks up in this cache, whose kind has the type `T`.
+    /// Wraps a cache whose objects have the type `T`.
     pub fn new(cache: Arc<ResourceCache>) -> Self {
         Lookup {
             cache,
@@ -133,7 +137,7 @@ impl<T: AnyObject + Clone> Lookup<T> {
         all.values().filter_map(|entry| self.typed(entry)).collect()
     }
 
-    /// The objects of a namespace, with where and at which revision they are stored.
+    /// The objects of a namespace, each with its cache entry (key and revision).
     pub fn within(&self, namespace: &str) -> Vec<(Arc<Entry>, Arc<T>)> {
         self.cache
             .within(namespace)
@@ -155,8 +159,8 @@ impl<T: AnyObject + Clone> Lookup<T> {
     }
 }
 
-/// Of the objects marked as the default the youngest, and of those of one age the first by name:
-/// so whoever marks another one need not find and unmark the first.
+/// The newest object marked as the default, with ties broken by name. A user can thus mark a new
+/// default without unmarking the old one.
 pub fn newest_default<T: AnyObject>(
     objects: Vec<Arc<T>>,
     is_default: impl Fn(&ObjectMeta) -> bool,

@@ -1,4 +1,4 @@
-//! Priority: from the name of a class to the number that the scheduler compares. Follows
+//! Priority: resolves a pod's PriorityClass to the number that the scheduler compares. Follows
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/pod-priority-preemption/>.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use k8s_openapi::api::scheduling::v1::PriorityClass;
 use super::plugin::{Lookup, Plugin, Request};
 use crate::resources::Resource;
 
-/// Gives pods their priority, and sees to it that there is one default at most.
+/// Sets the priority of pods, and allows at most one default class.
 pub struct Priority {
     /// The classes.
     pub classes: Lookup<PriorityClass>,
@@ -63,7 +63,8 @@ impl Plugin for Priority {
 }
 
 impl Priority {
-    /// The class of a pod; without a name the default one, or one that is nobody's.
+    /// The pod's class. A pod that names none gets the default class, or an empty one if there is
+    /// no default.
     fn resolve(&self, spec: &PodSpec) -> std::result::Result<Arc<PriorityClass>, String> {
         match spec.priority_class_name.as_deref().unwrap_or_default() {
             "" => Ok(self.default_class().unwrap_or_default()),
@@ -74,7 +75,8 @@ impl Priority {
         }
     }
 
-    /// The class marked as default. If two servers let one through each at the same moment, it is the lower.
+    /// The default class. If two were created concurrently through different servers, the lower one
+    /// wins.
     fn default_class(&self) -> Option<Arc<PriorityClass>> {
         let marked = self.classes.all().into_iter();
         marked
@@ -83,7 +85,8 @@ impl Priority {
     }
 }
 
-/// Writes what follows from the class; a client may have written the same, and nothing else.
+/// Sets the priority and preemption policy from the class. Values set by the client must match
+/// them.
 fn settle(spec: &mut PodSpec, class: &PriorityClass) -> std::result::Result<(), String> {
     let priority = class.value.unwrap_or_default();
     let policy = class.preemption_policy.as_deref().unwrap_or(PREEMPT);

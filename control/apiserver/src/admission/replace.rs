@@ -1,4 +1,4 @@
-//! An object that somebody else changed on its way into the store.
+//! Replaces the object under admission with the result of a policy or webhook.
 
 use bytes::Bytes;
 use euston_model::error::{ApiError, Result};
@@ -9,10 +9,12 @@ use serde_json::Value;
 use super::attributes::AdmissionAttributes;
 use crate::resources::metadata::carry_over;
 
-/// Puts what `whom` made of an object in its place; that may be in another version of the kind than the request's.
+/// Replaces `object` with the result returned by `whom`, which may be in another version than the
+/// request.
 ///
 /// # Errors
-/// 500 if that cannot be one.
+///
+/// 500 if the result is not a valid object of the kind.
 pub(super) async fn put(
     whom: &str,
     ask: &AdmissionAttributes<'_>,

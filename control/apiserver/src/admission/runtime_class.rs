@@ -1,4 +1,4 @@
-//! RuntimeClass: what a class of pods costs besides, and where it runs. Follows
+//! RuntimeClass: applies a class's overhead and scheduling constraints to its pods. Follows
 //! <https://kubernetes.io/docs/concepts/containers/runtime-class/> and the plugin of that name.
 
 use euston_model::error::Result;
@@ -12,7 +12,7 @@ use super::plugin::{Lookup, Plugin, Request};
 /// a stored one would conflict with a user's own class of the same name.
 const IMPLICIT: [&str; 3] = ["wasm", "wasmtime", "wasmtime-spin-v2"];
 
-/// Gives pods the overhead and the nodes of their class.
+/// The RuntimeClass admission plugin.
 pub struct RuntimeClasses {
     /// The classes.
     pub classes: Lookup<RuntimeClass>,
@@ -64,7 +64,7 @@ impl RuntimeClasses {
     }
 }
 
-/// Adds the nodes that the class runs on to those that the pod wants.
+/// Merges the class's scheduling constraints into the pod's.
 fn place(spec: &mut PodSpec, scheduling: Scheduling) -> std::result::Result<(), String> {
     for (key, value) in scheduling.node_selector.into_iter().flatten() {
         let wanted = spec.node_selector.get_or_insert_default();

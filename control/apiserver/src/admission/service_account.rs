@@ -1,5 +1,5 @@
-//! ServiceAccount: a pod gets the token of its account, where programs look for it.
-//! Follows `k8s.io/kubernetes/plugin/pkg/admission/serviceaccount`.
+//! ServiceAccount: mounts the account's token into a pod at the standard path. Follows
+//! `k8s.io/kubernetes/plugin/pkg/admission/serviceaccount`.
 
 use std::sync::Arc;
 
@@ -19,17 +19,17 @@ use crate::resources::metadata::generated_name;
 /// Where a program finds token, CA and namespace.
 const MOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const VOLUME: &str = "kube-api-access-";
-/// What follows it. Kubernetes draws five letters for each pod; here they are the same, so that the specs of replicas
-/// are equal, which caches and nodes make use of.
+/// The suffix of the volume's name. Kubernetes uses five random characters per pod. A constant
+/// keeps the specs of replicas equal, which caches and nodes take advantage of.
 const SUFFIX: &str = "token";
 /// The ConfigMap that every namespace gets from a controller.
 const ROOT_CA: &str = "kube-root-ca.crt";
-/// For files of which a container may only read.
+/// The mode of the projected files.
 const MODE: i32 = 0o644;
 
-/// Gives a new pod what its account says.
+/// Applies the settings of its service account to a new pod.
 pub struct ServiceAccounts {
-    /// All of them.
+    /// All service accounts.
     pub accounts: Lookup<ServiceAccount>,
 }
 
@@ -45,8 +45,8 @@ impl Plugin for ServiceAccounts {
 }
 
 impl ServiceAccounts {
-    /// An account that is not there is an error, but for the one that every namespace gets from a controller: the
-    /// node waits for that.
+    /// A missing account is an error, except for `default`. A controller creates that one, and the
+    /// node waits for it.
     fn complete(&self, pod: &mut Pod) -> std::result::Result<(), String> {
         let namespace = pod.metadata.namespace.clone().unwrap_or_default();
         let Some(spec) = &mut pod.spec else {
@@ -82,7 +82,7 @@ impl ServiceAccounts {
 }
 
 fn mount(spec: &mut PodSpec) {
-    // A pod that was copied from another one brings the volume along.
+    // A pod copied from another one already has the volume.
     let volumes = spec.volumes.iter().flatten();
     let mut alike = volumes.filter(|v| v.name.starts_with(VOLUME));
     let brought = alike.clone().find(|v| v.projected.is_some());
@@ -103,7 +103,7 @@ fn mount(spec: &mut PodSpec) {
     }
 }
 
-/// True if the container did not have anything there.
+/// Adds the mount unless the path is in use. Returns whether it did.
 fn mount_in(container: &mut Container, volume: &str) -> bool {
     let mounts = container.volume_mounts.get_or_insert_default();
     if mounts.iter().any(|mount| mount.mount_path == MOUNT) {

@@ -1,5 +1,6 @@
-//! Who asks for a certificate is who sends the request; who approves and who signs must be allowed to, signer by
-//! signer; and so whoever says what a signer is to be trusted with. Follows `k8s.io/kubernetes/plugin/pkg/admission/certificates`.
+//! Certificate admission. Sets the requester of a CertificateSigningRequest from the authenticated
+//! user, and requires per-signer permission to approve, to sign, and to attest a trust bundle.
+//! Follows `k8s.io/kubernetes/plugin/pkg/admission/certificates`.
 
 use std::sync::Arc;
 
@@ -13,9 +14,9 @@ use k8s_openapi::api::certificates::v1::{CertificateSigningRequest, ClusterTrust
 use super::plugin::{Plugin, Request};
 use crate::access::Access;
 
-/// Says who asks, and who may approve, sign and attest.
+/// The certificate admission plugin.
 pub struct Signing {
-    /// Who may do what.
+    /// The authorizer.
     pub access: Arc<Access>,
 }
 
@@ -27,7 +28,7 @@ impl Plugin for Signing {
         if let Some(asked) = asked
             && request.creates()
         {
-            // What it says of that itself is not looked at.
+            // Overwrite any requester that the client supplied.
             let by = request.resource.by.cloned().unwrap_or_default();
             let spec = &mut asked.spec;
             spec.username = Some(by.name);
@@ -97,7 +98,7 @@ fn subject(
     if signer != csr::CLIENT && !(is_nodes && by.node().is_some()) {
         return Ok(());
     }
-    // What cannot be read is said by validation.
+    // Validation reports a request that cannot be parsed.
     let text = std::str::from_utf8(&asked.spec.request.0).unwrap_or_default();
     let subject = euston_tls::read_request(text).unwrap_or_default();
     if is_nodes && subject.common_name != by.name {

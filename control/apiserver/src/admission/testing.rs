@@ -1,4 +1,4 @@
-//! Checks for the tests of the chain's parts: JSON in, JSON or an error out.
+//! Helpers for plugin tests: JSON in, JSON or an error out.
 
 use std::sync::Arc;
 
@@ -67,7 +67,7 @@ fn object<T: DeserializeOwned>(value: &Value) -> T {
     serde_json::from_value(value.clone()).unwrap_or_else(|e| panic!("{value}: {e}"))
 }
 
-/// What a plugin makes of an object that is created.
+/// Runs a plugin's `mutate` on a new object.
 pub(super) fn admitted<T: Object>(
     plugin: &dyn Plugin,
     group: &str,
@@ -80,7 +80,7 @@ pub(super) fn admitted<T: Object>(
     Ok(serde_json::to_value(object).unwrap())
 }
 
-/// What a plugin says of an object that is created.
+/// Runs a plugin's `validate` on a new object.
 pub(super) fn validated<T: Object>(
     plugin: &dyn Plugin,
     group: &str,

@@ -1,5 +1,5 @@
-//! DefaultTolerationSeconds: how long a pod stays with a node that is not heard of. Follows
-//! <https://kubernetes.io/docs/concepts/scheduling-eviction/taint-and-toleration/>.
+//! DefaultTolerationSeconds: how long a pod stays on a node that is not ready or unreachable.
+//! Follows <https://kubernetes.io/docs/concepts/scheduling-eviction/taint-and-toleration/>.
 
 use euston_api::labels::{TAINT_NOT_READY, TAINT_UNREACHABLE};
 use euston_api::owners::controller_of;
@@ -16,7 +16,7 @@ const SECONDS: i64 = 300;
 /// destroys it or counts as a failure of its Job.
 const REPLICATING: [&str; 3] = ["ReplicaSet", "ReplicationController", "StatefulSet"];
 
-/// Gives pods the two tolerations that every pod has. Also when they are written again, from a manifest that says nothing of
+/// Adds the two default tolerations to pods. This also applies to updates, whose manifests may omit
 /// them.
 pub struct DefaultTolerations;
 
@@ -33,7 +33,7 @@ impl Plugin for DefaultTolerations {
     }
 }
 
-/// Adds those of the two that the pod has no opinion about.
+/// Adds a toleration for each of the two taints that the pod does not already tolerate.
 fn tolerate_short_absence(spec: &mut PodSpec, is_replica: bool) {
     let unreachable = if is_replica { 0 } else { SECONDS };
     for (taint, seconds) in [(TAINT_NOT_READY, SECONDS), (TAINT_UNREACHABLE, unreachable)] {

@@ -1,4 +1,4 @@
-//! PersistentVolumeClaimResize: a claim grows only if its class says that volumes can. Follows
+//! PersistentVolumeClaimResize: a claim can grow only if its class allows volume expansion. Follows
 //! <https://kubernetes.io/docs/concepts/storage/persistent-volumes/#expanding-persistent-volumes-claims>.
 
 use euston_api::volumes::{claim_class, claim_size};
@@ -10,7 +10,7 @@ use k8s_openapi::api::storage::v1::StorageClass;
 
 use super::plugin::{Lookup, Plugin, Request};
 
-/// Refuses claims more than their class can give.
+/// Rejects the expansion of a claim whose class does not allow it.
 pub struct VolumeResize {
     /// The classes.
     pub classes: Lookup<StorageClass>,

@@ -27,22 +27,22 @@ use crate::registry::{Precondition, Registry};
 use crate::resources::table::ServedResource;
 use crate::storage::ObjectKey;
 
-/// How often those are looked at that answered; as often as Kubernetes does.
+/// The check interval for available servers, as in Kubernetes.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
-/// How often the others are.
+/// The check interval for unavailable servers.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
-/// How long one may take to say what it serves.
+/// The timeout of a discovery request.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// A list of resources has some KiB.
+/// The size limit of a discovery response, which normally has a few KiB.
 const LIST_BYTES_MAX: usize = 4 << 20;
 
-/// Who this server is when it asks for itself.
+/// The user name for this server's own requests.
 const OWN_NAME: &str = "system:kube-aggregator";
 
-/// Whether one answers, in a word and in a sentence why.
+/// The status, reason and message of the `Available` condition.
 type State = (bool, &'static str, String);
 
-/// Looks until `shutdown`; `services` are the APIServices.
+/// Checks the APIServices in `services` until `shutdown`.
 pub async fn run(
     aggregated: Arc<Aggregated>,
     registry: Arc<Registry>,
@@ -59,7 +59,7 @@ pub async fn run(
                 if changed.is_err() {
                     return;
                 }
-                // What is noted below is a change too, and nothing to look again for.
+                // The status writes below also cause a change. They need no new check.
                 let now = aggregated.index.now().all();
                 if now.len() == remotes.len() && now.iter().zip(&remotes).all(|(a, b)| Arc::ptr_eq(a, b)) {
                     continue;
@@ -88,7 +88,7 @@ pub async fn run(
     }
 }
 
-/// Looks at one. `None`: there is nothing to tell of it.
+/// Checks one server. The `Version` is `None` if there is nothing to add to discovery.
 async fn look(aggregated: &Aggregated, remote: &Remote) -> (State, Option<Version>) {
     if aggregated.is_own(&remote.group, &remote.version) {
         let why = "this API server serves the group itself".to_owned();
@@ -109,7 +109,7 @@ async fn look(aggregated: &Aggregated, remote: &Remote) -> (State, Option<Versio
     (state, Some(told))
 }
 
-/// Asks one what it serves.
+/// Fetches a server's discovery document.
 async fn ask(
     aggregated: &Aggregated,
     remote: &Remote,
@@ -144,7 +144,7 @@ async fn ask(
         })
 }
 
-/// Notes whether one answers.
+/// Writes the `Available` condition.
 async fn note(
     registry: &Registry,
     services: &ServedResource,

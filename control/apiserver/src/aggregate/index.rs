@@ -1,4 +1,4 @@
-//! APIServices that somebody else serves, as the cache has them.
+//! An index of the cached APIServices that delegate to a Service.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -11,7 +11,7 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::{APIService, A
 use crate::outbound::webhook::WebhookClient;
 use crate::storage::{Derive, Entry, ObjectKey};
 
-/// Who serves a version of a group.
+/// An aggregated API server for one group version.
 pub struct Remote {
     /// The APIService's name: `v1beta1.custom.metrics.k8s.io`.
     pub name: String,
@@ -19,11 +19,11 @@ pub struct Remote {
     pub group: String,
     /// Its version.
     pub version: String,
-    /// Who stands behind it.
+    /// The Service that serves it.
     pub service: ServiceReference,
-    /// As it was registered.
+    /// The APIService's spec.
     spec: APIServiceSpec,
-    /// Made when it is first asked.
+    /// Created on first use.
     callee: OnceLock<WebhookClient>,
 }
 
@@ -47,7 +47,8 @@ impl Remote {
         })
     }
 
-    /// The way to it; it is shown `identity`, which is always the same.
+    /// The client for this server. `identity` is the client certificate and must be the same on
+    /// every call.
     pub fn callee(&self, identity: Option<&Identity>) -> &WebhookClient {
         self.callee.get_or_init(|| {
             WebhookClient::api_server(
@@ -70,7 +71,7 @@ impl Remote {
 pub struct Index(BTreeMap<String, Arc<Remote>>);
 
 impl Index {
-    /// Who serves a version of a group.
+    /// The server for a group version.
     pub fn find(&self, group: &str, version: &str) -> Option<Arc<Remote>> {
         if self.0.is_empty() {
             return None;
@@ -78,7 +79,7 @@ impl Index {
         self.0.get(&format!("{version}.{group}")).cloned()
     }
 
-    /// All.
+    /// All servers.
     pub fn all(&self) -> Vec<Arc<Remote>> {
         self.0.values().cloned().collect()
     }
@@ -88,7 +89,7 @@ impl Derive for Index {
     fn take(&mut self, _source: usize, key: &ObjectKey, object: Option<&Entry>) {
         let name = key.as_str();
         match object.and_then(|entry| Remote::read(name, entry)) {
-            // Whether it answers is noted in the same object. That ends no connection.
+            // Only the status changed. Keep the entry and its connections.
             Some(remote) if self.0.get(name).is_some_and(|old| old.spec == remote.spec) => {}
             Some(remote) => {
                 self.0.insert(name.to_owned(), Arc::new(remote));

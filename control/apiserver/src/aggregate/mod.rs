@@ -1,14 +1,14 @@
 //! Aggregated API servers: an APIService delegates a version of a group to a Service. Follows
 //! <https://kubernetes.io/docs/concepts/extend-kubernetes/api-extension/apiserver-aggregation/>.
 //!
-//! ```text
-//! index          the cached APIServices
-//! availability   their discovery documents (on every server) and Available condition (on the leader)
-//! user           the headers that identify the requesting user
-//! ```
+//! - `index`: the cached APIServices.
+//! - `availability`: their discovery documents (on every server) and `Available` condition (on the
+//!   leader).
+//! - `user`: the headers that identify the requesting user.
 //!
-//! Requests are passed on by `endpoints/aggregated.rs`. What this server was built with it serves itself, whatever an APIService
-//! says: so nobody loses `kubectl top` by installing a metrics server that is made for Linux.
+//! `endpoints/aggregated.rs` proxies the requests. Built-in groups are always served locally,
+//! whatever an APIService says, so installing a metrics server built for Linux does not break
+//! `kubectl top`.
 
 mod availability;
 mod index;
@@ -32,44 +32,45 @@ pub use availability::run;
 pub use index::Remote;
 pub use user::{USER_HEADERS, show_user};
 
-/// Group, version and plural of the objects that say who serves what.
+/// The group, version and plural of APIServices.
 pub const SERVICES: (&str, &str, &str) = ("apiregistration.k8s.io", "v1", "apiservices");
 
-/// How this server shows itself to API servers of others, which believe it for whom it asks.
+/// The client identity for aggregated API servers. It makes them trust the user headers that this
+/// server sends.
 #[derive(Debug, Clone)]
 pub struct FrontProxy {
-    /// Its certificate for that.
+    /// The client certificate.
     pub identity: Identity,
-    /// The authority that signed it, as it signs all clients' certificates.
+    /// The CA that signed it, which also signs all other client certificates.
     pub ca_pem: String,
 }
 
 impl FrontProxy {
-    /// Whom the certificate names.
+    /// The certificate's common name.
     pub const NAME: &str = euston_access::user::FRONT_PROXY;
 }
 
-/// What a version of a group has.
+/// The discovery information of one group version.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Version {
     /// The group.
     pub group: String,
     /// Its version.
     pub version: String,
-    /// Its resources; `None` if whoever serves it does not answer.
+    /// Its resources. `None` while its server is unavailable.
     pub resources: Option<APIResourceList>,
 }
 
-/// What is known of all of them from the last look.
+/// The discovery results of the last check.
 #[derive(Debug, Default)]
 pub struct Told {
-    /// Grows with every change.
+    /// Incremented on every change.
     pub generation: u64,
-    /// Each once.
+    /// One entry per group version.
     pub versions: Vec<Version>,
 }
 
-/// All API servers of others.
+/// All aggregated API servers.
 pub struct Aggregated {
     index: Derived<Index>,
     table: Arc<Table>,
@@ -79,8 +80,8 @@ pub struct Aggregated {
 }
 
 impl Aggregated {
-    /// Follows the cache of APIServices. `table` says what this server serves itself; `caller` asks the others, and shows them
-    /// `identity`.
+    /// Indexes the cache of APIServices. `table` lists the local kinds. `caller` sends requests,
+    /// with `identity` as the client certificate.
     pub fn new(
         services: Arc<ResourceCache>,
         table: Arc<Table>,
@@ -96,29 +97,30 @@ impl Aggregated {
         }
     }
 
-    /// Who serves a version of a group, if that is somebody else.
+    /// The aggregated server for a group version, unless that is built in.
     pub fn find(&self, group: &str, version: &str) -> Option<Arc<Remote>> {
         let found = self.index.now().find(group, version)?;
         (!self.is_own(group, version)).then_some(found)
     }
 
-    /// The same for the path of the version itself. What is below it is a resource, or nothing.
+    /// The same for a discovery path, `/apis/GROUP/VERSION`. Longer paths do not match.
     pub fn at(&self, path: &str) -> Option<Arc<Remote>> {
         let (group, version) = path.strip_prefix("/apis/")?.split_once('/')?;
         self.find(group, version.strip_suffix('/').unwrap_or(version))
     }
 
-    /// True for what this server was built with.
+    /// Whether a group version is built in.
     fn is_own(&self, group: &str, version: &str) -> bool {
         let rows = self.table.now();
         let mut own = rows.kinds().filter(|kind| kind.guard.is_none());
         own.any(|kind| (kind.names.group.as_str(), kind.names.version.as_str()) == (group, version))
     }
 
-    /// Passes a request on and waits for the answer's head.
+    /// Proxies a request and waits for the response headers.
     ///
     /// # Errors
-    /// What went wrong.
+    ///
+    /// A message that describes the failure.
     pub async fn send(
         &self,
         to: &Remote,
@@ -129,12 +131,12 @@ impl Aggregated {
         self.caller.send(callee, request, within).await
     }
 
-    /// What is known of them.
+    /// The latest discovery results.
     pub fn told(&self) -> Arc<Told> {
         self.told.load_full()
     }
 
-    /// Notes what is known of them now.
+    /// Publishes new discovery results if they differ.
     fn tell(&self, versions: Vec<Version>) {
         let before = self.told.load();
         if before.versions != versions {

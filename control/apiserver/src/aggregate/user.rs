@@ -1,4 +1,4 @@
-//! How API servers of others are told who asks. Follows
+//! Passes the requesting user to aggregated API servers in headers. Follows
 //! <https://kubernetes.io/docs/tasks/extend-kubernetes/configure-aggregation-layer/#original-request-username-and-group>.
 
 use std::fmt::Write as _;
@@ -6,14 +6,14 @@ use std::fmt::Write as _;
 use euston_access::User;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// All of them begin with this.
+/// The prefix of all user headers.
 const REMOTE: &str = "x-remote-";
 const USER: &str = "x-remote-user";
 const UID: &str = "x-remote-uid";
 const GROUP: &str = "x-remote-group";
 const EXTRA: &str = "x-remote-extra-";
 
-/// The headers, by what of a user they say, as API servers of others look that up.
+/// Each header with the configuration key under which aggregated API servers look up its name.
 pub const USER_HEADERS: [(&str, &str); 4] = [
     ("requestheader-username-headers", "X-Remote-User"),
     ("requestheader-uid-headers", "X-Remote-Uid"),
@@ -21,10 +21,11 @@ pub const USER_HEADERS: [(&str, &str); 4] = [
     ("requestheader-extra-headers-prefix", "X-Remote-Extra-"),
 ];
 
-/// Says who asks, in place of whatever the client said about that.
+/// Sets the user headers, replacing any that the client sent.
 ///
 /// # Errors
-/// For a user whom headers cannot name.
+///
+/// Fails if the user's attributes are not valid in headers.
 pub fn show_user(headers: &mut HeaderMap, user: &User) -> Result<(), http::Error> {
     let said: Vec<HeaderName> = headers
         .keys()
@@ -43,21 +44,21 @@ pub fn show_user(headers: &mut HeaderMap, user: &User) -> Result<(), http::Error
     let names = names.into_iter().filter(|(_, text)| !text.is_empty());
     let names = names.map(|(name, text)| (name.to_owned(), text));
     for (name, value) in names.chain(groups).chain(extra) {
-        // In whatever letters: names of people have all of them.
+        // Use `from_bytes`, because user names may contain non-ASCII characters.
         let value = HeaderValue::from_bytes(value.as_bytes())?;
         headers.append(HeaderName::try_from(name)?, value);
     }
     Ok(())
 }
 
-/// A key as a part of a header's name: what may not stand there is written as in a path.
+/// Percent-encodes the characters of a key that are not allowed in a header name.
 fn escaped(key: &str) -> String {
     let mut escaped = String::with_capacity(key.len());
     for byte in key.to_ascii_lowercase().bytes() {
         if byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte) {
             escaped.push(char::from(byte));
         } else {
-            // A String takes whatever is written.
+            // Writing to a String cannot fail.
             let _ = write!(escaped, "%{byte:02X}");
         }
     }

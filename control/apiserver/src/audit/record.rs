@@ -34,7 +34,8 @@ pub(crate) enum Direction {
     Response,
 }
 
-/// Collects what is known of a request. Dropping it writes the final event, so a cancelled request is recorded too.
+/// Collects the audit data of a request. Dropping it writes the final event, so a cancelled request
+/// is recorded too.
 pub(crate) struct Record {
     writer: Arc<Writer>,
     decision: Decision,

@@ -1,5 +1,5 @@
-//! Objects that describe the cluster itself: the priority classes of its own pods, the network of
-//! its Services, the groups of its API, and the class of volumes for claims that name none.
+//! The objects that describe the cluster: the system priority classes, the ServiceCIDR, the
+//! built-in APIServices, and the default storage and ingress classes.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::{APIService, A
 use super::ensure;
 use crate::registry::Registry;
 
-/// Says which API groups are this server's own, and follow what it serves (Kubernetes' label).
+/// Kubernetes' label for the APIServices that this server manages itself.
 const AUTO_REGISTERED: (&str, &str) = ("kube-aggregator.kubernetes.io/automanaged", "onstart");
 
 /// Group, version and plural of a kind, and an object of it.
@@ -29,14 +29,16 @@ type Wanted = (
     Box<dyn AnyObject>,
 );
 
-/// Kinds of objects that a cluster only begins with: whoever deletes them does not want them.
+/// Kinds whose defaults are not recreated in a running cluster, because users may delete them on
+/// purpose.
 const AT_FIRST: [&str; 2] = ["ingressclasses", "storageclasses"];
 
-/// Creates what is missing, all at once: the store groups the writes. In a cluster that `has_begun` only what it
-/// needs.
+/// Creates the missing objects concurrently, so that the store batches the writes. If the cluster
+/// `has_begun`, only the essential ones are created.
 ///
 /// # Errors
-/// The store's.
+///
+/// Store errors.
 pub(super) async fn ensure_all(registry: &Registry, has_begun: bool) -> Result<()> {
     let wanted = wanted(registry).into_iter();
     let wanted = wanted.filter(|((_, _, plural), _)| !has_begun || !AT_FIRST.contains(plural));
@@ -77,7 +79,7 @@ fn wanted(registry: &Registry) -> Vec<Wanted> {
     wanted
 }
 
-/// Volumes that are directories of the node where their first pod goes.
+/// The default StorageClass. Its volumes are directories on the node of their first pod.
 fn local_path() -> StorageClass {
     let default = "storageclass.kubernetes.io/is-default-class".to_owned();
     StorageClass {
@@ -93,7 +95,7 @@ fn local_path() -> StorageClass {
     }
 }
 
-/// Ingresses that the nodes' own gateways serve.
+/// The default IngressClass, served by the nodes' gateways.
 fn gateway() -> IngressClass {
     let default = "ingressclass.kubernetes.io/is-default-class".to_owned();
     IngressClass {
@@ -115,11 +117,11 @@ fn named(name: &str) -> ObjectMeta {
     }
 }
 
-/// The groups and versions that this server was built with.
+/// The built-in groups and versions.
 fn served(registry: &Registry) -> BTreeSet<(String, String)> {
     let rows = registry.table().now();
     rows.kinds()
-        // Those that somebody defined go by their definitions.
+        // Skip custom kinds, which depend on their CustomResourceDefinitions.
         .filter(|kind| kind.guard.is_none())
         .map(|kind| (kind.names.group.clone(), kind.names.version.clone()))
         .collect()

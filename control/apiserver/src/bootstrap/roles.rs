@@ -1,4 +1,5 @@
-//! The default roles and bindings: created, and at each start given back what they lost.
+//! Creates the default roles and bindings, and restores their missing rules and subjects at each
+//! start.
 
 use euston_access::defaults::{self, Restored};
 use euston_model::error::{ApiError, Result};
@@ -18,13 +19,14 @@ use crate::storage::ObjectKey;
 const ROLES: (&str, &str, &str) = (defaults::GROUP, "v1", "clusterroles");
 const BINDINGS: (&str, &str, &str) = (defaults::GROUP, "v1", "clusterrolebindings");
 
-/// Writes under way at a time: the store puts them into one fsync.
+/// Concurrent writes, which the store batches into one fsync.
 const AT_ONCE: usize = 16;
 
-/// Makes the stored roles and bindings what [`defaults`] says.
+/// Reconciles the stored roles and bindings with [`defaults`].
 ///
 /// # Errors
-/// The store's.
+///
+/// Store errors.
 pub async fn run(registry: &Registry) -> Result<()> {
     stream::iter(defaults::cluster_roles().into_iter().map(Ok))
         .try_for_each_concurrent(AT_ONCE, |want| role(registry, want))
@@ -37,7 +39,7 @@ pub async fn run(registry: &Registry) -> Result<()> {
         .await
 }
 
-/// Creates what is missing of those that are no more than a part of the cluster needs.
+/// Creates a namespaced default role and its binding if they are missing.
 async fn within(registry: &Registry, role: Role, binding: RoleBinding) -> Result<()> {
     let namespace = role.metadata.namespace.clone();
     let namespace = namespace.as_deref();
@@ -96,7 +98,7 @@ fn stored<T: DeserializeOwned>(resource: Resource<'_>, key: &ObjectKey) -> Resul
         .map_err(ApiError::internal)
 }
 
-/// Another server may do the same at the same moment; then it is done.
+/// Replaces an object. Losing a race with another server that does the same is not an error.
 async fn replace(
     registry: &Registry,
     resource: Resource<'_>,

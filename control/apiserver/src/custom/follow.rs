@@ -1,4 +1,5 @@
-//! On every server: the table of kinds follows the definitions in its own cache.
+//! Runs on every server: keeps the table of kinds in sync with the cached
+//! CustomResourceDefinitions.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,31 +18,33 @@ use crate::registry::Registry;
 use crate::resources::table::ServedResource;
 use crate::storage::{ObjectKey, ResourceCache, prefix};
 
-/// How long before a definition whose objects could not be read is tried again.
+/// The retry delay if a definition's objects could not be loaded.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What is served of one definition.
+/// The served state of one definition.
 struct Served {
-    /// The hash of all of the definition that its kinds are made of.
+    /// The hash of the definition's fields that determine its kinds.
     made_of: MadeOf,
     caches: Vec<Arc<ResourceCache>>,
 }
 
 type MadeOf = [u8; 32];
 
-/// Keeps the table like the definitions.
+/// Keeps the table in sync with the definitions.
 pub struct Follower {
     registry: Arc<Registry>,
-    /// Asks their webhooks.
+    /// Calls conversion webhooks.
     caller: Arc<Caller>,
     definitions: ServedResource,
     served: HashMap<String, Served>,
-    /// The revisions of definitions that were looked at: most never change, and they are large.
+    /// The last processed revision of each definition. It avoids decoding them again, since they
+    /// are large and rarely change.
     looked_at: HashMap<String, u64>,
 }
 
 impl Follower {
-    /// A follower of `definitions`, whose webhooks `caller` asks; nothing is served yet.
+    /// Creates a follower of `definitions` that serves nothing yet. `caller` calls conversion
+    /// webhooks.
     pub fn new(registry: Arc<Registry>, definitions: ServedResource, caller: Arc<Caller>) -> Self {
         Follower {
             registry,
@@ -52,7 +55,7 @@ impl Follower {
         }
     }
 
-    /// Follows until `shutdown`.
+    /// Runs until `shutdown`.
     pub async fn run(mut self, shutdown: CancellationToken) {
         let mut changed = self.definitions.cache.subscribe();
         changed.mark_changed();
@@ -71,10 +74,11 @@ impl Follower {
         }
     }
 
-    /// Makes the table like the definitions are now.
+    /// Updates the table from the current definitions.
     ///
     /// # Errors
-    /// If objects could not be read; what could be is served.
+    ///
+    /// Fails if some definition's objects could not be loaded. The others are still served.
     pub async fn catch_up(&mut self) -> Result<()> {
         let snapshot = self.definitions.cache.snapshot();
         let there = |name: &String| snapshot.contains_key(&ObjectKey::new(None, name));
@@ -100,7 +104,7 @@ impl Follower {
         outcome
     }
 
-    /// Serves a definition as it is now.
+    /// Updates the served kinds of one definition.
     async fn look(
         &mut self,
         name: &str,
@@ -149,7 +153,7 @@ impl Follower {
     }
 }
 
-/// The hash of what of a definition its kinds are made of: when this is the same, so are they.
+/// Hashes the fields of a definition that determine its kinds.
 fn made_of(definition: &CustomResourceDefinition) -> MadeOf {
     let status = definition.status.as_ref();
     let parts = (

@@ -1,7 +1,8 @@
-//! On the server that leads: definitions get their names, and are let go when their objects are gone.
+//! Runs on the leader: accepts the names of CustomResourceDefinitions, and finalizes deleted ones
+//! once their objects are gone.
 //!
-//! Level-driven: every look goes over all definitions, and writes what differs from what should
-//! be. Whatever fails is looked at again.
+//! It is level-triggered. Each pass covers all definitions and writes what differs, and failures
+//! are retried.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,20 +22,21 @@ use crate::registry::{Precondition, Registry};
 use crate::resources::table::ServedResource;
 use crate::storage::{Entry, ObjectKey};
 
-/// How often a server looks without a change: after it came to lead, and after a failure.
+/// The polling interval, which covers becoming the leader and retrying failures.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// When it looks again while objects of a definition are going away; then after twice that, and so on up to
-/// [`LOOK_EVERY`], since something may hold them for long.
+/// The first retry delay while a definition's objects are being deleted. It doubles up to
+/// [`LOOK_EVERY`], because finalizers may hold them for a long time.
 const LOOK_WHILE_ENDING: Duration = Duration::from_millis(100);
 
-/// Deletions of objects under way at a time; the store groups them.
+/// Concurrent object deletions, which the store batches.
 const DELETIONS_AT_ONCE: usize = 64;
 
-/// What of the definitions was looked at: without schemas, which are large and no affair of names.
+/// The decoded definitions with their revisions. Schemas are dropped because they are large and not
+/// needed here.
 type Known = HashMap<String, (u64, CustomResourceDefinition)>;
 
-/// Looks at the definitions until `shutdown`, and acts where this server leads.
+/// Runs until `shutdown`, and acts only while this server is the leader.
 pub async fn run(
     registry: Arc<Registry>,
     definitions: ServedResource,
@@ -44,7 +46,7 @@ pub async fn run(
     let mut pause = LOOK_EVERY;
     let mut while_ending = LOOK_WHILE_ENDING;
     let mut known = Known::new();
-    // The change that was looked at last, while this server led.
+    // The last change processed while this server was the leader.
     let mut seen = None;
     loop {
         tokio::select! {
@@ -67,7 +69,7 @@ pub async fn run(
                 seen = Some(newest);
                 while_ending = LOOK_WHILE_ENDING;
             }
-            // Something is going on that no change of a definition tells the end of.
+            // Objects are still being deleted. No definition changes when that ends, so poll.
             Ok(false) => {
                 pause = while_ending;
                 while_ending = LOOK_EVERY.min(while_ending * 2);
@@ -79,7 +81,7 @@ pub async fn run(
     }
 }
 
-/// One look at all definitions. True if there is nothing to come back for.
+/// One pass over all definitions. Returns true if no work remains.
 async fn look(
     registry: &Registry,
     definitions: &ServedResource,
@@ -122,7 +124,7 @@ async fn look(
     Ok(done)
 }
 
-/// The names that others of the definition's group have, built-in kinds included.
+/// The names that other kinds in the definition's group use, including built-in ones.
 fn taken<'d>(
     registry: &Registry,
     definition: &CustomResourceDefinition,
@@ -145,7 +147,7 @@ fn taken<'d>(
     taken
 }
 
-/// Writes what `change` makes of a definition; if `entry` is not the newest, the next look sees why.
+/// Applies `change` to a definition. If `entry` is stale, the next pass handles the newer version.
 async fn write(
     registry: &Registry,
     definitions: &ServedResource,
@@ -174,7 +176,7 @@ async fn write(
     }
 }
 
-/// Deletes a definition's objects, and lets it go when there are none. True once that is done.
+/// Deletes a definition's objects, then removes its finalizer. Returns true when done.
 async fn end(
     registry: &Registry,
     definitions: &ServedResource,
@@ -185,7 +187,7 @@ async fn end(
     let spec = &definition.spec;
     registry.storage().fresh().await?;
     let served = registry.table().row_of(&spec.group, &spec.names.plural);
-    // Never more than the definition's own: a built-in kind of that name is not to be emptied.
+    // Only custom kinds: never delete the objects of a built-in kind with the same name.
     let objects = served.filter(|row| row.kind.guard.is_some());
     let keys: Vec<ObjectKey> = objects
         .as_ref()
@@ -233,8 +235,8 @@ async fn end(
     })
     .await?;
     if let Some(row) = objects {
-        // What another server let in between the last look and now; nothing can follow, since
-        // an object is created only while its definition is there.
+        // Remove objects that another server admitted since the last check. No more can appear,
+        // because a creation requires the definition to exist.
         registry.storage().sweep(&row.kind).await?;
     }
     Ok(true)

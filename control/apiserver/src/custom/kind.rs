@@ -1,4 +1,4 @@
-//! From a definition to the kinds that are served: one for each of its versions.
+//! Builds a served kind for each version of a CustomResourceDefinition.
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ use super::convert::Webhook;
 use super::rules::{Custom, ScalePaths};
 use crate::outbound::webhook::Caller;
 
-/// The kinds of a definition, the most preferred version first. `guard` is the definition's key in the store, `caller` asks its
-/// webhook.
+/// The kinds of a definition, preferred version first. `guard` is the definition's store key, and
+/// `caller` calls its conversion webhook.
 pub fn kinds(
     definition: &CustomResourceDefinition,
     guard: &str,
@@ -82,7 +82,7 @@ fn kind(
     let closed = definition::is_true(definition, TERMINATING)
         .then_some("create not allowed while custom resource definition is terminating");
     let conversion = conversion(definition, &version.name, stored, caller);
-    // Somebody else says how an object is stored.
+    // The webhook converts the object to the storage version later.
     let written_as = match &conversion {
         Some(_) => version.name.as_str(),
         None => stored,
@@ -127,7 +127,8 @@ fn kind(
     })
 }
 
-/// Who turns the versions of a definition into each other, if more than `apiVersion` differs.
+/// The converter between a served and the storage version, if they differ in more than
+/// `apiVersion`.
 fn conversion(
     definition: &CustomResourceDefinition,
     served: &str,
@@ -157,9 +158,9 @@ fn scale_paths(scale: &CustomResourceSubresourceScale) -> Option<ScalePaths> {
     })
 }
 
-/// The schema as it is published: with what every object has.
+/// The schema as it is published, with the fields common to all objects added.
 fn documentation(props: &JSONSchemaProps) -> Documentation {
-    // As text, since it is seldom asked for and takes a multiple of that when read.
+    // Keep it as text. It is rarely requested and several times larger when parsed.
     let text = serde_json::to_string(props).unwrap_or_default();
     Arc::new(move |generator| {
         let mut schema: Map<String, Value> = serde_json::from_str(&text).unwrap_or_default();

@@ -1,13 +1,11 @@
-//! Custom resources: kinds that are defined while the server serves.
+//! Custom resources: kinds that CustomResourceDefinitions add at run time.
 //!
-//! ```text
-//! kind       what a definition makes: a served kind for each of its versions
-//! convert    their versions, where a webhook turns one into another
-//! rules      what those kinds do with their objects, by schemas (crate euston-custom)
-//! object     an object without a type
-//! follow     on every server: definitions -> rows of the table of kinds
-//! keep       on one server: names, conditions, and the end of a definition's objects
-//! ```
+//! - `kind`: builds a served kind for each version of a definition.
+//! - `convert`: conversion webhooks.
+//! - `rules`: applies a schema (crate `euston-custom`) to objects.
+//! - `object`: the untyped object.
+//! - `follow`: on every server, syncs the table of kinds with the definitions.
+//! - `keep`: on the leader, manages names, conditions and the deletion of a definition's objects.
 
 mod convert;
 mod follow;
@@ -28,7 +26,7 @@ use crate::storage::Entry;
 pub const DEFINITIONS: (&str, &str, &str) =
     ("apiextensions.k8s.io", "v1", "customresourcedefinitions");
 
-/// The definition that an entry of their cache holds.
+/// Decodes a cached definition.
 fn definition(entry: &Entry) -> Option<CustomResourceDefinition> {
     match CustomResourceDefinition::from_json(&entry.value) {
         Ok(mut definition) => {
@@ -36,7 +34,7 @@ fn definition(entry: &Entry) -> Option<CustomResourceDefinition> {
             Some(definition)
         }
         Err(error) => {
-            // Only a write by another version could do this.
+            // Only another server version could have stored such an object.
             tracing::error!(name = entry.name(), %error, "a stored CustomResourceDefinition cannot be decoded; its objects are not served");
             None
         }

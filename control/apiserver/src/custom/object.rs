@@ -1,4 +1,4 @@
-//! An object that no type describes: metadata, and JSON.
+//! An untyped object: metadata and arbitrary JSON.
 
 use std::any::Any;
 
@@ -13,15 +13,16 @@ use serde_json::{Map, Value};
 pub struct CustomObject {
     /// Its metadata.
     pub meta: ObjectMeta,
-    /// All else, `apiVersion` and `kind` included.
+    /// All other fields, including `apiVersion` and `kind`.
     pub fields: Map<String, Value>,
 }
 
 impl CustomObject {
-    /// Takes an object apart, and lists what its metadata should not have.
+    /// Splits off the metadata, and reports unknown fields in it.
     ///
     /// # Errors
-    /// If the metadata is none.
+    ///
+    /// Fails if the metadata is invalid.
     pub fn decode(mut fields: Map<String, Value>) -> Result<(Self, Findings), String> {
         let given = match fields.remove("metadata") {
             None | Some(Value::Null) => "{}".to_owned(),
@@ -35,10 +36,11 @@ impl CustomObject {
         Ok((CustomObject { meta, fields }, findings.collect()))
     }
 
-    /// Takes an object apart that this server wrote.
+    /// Splits off the metadata of a stored object.
     ///
     /// # Errors
-    /// If the metadata is none.
+    ///
+    /// Fails if the metadata is invalid.
     pub fn stored(mut fields: Map<String, Value>) -> serde_json::Result<Self> {
         let meta = fields.remove("metadata").unwrap_or_default();
         Ok(CustomObject {
@@ -50,7 +52,8 @@ impl CustomObject {
     /// The object as one value.
     ///
     /// # Errors
-    /// If the metadata has no JSON form, which it always has.
+    ///
+    /// If JSON encoding fails, which does not happen in practice.
     pub fn whole(&self) -> serde_json::Result<Value> {
         let mut whole = self.fields.clone();
         whole.insert("metadata".to_owned(), serde_json::to_value(&self.meta)?);

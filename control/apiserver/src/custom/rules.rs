@@ -1,5 +1,4 @@
-//! What a custom kind does with its objects. Follows
-//! `apiextensions-apiserver/pkg/registry/customresource`.
+//! The strategy of a custom kind. Follows `apiextensions-apiserver/pkg/registry/customresource`.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -30,27 +29,27 @@ pub struct Custom {
     pub kind: String,
     /// The `apiVersion` that objects are written with.
     pub written_as: String,
-    /// What its objects look like.
+    /// The structural schema.
     pub schema: Arc<Schema>,
-    /// The same, as server-side apply looks at it.
+    /// The schema in the form that server-side apply uses.
     pub ownership: OpenApi,
-    /// The status is written apart.
+    /// Whether the status subresource is enabled.
     pub has_status: bool,
-    /// Where replicas are.
+    /// The paths of the scale subresource.
     pub scale: Option<ScalePaths>,
-    /// Where those are that the scale subresource sets, as a path with dots; empty if there are none.
+    /// The dotted path that the scale subresource writes. Empty without that subresource.
     pub replicas_path: String,
     /// The columns after the name.
     pub columns: Vec<PrinterColumn>,
-    /// Label and path of what field selectors may name.
+    /// The label and path of each selectable field.
     pub selectable: Vec<(String, JsonPath)>,
 }
 
 /// Where a kind with a scale subresource has its replicas.
 pub struct ScalePaths {
-    /// Wanted.
+    /// The desired replicas.
     pub spec: JsonPath,
-    /// There.
+    /// The actual replicas.
     pub status: JsonPath,
     /// The selector of its pods, as text.
     pub selector: Option<JsonPath>,
@@ -58,7 +57,7 @@ pub struct ScalePaths {
 
 impl Custom {
     fn of<'a>(&self, object: &'a dyn AnyObject) -> &'a CustomObject {
-        // A kind only ever meets objects that it decoded itself.
+        // A kind's rules only receive objects that they decoded.
         (object.as_any().downcast_ref()).expect("an object meets its own kind's rules")
     }
 
@@ -66,7 +65,7 @@ impl Custom {
         (object.as_any_mut().downcast_mut()).expect("an object meets its own kind's rules")
     }
 
-    /// Everything wrong with an object, or with what changed of it.
+    /// Validates an object, or an update if `old` is given.
     fn check(&self, new: &CustomObject, old: Option<&CustomObject>) -> ErrorList {
         let mut errors = ErrorList::new();
         let whole = new.whole().and_then(|new| {
@@ -95,7 +94,7 @@ impl Custom {
                 NotSupported | Required | TooLong | TooMany | TypeInvalid
             )
         };
-        // Rules can rely on types and sizes, not on all else.
+        // CEL rules assume correct types and sizes, so skip them after such errors.
         if !errors.iter().any(mistyped) {
             errors.extend(self.schema.evaluate(&new, old.as_ref()));
         } else {
@@ -109,7 +108,7 @@ impl Custom {
         errors
     }
 
-    /// The object's own fields, without the status if that is written apart.
+    /// The object's fields, without the status if that is a subresource.
     fn main_of<'a>(
         &self,
         object: &'a CustomObject,
@@ -199,7 +198,7 @@ impl Rules for Custom {
     }
 
     fn validate_update(&self, _new: &dyn AnyObject, _old: &dyn AnyObject) -> ErrorList {
-        // What changed cannot be told from what is: see `validate_step`.
+        // Validation needs both the old and the new object. See `validate_step`.
         ErrorList::new()
     }
 
@@ -209,7 +208,7 @@ impl Rules for Custom {
 
     fn prepare_for_status_update(&self, new: &mut dyn AnyObject, old: &dyn AnyObject) {
         let new = self.of_mut(new);
-        // Unlike those of built-in kinds, notes and labels do not come along with a status.
+        // Unlike for built-in kinds, a status update does not change annotations or labels.
         new.meta.clone_from(&self.of(old).meta);
         let status = new.fields.remove(STATUS);
         new.fields = self.of(old).fields.clone();

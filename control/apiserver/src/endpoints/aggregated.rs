@@ -1,4 +1,4 @@
-//! Requests that API servers of others answer: passed on as they are, with who asks in their headers.
+//! Proxies requests to aggregated API servers, with the user in the headers.
 
 use std::time::Duration;
 
@@ -15,13 +15,14 @@ use super::subresources::proxy::without_credentials;
 use crate::aggregate::{Aggregated, Remote, show_user};
 use crate::outbound::agent::unreachable;
 
-/// How long one may take to begin its answer, as any request may.
+/// The timeout for the response headers, equal to the normal request timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Any method, by somebody who may.
+/// Proxies an authorized request with any method.
 ///
 /// # Errors
-/// 400 for a user whom headers cannot name, 503 if nobody answers.
+///
+/// 400 if the user cannot be encoded in headers; 503 if the server is unavailable.
 pub async fn pass(
     aggregated: &Aggregated,
     to: &Remote,

@@ -1,4 +1,4 @@
-//! Which verb answers a request that is no stream.
+//! Dispatches a non-streaming request to its verb's handler.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -18,7 +18,7 @@ use super::{Api, usage};
 use crate::resources::Resource;
 use crate::storage::ObjectKey;
 
-/// One request that is no stream, past authorization.
+/// An authorized, non-streaming request.
 pub(super) struct Call<'a> {
     pub(super) api: &'a Api,
     pub(super) resource: Resource<'a>,
@@ -27,12 +27,12 @@ pub(super) struct Call<'a> {
     pub(super) method: &'a Method,
     pub(super) headers: &'a HeaderMap,
     pub(super) query: &'a Query,
-    /// An apply may create what is not there.
+    /// Whether an apply may create a missing object.
     pub(super) may_create: bool,
 }
 
 impl Call<'_> {
-    /// Answers it.
+    /// Handles the request.
     pub(super) async fn answer(self, target: &ResourcePath, body: Body) -> Result<Response> {
         let Call {
             api,
@@ -72,7 +72,7 @@ impl Call<'_> {
                 let accepted = negotiate::accepted(headers, resource.kind)?;
                 let include = IncludeObject::parse(query)?;
                 let page = list::page(registry, resource, &selection, &options).await?;
-                // Metadata are the same in all versions.
+                // Metadata is the same in all versions, so it needs no conversion.
                 if accepted.form != Form::Metadata {
                     resource.cache.convert(&page.entries).await?;
                 }
@@ -176,14 +176,14 @@ impl Call<'_> {
     }
 }
 
-/// 405 for a resource, with the methods that it does answer.
+/// 405 for a resource, with the methods that it allows.
 pub(super) fn not_allowed(kind: &Kind, target: &ResourcePath, method: &Method) -> ApiError {
     let sub = target.subresource.as_deref();
     let verbs = match sub.and_then(|name| kind.subresources.iter().find(|s| s.name() == name)) {
         Some(sub) => sub.verbs(),
         None => kind.verbs,
     };
-    // The methods of a collection are not those of an object in it.
+    // A collection and its objects allow different methods.
     let methods: &[(&str, &[&str])] = match target.name {
         Some(_) => &[
             ("get", &["GET", "HEAD"]),
@@ -226,7 +226,7 @@ impl Api {
             .transpose()?
         {
             None => self.registry.get(resource, key).await?,
-            // Whatever is at hand will do, if it is as new as the client's.
+            // The cache is enough once it has reached the client's resourceVersion.
             Some(version) => {
                 let storage = self.registry.storage();
                 storage.wait_for(version, list::WAIT_FOR_VERSION).await?;
@@ -236,7 +236,7 @@ impl Api {
         respond::object(StatusCode::OK, resource, &entry, accepted, include)
     }
 
-    /// Where figures come from.
+    /// The source of usage metrics.
     fn usage(&self) -> usage::Source<'_> {
         usage::Source {
             registry: &self.registry,

@@ -134,7 +134,7 @@ impl Api {
         }
     }
 
-    /// Refuses what `user` may not do, and records the decision.
+    /// Authorizes a request and records the decision for the audit log.
     pub(super) fn authorize(&self, user: &User, asked: &Asked<'_>) -> Result<()> {
         let result = self.access.authorize(user, asked);
         let decision = if result.is_ok() { "allow" } else { "forbid" };

@@ -1,4 +1,4 @@
-//! `/livez`, `/readyz` and `/healthz`: whether this server does its work, in one word or check by check.
+//! The health endpoints `/livez`, `/readyz` and `/healthz`, with a summary or a result per check.
 //! Follows <https://kubernetes.io/docs/reference/using-api/health-checks/>.
 
 use axum::response::Response;
@@ -7,18 +7,18 @@ use http::StatusCode;
 use super::codec::respond;
 use super::request::Query;
 
-/// The paths that stand for all checks.
+/// The paths that run all checks.
 pub const PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
 
-/// How one part of the server does: its name, and what is wrong with it.
+/// The result of one health check.
 pub struct Check {
-    /// As Kubernetes calls it, so that monitoring that excludes some knows them.
+    /// Kubernetes' name for the check, so that existing `exclude` parameters work.
     pub name: &'static str,
-    /// `None` if it is well.
+    /// The error, or `None` if the check passed.
     pub trouble: Option<String>,
 }
 
-/// The path of all checks that `path` is or is below of, and the one check that it asks for.
+/// Splits `path` into the health endpoint and the name of a single check, if it has one.
 pub fn asked(path: &str) -> Option<(&str, Option<&str>)> {
     let path = path.trim_end_matches('/');
     PATHS.iter().find_map(|all| {
@@ -30,7 +30,7 @@ pub fn asked(path: &str) -> Option<(&str, Option<&str>)> {
     })
 }
 
-/// The answer to `path`; `None` if it asks for a check that there is not.
+/// The response for `path`, or `None` for an unknown check.
 pub fn answer(path: &str, query: &Query, checks: &[Check]) -> Option<Response> {
     let (all, one) = asked(path)?;
     let (well, text) = match one {
@@ -56,8 +56,8 @@ pub fn answer(path: &str, query: &Query, checks: &[Check]) -> Option<Response> {
     Some(respond::typed(status, "text/plain; charset=utf-8", text))
 }
 
-/// Whether all is well but what is excluded, and what to say: `ok`, or a line for each check if
-/// that is asked for or something is wrong.
+/// Whether all checks that are not excluded passed, and the response text: `ok`, or one line per
+/// check on failure or if `verbose`.
 fn report(what: &str, checks: &[Check], excluded: &[&str], verbose: bool) -> (bool, String) {
     let mut text = String::new();
     let mut well = true;

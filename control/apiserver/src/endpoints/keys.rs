@@ -1,5 +1,5 @@
-//! The keys that service accounts' tokens are signed with, for those who want others: `POST /openid/v1/jwks` makes one,
-//! `DELETE /openid/v1/jwks/ID` takes one away, with all that it signed.
+//! Rotates the signing keys of service account tokens. `POST /openid/v1/jwks` adds a key.
+//! `DELETE /openid/v1/jwks/ID` removes one and invalidates its tokens.
 
 use axum::response::Response;
 use euston_model::error::Result;
@@ -10,19 +10,19 @@ use super::codec::respond;
 use crate::access::Tokens;
 use crate::storage::Storage;
 
-/// Where the public halves are.
+/// The path of the public key set.
 pub const PATH: &str = "/openid/v1/jwks";
 
-/// What somebody wants of the keys.
+/// A requested change to the keys.
 pub enum Change<'a> {
-    /// Another one.
+    /// Add a key.
     Add,
-    /// One less, by its id.
+    /// Remove the key with this ID.
     Remove(&'a str),
 }
 
 impl<'a> Change<'a> {
-    /// Reads a request; `None` if it is about something else.
+    /// Parses a request. `None` if it is not a key change.
     pub fn of(method: &Method, path: &'a str) -> Option<Self> {
         let below = path.strip_prefix(PATH)?;
         match (method.as_str(), below.strip_prefix('/')) {
@@ -32,9 +32,10 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Does it.
+    /// Applies the change.
     ///
     /// # Errors
+    ///
     /// As [`Tokens::add_key`] and [`Tokens::remove_key`].
     pub async fn make(self, tokens: &Tokens, storage: &Storage) -> Result<Response> {
         match self {

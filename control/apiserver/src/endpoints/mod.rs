@@ -70,7 +70,7 @@ pub struct Filters {
     pub limits: FlowControl,
 }
 
-/// Everything that answers requests.
+/// The state shared by all request handlers.
 pub struct Api {
     registry: Arc<Registry>,
     access: Arc<Access>,
@@ -91,7 +91,8 @@ pub struct Api {
 }
 
 impl Api {
-    /// An API over `registry`, and what the `aggregated` servers of others add to it. `node_client` is what nodes are asked with.
+    /// Creates the API for `registry` and the `aggregated` servers. `node_client` is used for
+    /// requests to nodes.
     pub fn new(
         registry: Arc<Registry>,
         access: Arc<Access>,
@@ -138,12 +139,12 @@ impl Api {
         })
     }
 
-    /// What is told of the kinds, for maintenance to trim.
+    /// The discovery cache, which maintenance trims.
     pub fn published(&self) -> &Arc<DiscoveryCache> {
         &self.published
     }
 
-    /// The routes. Images are served beside it, on paths that roles name.
+    /// The router. It also serves the image registry, whose paths are authorized through RBAC.
     pub fn router(self: Arc<Self>, images: Router) -> Router {
         let guard = axum::middleware::from_fn_with_state(self.clone(), images::authorize);
         let images = images.layer(guard);
@@ -212,7 +213,7 @@ impl Api {
             .ok_or_else(ApiError::no_such_path)
     }
 
-    /// Has an API server of others answer.
+    /// Proxies a request to an aggregated API server.
     async fn pass_on(
         &self,
         user: &User,
@@ -232,7 +233,7 @@ impl Api {
         .await
     }
 
-    /// Why a path that is no resource cannot be written.
+    /// The error for a write to a non-resource path.
     fn unwritable(&self, path: &str, parts: &Parts) -> ApiError {
         let known = ["/metrics", "/version"].contains(&path) || health::PATHS.contains(&path);
         let snapshot = self.published.now();
@@ -243,7 +244,7 @@ impl Api {
         }
     }
 
-    /// How the parts of this server do, by Kubernetes' names for them.
+    /// Runs the health checks, which have Kubernetes' names.
     async fn checks(&self) -> [health::Check; 3] {
         let store = self.registry.storage().fresh().await;
         let ending = self.shutdown.is_cancelled();

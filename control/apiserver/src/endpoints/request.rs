@@ -1,15 +1,15 @@
-//! What a request is about, read from its method, path and query alone.
-//! Follows `k8s.io/apiserver/pkg/endpoints/request/requestinfo.go`.
+//! Parses a request's method, path and query. Follows
+//! `k8s.io/apiserver/pkg/endpoints/request/requestinfo.go`.
 
 use std::time::Duration;
 
 use euston_access::Action;
 use euston_model::error::{ApiError, Result};
 
-/// Subresources that give what reading alone must not: a shell, a connection.
+/// Subresources that open a shell or a connection. Read access must not be enough for them.
 const CONNECTING: &[&str] = &["exec", "attach", "portforward"];
 
-/// Path segments past this are no API path.
+/// The maximum number of segments in an API path.
 const SEGMENTS_MAX: usize = 16;
 
 /// The query parameters, decoded.
@@ -32,8 +32,8 @@ impl Query {
         Some(value.as_str()).filter(|v| !v.is_empty())
     }
 
-    /// The object that a `fieldSelector` reduces a list or watch to. So a list of one object is asked about as that
-    /// object is.
+    /// The name to which a `fieldSelector` restricts a list or watch. Such a request is authorized
+    /// for that single object.
     pub fn one_name(&self) -> Option<&str> {
         let terms = self.get("fieldSelector")?.split(',');
         let name = terms
@@ -51,8 +51,8 @@ impl Query {
             .map(|(_, v)| v.as_str())
     }
 
-    /// The flag's value if it stands there at all. Only `false` and `0` are false: so
-    /// `?watch` and `?watch=yes` are true (`Convert_Slice_string_To_bool` of apimachinery).
+    /// The flag's value, if it is present. Only `false` and `0` are false, so `?watch` and
+    /// `?watch=yes` are true (`Convert_Slice_string_To_bool` of apimachinery).
     pub fn flag_given(&self, name: &str) -> Option<bool> {
         let value = self.all(name).next()?;
         Some(!(value == "0" || value.eq_ignore_ascii_case("false")))
@@ -63,10 +63,11 @@ impl Query {
         self.flag_given(name).unwrap_or(false)
     }
 
-    /// A number that may be negative.
+    /// Parses a signed integer.
     ///
     /// # Errors
-    /// 400 if it is none.
+    ///
+    /// 400 for an invalid value.
     pub fn integer(&self, name: &str) -> Result<Option<i64>> {
         let parse = |text: &str| {
             let number = text.parse();
@@ -75,10 +76,11 @@ impl Query {
         self.get(name).map(parse).transpose()
     }
 
-    /// A duration in Go's words, such as `32s` or `1m30s`.
+    /// Parses a duration in Go's syntax, such as `32s` or `1m30s`.
     ///
     /// # Errors
-    /// 400 if it is none.
+    ///
+    /// 400 for an invalid value.
     pub fn duration(&self, name: &str) -> Result<Option<Duration>> {
         let parse = |text: &str| {
             go_duration(text).ok_or_else(|| {
@@ -88,10 +90,11 @@ impl Query {
         self.get(name).map(parse).transpose()
     }
 
-    /// A number.
+    /// Parses an unsigned integer.
     ///
     /// # Errors
-    /// 400 if it is none, or negative.
+    ///
+    /// 400 for an invalid or negative value.
     pub fn number(&self, name: &str) -> Result<Option<u64>> {
         let Some(text) = self.get(name) else {
             return Ok(None);
@@ -102,7 +105,7 @@ impl Query {
         Ok(Some(number))
     }
 
-    /// Asks for the one object `name` alone, besides what is asked for already.
+    /// Adds `metadata.name=NAME` to the field selector.
     pub fn narrow_to(&mut self, name: &str) {
         const SELECTOR: &str = "fieldSelector";
         let one = format!("metadata.name={name}");
@@ -144,11 +147,12 @@ pub struct ResourcePath {
     pub resource: String,
     /// The object, unless the path is the collection's.
     pub name: Option<String>,
-    /// What hangs below the object.
+    /// The subresource.
     pub subresource: Option<String>,
-    /// What follows the subresource in the path: empty, or from its slash on. Behind `proxy` as it was sent.
+    /// The path after the subresource, with its leading slash, or empty. After `proxy` it is not
+    /// decoded.
     pub rest: String,
-    /// The old way to ask for a watch: `/api/v1/watch/namespaces/a/pods`.
+    /// Whether it is a legacy watch path, such as `/api/v1/watch/namespaces/a/pods`.
     pub watch: bool,
 }
 
@@ -165,7 +169,7 @@ impl ResourcePath {
     /// Reads a path; `None` if it names no resource.
     pub fn parse(path: &str) -> Option<Self> {
         let (path, tail) = split_proxy(path);
-        // Decoded before it is split, as API servers of others do to whom it may be passed on: they must see the same resource
+        // Decode before splitting, as aggregated API servers do. They must see the same resource
         // that was authorized.
         let path = percent_encoding::percent_decode_str(path);
         let path = path.decode_utf8().ok()?;
@@ -192,7 +196,7 @@ impl ResourcePath {
             ..Self::default()
         };
         let further = |deeper: &[&str]| deeper.iter().fold(own(tail), |path, s| path + "/" + s);
-        // `namespaces/NAME/status` is the namespace's own; `namespaces/NAME/pods` is what it holds.
+        // `namespaces/NAME/status` is a subresource, but `namespaces/NAME/pods` is a collection.
         Some(match rest.as_slice() {
             [resource] => ResourcePath {
                 resource: own(resource),
@@ -239,19 +243,20 @@ impl ResourcePath {
         })
     }
 
-    /// True for a path that goes on behind a subresource. None of ours has such paths, but `proxy`.
+    /// Whether the path continues after the subresource. Among built-in subresources, only `proxy`
+    /// allows that.
     pub fn goes_on(&self) -> bool {
         !self.rest.is_empty() && self.subresource.as_deref() != Some("proxy")
     }
 
-    /// What authorization is asked about a request with `verb`, in order; all must be allowed.
+    /// The actions to authorize for a request with `verb`, in order. All must be allowed.
     pub fn actions<'a>(
         &'a self,
         verb: &'static str,
         query: &'a Query,
     ) -> impl Iterator<Item = Action<'a>> {
         let subresource = self.subresource.as_deref().unwrap_or_default();
-        // A namespace is its own place: a role in it may say who reads it.
+        // A Namespace counts as being in itself, so a Role there can grant access to it.
         let itself = (self.group.is_empty() && self.resource == "namespaces")
             .then_some(self.name.as_deref())
             .flatten();
@@ -269,7 +274,7 @@ impl ResourcePath {
             fields: query.get("fieldSelector").unwrap_or_default(),
             labels: query.get("labelSelector").unwrap_or_default(),
         };
-        // A WebSocket is opened with GET, and does what POST does (KEP-4006).
+        // A WebSocket is opened with GET but has the effect of a POST (KEP-4006).
         let connects = verb == "get" && CONNECTING.contains(&subresource);
         let also = connects.then_some(Action {
             verb: "create",
@@ -278,7 +283,7 @@ impl ResourcePath {
         std::iter::once(action).chain(also)
     }
 
-    /// The verb that authorization sees; `None` for what no resource answers.
+    /// The verb for authorization. `None` for a method that no resource supports.
     pub fn verb(&self, method: &http::Method, watch: bool) -> Option<&'static str> {
         Some(match (method.as_str(), &self.name) {
             ("GET" | "HEAD", Some(_)) => "get",
@@ -294,7 +299,7 @@ impl ResourcePath {
     }
 }
 
-/// Cuts a path behind the subresource `proxy`: what follows is none of ours.
+/// Splits a path after the `proxy` subresource. The rest belongs to the proxied request.
 fn split_proxy(path: &str) -> (&str, &str) {
     let ends = path.match_indices('/').map(|(at, _)| at).skip(1);
     let ends: Vec<usize> = ends.chain([path.len()]).take(SEGMENTS_MAX).collect();

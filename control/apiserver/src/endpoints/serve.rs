@@ -1,4 +1,4 @@
-//! A request about a resource: who may ask it, and how many are served at a time.
+//! Authorizes resource requests and applies the concurrency limits.
 
 use std::time::{Duration, Instant};
 
@@ -28,14 +28,15 @@ use crate::resources::Resource;
 use crate::resources::table::ServedResource;
 use crate::storage::ObjectKey;
 
-/// Watches, log streams, and connections to nodes open at a time. Each costs about 2 KiB while idle.
+/// The maximum number of open watches, log streams and connections to nodes. Each costs about 2 KiB
+/// while idle.
 pub(super) const STREAMS_MAX: usize = 20_000;
 
-/// How long a request that is no stream may take (kube-apiserver's `request-timeout`).
+/// The timeout of non-streaming requests (kube-apiserver's `request-timeout`).
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Api {
-    /// Answers a request about a resource, if whoever asks may.
+    /// Authorizes and serves a resource request.
     pub(super) async fn resource(
         &self,
         requester: Requester<'_>,
@@ -89,7 +90,7 @@ impl Api {
         answer
     }
 
-    /// Answers a request of somebody who may ask it.
+    /// Serves an authorized request.
     async fn serve(
         &self,
         Requester { user, needs_limit }: Requester<'_>,
@@ -101,9 +102,9 @@ impl Api {
     ) -> Result<Response> {
         let (method, headers) = (&parts.method, &parts.headers);
         let resource = row.resource().asked_by(user);
-        // Whoever is behind a proxy may be asked in any way (OPTIONS).
+        // A proxy accepts any method, such as OPTIONS.
         let is_proxied = target.subresource.as_deref() == Some("proxy");
-        // Also of a verb that a kind of this sort does not answer.
+        // A verb that this kind does not support also gets 405.
         let verb = verb
             .or(is_proxied.then_some(""))
             .filter(|verb| target.subresource.is_some() || resource.kind.verbs.contains(verb))
@@ -114,7 +115,7 @@ impl Api {
             why.clone_into(&mut error.message);
             return Err(error);
         }
-        // Applying creates what is not there.
+        // An apply can create a missing object, which needs the `create` permission.
         let may_create = verb == "patch"
             && apply::is_apply(headers)
             && target
@@ -176,7 +177,7 @@ impl Api {
         let reading = matches!(verb, "get" | "list");
         let gate = if reading { &self.reads } else { &self.writes };
         let _entered = gate.enter(needs_limit)?;
-        // Zero is for no wish of its own.
+        // Zero selects the default timeout.
         let asked = query.duration("timeout")?.filter(|t| !t.is_zero());
         let limit = asked.map_or(REQUEST_TIMEOUT, |asked| asked.min(REQUEST_TIMEOUT));
         let (body, _charge) = self.budget.charge(body);
@@ -203,7 +204,7 @@ impl Api {
         }
     }
 
-    /// A place among the streams.
+    /// Reserves a stream slot.
     fn place(&self) -> Result<OwnedSemaphorePermit> {
         self.streams.clone().try_acquire_owned().map_err(|_| {
             ApiError::too_many_requests(format!(
@@ -212,7 +213,7 @@ impl Api {
         })
     }
 
-    /// A place for a client that may be connected with a node.
+    /// Reserves a stream slot for a client that may be connected to a node.
     pub(super) fn pipe(&self, parts: &Parts) -> Result<agent::Pipe> {
         Ok(self.pipe_at(self.place()?, parts))
     }
@@ -225,7 +226,7 @@ impl Api {
         }
     }
 
-    /// What a node answers. Takes as long as client and node want.
+    /// Relays a request to a node. It has no timeout.
     async fn relay(
         &self,
         resource: Resource<'_>,
@@ -253,7 +254,7 @@ impl Api {
             connection: Some(&connection),
             dry_run: false,
         };
-        // Warnings have no place: the answer is not this server's.
+        // Warnings are dropped, because the response comes from the node.
         registry.admission().validate_dynamic(&ask).await?;
         match sub {
             Subresource::Proxy(to) => {
@@ -300,7 +301,7 @@ impl Api {
         let include = IncludeObject::parse(query)?;
         let shutdown = self.shutdown.clone();
         let timeout = options.timeout;
-        // Whoever asks for another protocol gets HTTP, as from kube-apiserver.
+        // An upgrade to any other protocol gets plain HTTP, as from kube-apiserver.
         let upgrades = euston_streams::wanted_upgrade(headers).is_some_and(|to| to == "websocket");
         let (held, pipe) = if upgrades {
             (None, Some(self.pipe_at(permit, parts)))
@@ -326,7 +327,7 @@ impl Api {
         }
     }
 
-    /// Which object a request is about.
+    /// The key of the object that a request addresses.
     pub(super) fn key(&self, resource: Resource<'_>, target: &ResourcePath) -> Result<ObjectKey> {
         let name = target.name.as_deref().ok_or_else(ApiError::no_such_path)?;
         let namespace = target.namespace.as_deref();
@@ -337,8 +338,8 @@ impl Api {
     }
 }
 
-/// A stream's body, which gives its place back when it ends. Its size is nobody's business: what a
-/// pod answers is not to be dressed.
+/// A streaming body that releases its slot when dropped. It reports no size, so that a pod's
+/// response is never reformatted.
 struct Held {
     body: Body,
     _permit: OwnedSemaphorePermit,

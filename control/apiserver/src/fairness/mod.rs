@@ -60,7 +60,8 @@ pub struct FlowControl {
 }
 
 impl Default for FlowControl {
-    /// More writes than kube-apiserver's 200, since ours wait for nothing but the store, which groups them.
+    /// Allows more writes than kube-apiserver's 200, because writes here wait only for the store,
+    /// which batches them.
     fn default() -> Self {
         FlowControl {
             priority_and_fairness: true,
@@ -140,7 +141,8 @@ impl Fairness {
     }
 }
 
-/// One request's way through its priority level. Dropping it frees its seats or its place in a queue.
+/// A request's progress through its priority level. Dropping it frees its seats or its place in a
+/// queue.
 pub(crate) struct Ticket<'a> {
     fairness: &'a Fairness,
     schema: Arc<Schema>,

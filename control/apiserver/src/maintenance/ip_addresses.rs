@@ -15,10 +15,12 @@ use crate::storage::{Entry, ObjectKey, Snapshot};
 /// The field manager of the objects that are created here.
 const MANAGER: &str = "euston";
 
-/// Creates the IPAddresses that were deleted by hand or that an older server did not create, and deletes orphaned ones.
+/// Creates the IPAddresses that were deleted manually or that an older server did not create, and
+/// deletes orphaned ones.
 ///
 /// # Errors
-/// The store's.
+///
+/// Store errors.
 pub async fn repair(registry: &Registry) -> Result<()> {
     let (Some(services), Some(addresses)) = (
         registry.resource("", "v1", "services"),

@@ -19,34 +19,34 @@ use crate::registry::{Precondition, Registry};
 use crate::resources::Resource;
 use crate::storage::{Entry, ObjectKey};
 
-/// How long a client may take over a paged list or come back to a watch: history
-/// this old is compacted (kube-apiserver's `etcd-compaction-interval`).
+/// History older than this is compacted, which limits how long a client can page through a list or
+/// wait to resume a watch (kube-apiserver's `etcd-compaction-interval`).
 const HISTORY: Duration = Duration::from_secs(300);
-/// How often it is looked at.
+/// How often compaction runs.
 const COMPACT_EVERY: Duration = Duration::from_secs(60);
 
 /// How long events are kept (kube-apiserver's `event-ttl`).
 const EVENT_TTL_SECONDS: i64 = 3600;
 const EVENTS_EVERY: Duration = Duration::from_secs(60);
 
-/// How often quotas are counted anew. They are exact from write to write; this catches the writes
-/// that were under way when a quota was made.
+/// How often quota usage is recounted. Writes keep it exact; this catches those that were in flight
+/// when a quota was created.
 const QUOTAS_EVERY: Duration = Duration::from_secs(60);
 
-/// How often Services are compared with the objects of their addresses.
+/// How often Services are compared with their IPAddresses.
 const ADDRESSES_EVERY: Duration = Duration::from_secs(60);
 
-/// How often what no cluster can be without is looked for (kube-apiserver does so for its own Service).
+/// How often the essential objects are checked, as kube-apiserver does for its own Service.
 const BASICS_EVERY: Duration = Duration::from_secs(10);
 
-/// How often a server looks which keys sign tokens.
+/// How often a server reloads the token signing keys.
 pub const KEYS_EVERY: Duration = Duration::from_secs(5);
 
-/// OpenAPI documents that nobody has asked for in this long are dropped; they are
-/// made again in some ten milliseconds.
+/// OpenAPI documents that are unused for this long are dropped. Rebuilding one takes tens of
+/// milliseconds.
 const DOCUMENTS_IDLE: Duration = Duration::from_secs(120);
 
-/// Runs until `shutdown`. `needed` is what no cluster can be without.
+/// Runs until `shutdown`. `needed` describes the essential objects.
 pub async fn run(
     registry: Arc<Registry>,
     access: Arc<Access>,
@@ -55,7 +55,7 @@ pub async fn run(
     shutdown: CancellationToken,
 ) {
     let mut basics = tokio::time::interval(BASICS_EVERY);
-    // They have just been made.
+    // Skip the first tick, because bootstrap has just created them.
     basics.reset();
     let mut compact = tokio::time::interval(COMPACT_EVERY);
     let mut events = tokio::time::interval(EVENTS_EVERY);
@@ -64,7 +64,7 @@ pub async fn run(
     let mut addresses = tokio::time::interval(ADDRESSES_EVERY);
     quotas.reset();
     let mut keys = tokio::time::interval(KEYS_EVERY);
-    // One mark a minute; the oldest is HISTORY ago once the queue is full.
+    // Record one revision per minute. Once the queue is full, the oldest is `HISTORY` old.
     let marks_max = (HISTORY.as_secs() / COMPACT_EVERY.as_secs()) as usize;
     let mut marks = VecDeque::with_capacity(marks_max + 1);
     loop {
@@ -72,7 +72,7 @@ pub async fn run(
             () = shutdown.cancelled() => return,
             _ = compact.tick() => {
                 marks.push_back(registry.storage().revision());
-                // Every server counts, so that a new leader need not begin.
+                // Every server records marks, so that a new leader can compact immediately.
                 let due = if marks.len() > marks_max { marks.pop_front() } else { None };
                 for row in registry.table().now().iter() {
                     row.cache.expire(due.unwrap_or(0));
@@ -124,13 +124,13 @@ pub async fn run(
     }
 }
 
-/// Counts every quota anew. One that is right already is not written.
+/// Recounts every quota. Correct ones are not written.
 async fn recount(registry: &Registry, resource: Resource<'_>, shutdown: &CancellationToken) {
     for (key, _) in &resource.cache.snapshot() {
         if shutdown.is_cancelled() {
             return;
         }
-        // An update that changes nothing: the count is admission's.
+        // A no-op update is enough, because admission does the counting.
         let options = WriteOptions::default();
         let unchanged = registry.update(resource, key, Part::Main, &options, |old, _| {
             Ok((old.clone_box(), Precondition::default(), Vec::new()))

@@ -1,4 +1,4 @@
-//! Schemas of types: prose from k8s-openapi, rules from the table of facts.
+//! Builds the schemas of types: descriptions from k8s-openapi, and rules from the schema table.
 
 use euston_model::enum_values;
 use euston_types::schema::{FieldRef, ListType, PatchStrategy, TypeRef, types};
@@ -18,7 +18,7 @@ pub(super) const DELETE_OPTIONS: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.De
 pub(super) const PATCH: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Patch";
 pub(super) const STATUS: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Status";
 
-/// The schemas that some kinds need, and what each kind's is called.
+/// The schemas that a set of kinds needs, and the name of each kind's schema.
 pub(super) struct Definitions {
     /// By name, with references in the neutral form that [`target`] understands.
     pub(super) schemas: Map<String, Value>,
@@ -31,7 +31,7 @@ pub(super) fn target(reference: &str) -> &str {
     reference.strip_prefix(PREFIX).unwrap_or(reference)
 }
 
-/// What the body of a foreign subresource is called, if we have its schema.
+/// The schema name for the body of a subresource that has its own kind, if that schema is known.
 pub(super) fn foreign_name(group: &str, version: &str, kind: &str) -> Option<&'static str> {
     foreign_schema(group, kind)?;
     let id = types().lookup_gvk(group, version, kind)?;
@@ -66,7 +66,7 @@ pub(super) fn collect(resources: &[&ResourceDoc]) -> Definitions {
         let name = match schema.get("$ref").and_then(Value::as_str) {
             Some(reference) => target(reference).to_owned(),
             None => {
-                // Not a type of ours: it brings its schema, we give it a name.
+                // A custom resource has an inline schema that needs a name.
                 let name = invented_name(resource);
                 generator
                     .definitions_mut()
@@ -131,7 +131,7 @@ fn list_name(resource: &ResourceDoc, name: &str) -> String {
 }
 
 fn list_schema(resource: &ResourceDoc, item: &str, known: &Map<String, Value>) -> Value {
-    // Every object describes these two alike.
+    // These two fields have the same description in every kind.
     let own = |field: &str| {
         let described = known
             .get(item)
@@ -158,7 +158,7 @@ fn list_schema(resource: &ResourceDoc, item: &str, known: &Map<String, Value>) -
     })
 }
 
-/// Adds what the table knows of `of` to its schema.
+/// Adds the rules for `of` from the schema table.
 fn add_rules(of: TypeRef, schema: &mut Map<String, Value>) {
     let kinds: Vec<Value> = of.kinds().map(|(g, v, k)| kind_json(g, v, k)).collect();
     if !kinds.is_empty() {
@@ -167,7 +167,7 @@ fn add_rules(of: TypeRef, schema: &mut Map<String, Value>) {
     if of.atomic() {
         schema.insert("x-kubernetes-map-type".into(), "atomic".into());
     }
-    // k8s-openapi requires what its structs always have; Kubernetes requires less.
+    // k8s-openapi marks all non-optional struct fields as required. Kubernetes requires fewer.
     let required: Vec<&str> = of
         .fields()
         .filter(|f| f.required())

@@ -77,7 +77,7 @@ impl Message {
         self.bytes(field, &inner.0);
     }
 
-    /// An entry of what stands for a map: its key is field 1, its value field 2.
+    /// A map entry, with the key in field 1 and the value in field 2.
     fn named(&mut self, field: u64, name: &str, write: impl FnOnce(&mut Message)) {
         self.message(field, |entry| {
             entry.bytes(1, name.as_bytes());
@@ -85,12 +85,12 @@ impl Message {
         });
     }
 
-    /// Any: YAML in field 2, of which JSON is a part.
+    /// An `Any` message. Field 2 holds YAML, which includes JSON.
     fn any(&mut self, value: &Value) {
         self.bytes(2, format!("{value}\n").as_bytes());
     }
 
-    /// Every `x-...`.
+    /// Writes all `x-` extensions.
     fn extensions(&mut self, field: u64, of: &Value) {
         for (name, value) in entries(of).filter(|(name, _)| name.starts_with("x-")) {
             self.named(field, name, |out| out.any(value));

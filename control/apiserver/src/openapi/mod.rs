@@ -1,14 +1,15 @@
-//! The documents at `/openapi/v3` and `/openapi/v2`, made from the registered kinds.
+//! Builds the documents at `/openapi/v3` and `/openapi/v2` from the registered kinds.
 //!
-//! Names and descriptions come from the types of k8s-openapi (feature `schemars`), rules
-//! such as merge keys from [`euston_types::schema`], allowed values from [`euston_model::enum_values`], paths from the kinds' verbs. What clients do
-//! with them: `kubectl explain` prints the schemas; `kubectl create` and `apply` look for a
-//! PATCH operation of the kind with the parameter `fieldValidation` and then leave
-//! validation to the server; `apply` and `diff` compute patches by the merge keys.
+//! Names and descriptions come from the types of k8s-openapi (feature `schemars`), rules such as
+//! merge keys from [`euston_types::schema`], allowed values from [`euston_model::enum_values`], and
+//! paths from the kinds' verbs.
 //!
-//! Nothing is built before it is asked for, and [`OpenApi::trim`] drops what nobody has
-//! asked for in a while. A document takes some ten milliseconds of CPU to build: call from
-//! a thread that may block.
+//! `kubectl explain` prints the schemas. `kubectl create` and `apply` leave validation to the
+//! server if the kind's PATCH operation has the parameter `fieldValidation`. `apply` and `diff`
+//! compute patches from the merge keys.
+//!
+//! Documents are built on demand, and [`OpenApi::trim`] drops unused ones. Building one takes tens
+//! of milliseconds of CPU, so call from a thread that may block.
 
 mod definitions;
 mod gnostic;
@@ -27,14 +28,14 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-/// What the documents say about the API that they describe.
+/// The API version stated in the documents.
 const API_VERSION: &str = "v1.37.0";
 
-/// The media type of [`OpenApi::v2_protobuf`], as the answer names it. Clients, kubectl 1.37 among
-/// them, ask for it with `v2@v1.0`, which is no valid media type: kubectl refuses an answer that repeats it.
+/// The response media type of [`OpenApi::v2_protobuf`]. Clients, including kubectl 1.37, request it
+/// with `v2@v1.0`. That is not a valid media type, and kubectl rejects a response that repeats it.
 pub const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 
-/// A registered kind, as far as its documentation is concerned.
+/// The properties of a registered kind that its documents need.
 #[derive(Clone)]
 pub struct ResourceDoc {
     /// API group; empty for core.
@@ -51,9 +52,9 @@ pub struct ResourceDoc {
     pub namespaced: bool,
     /// As discovery lists them; those without a path of their own (`watch`) are skipped.
     pub verbs: Vec<String>,
-    /// True if a deletion is answered with the object, and not with a Status.
+    /// Whether DELETE returns the object instead of a Status.
     pub answers_deleted: bool,
-    /// What hangs below an object's path.
+    /// The kind's subresources.
     pub subresources: Vec<SubresourceDoc>,
     /// Adds the kind's schema to the generator and refers to it.
     pub schema: Arc<dyn Fn(&mut schemars::SchemaGenerator) -> schemars::Schema + Send + Sync>,
@@ -97,10 +98,10 @@ impl Document {
 /// A document that is built when first asked for, and again after it was trimmed.
 #[derive(Debug, Default)]
 struct Slot {
-    /// Survives trimming: the index needs nothing else.
+    /// Kept after trimming, because the index needs only this.
     etag: OnceLock<Arc<str>>,
-    /// With the time of its last use. The lock is held while building, so that many who ask
-    /// at once cause one build.
+    /// The document and the time of its last use. The lock is held while building, so that
+    /// concurrent requests cause one build.
     built: Mutex<Option<(Document, Instant)>>,
 }
 
@@ -112,7 +113,7 @@ impl Slot {
             None => build(),
         };
         *built = Some((document.clone(), Instant::now()));
-        let _ = self.etag.set(document.etag.clone()); // set before: the same, by construction
+        let _ = self.etag.set(document.etag.clone()); // a rebuilt document has the same ETag
         document
     }
 
@@ -147,7 +148,7 @@ impl GroupVersion {
         operations::root(&self.group, &self.version)
     }
 
-    /// True if it is made of the very same kinds.
+    /// Whether both consist of the same kinds, compared by pointer.
     fn same(&self, other: &Self) -> bool {
         let same = |(a, b): (&ResourceDoc, &ResourceDoc)| Arc::ptr_eq(&a.schema, &b.schema);
         self.path() == other.path()
@@ -164,7 +165,7 @@ impl GroupVersion {
 pub struct OpenApi {
     /// Sorted.
     versions: Vec<Arc<GroupVersion>>,
-    /// Paths of versions that others describe.
+    /// The paths of group versions that aggregated servers describe.
     others: Vec<String>,
     index: Slot,
     v2_json: Slot,
@@ -172,8 +173,8 @@ pub struct OpenApi {
 }
 
 impl OpenApi {
-    /// Documents for these kinds; nothing is built yet. Those of the set `before` that are
-    /// made of the same kinds are kept.
+    /// Creates the documents for these kinds, without building them. Documents in `before` whose
+    /// kinds are unchanged are reused.
     pub fn new(resources: Vec<ResourceDoc>, before: Option<&OpenApi>) -> Self {
         let mut by_version: BTreeMap<(String, String), Vec<ResourceDoc>> = BTreeMap::new();
         for resource in resources {
@@ -202,7 +203,8 @@ impl OpenApi {
         }
     }
 
-    /// The same with what API servers of others describe, by their paths (`apis/GROUP/VERSION`): they are asked themselves.
+    /// Adds the paths (`apis/GROUP/VERSION`) of aggregated servers, which serve their own
+    /// documents.
     #[must_use]
     pub fn beside(mut self, others: Vec<String>) -> Self {
         self.others = others;
@@ -250,7 +252,7 @@ impl OpenApi {
             .get(|| Document::new(gnostic::encode(&self.build_v2())))
     }
 
-    /// Frees every document that was last asked for `idle` ago or longer. Cheap.
+    /// Frees every document that has been unused for at least `idle`. This is cheap.
     pub fn trim(&self, idle: Duration) {
         let now = Instant::now();
         let slots = self.versions.iter().map(|v| &v.slot);

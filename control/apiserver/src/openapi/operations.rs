@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use super::definitions::{self, Definitions};
 use super::{ResourceDoc, SubresourceDoc};
 
-/// A path of the API and what can be done there.
+/// An API path and its operations.
 pub(super) struct PathDoc {
     pub(super) path: String,
     /// Has `{name}`.
@@ -55,7 +55,7 @@ pub(super) struct Operation {
     pub(super) streams: bool,
 }
 
-/// What is sent.
+/// A request body.
 pub(super) enum Body {
     /// An object of that definition.
     Object(String),
@@ -65,7 +65,7 @@ pub(super) enum Body {
     DeleteOptions,
 }
 
-/// What comes back.
+/// A response body.
 pub(super) enum Answer {
     /// An object of that definition.
     Object(String),
@@ -96,8 +96,8 @@ const PATCH_TYPES: [&str; 4] = [
     "application/strategic-merge-patch+json",
 ];
 
-/// The patch types that PATCH takes for a kind. kubectl believes it: custom resources have no merge keys, so that it has to
-/// send them another patch than a strategic one.
+/// The patch types that a kind accepts. kubectl relies on this list. Custom resources have no merge
+/// keys, so they must not offer strategic merge patch.
 fn patch_types((group, version, kind): &(String, String, String)) -> &'static [&'static str] {
     if schema::types().lookup_gvk(group, version, kind).is_some() {
         &PATCH_TYPES
@@ -309,7 +309,7 @@ impl Writer<'_> {
         for sub in &self.resource.subresources {
             let below = format!("{path}/{}", sub.name);
             let operations = self.subresource(sub);
-            // Streams and proxies have no schema to tell of.
+            // Streams and proxies have no schema.
             if operations.is_empty() {
                 continue;
             }
@@ -417,7 +417,8 @@ impl Writer<'_> {
         format!("{}{}", group_words(group), camel(version))
     }
 
-    /// With `listCoreV1NamespacedPod` as its id; clients are generated from these ids.
+    /// An operation with an ID such as `listCoreV1NamespacedPod`. Client generators depend on these
+    /// IDs.
     fn operation(
         &self,
         method: &'static str,
@@ -468,7 +469,7 @@ impl Operation {
     }
 }
 
-/// Kubernetes drops its own domain, and joins what dots separate.
+/// As in Kubernetes, drops `.k8s.io` and joins the remaining parts in camel case.
 fn group_words(group: &str) -> String {
     match group {
         "" => "Core".to_owned(),

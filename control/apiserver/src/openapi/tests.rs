@@ -396,7 +396,7 @@ fn a_schema_that_is_no_type_of_ours_gets_a_name() {
         "readStableExampleComV1NamespacedCronTab"
     );
     assert!(document["paths"].get(format!("{path}/mystery")).is_none());
-    // It has no merge keys, and kubectl sends what is said here.
+    // A custom resource has no merge keys, and kubectl chooses its patch type from this list.
     let types = |document: &Value, path: &str| {
         let body = &document["paths"][path]["patch"]["requestBody"];
         let strategic = "application/strategic-merge-patch+json";

@@ -1,5 +1,5 @@
-//! OpenAPI 2.0 (Swagger): one document for everything. Older clients, and kubectl when v3
-//! does not tell it what it needs.
+//! OpenAPI 2.0 (Swagger), with one document for all groups. Older clients use it, and kubectl falls
+//! back to it.
 
 use serde_json::{Map, Value, json};
 
@@ -50,9 +50,9 @@ fn definition(name: &str, schema: Value) -> Value {
     }
 }
 
-/// Drops what 2.0 has no words for, or what kubectl misreads in it: combined schemas, nullable values, defaults, and
-/// the fields of objects that keep unknown ones. Schemas of custom resources have these
-/// (`apiextensions-apiserver/pkg/controller/openapi/v2`).
+/// Drops what OpenAPI 2.0 cannot express or kubectl misreads: combined schemas, nullable values,
+/// defaults, and the properties of objects that preserve unknown fields. Custom resource schemas
+/// have these (`apiextensions-apiserver/pkg/controller/openapi/v2`).
 fn simplify(schema: &mut Value) {
     let Some(schema) = schema.as_object_mut() else {
         return;

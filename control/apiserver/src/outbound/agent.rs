@@ -1,4 +1,4 @@
-//! The agent of a node.
+//! The client for a node's agent.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use k8s_openapi::api::core::v1::Node;
 use crate::resources::table::Table;
 use crate::storage::ObjectKey;
 
-/// How long an agent may take to begin its answer to a question about itself.
+/// The timeout for an agent's response headers on requests that it handles itself.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much of a node's error message is passed on, in bytes.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
-/// The port of agents that have not said theirs.
+/// The default port, for nodes that do not report one.
 const PORT: u16 = 10250;
 
 /// The agent of one node.
@@ -29,10 +29,11 @@ pub struct Agent<'a> {
 }
 
 impl<'a> Agent<'a> {
-    /// Finds where the agent of a node listens.
+    /// Looks up the address of a node's agent.
     ///
     /// # Errors
-    /// 503 with the reason why it cannot be asked.
+    ///
+    /// 503 with the reason why it cannot be reached.
     pub fn of(table: &Table, client: Option<&'a HttpsClient>, node: &'a str) -> Result<Self> {
         let missing =
             |why: &str| ApiError::unavailable(format!("cannot connect to node {node:?}: {why}"));
@@ -73,10 +74,12 @@ impl<'a> Agent<'a> {
         self.address
     }
 
-    /// Sends a request, whose URI is path and query, and waits for the answer's head.
+    /// Sends a request whose URI has only a path and query, and waits for the response headers.
     ///
     /// # Errors
-    /// 503 and 504, with `what` was to be done. Answers of any status are no errors.
+    ///
+    /// 503 or 504, with a message that names `what`. An error status in the response is not an
+    /// error here.
     pub async fn send(
         &self,
         request: Request<ClientBody>,
@@ -126,7 +129,7 @@ impl<'a> Agent<'a> {
             .map_err(|error| ApiError::unavailable(format!("{what}: node {node:?}: {error}")))
     }
 
-    /// What an agent says with an answer that is a refusal.
+    /// Converts an agent's error response.
     pub async fn refusal(&self, answer: http::Response<Incoming>, what: &str) -> ApiError {
         let status = answer.status();
         let message = Limited::new(answer.into_body(), MESSAGE_BYTES_MAX).collect();
@@ -134,7 +137,7 @@ impl<'a> Agent<'a> {
             Ok(Ok(message)) => String::from_utf8_lossy(&message.to_bytes())
                 .trim()
                 .to_owned(),
-            // The status alone has to do.
+            // Report only the status.
             Ok(Err(_)) | Err(_) => String::new(),
         };
         match status {
@@ -153,8 +156,8 @@ impl<'a> Agent<'a> {
     }
 }
 
-/// 503 without the advice to try again: clients would repeat the request for seconds, and what
-/// keeps it from being answered is not about to change.
+/// A 503 without `Retry-After`. Clients would otherwise retry for seconds, although the cause is
+/// unlikely to change.
 pub fn unreachable(message: String) -> ApiError {
     ApiError {
         details: None,

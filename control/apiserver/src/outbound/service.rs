@@ -1,4 +1,4 @@
-//! What stands behind a Service.
+//! Resolves a Service to its endpoints.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,10 +11,10 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use super::agent::unreachable;
 use crate::resources::table::Table;
 
-/// One that takes a Service's connections.
+/// An endpoint of a Service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Endpoint {
-    /// A pod, which is asked through its node.
+    /// A pod, reached through its node.
     Pod {
         /// Where it runs.
         node: String,
@@ -23,7 +23,7 @@ pub enum Endpoint {
         /// Its port.
         port: u16,
     },
-    /// Something outside of the cluster.
+    /// An address outside the cluster.
     Outside(SocketAddr),
 }
 
@@ -45,9 +45,10 @@ pub fn slices(table: &Table, namespace: &str, service: &str) -> Result<Vec<Endpo
     Ok(slices)
 }
 
-/// All that is ready behind a port of the Service `name`; the port is a number, or the name that it has there.
+/// The ready endpoints for a port of the Service `name`. `port` is a port number or name.
 ///
 /// # Errors
+///
 /// 503 if the Service has no such port.
 pub fn endpoints(
     service: &Service,
@@ -57,7 +58,7 @@ pub fn endpoints(
 ) -> Result<Vec<Endpoint>> {
     let port = match port.parse::<i32>() {
         Err(_) => port.to_owned(),
-        // A number is the Service's; what stands behind it has its name.
+        // A number refers to a Service port. Slices identify that port by its name.
         Ok(number) => service
             .spec
             .iter()
@@ -91,7 +92,7 @@ pub fn endpoints(
             let address = || endpoint.addresses.first()?.parse::<IpAddr>().ok();
             found.extend(match (endpoint.node_name.clone(), pod) {
                 (Some(node), Some(pod)) => Some(Endpoint::Pod { node, pod, port }),
-                // On no node yet.
+                // The pod is not scheduled yet.
                 (None, Some(_)) => None,
                 (_, None) => address().map(|ip| Endpoint::Outside(SocketAddr::new(ip, port))),
             });
@@ -144,7 +145,7 @@ mod tests {
         check("http", Ok(Some(8080)));
         check("81", Ok(Some(8081)));
         check("82", Err("no service port 82 found for service \"web\""));
-        // As Kubernetes: without a port, the one without a name.
+        // As in Kubernetes, an empty port selects the unnamed port.
         check("", Ok(None));
         check("other", Ok(None));
     }

@@ -22,7 +22,7 @@ use super::service::{self, Endpoint};
 use crate::resources::table::Table;
 use crate::storage::ObjectKey;
 
-/// An answer holds a patch or a few hundred objects, and no more than a request may.
+/// The size limit of a response, which holds a patch or a few hundred objects.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
 const JSON: &str = "application/json";
 const HTTPS: i32 = 443;
@@ -30,7 +30,7 @@ const HTTPS: i32 = 443;
 /// The address and trust settings of one webhook or aggregated API server.
 pub struct WebhookClient {
     place: Place,
-    /// Who speaks to it; `None`: whoever speaks to all the world.
+    /// The TLS client. `None` selects the shared client that trusts the system's CAs.
     client: Option<Result<HttpsClient, String>>,
 }
 
@@ -40,7 +40,8 @@ enum Place {
 }
 
 impl WebhookClient {
-    /// The one behind a Service, or else at a url, whose certificate an authority in `ca_bundle` (PEM) has signed.
+    /// A client for a Service, or else a URL, whose certificate is signed by a CA in `ca_bundle`
+    /// (PEM).
     pub fn new(
         url: Option<&str>,
         service: Option<ServiceReference>,
@@ -60,8 +61,8 @@ impl WebhookClient {
         WebhookClient { place, client }
     }
 
-    /// An API server behind a Service, to which this one shows its `identity`. It may be anybody if whoever registered it says that
-    /// it need not be `verified`.
+    /// A client for an aggregated API server behind a Service, with `identity` as the client
+    /// certificate. Unless `verified`, any server certificate is accepted.
     pub fn api_server(
         service: ServiceReference,
         ca_bundle: Option<&ByteString>,
@@ -81,7 +82,7 @@ impl WebhookClient {
         }
     }
 
-    /// Where it is asked, as people are told.
+    /// The URL as it appears in messages.
     fn url(&self, query: &str) -> String {
         match &self.place {
             Place::Url(url) => format!("{url}{query}"),
@@ -93,7 +94,7 @@ impl WebhookClient {
     }
 }
 
-/// The authorities in a bundle, if there are any.
+/// The PEM text of a CA bundle, unless it is empty.
 fn trusted(ca_bundle: Option<&ByteString>) -> Option<Result<&str, String>> {
     let bundle = ca_bundle.filter(|bundle| !bundle.0.is_empty())?;
     Some(std::str::from_utf8(&bundle.0).map_err(|error| error.to_string()))
@@ -103,7 +104,7 @@ fn unusable(error: TlsError) -> String {
     format!("unable to load root certificates: {error}")
 }
 
-/// How a Service is called in certificates.
+/// The Service's DNS name, which its certificate must have.
 fn host(service: &ServiceReference) -> String {
     format!("{}.{}.svc", service.name, service.namespace)
 }
@@ -116,17 +117,17 @@ fn path(service: &ServiceReference) -> &str {
         .unwrap_or("/")
 }
 
-/// Speaks to them.
+/// Sends requests to webhooks and aggregated API servers.
 pub struct Caller {
     table: Arc<Table>,
-    /// What nodes are asked with.
+    /// The client for nodes.
     nodes: Option<HttpsClient>,
     /// Made on first use: reading the machine's certificates takes a while.
     public: OnceCell<HttpsClient>,
 }
 
 impl Caller {
-    /// One that finds Services in `table`, and asks pods with `nodes`.
+    /// Creates a caller that resolves Services in `table` and reaches pods through `nodes`.
     pub fn new(table: Arc<Table>, nodes: Option<HttpsClient>) -> Self {
         Caller {
             table,
@@ -135,10 +136,11 @@ impl Caller {
         }
     }
 
-    /// Posts a question in JSON and reads the answer, all within that time.
+    /// Posts a JSON request and reads the response, with `within` as the total timeout.
     ///
     /// # Errors
-    /// What went wrong where, in Kubernetes' words.
+    ///
+    /// A message in Kubernetes' wording.
     pub async fn post(
         &self,
         to: &WebhookClient,
@@ -164,19 +166,21 @@ impl Caller {
             .map_err(|why| format!("Post {url:?}: {why}"))
     }
 
-    /// Whether somebody stands behind a Service.
+    /// Checks that a Service has an endpoint.
     ///
     /// # Errors
-    /// Why not, in a word and in a sentence, as an APIService says it.
+    ///
+    /// The reason and message for the APIService's condition.
     pub fn look(&self, service: &ServiceReference) -> Result<(), Missing> {
         self.way(service).map(drop)
     }
 
-    /// Sends a request, whose URI is as if names of Services were known everywhere, and waits for the answer's head. It may ask
-    /// for an upgrade.
+    /// Sends a request, which may be an upgrade, and waits for the response headers. Its URI may
+    /// name a Service as if cluster DNS were available.
     ///
     /// # Errors
-    /// What went wrong.
+    ///
+    /// A message that describes the failure.
     pub async fn send(
         &self,
         to: &WebhookClient,
@@ -189,7 +193,7 @@ impl Caller {
         }
     }
 
-    /// Over TLS of its own.
+    /// Sends the request directly, over TLS.
     async fn over_tls(
         &self,
         to: &WebhookClient,
@@ -203,7 +207,7 @@ impl Caller {
             true => client.upgrade(request).await,
             false => client.send(request).await,
         };
-        // What was asked of whom is said by whoever reads this.
+        // The caller adds the method and URL to the message.
         answer.map_err(|error| match std::error::Error::source(&error) {
             Some(cause) => euston_tls::chain(cause),
             None => error.to_string(),
@@ -223,13 +227,13 @@ impl Caller {
                 let uri = format!("https://{authority}{path}");
                 self.over_tls(to, at(request, &uri)?).await
             }
-            // Pods of this cluster serve HTTP. On the way to their node it is inside of TLS.
+            // Pods serve plain HTTP. The connection to their node uses TLS.
             Way::Pod { node, pod, port } => {
                 let agent = Agent::of(&self.table, self.nodes.as_ref(), &node);
                 let agent = agent.map_err(|error| error.message)?;
                 let uri = format!("/proxy/{}/{pod}/{port}{path}", service.namespace);
                 let what = format!("calling pod {pod:?}");
-                // The callee's own time is over first.
+                // Let the caller's timeout expire first.
                 let within = within + Duration::from_secs(1);
                 let request = at(request, &uri)?;
                 let answer = match request.headers().contains_key(UPGRADE) {
@@ -241,7 +245,7 @@ impl Caller {
         }
     }
 
-    /// Chooses one of those behind a Service.
+    /// Chooses an endpoint of a Service.
     fn way(&self, to: &ServiceReference) -> Result<Way, Missing> {
         let missing = |reason, message| Missing { reason, message };
         let (namespace, port) = (to.namespace.as_str(), to.port.unwrap_or(HTTPS));
@@ -274,12 +278,12 @@ impl Caller {
     }
 }
 
-/// Why nobody stands behind a Service.
+/// Why a Service has no usable endpoint.
 #[derive(Debug)]
 pub struct Missing {
-    /// In Kubernetes' word for it.
+    /// Kubernetes' reason.
     pub reason: &'static str,
-    /// In a sentence.
+    /// The message.
     pub message: String,
 }
 
@@ -301,7 +305,7 @@ async fn public() -> Result<HttpsClient, String> {
         .map_err(|error| error.to_string())
 }
 
-/// The same request to another place.
+/// The same request with another URI.
 fn at(mut request: Request<ClientBody>, uri: &str) -> Result<Request<ClientBody>, String> {
     *request.uri_mut() = uri.parse::<Uri>().map_err(|error| error.to_string())?;
     Ok(request)

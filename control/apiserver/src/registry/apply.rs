@@ -1,4 +1,4 @@
-//! Server-side apply: a client says which fields it wants, and owns them.
+//! Server-side apply: a client sends the fields that it wants and becomes their manager.
 
 use std::borrow::Cow;
 
@@ -16,26 +16,27 @@ use crate::storage::{Entry, ObjectKey};
 
 /// The body of a server-side apply.
 pub struct ApplyConfiguration {
-    /// The fields that it wants, as JSON: an incomplete object with `apiVersion` and `kind`.
+    /// The desired fields as JSON: a partial object with `apiVersion` and `kind`.
     pub config: Bytes,
-    /// What it believes the object to be.
+    /// The expected UID and resourceVersion.
     pub precondition: Precondition,
-    /// Take over what others own.
+    /// Whether to take over fields from other managers.
     pub force: bool,
-    /// It may create the object if there is none.
+    /// Whether the client may create a missing object.
     pub may_create: bool,
-    /// What it should know, whatever comes of it.
+    /// Warnings found while parsing the request.
     pub warnings: Vec<String>,
 }
 
 impl Registry {
-    /// Applies a configuration to the object at `key`, which is created if it is not there and
-    /// a whole object is applied.
+    /// Applies a configuration to the object at `key`. A missing object is created, unless the
+    /// apply is to a subresource.
     ///
     /// # Errors
-    /// 400 for what does not fit the type; 409 naming the managers and fields in conflict, or if
-    /// the precondition fails; 403 if the client may not create; those of [`Registry::update`]
-    /// and [`Registry::create`].
+    ///
+    /// 400 if the configuration does not match the type; 409 with the conflicting managers and
+    /// fields, or if the precondition fails; 403 if the client may not create; those of
+    /// [`Registry::update`] and [`Registry::create`].
     pub async fn apply(
         &self,
         resource: Resource<'_>,
@@ -86,7 +87,7 @@ impl Registry {
                 .create_owned(resource, namespace_of(key), object, options, Some(owners))
                 .await;
             match created {
-                // Somebody was faster: then there is something to apply to.
+                // Another client created it first. Retry as an update.
                 Err(error) if error.reason == "AlreadyExists" && !options.dry_run => {}
                 Err(error) => return Err(error),
                 Ok(mut saved) => {
@@ -110,7 +111,7 @@ impl Registry {
     ) -> Result<Change> {
         let kind = resource.kind;
         let parts = entry.parts();
-        // In the version that the client speaks.
+        // Merge in the request's API version.
         let live = split(&entry.value).lean;
         let live = Tree::parse(&live).map_err(ApiError::internal)?;
         let mut managed = ownership::read(kind, parts.owners);
@@ -161,7 +162,7 @@ impl Registry {
     }
 }
 
-/// The owners as they are stored, from how the version calls the fields that was applied through.
+/// Renames the fields in `managed` from the request's version to the stored one.
 fn stored<'a>(kind: &Kind, mut managed: Managed<'a>) -> Managed<'a> {
     for (here, there) in kind.rules.aliases() {
         managed.rename(here, there);
@@ -169,7 +170,7 @@ fn stored<'a>(kind: &Kind, mut managed: Managed<'a>) -> Managed<'a> {
     managed
 }
 
-/// True where applying to what is not there creates it.
+/// Whether an apply creates a missing object.
 fn creates(part: Part, options: &WriteOptions) -> bool {
     part == Part::Main && options.subresource.is_empty()
 }

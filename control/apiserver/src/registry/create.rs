@@ -12,15 +12,16 @@ use crate::admission::{AdmissionAttributes, Request, Reservation, no_effect};
 use crate::resources::{Resource, metadata};
 use crate::storage::ObjectKey;
 
-/// Names tried for one object that leaves its name to the server (KEP-4420).
+/// How many names are tried for an object with `generateName` (KEP-4420).
 const GENERATED_NAMES_MAX: usize = 8;
 
 impl Registry {
-    /// Creates `object` in `namespace` (`None` for cluster-wide kinds).
+    /// Creates `object` in `namespace`, which is `None` for cluster-scoped kinds.
     ///
     /// # Errors
-    /// 409 if there is one; 422 with everything wrong with it; 403 and 404 for its
-    /// namespace; the store's.
+    ///
+    /// 409 if it exists; 422 with all invalid fields; 403 or 404 for a terminating or missing
+    /// namespace; store errors.
     pub async fn create(
         &self,
         resource: Resource<'_>,
@@ -32,7 +33,7 @@ impl Registry {
             .await
     }
 
-    /// The same; `owners` are those of an apply.
+    /// The same, with the managed fields that an apply computed in `owners`.
     pub(super) async fn create_owned(
         &self,
         resource: Resource<'_>,
@@ -54,12 +55,13 @@ impl Registry {
         }
         let created = self.create_by(None, resource, namespace, object, options, owners);
         let created = Box::pin(created);
-        // Only who has not seen everything gives up without a reason.
+        // `None` is returned only for an attempt on possibly stale caches.
         let overtaken = || ApiError::internal("the create request produced no object");
         created.await?.ok_or_else(overtaken)
     }
 
-    /// The same by what was `seen` up to a revision, or is there now. `None` if that was not enough.
+    /// One attempt, based on the caches at revision `seen`, or on fresh caches if that is `None`.
+    /// Returns `None` if the caches were stale.
     async fn create_by(
         &self,
         seen: Option<u64>,
@@ -108,7 +110,7 @@ impl Registry {
         let mut warnings = self.admission.mutate(&request, &ask, &mut object).await?;
         rules.prepare_for_create(object.as_mut());
         self.admission.permit(&request, object.as_ref())?;
-        // As it was before admission gave it addresses, should another server have given out the same.
+        // Keep a copy without addresses, to retry if another server allocates the same ones.
         let bare = self
             .admission
             .reserves(object.as_ref())
@@ -116,7 +118,7 @@ impl Registry {
         let mut errors = ErrorList::new();
         let mut reserved = self.admission.reserve(object.as_mut(), None, &mut errors);
         if options.dry_run {
-            // What is only tried keeps no number from those who mean it.
+            // A dry run must not hold addresses that real writes need.
             reserved = Reservation::none();
         }
         errors.extend(metadata::validate(resource, object.meta()));
@@ -147,7 +149,7 @@ impl Registry {
             Some(owners) => owners,
             None => ownership::written(resource.kind, Part::Main, options, None, &json, &asked)?,
         };
-        // The object as it is to be stored, if that is the same.
+        // Reuse the encoding if no addresses were added.
         let mut encoded = bare.is_none().then_some(json);
 
         let attempts = if base.is_some() {
@@ -200,7 +202,7 @@ impl Registry {
             if seen.is_some() {
                 return Ok(None);
             }
-            // The name is taken, the namespace has gone meanwhile, or an address went to another.
+            // The name is taken, the namespace was deleted, or another write took an address.
             self.storage.fresh().await?;
             self.admission.namespace(resource, object.meta())?;
             if resource.cache.is_closed() {
@@ -214,7 +216,7 @@ impl Registry {
                 None if resource.cache.get(&key).is_some() => {
                     return Err(self.exists(resource, &name));
                 }
-                // It was deleted between the two looks: the name is free again.
+                // The conflicting object has been deleted since, so the name is free again.
                 None => {}
             }
             if let Some(bare) = &bare {

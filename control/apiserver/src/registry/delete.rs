@@ -1,5 +1,5 @@
-//! Deleting an object: at once, or by marking it until grace and finalizers are over.
-//! Follows `rest.BeforeDelete` and the generic store's `Delete` of k8s.io/apiserver, and
+//! Deletes an object immediately, or marks it as terminating until its grace period and finalizers
+//! are done. Follows `rest.BeforeDelete` and the generic store's `Delete` of k8s.io/apiserver, and
 //! <https://kubernetes.io/docs/concepts/architecture/garbage-collection/>.
 
 use std::slice;
@@ -19,23 +19,24 @@ use crate::resources::metadata::{self, with_metadata};
 use crate::resources::{Resource, name_of};
 use crate::storage::{Claims, Entry, ObjectKey};
 
-/// What became of a deletion.
+/// The result of a deletion.
 pub struct Deleted {
-    /// The object as it last was.
+    /// The object's last state.
     pub entry: Arc<Entry>,
     /// True if it is gone; false if it is terminating.
     pub gone: bool,
     /// Its uid.
     pub uid: Option<String>,
-    /// What the client should know.
+    /// Warnings for the client.
     pub warnings: Vec<String>,
 }
 
 impl Registry {
-    /// Deletes the object at `key`, or begins to.
+    /// Deletes the object at `key`, or starts its termination.
     ///
     /// # Errors
-    /// 404; 409 if a precondition fails; the store's.
+    ///
+    /// 404; 409 if a precondition fails; store errors.
     pub async fn delete(
         &self,
         resource: Resource<'_>,
@@ -96,7 +97,7 @@ impl Registry {
             let gone = finished(resource, new.as_ref());
             let lean = match resource.kind.conversion {
                 None => resource.encode(&new)?,
-                // Nothing but metadata changes, whatever the version.
+                // Only the metadata changes, so no conversion is needed.
                 Some(_) => with_metadata(&parts.lean, new.meta()).map_err(ApiError::internal)?,
             };
             let value = resource.seal(lean, parts.owners)?;
@@ -134,7 +135,7 @@ impl Registry {
     }
 }
 
-/// What the client should know of a deletion that Kubernetes itself is sorry about.
+/// Kubernetes' warning for kinds whose deletion orphans their pods by default.
 fn warnings(resource: Resource<'_>, deletion: &Deletion) -> Vec<String> {
     if resource.kind.dependents != Dependents::Orphaned || deletion.propagation.is_some() {
         return Vec::new();
@@ -145,17 +146,17 @@ fn warnings(resource: Resource<'_>, deletion: &Deletion) -> Vec<String> {
     )]
 }
 
-/// The time that an object is given to end.
+/// The grace period of a deletion.
 #[derive(Clone, Copy)]
 struct Grace {
-    /// Seconds, for a kind that ends gracefully.
+    /// The effective period in seconds, if the kind supports graceful deletion.
     graceful: Option<i64>,
     /// Seconds that the client asked for.
     asked: Option<i64>,
 }
 
-/// Marks an object as terminating. False if nothing is to be done, since a graceful deletion
-/// is under way already: that one may only be made shorter.
+/// Marks an object as terminating. Returns false if a graceful deletion is already in progress and
+/// this request does not shorten it.
 fn mark(
     meta: &mut ObjectMeta,
     grace: Grace,
@@ -174,7 +175,7 @@ fn mark(
             let Some(shorter) = grace.asked.filter(|&asked| asked < given) else {
                 return false;
             };
-            // Counted from when the first deletion came.
+            // The shorter period counts from the first deletion request.
             next = Some((end, shorter - given, shorter));
         }
         (Some(seconds), None) if meta.deletion_timestamp.is_none() => {
@@ -188,7 +189,7 @@ fn mark(
         meta.generation = Some(generation + 1);
     }
     set_finalizer(meta, propagation, dependents);
-    // Who does not end gracefully, or has been given no time, has no time left.
+    // Without a grace period, the deletion timestamp is now at the latest.
     let (from, shift, seconds) = next.unwrap_or_else(|| {
         let end = meta.deletion_timestamp.as_ref().map(|end| end.0);
         (end.map_or(now.0, |end| end.min(now.0)), 0, 0)
@@ -199,7 +200,8 @@ fn mark(
     true
 }
 
-/// Leaves the collector's finalizer that the deletion needs, and no other of its own.
+/// Sets the garbage collector's finalizer that the propagation policy needs, and removes its other
+/// one.
 fn set_finalizer(meta: &mut ObjectMeta, propagation: Option<Propagation>, dependents: Dependents) {
     let ours = |f: &str| f == FINALIZER_ORPHAN || f == FINALIZER_FOREGROUND;
     let finalizers = meta.finalizers.get_or_insert_default();
@@ -230,7 +232,7 @@ mod tests {
         Time(jiff::Timestamp::from_second(seconds).unwrap())
     }
 
-    /// (deleted until, grace), as it stands in the metadata.
+    /// The metadata's (deletion timestamp, grace period).
     type State = Option<(i64, Option<i64>)>;
 
     fn check_grace(had: State, grace: (Option<i64>, Option<i64>), now: i64, expect: State) {
@@ -272,9 +274,10 @@ mod tests {
         check_grace(running, (Some(30), Some(30)), 110, None);
         check_grace(running, (Some(5), Some(5)), 110, Some((105, Some(5))));
         check_grace(running, (Some(0), Some(0)), 110, Some((100, Some(0))));
-        // The second one asks for nothing, and the kind now gives less: it changes nothing.
+        // A second deletion without a grace period changes nothing, even if the default is now
+        // shorter.
         check_grace(Some((160, Some(60))), (Some(30), None), 110, None);
-        // It has no time left: whatever is asked for.
+        // An expired grace period cannot be extended.
         check_grace(
             Some((100, Some(0))),
             (Some(9), Some(9)),

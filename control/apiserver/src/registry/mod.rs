@@ -33,8 +33,8 @@ pub use update::{Precondition, name_mismatch};
 /// The largest object that is stored, in bytes of JSON: etcd's and so Kubernetes' bound.
 pub const OBJECT_BYTES_MAX: usize = 3 << 19;
 
-/// Tries of a write that others keep overtaking, before the client is told to retry.
-/// Several servers that write under one quota take turns at random.
+/// Attempts of a conflicting write before the client is told to retry. It is high because servers
+/// that write under one quota win in random order.
 const ATTEMPTS_MAX: usize = 64;
 
 /// How long a write waits for this server's own cache, which trails the store by less than a millisecond.
@@ -42,13 +42,13 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The encoding steps of the write path.
 impl Resource<'_> {
-    /// The object as it is stored, without owners.
+    /// Encodes the object for storage, without `managedFields`.
     fn encode(&self, object: &BoxObject) -> Result<Vec<u8>> {
         let json = self.kind.rules.encode(object.as_ref());
         json.map_err(ApiError::internal)
     }
 
-    /// The bytes to store: an encoded object and the JSON of its owners.
+    /// The bytes to store: an encoded object joined with its `managedFields`.
     fn seal(&self, lean: Vec<u8>, owners: Option<&[u8]>) -> Result<Bytes> {
         let json = join(lean, owners);
         if json.len() > OBJECT_BYTES_MAX {
@@ -57,12 +57,13 @@ impl Resource<'_> {
         Ok(json.into())
     }
 
-    /// What clients see of stored bytes.
+    /// A cache entry for stored bytes.
     fn entry(&self, key: &ObjectKey, revision: u64, stored: Bytes) -> Arc<Entry> {
         Arc::new(Entry::of(self.kind, key.clone(), revision, stored))
     }
 
-    /// What clients will see of bytes that are about to be stored, if others make that of them: they are asked before.
+    /// Converts bytes that are about to be stored to the served version, if that needs a webhook.
+    /// The webhook is called before the write.
     async fn foreseen(&self, key: &ObjectKey, stored: &Bytes) -> Result<Option<Arc<Entry>>> {
         if !self.kind.is_foreign(stored) {
             return Ok(None);
@@ -72,7 +73,7 @@ impl Resource<'_> {
         Ok(Some(entry))
     }
 
-    /// What clients see of bytes that were stored at `revision`.
+    /// The entry to return for bytes that were stored at `revision`.
     fn saved(
         &self,
         key: &ObjectKey,
@@ -86,7 +87,7 @@ impl Resource<'_> {
         }
     }
 
-    /// The object in an entry whose [`parts`](Entry::parts) are at hand.
+    /// Decodes an entry whose [`parts`](Entry::parts) are already split.
     fn decode_stored(&self, entry: &Entry, parts: &Parts<'_>) -> Result<BoxObject> {
         let as_stored = entry.is_as_stored();
         let json = if as_stored {
@@ -104,7 +105,7 @@ impl Resource<'_> {
     }
 }
 
-/// What a write of this kind has to say of its grounds, which were looked at up to `seen`.
+/// The precondition for a write of this kind whose admission read the caches at revision `seen`.
 fn admission_precondition(kind: &Kind, seen: Option<u64>) -> AdmissionPrecondition {
     AdmissionPrecondition {
         seen,
@@ -112,19 +113,19 @@ fn admission_precondition(kind: &Kind, seen: Option<u64>) -> AdmissionPreconditi
     }
 }
 
-/// True if a try with what was at hand has failed for good: the store failed, and may have written or not. Any other refusal
-/// is looked at again with all there is.
+/// Whether an optimistic attempt must not be retried. After a store failure, the write may or may
+/// not have happened. Any other rejection is checked again with fresh caches.
 fn is_final(error: &ApiError) -> bool {
     error.code >= 500 || error.code == 429
 }
 
-/// A write that was done, or would have been in a dry run.
+/// The result of a write or of a dry run.
 pub struct Saved {
-    /// The object as it now is.
+    /// The resulting object.
     pub entry: Arc<Entry>,
-    /// True if it was not there before.
+    /// Whether the write created it.
     pub created: bool,
-    /// What the client should know.
+    /// Warnings for the client.
     pub warnings: Vec<String>,
 }
 
@@ -150,25 +151,26 @@ impl Registry {
         &self.table
     }
 
-    /// What the objects are kept in.
+    /// The storage layer.
     pub fn storage(&self) -> &Arc<Storage> {
         &self.storage
     }
 
-    /// What decides about writes.
+    /// The admission chain.
     pub fn admission(&self) -> &Admission {
         &self.admission
     }
 
-    /// What is served under a group, version and plural name, as of now.
+    /// The resource currently served under a group, version and plural name.
     pub fn resource(&self, group: &str, version: &str, plural: &str) -> Option<ServedResource> {
         self.table.find(group, version, plural)
     }
 
-    /// The object at `key`, as of now.
+    /// Reads the latest version of the object at `key`.
     ///
     /// # Errors
-    /// 404; 504 if the caches are behind for long.
+    ///
+    /// 404; 504 if the caches lag for too long.
     pub async fn get(&self, resource: Resource<'_>, key: &ObjectKey) -> Result<Arc<Entry>> {
         self.fresh(resource).await?;
         resource.find(key).await
@@ -218,24 +220,25 @@ impl Registry {
         }
     }
 
-    /// Whether a write is to be tried with what this server knows, without asking the group for news: that takes as long as
-    /// the write itself, and there hardly ever are any. The store refuses the write if there were ([`AdmissionPrecondition`]).
+    /// Whether to try a write optimistically, without first syncing the caches with the leader. The
+    /// sync takes as long as the write and rarely finds anything. If the caches were stale, the
+    /// store rejects the write ([`AdmissionPrecondition`]).
     fn may_try(&self, resource: Resource<'_>, options: &WriteOptions) -> bool {
-        // What is only tried is checked by nobody; those who write grounds would refuse one another; guests may have any
-        // grounds, and are not asked twice for nothing.
+        // The store never checks a dry run. Writes to admission inputs would invalidate each other.
+        // Policies and webhooks may depend on any data and should not run twice.
         !self.storage.is_alone()
             && !options.dry_run
             && !admission::decides_by(resource.kind)
             && !self.admission.has_dynamic()
     }
 
-    /// Waits until this server decides by a write at `revision`, if decisions are made from its kind. So whoever has
-    /// an answer to a revocation in hand meets it here at once.
+    /// Waits until this server's caches have the write at `revision`, if its kind affects
+    /// decisions. A revocation is thus in effect here as soon as its response arrives.
     async fn settled(&self, resource: Resource<'_>, revision: u64) {
         if resource.kind.decides
             && let Err(error) = self.storage.wait_for(revision, SETTLE_TIMEOUT).await
         {
-            // The write stands; only this server is behind.
+            // The write succeeded. Only this server's caches lag.
             tracing::warn!(%error, kind = resource.kind.names.kind, "a committed write has not reached this server's authorization and admission caches yet");
         }
     }

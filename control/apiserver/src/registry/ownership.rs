@@ -1,5 +1,4 @@
-//! Who owns which field of an object, kept up by every write: the registry's side of
-//! `euston-fields`, which decides.
+//! Updates `managedFields` on every write. The logic is in `euston-fields`.
 
 use std::borrow::Cow;
 
@@ -12,22 +11,22 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectM
 
 use crate::resources::metadata;
 
-/// What a client says about owners.
+/// The `managedFields` that a client sent.
 pub(super) enum Asked {
-    /// Nothing: they stay as they are.
+    /// Absent: keep the stored entries.
     Nothing,
-    /// That there are none.
+    /// Clear all entries.
     Reset,
-    /// That these are all, as JSON.
+    /// Replace the entries with this JSON.
     Entries(Vec<u8>),
 }
 
-/// What becomes of the owners of an object.
+/// The new `managedFields` of an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Owners {
-    /// Nothing.
+    /// The stored entries are kept.
     Unchanged,
-    /// This is their JSON; `None` if there are none.
+    /// The new entries as JSON, or `None` if there are none.
     New(Option<Vec<u8>>),
 }
 
@@ -36,7 +35,7 @@ impl Owners {
         Owners::New((!managed.is_empty()).then(|| managed.to_json()))
     }
 
-    /// What is stored after all, where `old` was.
+    /// The entries to store, given the `old` ones.
     pub(super) fn or<'a>(&'a self, old: Option<&'a [u8]>) -> Option<&'a [u8]> {
         match self {
             Owners::Unchanged => old,
@@ -45,8 +44,8 @@ impl Owners {
     }
 }
 
-/// Takes what a client says about owners out of its object. An empty list, or a single empty
-/// entry, resets them
+/// Takes `managedFields` out of a client's object. An empty list, or a single empty entry, resets
+/// them
 /// (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#clearing-managedfields>).
 pub(super) fn asked(meta: &mut ObjectMeta) -> Result<Asked> {
     let Some(entries) = meta.managed_fields.take() else {
@@ -61,7 +60,7 @@ pub(super) fn asked(meta: &mut ObjectMeta) -> Result<Asked> {
     }
 }
 
-/// Through what an object is written, as entries say it.
+/// The `subresource` value for the write's entry.
 pub(super) fn through(part: Part, options: &WriteOptions) -> &'static str {
     match part {
         Part::Status => Subresource::Status.name(),
@@ -70,7 +69,7 @@ pub(super) fn through(part: Part, options: &WriteOptions) -> &'static str {
     }
 }
 
-/// Now, as entries say it.
+/// The current time in the format of an entry.
 pub(super) fn now() -> String {
     metadata::now().0.to_string()
 }
@@ -81,14 +80,14 @@ pub(super) fn read<'a>(kind: &Kind, owners: Option<&'a [u8]>) -> Managed<'a> {
         return Managed::default();
     };
     Managed::parse_own(json).unwrap_or_else(|error| {
-        // Only a write by another version could do this; the object itself is whole.
+        // Only another server version could have stored this. The object itself is intact.
         tracing::error!(kind = %kind.names.kind, %error, "stored managedFields cannot be read");
         Managed::default()
     })
 }
 
-/// What an ordinary write makes of the owners. `old` is `None` where an object is created;
-/// `new` is the object without owners.
+/// The `managedFields` after a write other than an apply. `old` is `None` on creation, and `new` is
+/// the object without `managedFields`.
 pub(super) fn written(
     kind: &Kind,
     part: Part,
@@ -99,13 +98,13 @@ pub(super) fn written(
 ) -> Result<Owners> {
     let same = old.is_some_and(|old| old.lean == new);
     let subresource = through(part, options);
-    // Through a subresource nobody says who owns what.
+    // A subresource cannot set `managedFields`.
     let asked = if subresource.is_empty() {
         asked
     } else {
         &Asked::Nothing
     };
-    // Nothing changed, or nobody is to own it.
+    // Nothing changed, or the write has no field manager.
     if (same || options.manager.is_none()) && matches!(asked, Asked::Nothing) {
         return Ok(Owners::Unchanged);
     }
@@ -116,7 +115,7 @@ pub(super) fn written(
         subresource: Cow::Borrowed(subresource),
     });
     if let (None, Some(manager), Asked::Nothing) = (old, &manager, asked) {
-        // What stands in the status is the server's doing.
+        // The server sets the status, so the client does not own it.
         let but = has_status(kind).then_some("status");
         let schema = kind.rules.type_schema();
         let owners = kind.beginnings.owners(schema, new, but, manager, &now());
@@ -126,7 +125,7 @@ pub(super) fn written(
     let mut managed = match asked {
         Asked::Nothing => read(kind, live),
         Asked::Reset => Managed::default(),
-        // Clients that do not know them must not delete them by accident.
+        // Ignore invalid or empty entries, so that an unaware client cannot clear them by accident.
         Asked::Entries(json) => match Managed::parse(json) {
             Ok(managed) if !managed.is_empty() => managed,
             _ => read(kind, live),
@@ -137,7 +136,7 @@ pub(super) fn written(
         let old_json = old.map(|old| &*old.lean);
         let mut diff = compare_objects(schema, old_json, new).map_err(ApiError::internal)?;
         if old.is_none() && has_status(kind) {
-            // What stands there is the server's doing.
+            // The server sets the status, so the client does not own it.
             diff.changed.remove_field("status");
         }
         managed.update(diff, manager, &now());
@@ -148,7 +147,7 @@ pub(super) fn written(
     Ok(Owners::of(&managed))
 }
 
-/// What an apply makes of the owners: `json`, unless it only has another time.
+/// The `managedFields` after an apply: `json`, unless only timestamps changed.
 pub(super) fn applied(kind: &Kind, old: &Parts<'_>, new: &[u8], json: Vec<u8>) -> Owners {
     let same = old.lean == new && {
         let before = read(kind, old.owners);
@@ -161,7 +160,7 @@ pub(super) fn applied(kind: &Kind, old: &Parts<'_>, new: &[u8], json: Vec<u8>) -
     }
 }
 
-/// True if the status is not written through the object itself.
+/// Whether the kind has a status subresource.
 pub(super) fn has_status(kind: &Kind) -> bool {
     kind.subresources.contains(&Subresource::Status)
 }

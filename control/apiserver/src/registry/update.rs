@@ -1,5 +1,5 @@
-//! Changing an object: replace, patch, status, scale, binding. All are one loop
-//! around a function from the old object to the new.
+//! Updates: replace, patch, status, scale and binding. All use one retry loop around a function
+//! from the old object to the new one.
 
 use bytes::Bytes;
 use euston_api::field::ErrorList;
@@ -16,12 +16,12 @@ use crate::admission::{AdmissionAttributes, Request, Reservation, no_effect};
 use crate::resources::{Resource, metadata, name_of};
 use crate::storage::{Claims, Entry, ObjectKey};
 
-/// What the client believes the object to be.
+/// The state that the client expects the object to have.
 #[derive(Debug, Clone, Default)]
 pub struct Precondition {
-    /// This incarnation.
+    /// The expected UID.
     pub uid: Option<String>,
-    /// This version.
+    /// The expected resourceVersion.
     pub resource_version: Option<String>,
 }
 
@@ -31,15 +31,16 @@ impl Precondition {
         let given = |text: &Option<String>| text.clone().filter(|t| !t.is_empty());
         Precondition {
             uid: given(&object.meta().uid),
-            // Zero is no version: whatever is there.
+            // A resourceVersion of 0 means no precondition.
             resource_version: given(&object.meta().resource_version).filter(|v| v != "0"),
         }
     }
 
-    /// Says how `object` at `revision` differs from what the client believes.
+    /// Checks the precondition against the stored object.
     ///
     /// # Errors
-    /// 409 if it does; 400 for a version that is none.
+    ///
+    /// 409 on a mismatch; 400 for an invalid resourceVersion.
     pub fn check(
         &self,
         resource: Resource<'_>,
@@ -69,8 +70,7 @@ impl Precondition {
 }
 
 impl Precondition {
-    /// The same for a deletion, whose precondition stands in its options; in Kubernetes'
-    /// words for it.
+    /// The same for the precondition in DeleteOptions, with Kubernetes' messages for deletions.
     pub(super) fn check_deletion(
         &self,
         resource: Resource<'_>,
@@ -95,11 +95,11 @@ impl Precondition {
     }
 }
 
-/// What a change makes of an object: the new one, what the client believed, and
-/// what it should know.
+/// The result of a change: the new object, the client's precondition, and warnings.
 pub type Changed = (BoxObject, Precondition, Vec<String>);
 
-/// The same, with what an apply makes of the owners (JSON); otherwise they follow from the write.
+/// The same, with the `managedFields` (JSON) that an apply computed. Other writes derive them from
+/// the change.
 pub(super) struct Change {
     pub(super) object: BoxObject,
     pub(super) precondition: Precondition,
@@ -107,25 +107,26 @@ pub(super) struct Change {
     pub(super) owners: Option<Vec<u8>>,
 }
 
-/// What came of one try to change an object.
+/// The result of one update attempt.
 enum Attempt {
     Written(Saved),
-    /// There was nothing to write: the object is so already, or the write is only tried.
+    /// Nothing was written, because the object is unchanged or this is a dry run.
     Unwritten(Saved),
     /// Another write came first.
     Overtaken {
-        /// Unless the client named the version that it wants to change.
+        /// False if the client set a resourceVersion precondition.
         may_retry: bool,
     },
 }
 
 impl Registry {
-    /// Replaces the object at `key` by what `change` makes of it. If others write
-    /// meanwhile and the client named no version, `change` is asked again.
+    /// Replaces the object at `key` with the result of `change`. After a conflict, `change` is
+    /// called again unless the client set a resourceVersion.
     ///
     /// # Errors
-    /// 404; 409 if the client's precondition fails; 422 with everything wrong; the
-    /// errors of `change`; the store's.
+    ///
+    /// 404; 409 if the client's precondition fails; 422 with all invalid fields; the errors of
+    /// `change`; store errors.
     pub async fn update(
         &self,
         resource: Resource<'_>,
@@ -155,7 +156,8 @@ impl Registry {
         mut change: impl FnMut(&BoxObject, &Entry) -> Result<Change> + Send,
     ) -> Result<Saved> {
         if self.may_try(resource, options) {
-            // Objects are often written again by who has just written them.
+            // Clients often update an object that they just wrote, so wait for this server's own
+            // writes.
             let seen = self.storage.caught_up().await?;
             let tried = self.attempt(resource, key, part, options, &mut change, Some(seen));
             let tried = Box::pin(tried);
@@ -178,7 +180,8 @@ impl Registry {
         Err(resource.stale(name_of(key)))
     }
 
-    /// One try at the object as the cache has it, which was `seen` up to a revision or is as of now.
+    /// One attempt on the cached object. `seen` is the caches' revision for an optimistic attempt,
+    /// and `None` if they are fresh.
     async fn attempt(
         &self,
         resource: Resource<'_>,
@@ -228,7 +231,7 @@ impl Registry {
                 self.admission.cloud_load_balancers,
             ));
         }
-        // Where others convert, owners are of fields as the client's version has them.
+        // With a conversion webhook, managed fields refer to the request's version.
         let converts = resource.kind.conversion.is_some();
         let shown = converts.then(|| split(&entry.value));
         let before = shown.as_ref().unwrap_or(&parts);
@@ -276,8 +279,7 @@ impl Registry {
         Ok(Attempt::Written(saved(entry, warnings)))
     }
 
-    /// Puts `value` in the place of `entry`, or removes it if it is `gone`. `None` if
-    /// another write came first.
+    /// Replaces `entry` with `value`, or deletes it if `gone`. Returns `None` on a conflict.
     pub(super) async fn write(
         &self,
         resource: Resource<'_>,
@@ -296,7 +298,8 @@ impl Registry {
         Ok(written.ok())
     }
 
-    /// The object as it is to be stored, and what the client is to be told; `at` is the revision of the old one.
+    /// Runs admission and validation. Returns the object to store, its reserved addresses and the
+    /// warnings. `at` is the old object's revision.
     async fn settle(
         &self,
         request: &Request<'_>,
@@ -322,8 +325,8 @@ impl Registry {
         }
         match part {
             Part::Status => {
-                // Labels and annotations come along with a status; what else a kind keeps
-                // is its strategy's matter.
+                // A status update may change labels and annotations. The kind's strategy decides
+                // the rest.
                 metadata::carry_over(new.meta_mut(), old.meta());
                 rules.prepare_for_status_update(new.as_mut(), old);
                 errors.extend(metadata::validate(resource, new.meta()));
@@ -334,7 +337,7 @@ impl Registry {
             }
             Part::Of(part) => {
                 if part == Subresource::Approval {
-                    // Labels and annotations come along, as with a status.
+                    // As with a status update, labels and annotations may change.
                     metadata::carry_over(new.meta_mut(), old.meta());
                     errors.extend(metadata::validate(resource, new.meta()));
                     errors.extend(metadata::validate_update(new.meta(), old.meta()));
@@ -364,7 +367,7 @@ impl Registry {
         rules.prepare_for_update(new.as_mut(), old);
         let mut reserved = self.admission.reserve(new.as_mut(), Some(old), &mut errors);
         if ask.dry_run {
-            // What is only tried keeps no number from those who mean it.
+            // A dry run must not hold addresses that real writes need.
             reserved = Reservation::none();
         }
         if rules.bumps_generation(new.as_ref(), old) {
@@ -380,14 +383,14 @@ impl Registry {
     }
 }
 
-/// 400: the object is called otherwise than the path says.
+/// 400 for an object whose name differs from the name in the path.
 pub fn name_mismatch(given: &str, name: &str) -> ApiError {
     ApiError::bad_request(format!(
         "the name of the object ({given}) does not match the name on the URL ({name})"
     ))
 }
 
-/// True if the object was terminating and nothing holds it any more.
+/// Whether the object is terminating and nothing blocks its removal.
 pub(super) fn finished(resource: Resource<'_>, object: &dyn AnyObject) -> bool {
     let meta = object.meta();
     meta.deletion_timestamp.is_some()

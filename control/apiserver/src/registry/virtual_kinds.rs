@@ -11,14 +11,16 @@ use crate::resources::Resource;
 use crate::resources::table::ServedResource;
 use crate::storage::{Entry, ObjectKey, ResourceCache};
 
-/// How long the store may take to answer before it counts as ill.
+/// The store is reported as unhealthy if it does not respond within this time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Registry {
-    /// The row with its objects as they are now, if it is of a kind that is looked at.
+    /// For a virtual kind, returns the resource with freshly computed objects. Other kinds are
+    /// returned unchanged.
     ///
     /// # Errors
-    /// The store's, for a kind that shows what is in it.
+    ///
+    /// Store errors, for a kind that is computed from stored data.
     pub async fn list_virtual(&self, row: ServedResource) -> Result<ServedResource> {
         if !row.kind.is_from_server() {
             return Ok(row);
@@ -31,7 +33,7 @@ impl Registry {
         let status = ClusterStatus {
             store_error,
             has_leader: self.storage.is_led(),
-            // How the control plane does is seen also where the store does not answer.
+            // Only Buckets read the store, so ComponentStatus works while it is down.
             buckets: match row.kind.names.namespaced {
                 true => self.storage.key_value().ledgers(None).await?,
                 false => Vec::new(),
@@ -42,7 +44,7 @@ impl Registry {
             let name = object.meta().name.as_deref()?;
             let key = ObjectKey::new(object.meta().namespace.as_deref(), name);
             let json = object.to_json().ok()?;
-            // It was never written, and has no version.
+            // A virtual object has no revision.
             let entry = Arc::new(Entry::new(key.clone(), 0, json.into()));
             Some((key, Some(entry), 0))
         });

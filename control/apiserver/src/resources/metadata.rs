@@ -54,7 +54,7 @@ pub fn settle_namespace(
     Ok(())
 }
 
-/// Gives a new object what only the server may give.
+/// Sets the server-managed metadata of a new object.
 pub fn begin(resource: Resource<'_>, meta: &mut ObjectMeta) {
     meta.generate_name.take_if(|base| base.is_empty());
     meta.uid = Some(uuid::Uuid::new_v4().to_string());
@@ -62,7 +62,7 @@ pub fn begin(resource: Resource<'_>, meta: &mut ObjectMeta) {
     meta.generation = if resource.kind.rules.has_generation() {
         Some(1)
     } else {
-        // What cannot be one is left for validation to refuse.
+        // Keep a negative generation, so that validation rejects it.
         meta.generation.filter(|&given| given < 0)
     };
     meta.resource_version = None;
@@ -77,7 +77,7 @@ pub fn carry_over(new: &mut ObjectMeta, old: &ObjectMeta) {
     new.creation_timestamp = old.creation_timestamp.clone();
     new.generation = old.generation;
     new.generate_name = old.generate_name.clone();
-    // There is no way back from a deletion. To begin one is not for updates, which are told so.
+    // An update cannot undo a deletion. Validation rejects one that tries to start a deletion.
     if old.deletion_timestamp.is_some() {
         new.deletion_timestamp = old.deletion_timestamp.clone();
         new.deletion_grace_period_seconds = old.deletion_grace_period_seconds;
@@ -86,14 +86,14 @@ pub fn carry_over(new: &mut ObjectMeta, old: &ObjectMeta) {
     new.self_link = None;
 }
 
-/// Everything wrong with the metadata by itself.
+/// Validates the metadata.
 pub fn validate(resource: Resource<'_>, meta: &ObjectMeta) -> ErrorList {
     let names = &resource.kind.names;
     let rule = resource.kind.rules.name_rule();
     euston_api::metadata::validate(meta, names.namespaced, rule, &Path::new("metadata"))
 }
 
-/// Everything wrong with the metadata of a new object that would be let pass in one that is there already.
+/// The additional checks that apply only to a new object's metadata.
 pub fn validate_create(resource: Resource<'_>, meta: &ObjectMeta) -> ErrorList {
     let mut errors = ErrorList::new();
     if !resource.kind.rules.takes_any_finalizer() {
@@ -104,12 +104,12 @@ pub fn validate_create(resource: Resource<'_>, meta: &ObjectMeta) -> ErrorList {
     errors
 }
 
-/// Everything wrong with the step from `old` to `new`.
+/// Validates a metadata update.
 pub fn validate_update(new: &ObjectMeta, old: &ObjectMeta) -> ErrorList {
     euston_api::metadata::validate_update(new, old, &Path::new("metadata"))
 }
 
-/// Turns found errors into the answer, if there are any.
+/// Returns 422 if there are any errors.
 pub fn refuse(resource: Resource<'_>, name: &str, errors: &ErrorList) -> Result<()> {
     if errors.is_empty() {
         return Ok(());
@@ -118,7 +118,7 @@ pub fn refuse(resource: Resource<'_>, name: &str, errors: &ErrorList) -> Result<
     Err(ApiError::invalid(&names.group, &names.kind, name, errors))
 }
 
-/// A stored object with other metadata, in whatever version it is.
+/// Replaces the metadata of an encoded object of any version.
 pub fn with_metadata(stored: &[u8], meta: &ObjectMeta) -> serde_json::Result<Vec<u8>> {
     let mut object: Map<String, Value> = serde_json::from_slice(stored)?;
     object.insert("metadata".to_owned(), serde_json::to_value(meta)?);

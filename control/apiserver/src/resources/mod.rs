@@ -32,7 +32,7 @@ pub struct Resource<'a> {
     pub kind: &'a Arc<Kind>,
     /// Its objects.
     pub cache: &'a Arc<ResourceCache>,
-    /// On whose behalf; `None` for this server's own.
+    /// The requesting user. `None` for this server's own requests.
     pub by: Option<&'a User>,
 }
 

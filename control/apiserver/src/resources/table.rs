@@ -30,7 +30,7 @@ impl ServedResource {
         }
     }
 
-    /// What the verbs work on.
+    /// The resource for requests that this server makes itself.
     pub fn resource(&self) -> Resource<'_> {
         Resource {
             kind: &self.kind,
@@ -40,7 +40,7 @@ impl ServedResource {
     }
 }
 
-/// The table at one moment.
+/// A snapshot of the table.
 pub struct ServedResources {
     rows: Vec<ServedResource>,
     by_path: HashMap<String, usize>,
@@ -53,7 +53,7 @@ impl ServedResources {
             let n = &kind.names;
             path(&n.group, &n.version, &n.plural)
         };
-        // Of two rows for one path the first, which is the built-in one, is served.
+        // If two rows have the same path, the first wins, which is the built-in one.
         let by_path = (rows.iter().enumerate().rev())
             .map(|(i, row)| (path(&row.kind), i))
             .collect();
@@ -74,7 +74,7 @@ impl ServedResources {
         self.rows.iter().map(|row| &row.kind)
     }
 
-    /// Which state of the table this is: another number, another state.
+    /// A number that changes whenever the table does.
     pub fn generation(&self) -> u64 {
         self.generation
     }
@@ -93,7 +93,7 @@ fn path(group: &str, version: &str, plural: &str) -> String {
 /// The table: read without locks, changed rarely.
 pub struct Table {
     rows: ArcSwap<ServedResources>,
-    /// Held while a change is made of what was there.
+    /// Serializes changes.
     changing: Mutex<()>,
 }
 
@@ -107,7 +107,7 @@ impl Table {
         }
     }
 
-    /// The table as it is now. Cheap; for the length of a request.
+    /// The current snapshot. It is cheap and should be held no longer than a request.
     pub fn now(&self) -> Guard<Arc<ServedResources>> {
         self.rows.load()
     }
@@ -117,7 +117,7 @@ impl Table {
         self.now().find(group, version, plural).cloned()
     }
 
-    /// The first row of a core or other kind by its group and plural, in whatever version.
+    /// The first row with this group and plural, in any version.
     pub fn row_of(&self, group: &str, plural: &str) -> Option<ServedResource> {
         let rows = self.now();
         let mut found = rows.iter().filter(|row| {
@@ -127,8 +127,8 @@ impl Table {
         found.next().cloned()
     }
 
-    /// Takes rows away and puts others in, in one step. Their caches are the caller's to
-    /// attach before and to detach after.
+    /// Removes and adds rows atomically. The caller attaches the new caches first and detaches the
+    /// old ones afterwards.
     pub fn change(&self, gone: &[Arc<ResourceCache>], new: &[Arc<ResourceCache>]) {
         let _alone = self.changing.lock();
         let old = self.rows.load();

@@ -1,4 +1,4 @@
-//! MutatingAdmissionPolicies: what becomes of objects on their way into the store, in the cluster's own words. Follows
+//! MutatingAdmissionPolicies: CEL expressions that change objects before they are stored. Follows
 //! <https://kubernetes.io/docs/reference/access-authn-authz/mutating-admission-policy/>.
 
 mod policy;
@@ -34,7 +34,7 @@ pub struct Mutations {
     access: Arc<Access>,
 }
 
-/// What a policy makes of an object.
+/// An object before and after a mutation.
 struct Made {
     live: Value,
     patched: Value,
@@ -43,7 +43,7 @@ struct Made {
 }
 
 impl Mutations {
-    /// Follows the caches of policies and of their bindings. Parameters are of any kind in `table`.
+    /// Indexes the caches of policies and bindings. Parameters can be of any kind in `table`.
     pub fn new(
         [policies, bindings, namespaces]: [Arc<ResourceCache>; 3],
         table: Arc<Table>,
@@ -57,16 +57,17 @@ impl Mutations {
         }
     }
 
-    /// True if there are any that hold somewhere.
+    /// Whether there is any binding.
     pub fn are_in_force(&self) -> bool {
         !self.index.now().is_empty()
     }
 
-    /// Changes an object as the policies say, one after the other; `again`, those alone that want to see what webhooks made of it.
-    /// True if it is another now.
+    /// Applies the policies in order, and returns whether the object changed. With `again`, only
+    /// the policies that ask for reinvocation run.
     ///
     /// # Errors
-    /// 422 if one cannot be followed that must be.
+    ///
+    /// 422 if a policy fails and its `failurePolicy` is `Fail`.
     pub async fn change(
         &self,
         ask: &AdmissionAttributes<'_>,
@@ -106,7 +107,7 @@ impl Mutations {
         Ok(changed)
     }
 
-    /// Follows one, with each of its parameters.
+    /// Applies one policy with each of its parameters.
     async fn follow(
         &self,
         ask: &AdmissionAttributes<'_>,
@@ -135,7 +136,7 @@ impl Mutations {
         let mut changed = false;
         for params in &params {
             for (index, change) in policy.changes.changes.iter().enumerate() {
-                // Whether it applies is asked of the object as it came.
+                // Match conditions are evaluated only before the first mutation.
                 let asked = index == 0;
                 let made = self.patched(ask, object, policy, params, (change, asked));
                 let Some(Made {
@@ -157,7 +158,7 @@ impl Mutations {
         Ok(changed)
     }
 
-    /// The object, and what a change makes of it. `None` if the policy does not apply.
+    /// Evaluates one mutation. Returns `None` if the policy does not apply.
     async fn patched(
         &self,
         ask: &AdmissionAttributes<'_>,
@@ -205,7 +206,7 @@ impl Mutations {
     }
 }
 
-/// What an object becomes when a configuration is applied to it, whoever owns what.
+/// Merges an apply configuration into an object, regardless of field ownership.
 fn laid_over(kind: &Kind, live: &Value, mut config: Value) -> std::result::Result<Value, String> {
     if !config.is_object() {
         return Err("ApplyConfiguration must evaluate to an Object".to_owned());

@@ -1,4 +1,4 @@
-//! A policy that changes objects, ready to be asked.
+//! A compiled MutatingAdmissionPolicy.
 
 use euston_api::field::{ErrorList, Path};
 use euston_kinds::admissionregistration::compiled::{Changes, compile_changes};
@@ -8,14 +8,14 @@ use k8s_openapi::api::admissionregistration::v1::{
 
 use crate::admission::bound::Ready;
 
-/// What a policy says, with expressions that are read.
+/// A policy with its compiled expressions.
 pub struct Policy {
     pub name: String,
     pub spec: MutatingAdmissionPolicySpec,
     pub changes: Changes,
-    /// What cannot be done is held against the write.
+    /// Whether an evaluation error rejects the write (`failurePolicy: Fail`).
     pub fails: bool,
-    /// It looks again at what webhooks change after it.
+    /// Whether it runs again after later mutations (`reinvocationPolicy: IfNeeded`).
     pub again: bool,
 }
 
@@ -27,7 +27,7 @@ impl Ready for Policy {
         let spec = policy.spec?;
         Some(Policy {
             name: name.to_owned(),
-            // They were checked when the policy was written.
+            // The expressions were validated when the policy was stored.
             changes: compile_changes(&spec, &Path::new("spec"), &mut ErrorList::new()),
             fails: spec.failure_policy.as_deref() != Some("Ignore"),
             again: spec.reinvocation_policy.as_deref() == Some("IfNeeded"),

@@ -1,7 +1,7 @@
-//! ValidatingAdmissionPolicies: what else must be so of objects, in the cluster's own words. Follows
+//! ValidatingAdmissionPolicies: validation rules in CEL. Follows
 //! <https://kubernetes.io/docs/reference/access-authn-authz/validating-admission-policy/>.
 //!
-//! A policy does nothing by itself: a binding says where it holds, with which parameters, and what follows.
+//! A policy takes effect only through a binding, which sets its scope, parameters and actions.
 
 mod findings;
 mod policy;
@@ -33,7 +33,7 @@ pub struct Policies {
     access: Arc<Access>,
 }
 
-/// What one validation that failed says.
+/// One failed validation.
 struct Denial {
     message: String,
     reason: Option<String>,
@@ -52,8 +52,8 @@ impl Denial {
 }
 
 impl Policies {
-    /// Follows the caches of policies and of their bindings. Parameters are of any kind in `table`; `access` says who may do
-    /// what.
+    /// Indexes the caches of policies and bindings. Parameters can be of any kind in `table`, and
+    /// `access` is the authorizer.
     pub fn new(
         [policies, bindings, namespaces]: [Arc<ResourceCache>; 3],
         table: Arc<Table>,
@@ -67,15 +67,16 @@ impl Policies {
         }
     }
 
-    /// True if there are any that hold somewhere.
+    /// Whether there is any binding.
     pub fn are_in_force(&self) -> bool {
         !self.index.now().is_empty()
     }
 
-    /// Refuses a write that a policy denies. Returns what the client is to be warned of.
+    /// Evaluates the policies for a write, and returns the warnings.
     ///
     /// # Errors
-    /// 422, or what the policy says, in Kubernetes' words.
+    ///
+    /// 422 or the status chosen by the policy, with Kubernetes' message.
     pub async fn validate_dynamic(&self, ask: &AdmissionAttributes<'_>) -> Result<Vec<String>> {
         if !ask.is_open() {
             return Ok(Vec::new());
@@ -116,7 +117,7 @@ impl Policies {
         outcome.map(|()| warnings)
     }
 
-    /// What a policy says against the write, with all parameters of the binding.
+    /// Evaluates a policy with every parameter of the binding.
     fn denials(
         &self,
         policy: &Policy,
@@ -143,7 +144,7 @@ impl Policies {
     }
 }
 
-/// What a policy says against the write, with one object of parameters.
+/// Evaluates a policy with one parameter object.
 fn denials_with(
     policy: &Policy,
     params: &Value,
@@ -203,7 +204,8 @@ fn denials_with(
     denials
 }
 
-/// What follows of a denial: a refusal, a warning, or nothing that a client sees.
+/// Applies the binding's actions to a denial: an error, a warning, or nothing visible to the
+/// client.
 fn follow(
     ask: &AdmissionAttributes<'_>,
     subject: &Subject<'_>,

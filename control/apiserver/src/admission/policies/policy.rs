@@ -1,4 +1,4 @@
-//! A policy that judges objects, ready to be asked.
+//! A compiled ValidatingAdmissionPolicy.
 
 use euston_api::field::{ErrorList, Path};
 use euston_custom::cel::Expression;
@@ -9,14 +9,14 @@ use k8s_openapi::api::admissionregistration::v1::{
 
 use crate::admission::bound::Ready;
 
-/// What a policy says, with expressions that are read.
+/// A policy with its compiled expressions.
 pub struct Policy {
     pub name: String,
     pub spec: ValidatingAdmissionPolicySpec,
     pub compiled: Compiled,
     /// Key and value of each audit annotation.
     pub annotations: Vec<(String, Expression)>,
-    /// What cannot be said is held against the write.
+    /// Whether an evaluation error counts as a denial (`failurePolicy: Fail`).
     pub fails: bool,
 }
 
@@ -33,7 +33,7 @@ impl Ready for Policy {
         Some(Policy {
             annotations: annotations.collect(),
             name: name.to_owned(),
-            // They were checked when the policy was written.
+            // The expressions were validated when the policy was stored.
             compiled: compile(&spec, &Path::new("spec"), &mut ErrorList::new()),
             fails: spec.failure_policy.as_deref() != Some("Ignore"),
             spec,

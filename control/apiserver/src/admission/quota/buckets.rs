@@ -1,5 +1,6 @@
-//! What a namespace's buckets (`wasi:keyvalue`) may hold. The bound is a ResourceQuota's, and kept by the writes to buckets
-//! themselves, exactly; what a quota's status says of it is counted with the rest of the status, and may be a minute old.
+//! Quotas for a namespace's `wasi:keyvalue` buckets. A ResourceQuota sets the limit, and the bucket
+//! writes enforce it exactly. The usage in the quota's status is recounted with the rest of the
+//! status and may be a minute old.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +12,13 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 
 use crate::storage::Limits;
 
-/// Where no quota says anything: the store keeps it all in the memory of every server.
+/// The limits without a quota. Some are needed because every server holds the data in memory.
 const UNLESS_TOLD: Limits = Limits {
     keys: 100_000,
     bytes: 64 << 20,
 };
 
-/// The bounds that these quotas set together.
+/// The lowest limits among these quotas.
 pub(super) fn limits<'a>(quotas: impl Iterator<Item = &'a ResourceQuota> + Clone) -> Limits {
     let least = |name: &str| {
         let hard = quotas
@@ -32,13 +33,13 @@ pub(super) fn limits<'a>(quotas: impl Iterator<Item = &'a ResourceQuota> + Clone
     }
 }
 
-/// True if the quota bounds what buckets hold.
+/// Whether the quota limits buckets.
 pub(super) fn bounded(quota: &ResourceQuota) -> bool {
     let hard = quota.spec.as_ref().and_then(|spec| spec.hard.as_ref());
     hard.is_some_and(|hard| hard.contains_key(QUOTA_KEYS) || hard.contains_key(QUOTA_BYTES))
 }
 
-/// Puts what buckets hold into a quota's status, as far as that has a place for it.
+/// Writes the buckets' usage into the entries that the quota's status has for it.
 pub(super) fn report(used: &mut BTreeMap<String, ApiQuantity>, ledger: &NamespaceUsage) {
     let all = total(ledger);
     for (name, amount, format) in [

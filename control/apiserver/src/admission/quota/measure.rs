@@ -1,5 +1,5 @@
-//! What an object takes of what quotas bound, and which scopes it is in. Follows the evaluators
-//! of `pkg/quota/v1/evaluator/core`.
+//! Computes an object's quota usage and scopes. Follows the evaluators of
+//! `pkg/quota/v1/evaluator/core`.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ const BARE_COUNTS: [&str; 7] = [
     "secrets",
     "services",
 ];
-/// What a quota on it makes every container ask for by name.
+/// A quota on one of these resources requires every container to specify it.
 const EXPLICIT: [&str; 6] = [
     "cpu",
     "memory",
@@ -40,12 +40,12 @@ const OF_A_CLASS: &str = ".storageclass.storage.k8s.io/";
 /// An object as quotas see it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Nodes {
-    /// What it takes.
+    /// Its resource usage.
     pub(super) usage: Amounts,
-    /// Its scopes by name, with the class that the scope is about where there is one. `None` for
-    /// kinds that have no scopes: a quota with a scope is not about them.
+    /// Its scopes by name, each with its class if it has one. `None` for kinds without scopes, to
+    /// which scoped quotas do not apply.
     scopes: Option<BTreeMap<&'static str, Option<String>>>,
-    /// What the containers leave out, by resource: the containers' names.
+    /// For each resource, the containers that do not specify it.
     unspecified: BTreeMap<&'static str, Vec<String>>,
 }
 
@@ -62,16 +62,16 @@ pub(super) fn count_name(names: &Names) -> String {
     format!("count/{}", qualified(&names.plural, &names.group))
 }
 
-/// True if all objects of the kind take the same, and no decoding is needed to count them.
+/// Whether all objects of the kind have the same usage, so that counting needs no decoding.
 pub(super) fn is_plain(names: &Names) -> bool {
     !(names.group.is_empty()
         && ["pods", "services", "persistentvolumeclaims"].contains(&names.plural.as_str()))
 }
 
-/// What any object of the kind takes.
+/// The usage that every object of the kind has.
 pub(super) fn plain(names: &Names) -> Amounts {
     let mut usage = Amounts::from([(count_name(names), one())]);
-    // Pods that have ended count only under their long name.
+    // Terminated pods count only under `count/pods`.
     let bare = names.group.is_empty() && BARE_COUNTS.contains(&names.plural.as_str());
     if bare && names.plural != "pods" {
         usage.insert(names.plural.clone(), one());
@@ -79,7 +79,7 @@ pub(super) fn plain(names: &Names) -> Amounts {
     usage
 }
 
-/// What this object takes, and where it belongs.
+/// An object's usage and scopes.
 pub(super) fn measure(names: &Names, object: &dyn AnyObject) -> Nodes {
     let mut measured = Nodes {
         usage: plain(names),
@@ -107,7 +107,7 @@ fn measure_pod(object: &Pod, measured: &mut Nodes) {
     for side in [Side::Requests, Side::Limits] {
         measured.usage.extend(bounded(side, &of_pod(spec, side)));
     }
-    // A pod that says it as a whole need not say it again for each container.
+    // A pod with pod-level resources need not repeat them per container.
     if spec.resources.is_none() {
         let init = spec.init_containers.iter().flatten();
         for container in spec.containers.iter().chain(init) {
@@ -129,7 +129,7 @@ fn specified(container: &Container) -> Amounts {
     has
 }
 
-/// Amounts under the names that quotas know them by.
+/// Renames amounts to the resource names used in quotas.
 fn bounded(side: Side, amounts: &Amounts) -> Amounts {
     let mut bounded = Amounts::new();
     for (name, amount) in amounts {
@@ -139,7 +139,7 @@ fn bounded(side: Side, amounts: &Amounts) -> Amounts {
         };
         let standard = ["cpu", "memory", "ephemeral-storage"].contains(&name.as_str());
         let huge = name.starts_with("hugepages-");
-        // What comes in pieces is bounded by its requests, which are its limits.
+        // For extended resources and huge pages, requests equal limits, so only requests count.
         if side == Side::Limits && !standard {
             continue;
         }
@@ -181,7 +181,7 @@ fn scopes_of_pod(spec: &PodSpec) -> BTreeMap<&'static str, Option<String>> {
     scopes
 }
 
-/// True if the pod's place depends on pods of other namespaces.
+/// Whether the pod's affinity refers to other namespaces.
 fn looks_elsewhere(affinity: &Affinity) -> bool {
     let of_term = |term: &PodAffinityTerm| {
         term.namespaces.as_ref().is_some_and(|n| !n.is_empty()) || term.namespace_selector.is_some()
@@ -253,7 +253,7 @@ fn measure_claim(claim: &PersistentVolumeClaim, measured: &mut Nodes) {
 }
 
 impl Nodes {
-    /// True if a quota with this spec is about the object.
+    /// Whether a quota with this spec applies to the object.
     pub(super) fn is_within(&self, spec: &ResourceQuotaSpec) -> bool {
         let plain = spec
             .scopes
@@ -274,7 +274,7 @@ impl Nodes {
             return false;
         };
         let Some(class) = scopes.get(wanted.scope_name.as_str()) else {
-            // A pod without a class is in no class's scope, and outside of any.
+            // An object without a class matches only `NotIn` and `DoesNotExist`.
             return ["PriorityClass", "VolumeAttributesClass"]
                 .contains(&wanted.scope_name.as_str())
                 && ["NotIn", "DoesNotExist"].contains(&wanted.operator.as_str());
@@ -282,7 +282,7 @@ impl Nodes {
         let Some(class) = class else {
             return wanted.operator == "Exists";
         };
-        // A class is compared as a label would be.
+        // Class names use label selector semantics.
         let labels = BTreeMap::from([("class".to_owned(), class.clone())]);
         let selector = meta::LabelSelector {
             match_expressions: Some(vec![meta::LabelSelectorRequirement {
@@ -295,8 +295,8 @@ impl Nodes {
         LabelSelector::from_api(Some(&selector)).is_ok_and(|s| s.matches(&labels))
     }
 
-    /// What containers must say because a quota bounds one of `names`, and do not:
-    /// `cpu for: a,b; memory for: a`. `None` if nothing is missing.
+    /// The quota resources in `names` that containers fail to specify, as in
+    /// `cpu for: a,b; memory for: a`. `None` if there are none.
     pub(super) fn missing<'a>(&self, names: impl Iterator<Item = &'a String>) -> Option<String> {
         let mut found: Vec<String> = names
             .filter_map(|name| {

@@ -1,13 +1,13 @@
-//! ResourceQuota: what a namespace takes together stays within its bounds, exactly, whoever
-//! writes at the same time and through whichever server.
+//! ResourceQuota: enforces namespace limits exactly, even with concurrent writes through several
+//! servers.
 //!
-//! What an object takes is written into the quota's status in the very write that stores, changes
-//! or removes the object, with the precondition that the quota is still as it was read. So no two
-//! writes count upon the same room, and none is counted that was not done. Of writes that meet,
-//! one goes ahead and the others look again; those of one server wait for one another, so that
-//! they do not take turns in vain. Follows
-//! <https://kubernetes.io/docs/concepts/policy/resource-quotas/>; there a controller gives back
-//! later what is deleted, here the deletion does.
+//! The quota's status is updated in the same transaction that creates, changes or deletes the
+//! object, with a precondition on the quota's revision. Two writes therefore never use the same
+//! headroom, and a failed write is never counted. After a conflict one write succeeds and the
+//! others retry. Writes through one server are serialized to avoid such retries.
+//!
+//! Follows <https://kubernetes.io/docs/concepts/policy/resource-quotas/>, except that a deletion
+//! releases its usage immediately instead of through a controller.
 
 mod buckets;
 mod measure;
@@ -33,16 +33,16 @@ use crate::storage::{Beside, Entry, Limits, ResourceCache, Storage, prefix};
 use measure::{Nodes, count_name, is_plain, measure, plain};
 use plan::{Step, charge, masked};
 
-/// Writes under quotas wait for others of the same namespace in one of so many places. Two busy
-/// namespaces that share one only wait for each other.
+/// The number of lock stripes that serialize writes per namespace. Namespaces that share a stripe
+/// merely wait for each other.
 const TURNS: usize = 64;
-/// How long a write waits for its turn before the client is told to try again: half of what
-/// Kubernetes gives a request altogether.
+/// How long a write waits for the lock before the client is told to retry. This is half of
+/// Kubernetes' request timeout.
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a count waits for the caches, which trail the store by less than a millisecond.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Holds namespaces to their quotas.
+/// Enforces the quotas of namespaces.
 pub struct Quotas {
     quotas: Lookup<ResourceQuota>,
     storage: Arc<Storage>,
@@ -50,7 +50,7 @@ pub struct Quotas {
     turns: [Mutex<()>; TURNS],
 }
 
-/// What a write changes besides its object, and its turn, which lasts until this is dropped.
+/// The quota updates for a write. It holds the namespace's lock until dropped.
 #[derive(Default)]
 pub struct Charged<'a> {
     /// The quotas as they are after the write.
@@ -59,7 +59,7 @@ pub struct Charged<'a> {
 }
 
 impl Quotas {
-    /// Over the quotas in a cache, which count the objects of every kind of the table.
+    /// Enforces the quotas in this cache on every kind in `table`.
     pub fn new(quotas: Arc<ResourceCache>, storage: Arc<Storage>, table: Arc<Table>) -> Self {
         Quotas {
             quotas: Lookup::new(quotas),
@@ -69,10 +69,11 @@ impl Quotas {
         }
     }
 
-    /// What the step to `new` (`None`: the object goes) changes in the namespace's quotas.
+    /// Computes the quota updates for writing `new`, or for a deletion if it is `None`.
     ///
     /// # Errors
-    /// 403 if it does not fit; 429 if its turn does not come; the store's.
+    ///
+    /// 403 if a quota is exceeded; 429 if the lock times out; store errors.
     pub async fn charge(
         &self,
         request: &Request<'_>,
@@ -102,7 +103,7 @@ impl Quotas {
             return Ok(Charged::default());
         }
         let turn = self.turn(namespace).await?;
-        // As whoever had the turn before has left them.
+        // Catch up with the writes of the previous lock holder.
         self.storage.fresh().await?;
         let quotas = self.quotas.within(namespace);
         let beside = touched(&quotas)?
@@ -151,19 +152,20 @@ impl Quotas {
         })
     }
 
-    /// Gives a quota the status that follows from its spec and from what is there; `at` is the
-    /// revision that it is stored at, 0 if it is new.
+    /// Computes a quota's status from its spec and the existing objects. `at` is its stored
+    /// revision, or 0 if it is new.
     ///
-    /// A write that knew nothing of a new quota yet may be missing from its first status;
-    /// maintenance counts again.
+    /// The first status may miss a write that had not seen the new quota yet. Periodic maintenance
+    /// recounts it.
     ///
     /// # Errors
-    /// 504 if the caches are behind for long.
+    ///
+    /// 504 if the caches lag for too long.
     pub async fn settle(&self, object: &mut dyn AnyObject, at: u64) -> Result<()> {
         let Some(quota) = object.as_any_mut().downcast_mut::<ResourceQuota>() else {
             return Ok(());
         };
-        // Of what was written together with the quota, all caches must have their part.
+        // All caches must include the objects that were written together with the quota.
         self.storage.wait_for(at, COUNT_TIMEOUT).await?;
         self.count(quota, at == 0);
         if buckets::bounded(quota) {
@@ -177,7 +179,7 @@ impl Quotas {
         Ok(())
     }
 
-    /// What the buckets of a namespace may hold.
+    /// The limits on a namespace's key-value buckets.
     pub fn limits_of_buckets(&self, namespace: &str) -> Limits {
         let quotas = self.quotas.within(namespace);
         buckets::limits(quotas.iter().map(|(_, quota)| &**quota))
@@ -192,7 +194,7 @@ impl Quotas {
         let mut counted = BTreeSet::new();
         for row in self.table.now().iter() {
             let (cache, names) = (&row.cache, &row.kind.names);
-            // Of a kind that is served in several versions, one is counted.
+            // Count a kind with several served versions only once.
             if names.namespaced && counted.insert((names.group.clone(), names.plural.clone())) {
                 let bounds = |name: &String| hard.contains_key(name);
                 let taken = if is_plain(names) {
@@ -227,7 +229,7 @@ impl Quotas {
     }
 }
 
-/// True if objects of this kind may take what a quota calls `bounded`.
+/// Whether objects of this kind can use the quota resource named `bounded`.
 fn is_about(names: &Names, bounded: &str) -> bool {
     match bounded.strip_prefix("count/") {
         Some(_) => bounded == count_name(names),

@@ -1,4 +1,4 @@
-//! Whether a write fits into the quotas of its namespace, and what they are after it. Pure.
+//! Checks a write against its namespace's quotas and computes their new usage. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 
 use super::measure::Nodes;
 
-/// A step from one object to another: `None` before its creation, and after its end.
+/// An object before and after a write. `old` is `None` on creation, and `new` on deletion.
 pub(super) struct Step {
     pub(super) old: Option<Nodes>,
     pub(super) new: Option<Nodes>,
-    /// False if this write may not be refused: it reports what is the case already.
+    /// False for a write that only reports existing state, which must not be rejected.
     pub(super) may_be_refused: bool,
 }
 
-/// What the step adds to what the quota counts, by resource; below zero for what it gives back.
+/// The change in a quota's usage, by resource. Negative amounts are released.
 fn difference(step: &Step, quota: &ResourceQuota) -> Amounts {
     let default = Default::default();
     let spec = quota.spec.as_ref().unwrap_or(&default);
@@ -37,10 +37,11 @@ fn difference(step: &Step, quota: &ResourceQuota) -> Amounts {
     new
 }
 
-/// The usage of each quota that changes, by its place in `quotas`.
+/// The new usage of each affected quota, by its index in `quotas`.
 ///
 /// # Errors
-/// Why the step does not fit, in Kubernetes' words.
+///
+/// Kubernetes' message if a quota rejects the write.
 pub(super) fn charge<'a>(
     step: &Step,
     quotas: impl Iterator<Item = &'a ResourceQuota>,
@@ -105,7 +106,7 @@ fn charge_one(
     }
     let mut total = status.used.clone().unwrap_or_default();
     for (name, more) in &difference {
-        // What was never counted is not given back.
+        // Usage that was never counted must not make the total negative.
         let after = after(name, more);
         let after = if after.is_negative() {
             Quantity::ZERO
@@ -117,7 +118,7 @@ fn charge_one(
     Ok(Some(total))
 }
 
-/// The part of `usage` that `hard` bounds, with a zero for what nothing takes.
+/// The entries of `usage` that `hard` limits, with zero for unused resources.
 pub(super) fn masked(
     usage: &Amounts,
     hard: &BTreeMap<String, ApiQuantity>,
@@ -249,7 +250,7 @@ mod tests {
             &quotas,
             Ok(json!({"0": {"pods": "1", "cpu": "2", "count/pods": "0"}})),
         );
-        // Never below nothing, and never refused.
+        // Usage never goes below zero, and a release is never rejected.
         check(
             &step(&asking("3"), None),
             &quotas,

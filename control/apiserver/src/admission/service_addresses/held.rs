@@ -1,10 +1,10 @@
-//! What a Service says that it holds.
+//! The cluster IPs and node ports in a Service's spec.
 
 use std::net::Ipv4Addr;
 
 use k8s_openapi::api::core::v1::Service;
 
-/// The numbers of one Service.
+/// The addresses and ports of one Service.
 #[derive(Debug, Default)]
 pub(super) struct Held {
     pub(super) ips: Vec<u32>,
@@ -12,12 +12,12 @@ pub(super) struct Held {
 }
 
 impl Held {
-    /// What is in here and not in `other`.
+    /// The set difference `self - other`.
     pub(super) fn without(&self, other: &Held) -> Held {
         let but = |all: &[u32], others: &[u32]| {
             let mut left = all.to_vec();
             left.retain(|number| !others.contains(number));
-            // One port may stand for TCP and for UDP.
+            // TCP and UDP may share a port.
             left.sort_unstable();
             left.dedup();
             left

@@ -1,9 +1,9 @@
-//! Cluster IPs and node ports: given out once, taken back when the Service goes.
+//! Allocates cluster IPs and node ports, and releases them when the Service is deleted.
 //!
 //! Follows <https://kubernetes.io/docs/concepts/services-networking/cluster-ip-allocation/>:
-//! addresses that nobody asked for by number come from the upper part of the range,
-//! so that the lower part stays free for those who do. Each address that a Service has is an object too, an IPAddress
-//! that refers to it ([`object`]); who makes such an object by hand keeps the address for something else.
+//! dynamic addresses come from the upper band of the range, which keeps the lower band free for
+//! explicit requests. Each allocated address also has an IPAddress object that refers to its
+//! Service ([`object`]). Creating an IPAddress manually reserves the address.
 
 mod held;
 mod networks;
@@ -28,14 +28,15 @@ use pools::Pools;
 
 use crate::storage::{Claims, ResourceCache, prefix};
 
-/// Below this, the store has a key for every port that is given out.
+/// The prefix of the store keys that record allocated ports.
 const CLAIMS: &str = "/euston/claims/";
 
-/// What is given out.
+/// The allocator.
 ///
-/// Services and IPAddresses say what is taken. Two servers may still give out one number at the same moment, so every
-/// write that takes one also creates a key of its own for it, which is the IPAddress where it is an address, and of two
-/// such writes the store refuses the second ([`Claims`]); it is then tried again with another number.
+/// The cached Services and IPAddresses show what is in use. Two servers may still pick the same
+/// value concurrently, so each write also creates a key per value; for an address, that key is the
+/// IPAddress. The store rejects the second such write ([`Claims`]), which is retried with another
+/// value.
 pub struct ServiceAddresses {
     services: Arc<ResourceCache>,
     addresses: Arc<ResourceCache>,
@@ -43,7 +44,7 @@ pub struct ServiceAddresses {
     pools: Mutex<Pools>,
 }
 
-/// Numbers that are taken for a write under way, until this is dropped.
+/// Addresses and ports reserved for a write in flight. Released on drop.
 #[derive(Default)]
 pub struct Reservation {
     from: Option<Arc<ServiceAddresses>>,
@@ -52,12 +53,12 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Of nothing.
+    /// An empty reservation.
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// What the write has to claim and to give up in the store.
+    /// The keys that the write must create and delete.
     pub fn claims(&self) -> &Claims {
         &self.claims
     }
@@ -77,8 +78,7 @@ impl Drop for Reservation {
 }
 
 impl ServiceAddresses {
-    /// Gives out what the Services and IPAddresses in these caches do not hold, of the networks that the ServiceCIDRs
-    /// in the third have.
+    /// Allocates from the ServiceCIDRs in `networks`, avoiding what `services` and `addresses` use.
     pub fn new(
         services: Arc<ResourceCache>,
         addresses: Arc<ResourceCache>,
@@ -92,7 +92,7 @@ impl ServiceAddresses {
         })
     }
 
-    /// What the deletion of a Service gives up.
+    /// The keys to delete with a Service.
     pub(super) fn given_up(&self, service: &Service) -> Claims {
         Claims {
             given_up: self.keys(&held_by(service).without(&Held::default())),
@@ -100,7 +100,7 @@ impl ServiceAddresses {
         }
     }
 
-    /// The keys that stand for these numbers.
+    /// The store keys for these addresses and ports.
     fn keys(&self, numbers: &Held) -> Vec<String> {
         let ips = numbers.ips.iter().map(|&ip| self.address_key(ip));
         ips.chain(numbers.ports.iter().map(|&port| port_key(port)))
@@ -111,7 +111,7 @@ impl ServiceAddresses {
         format!("{}{}", prefix(self.addresses.kind()), Ipv4Addr::from(ip))
     }
 
-    /// The same keys, and what stands there: that the Service has them.
+    /// The same keys with their values, which record the allocation to `service`.
     fn claimed(&self, numbers: &Held, service: &Service) -> Vec<(String, Bytes)> {
         let ips = numbers.ips.iter().map(|&ip| {
             let object = object::stored(ip.into(), &service.metadata);

@@ -1,4 +1,4 @@
-//! The networks that Services get their addresses from: those of every ServiceCIDR that is not going away (KEP-1880).
+//! The ranges for cluster IPs: those of all ServiceCIDRs that are not terminating (KEP-1880).
 
 use std::net::IpAddr;
 use std::ops::Range;
@@ -9,25 +9,25 @@ use k8s_openapi::api::networking::v1::ServiceCIDR;
 
 use crate::storage::ResourceCache;
 
-/// The addresses of one network that may be given out. The first and the last stand for the network itself.
+/// The allocatable addresses of one CIDR, which exclude its first and last.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Network {
     cidr: String,
-    /// Only for those who ask for them by number.
+    /// The static band, for explicitly requested addresses.
     lower: Range<u32>,
-    /// For all others too.
+    /// The dynamic band.
     upper: Range<u32>,
 }
 
 impl Network {
-    /// `None` where there is no address to give out, and for IPv6: Services have none of these.
+    /// `None` if no address is allocatable, and for IPv6, which Services do not support.
     fn of(cidr: &str) -> Option<Self> {
         let range = parse_cidr(cidr)?.first();
         let IpAddr::V4(base) = range.address() else {
             return None;
         };
         let size = 1u64 << (32 - range.bits());
-        // As many as Kubernetes keeps: a sixteenth, within bounds; none of a very small network.
+        // The static band has Kubernetes' size: a sixteenth, clamped, and empty in a tiny range.
         let kept = if size <= 16 {
             1
         } else {
@@ -43,12 +43,12 @@ impl Network {
     }
 }
 
-/// All of them; the one that the cluster began with comes first.
+/// All ranges, starting with the cluster's default one.
 #[derive(Debug, Default)]
 pub(super) struct Networks(Vec<Network>);
 
 impl Networks {
-    /// As the cache of ServiceCIDRs has them.
+    /// Reads the ranges from the ServiceCIDR cache.
     pub(super) fn now(cache: &ResourceCache) -> Self {
         let all = cache.snapshot();
         let mut all: Vec<_> = all
@@ -61,17 +61,17 @@ impl Networks {
         Networks(cidrs.flatten().filter_map(|c| Network::of(c)).collect())
     }
 
-    /// Addresses for those who ask for none.
+    /// The dynamic bands.
     pub(super) fn upper(&self) -> Vec<Range<u32>> {
         self.0.iter().map(|n| n.upper.clone()).collect()
     }
 
-    /// The others, for when there are no more.
+    /// The static bands, which are also used once the dynamic ones are full.
     pub(super) fn lower(&self) -> Vec<Range<u32>> {
         self.0.iter().map(|n| n.lower.clone()).collect()
     }
 
-    /// True for an address that may be given out.
+    /// Whether an address is allocatable.
     pub(super) fn has(&self, ip: u32) -> bool {
         let mut all = self.0.iter();
         all.any(|n| n.lower.contains(&ip) || n.upper.contains(&ip))

@@ -1,4 +1,4 @@
-//! An address that a Service has, as an object of its own: an IPAddress (KEP-1880).
+//! The IPAddress object that records a Service's cluster IP (KEP-1880).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -11,10 +11,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use super::held_by;
 
 const FAMILY: (&str, &str) = ("ipaddress.kubernetes.io/ip-family", "IPv4");
-/// Who made it: the allocator, and nobody by hand.
+/// The label of IPAddresses that the allocator created.
 const MANAGED_BY: (&str, &str) = ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io");
 
-/// The address of a Service with this metadata.
+/// The IPAddress for a Service with this metadata.
 fn address(ip: Ipv4Addr, service: &ObjectMeta) -> IPAddress {
     let labels = [FAMILY, MANAGED_BY].map(|(key, value)| (key.to_owned(), value.to_owned()));
     IPAddress {
@@ -34,13 +34,13 @@ fn address(ip: Ipv4Addr, service: &ObjectMeta) -> IPAddress {
     }
 }
 
-/// The bytes of a new one. It is as old as the write that gives out the address.
+/// Encodes a new IPAddress, with a new UID and the current time.
 pub(super) fn stored(ip: Ipv4Addr, service: &ObjectMeta) -> Bytes {
     let mut object = address(ip, service);
     let now = euston_api::time::whole_seconds(jiff::Timestamp::now());
     object.metadata.creation_timestamp = Some(now);
     object.metadata.uid = Some(uuid::Uuid::new_v4().to_string());
-    // Texts and maps of texts always have a JSON form.
+    // Serializing strings and string maps cannot fail.
     serde_json::to_vec(&object).unwrap_or_default().into()
 }
 
@@ -49,11 +49,12 @@ pub(super) fn stored(ip: Ipv4Addr, service: &ObjectMeta) -> Bytes {
 pub struct AddressDrift {
     /// Addresses of Services without an object.
     pub missing: Vec<IPAddress>,
-    /// Names and UIDs of objects that the allocator made, and whose Service has gone or has another address.
+    /// Names and UIDs of allocator-created IPAddresses whose Service was deleted or has another
+    /// address.
     pub orphaned: Vec<(String, Option<String>)>,
 }
 
-/// Compares Services with the objects of addresses, which must have been read before.
+/// Compares Services with IPAddresses. The IPAddresses must have been read first.
 pub fn address_drift<'a>(
     services: impl Iterator<Item = &'a Service>,
     addresses: impl Iterator<Item = &'a IPAddress>,
@@ -136,13 +137,13 @@ mod tests {
             &[],
             &["10.96.1.9"],
         );
-        // Another Service's.
+        // The address belongs to another Service.
         check(
             &[of("db", "10.96.1.0"), db.clone()],
             from_ref(&web),
             &["10.96.1.0"],
         );
-        // Somebody's own.
+        // A user created this IPAddress.
         let mut own = of("gone", "10.96.1.9");
         own.metadata.labels = None;
         check(&[web, db, own], &[], &[]);

@@ -1,4 +1,4 @@
-//! What is taken, as the caches tell it.
+//! The addresses and ports in use, derived from the caches.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -13,16 +13,16 @@ use crate::storage::{Entry, ResourceCache, WatchCursor};
 /// Changes read at a time; the cache's lock is held meanwhile.
 const CHANGES_AT_A_TIME: usize = 1024;
 
-/// Numbers of one sort: which are taken, and which is next.
+/// The allocation state of either addresses or ports.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
-    /// By Services that exist, as far as the changes have been read.
+    /// Used by existing Services, as of the last change read.
     held: BTreeSet<u32>,
-    /// By objects that stand for the number alone.
+    /// Reserved by IPAddress objects.
     kept: BTreeSet<u32>,
-    /// By writes of this server that are under way.
+    /// Reserved by this server's writes in flight.
     pub(super) pending: BTreeSet<u32>,
-    /// Behind the one that was given out last.
+    /// The value after the last one allocated.
     pub(super) next: u32,
 }
 
@@ -32,8 +32,8 @@ impl Pool {
         !self.held.contains(&number) && !self.kept.contains(&number) && self.pending.insert(number)
     }
 
-    /// The next free number of `upper`, going round, so that one just freed is not reused at once; if there is none, one
-    /// of `lower`.
+    /// Takes the next free value of `upper` in round-robin order, so that a freed value is not
+    /// reused immediately. Falls back to `lower`.
     pub(super) fn take_any(&mut self, upper: &[Range<u32>], lower: &[Range<u32>]) -> Option<u32> {
         let at = upper.iter().position(|range| range.contains(&self.next));
         let (before, after) = upper.split_at(at.unwrap_or(0));
@@ -58,9 +58,9 @@ impl Pool {
 pub(super) struct Pools {
     pub(super) ips: Pool,
     pub(super) ports: Pool,
-    /// How far the changes of Services have been read.
+    /// The position in the change feed of Services.
     services_read: Option<WatchCursor>,
-    /// How far those of IPAddresses have.
+    /// The position in the change feed of IPAddresses.
     addresses_read: Option<WatchCursor>,
 }
 
@@ -102,16 +102,16 @@ impl Pools {
     }
 }
 
-/// What becomes of a cache's objects.
+/// An event from a cache.
 enum Step<'a> {
-    /// Nothing is known any more: all of them come again.
+    /// Discard all state. Every object is delivered again.
     Anew,
-    /// One went, or changes: then it comes next.
+    /// An object was deleted, or this is its old version and the new one follows.
     Went(&'a Entry),
     Came(&'a Entry),
 }
 
-/// Tells what has changed in a cache since the last time.
+/// Calls `tell` for each change in a cache since the last call.
 fn follow(cache: &ResourceCache, read: &mut Option<WatchCursor>, mut tell: impl FnMut(Step<'_>)) {
     while let Some(cursor) = read {
         match cache.changes(cursor, CHANGES_AT_A_TIME, usize::MAX) {
@@ -122,7 +122,7 @@ fn follow(cache: &ResourceCache, read: &mut Option<WatchCursor>, mut tell: impl 
                     change.new.iter().for_each(|new| tell(Step::Came(new)));
                 }
             }
-            // Too many changes since: all of it is read anew.
+            // The cursor is too far behind. Start again from a snapshot.
             Err(_) => *read = None,
         }
     }
@@ -134,12 +134,12 @@ fn follow(cache: &ResourceCache, read: &mut Option<WatchCursor>, mut tell: impl 
     }
 }
 
-/// What a stored Service holds.
+/// The addresses and ports of a stored Service.
 fn decoded(entry: &Entry) -> Held {
     match Service::from_json(&entry.value) {
         Ok(service) => held_by(&service),
         Err(error) => {
-            // What it holds is still claimed in the store, so nobody else gets it.
+            // Its keys in the store still prevent a double allocation.
             tracing::error!(%error, service = entry.key.as_str(), "a stored Service cannot be read");
             Held::default()
         }

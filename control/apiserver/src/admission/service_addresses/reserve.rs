@@ -1,4 +1,5 @@
-//! Numbers for a write: what it asks for if that is free, what it had before, or any.
+//! Chooses a Service's addresses and ports: the requested ones if free, otherwise its previous ones
+//! or new ones.
 
 use std::net::Ipv4Addr;
 use std::ops::Range;
@@ -10,9 +11,9 @@ use super::held::{Held, has_node_ports, kind_of};
 use super::networks::Networks;
 use super::pools::Pool;
 
-/// Ports that are given to those who ask for them, and to others when there are no more.
+/// The static band of node ports. Dynamic allocation uses it only when the other is full.
 const LOWER_PORTS: Range<u32> = 30_000..30_086;
-/// Ports that are given to whoever needs one.
+/// The dynamic band of node ports.
 const UPPER_PORTS: Range<u32> = 30_086..32_768;
 
 /// Gives the Service a cluster IP, unless it wants none.
@@ -29,7 +30,7 @@ pub(super) fn reserve_ip(
         return;
     };
     if external {
-        // A Service that turns into a mere name gives its address up.
+        // A Service that changes to ExternalName releases its address.
         if old.is_some_and(|o| kind_of(o) != "ExternalName") {
             spec.cluster_ip = None;
             spec.cluster_ips = None;
@@ -73,7 +74,7 @@ pub(super) fn reserve_ip(
                 format!("failed to allocate IP {asked}: provided IP is already allocated"),
             ),
             Ok(ip) => taken.ips.push(ip),
-            // The Service's own rules say what is wrong with it.
+            // The Service's own validation reports the invalid address.
             Err(_) => {}
         },
     }
@@ -82,7 +83,7 @@ pub(super) fn reserve_ip(
     }
 }
 
-/// Gives each port of the Service a node port, if it is of a sort that has them.
+/// Allocates a node port for each port of the Service, if its type uses node ports.
 pub(super) fn reserve_ports(
     pool: &mut Pool,
     service: &mut Service,
@@ -97,13 +98,13 @@ pub(super) fn reserve_ports(
     let Some(spec) = &mut service.spec else {
         return;
     };
-    // Balancers have to know which nodes have pods of it.
+    // Load balancers need a health check port to find the nodes that have pods.
     let is_checked = balanced && spec.external_traffic_policy.as_deref() == Some("Local");
     let old_ports = old
         .and_then(|o| o.spec.as_ref())
         .and_then(|s| s.ports.as_ref());
     let ports_path = Path::new("spec").child("ports");
-    // One port for TCP and for UDP has one node port, too.
+    // A port number used for both TCP and UDP gets a single node port.
     let asked = spec.ports.iter().flatten();
     let mut numbers: Vec<(i32, i32)> = asked
         .filter_map(|port| Some((port.port, port.node_port.filter(|&p| p != 0)?)))
@@ -111,8 +112,8 @@ pub(super) fn reserve_ports(
     for (i, port) in spec.ports.iter_mut().flatten().enumerate() {
         let given = port.node_port.filter(|&p| p != 0);
         if !wanted {
-            // A Service that stops being a NodePort gives its ports up, unless the
-            // client just wrote one, which its kind's rules then refuse.
+            // A Service that no longer uses node ports releases them. A port that the client just
+            // set is kept, so that validation rejects it.
             if had && given.is_some_and(|p| before.ports.contains(&p.cast_unsigned())) {
                 port.node_port = None;
             }
@@ -144,7 +145,7 @@ pub(super) fn reserve_ports(
     }
 }
 
-/// The node port that was asked for, or any; `None` where there is none.
+/// Reserves the requested node port, or any free one. Returns `None` on failure.
 fn reserve_port(
     pool: &mut Pool,
     asked: Option<i32>,

@@ -26,7 +26,7 @@ fn spec(service: &Service) -> &ServiceSpec {
     service.spec.as_ref().unwrap()
 }
 
-/// Services as the store's feed would show them.
+/// An allocator with caches that the test fills directly.
 struct Shop {
     cache: Arc<ResourceCache>,
     objects: Arc<ResourceCache>,
@@ -55,7 +55,7 @@ impl Shop {
         shop
     }
 
-    /// Makes a ServiceCIDR, or lets it go.
+    /// Creates a ServiceCIDR, which is terminating if `going`.
     fn network(&mut self, name: &str, cidr: &str, going: bool) {
         self.revision += 1;
         let key = ObjectKey::new(None, name);
@@ -69,7 +69,7 @@ impl Shop {
         self.networks.apply(writes, self.revision);
     }
 
-    /// Makes or deletes the object that stands for an address.
+    /// Creates or deletes an IPAddress.
     fn keep(&mut self, ip: &str, there: bool) {
         self.revision += 1;
         let key = ObjectKey::new(None, ip);
@@ -120,7 +120,7 @@ fn a_number_is_given_out_once_and_taken_back() {
         ]
     );
 
-    // While it is written, and when it is there.
+    // The values are taken both while the write is in flight and after it is stored.
     let taken = |shop: &Shop| {
         let mut second = service("NodePort", Some("10.96.1.0"), &[30_080]);
         let (_, text) = shop.reserve(&mut second, None);

@@ -1,4 +1,4 @@
-//! Configurations of webhooks, as the caches have them, ready to be called.
+//! An index of the cached webhook configurations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ use crate::storage::{Derive, Entry, ObjectKey};
 /// A webhook.
 pub struct Hook {
     pub name: String,
-    /// Which requests it is asked about.
+    /// The rules and selectors that requests must match.
     pub about: MatchResources,
-    /// What must be so of them besides.
+    /// Its match conditions.
     pub conditions: Vec<Expression>,
-    /// What cannot be asked is held against the request.
+    /// Whether a failed call rejects the request (`failurePolicy: Fail`).
     pub fails: bool,
     pub timeout: Duration,
     pub callee: WebhookClient,
@@ -32,7 +32,7 @@ pub struct Hook {
     pub version: &'static str,
     /// Whether it may change objects.
     pub changes: bool,
-    /// Whether it looks again at what others change after it.
+    /// Whether it is called again after later mutations (`reinvocationPolicy: IfNeeded`).
     pub again: bool,
 }
 
@@ -46,7 +46,7 @@ impl Hook {
         );
         let [namespaces, objects] = hook.selectors.map(|(_, selector)| selector.cloned());
         let known = |version: &String| REVIEWS.into_iter().find(|known| known == version);
-        // They were checked when the configuration was written.
+        // The conditions were validated when the configuration was stored.
         let conditions = compile_conditions(
             hook.conditions,
             &Path::new("webhooks"),
@@ -90,7 +90,7 @@ fn named(rule: &RuleWithOperations) -> NamedRuleWithOperations {
 
 type Hooks = BTreeMap<String, Vec<Arc<Hook>>>;
 
-/// Follows the configurations of validating webhooks, then those of mutating ones.
+/// Derived from two caches, in order: validating, then mutating configurations.
 #[derive(Default)]
 pub struct Index {
     validating: Hooks,
@@ -103,18 +103,18 @@ impl Index {
         self.validating.is_empty() && self.mutating.is_empty()
     }
 
-    /// Those that have a say, in the order of their configurations.
+    /// The validating webhooks, in the order of their configurations.
     pub fn validating(&self) -> Vec<Arc<Hook>> {
         self.validating.values().flatten().cloned().collect()
     }
 
-    /// Those that may change objects too.
+    /// The mutating webhooks, in the order of their configurations.
     pub fn mutating(&self) -> Vec<Arc<Hook>> {
         self.mutating.values().flatten().cloned().collect()
     }
 }
 
-/// One without rules is about nothing.
+/// Skips webhooks without rules, which match nothing.
 fn hooks<'a>(all: impl Iterator<Item = Webhook<'a>>, change: bool) -> Vec<Arc<Hook>> {
     all.filter(|hook| !hook.rules.is_empty())
         .map(|hook| Arc::new(Hook::new(&hook, change)))

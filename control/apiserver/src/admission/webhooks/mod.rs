@@ -1,4 +1,4 @@
-//! Webhooks: others that have a say in requests, and may change objects on their way. Follows
+//! Validating and mutating admission webhooks. Follows
 //! <https://kubernetes.io/docs/reference/access-authn-authz/extensible-admission-controllers/>.
 
 mod index;
@@ -23,7 +23,7 @@ use crate::storage::{Derived, ResourceCache};
 use index::{Hook, Index};
 use review::{Answer, Review};
 
-/// A patch of nothing.
+/// An empty JSON patch.
 const NO_CHANGE: &[u8] = b"[]";
 
 /// All webhooks.
@@ -35,7 +35,7 @@ pub struct Webhooks {
     access: Arc<Access>,
 }
 
-/// The webhooks that were shown an object, with what they saw last, and what they want the client to know.
+/// One pass of mutating webhooks: those called, the object that each last saw, and their warnings.
 #[derive(Default)]
 pub struct Round {
     seen: Vec<(Arc<Hook>, Value)>,
@@ -45,8 +45,8 @@ pub struct Round {
 }
 
 impl Webhooks {
-    /// Follows the caches of validating and of mutating configurations, whose webhooks `caller` asks. `access` says who may do
-    /// what, and `table` which versions there are.
+    /// Indexes the caches of validating and mutating configurations. `caller` calls the webhooks,
+    /// `access` is the authorizer, and `table` lists the served versions.
     pub fn new(
         [validating, mutating, namespaces]: [Arc<ResourceCache>; 3],
         table: Arc<Table>,
@@ -67,18 +67,19 @@ impl Webhooks {
         !self.index.now().is_empty()
     }
 
-    /// False if none can be about a request, as in most clusters: then nothing else needs to be asked.
+    /// A fast check that is false if no webhook can apply, as in most clusters.
     pub fn may_care(&self, ask: &AdmissionAttributes<'_>) -> bool {
         ask.is_open() && !self.index.now().is_empty()
     }
 
-    /// Asks all that have a say, at the same time. Returns what the client is to be warned of.
+    /// Calls all matching validating webhooks concurrently, and returns their warnings.
     ///
     /// # Errors
-    /// The first refusal; 500 if one cannot be asked that must be.
+    ///
+    /// The first denial; 500 if a call fails and its `failurePolicy` is `Fail`.
     pub async fn validate_dynamic(&self, ask: &AdmissionAttributes<'_>) -> Result<Vec<String>> {
         let mut hooks = self.index.now().validating();
-        // Where there is nothing to change, all that the others can do is to refuse.
+        // Without a new object, mutating webhooks can only deny, so they are called here.
         if ask.new.is_none() {
             hooks.extend(self.index.now().mutating());
         }
@@ -103,10 +104,11 @@ impl Webhooks {
         Ok(warnings)
     }
 
-    /// Shows an object that is to be written to all that may change it, one after the other.
+    /// Calls the matching mutating webhooks in order and applies their patches.
     ///
     /// # Errors
-    /// As [`validate_dynamic`](Self::validate_dynamic); 500 for changes that cannot be made.
+    ///
+    /// As [`validate_dynamic`](Self::validate_dynamic); 500 for a patch that cannot be applied.
     pub async fn change(
         &self,
         ask: &AdmissionAttributes<'_>,
@@ -120,9 +122,10 @@ impl Webhooks {
         Ok(round)
     }
 
-    /// Shows it once more to those that want to see what became of it since.
+    /// Calls the webhooks that ask for reinvocation again, if the object changed after their call.
     ///
     /// # Errors
+    ///
     /// As [`change`](Self::change).
     pub async fn change_again(
         &self,
@@ -197,7 +200,7 @@ impl Webhooks {
     }
 }
 
-/// What a webhook is to know of a request; `None` if it is not about it.
+/// The request as a webhook sees it, or `None` if the webhook does not match.
 async fn concerns<'s>(
     hook: &Hook,
     ask: &AdmissionAttributes<'_>,
@@ -226,7 +229,7 @@ async fn concerns<'s>(
     }
 }
 
-/// What follows of an answer, or of none. `None`: the request goes on as if nobody had been asked.
+/// Handles a webhook's response or failure. `None` means that the failure is ignored.
 fn heed(
     hook: &Hook,
     answer: std::result::Result<Answer, String>,

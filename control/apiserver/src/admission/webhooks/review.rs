@@ -1,4 +1,5 @@
-//! What a webhook is sent, and what it answers. Follows `AdmissionReview` of `k8s.io/api/admission/v1`.
+//! The request to an admission webhook and its response. Follows `AdmissionReview` of
+//! `k8s.io/api/admission/v1`.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +17,11 @@ use crate::admission::attributes::Facts;
 const GROUP: &str = "admission.k8s.io";
 const KIND: &str = "AdmissionReview";
 
-/// A question to a webhook.
+/// A request to a webhook.
 pub struct Review {
     uid: String,
     version: &'static str,
-    /// All that is sent.
+    /// The encoded body.
     pub json: Bytes,
 }
 
@@ -42,16 +43,16 @@ struct Request<'a> {
     old_object: Option<&'a Value>,
 }
 
-/// An answer to it.
+/// A webhook's response.
 #[derive(Debug, PartialEq)]
 pub struct Answer {
-    /// Whether the request may go on.
+    /// Whether the request is allowed.
     pub allowed: bool,
-    /// Why not.
+    /// The reason for a denial.
     pub status: Option<Status>,
-    /// What is to become of the object: a JSON patch.
+    /// A JSON patch for the object.
     pub patch: Option<Vec<u8>>,
-    /// What the client is to be told.
+    /// Warnings for the client.
     pub warnings: Vec<String>,
     /// For the audit event.
     pub annotations: BTreeMap<String, String>,
@@ -83,10 +84,11 @@ struct Response {
 }
 
 impl Review {
-    /// Asks about what is known of a request, in a version of the review.
+    /// Builds an AdmissionReview of the given version.
     ///
     /// # Errors
-    /// 500 if that has no JSON form, which it always has.
+    ///
+    /// 500 if JSON encoding fails, which does not happen in practice.
     pub fn new(known: &Facts, version: &'static str) -> Result<Self> {
         let uid = Uuid::new_v4().to_string();
         let question = Question {
@@ -107,14 +109,15 @@ impl Review {
         })
     }
 
-    /// Reads an answer. Only some webhooks `may_change` objects.
+    /// Decodes a response. A patch is allowed only if `may_change`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    ///
+    /// Why the response is invalid.
     pub fn read(&self, answer: &[u8], may_change: bool) -> std::result::Result<Answer, String> {
         let sent: Sent = serde_json::from_slice(answer).map_err(|error| error.to_string())?;
         let response = sent.response.ok_or("webhook response was absent")?;
-        // Those of the old version need not say what they answer.
+        // A v1beta1 response may omit its type and UID.
         if self.version == "v1" {
             let expected = format!("{GROUP}/{}", self.version);
             if (sent.api_version.as_str(), sent.kind.as_str()) != (&*expected, KIND) {

@@ -20,7 +20,7 @@ use uuid::Uuid;
 use crate::outbound::webhook::{Caller, WebhookClient};
 use review::{settle, version_of};
 
-/// How long a webhook may take for a conversion; Kubernetes gives it as long.
+/// The timeout of a conversion call, as in Kubernetes.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Object = Map<String, Value>;
@@ -29,18 +29,18 @@ type Object = Map<String, Value>;
 pub struct Webhook {
     caller: Arc<Caller>,
     callee: WebhookClient,
-    /// The version of ConversionReview that it is sent; `None` if it reads none that is spoken here.
+    /// The ConversionReview version to send. `None` if the webhook accepts no supported version.
     review: Option<&'static str>,
-    /// The API version that is served, and that which is stored.
+    /// The served API version. `stored` is the storage version.
     served: String,
     stored: String,
-    /// What stored objects look like.
+    /// The schema of the storage version.
     schema: Arc<Schema>,
 }
 
 impl Webhook {
-    /// The webhook that `conversion` names, between the API versions `served` and `stored`; objects of the latter have
-    /// that `schema`.
+    /// Creates the webhook that converts between the API versions `served` and `stored`. `schema`
+    /// belongs to `stored`.
     pub fn new(
         caller: Arc<Caller>,
         conversion: &WebhookConversion,
@@ -61,7 +61,7 @@ impl Webhook {
         }
     }
 
-    /// Has objects converted. All of them are of the same kind.
+    /// Converts objects, which must all be of one kind.
     async fn convert(&self, objects: &[Object], into: &str) -> Result<Vec<Object>> {
         let Some(first) = objects.first() else {
             return Ok(Vec::new());

@@ -1,4 +1,4 @@
-//! What a conversion webhook is sent, and what it answers. Follows `ConversionReview` of
+//! The request to a conversion webhook and its response. Follows `ConversionReview` of
 //! `k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1`.
 
 use std::borrow::Cow;
@@ -16,7 +16,7 @@ const GROUP: &str = "apiextensions.k8s.io";
 const KIND: &str = "ConversionReview";
 const SUCCESS: &str = "Success";
 
-/// The versions of ConversionReview that are spoken.
+/// The supported versions of ConversionReview.
 pub const VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 #[derive(Serialize)]
@@ -75,10 +75,11 @@ pub fn version_of(json: &[u8]) -> Option<Cow<'_, str>> {
     Some(head.api_version)
 }
 
-/// Asks for `objects` in another API version.
+/// Encodes a request to convert `objects` to the API version `into`.
 ///
 /// # Errors
-/// If they have no JSON form, which they always have.
+///
+/// If JSON encoding fails, which does not happen in practice.
 pub fn question(version: &str, uid: &str, into: &str, objects: &[Object]) -> Result<Bytes, String> {
     let question = Question {
         api_version: format!("{GROUP}/{version}"),
@@ -93,10 +94,11 @@ pub fn question(version: &str, uid: &str, into: &str, objects: &[Object]) -> Res
     Ok(json.into())
 }
 
-/// Reads the answer to the question `uid`.
+/// Decodes the response to the request `uid`.
 ///
 /// # Errors
-/// What is wrong with it, or what the webhook says.
+///
+/// Why the response is invalid, or the failure that the webhook reports.
 pub fn read(version: &str, uid: &str, answer: &[u8]) -> Result<Vec<Object>, String> {
     let answer: Answer = serde_json::from_slice(answer).map_err(|error| error.to_string())?;
     let (expected, got) = (format!("{GROUP}/{version}"), &answer.api_version);
@@ -121,11 +123,12 @@ pub fn read(version: &str, uid: &str, answer: &[u8]) -> Result<Vec<Object>, Stri
     Ok(response.converted_objects.unwrap_or_default())
 }
 
-/// What becomes of an object that was converted `into` an API version: of its metadata a webhook changes labels and annotations
-/// alone.
+/// Checks an object that was converted `into` an API version, and restores its metadata. A webhook
+/// may change only labels and annotations.
 ///
 /// # Errors
-/// What it may not have changed.
+///
+/// Names the field that the webhook must not change.
 pub fn settle(before: &Object, mut after: Object, into: &str) -> Result<Object, String> {
     let text = |object: &Object, field: &str| {
         let value = object.get(field).and_then(Value::as_str);

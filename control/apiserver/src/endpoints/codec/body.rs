@@ -1,4 +1,4 @@
-//! Reading a request's body, bounded.
+//! Reads request bodies up to a size limit.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -19,12 +19,12 @@ pub const BODY_BYTES_MAX: usize = 3 << 20;
 
 const READABLE: &str = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
 
-/// The object that a request brought.
+/// The object in a request body.
 pub struct Object {
-    /// As JSON, whatever it came in.
+    /// The object converted to JSON.
     pub json: Bytes,
     encoding: Encoding,
-    /// What strict decoding objects to in a YAML body, and the JSON no longer shows.
+    /// A strict-decoding error in a YAML body that the conversion to JSON would hide.
     yaml_finding: Option<String>,
 }
 
@@ -49,12 +49,13 @@ impl Object {
     }
 }
 
-/// Reads a body to its end.
+/// Reads a whole body.
 ///
 /// # Errors
-/// 413 past [`BODY_BYTES_MAX`], 400 if it breaks off.
+///
+/// 413 beyond [`BODY_BYTES_MAX`]; 400 if it is truncated.
 pub async fn read(body: Body) -> Result<Bytes> {
-    // What announces that it will be too large need not be received.
+    // Reject an oversized declared length without reading the body.
     if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
         return Err(ApiError::too_large(BODY_BYTES_MAX));
     }
@@ -69,11 +70,11 @@ pub async fn read(body: Body) -> Result<Bytes> {
     }
 }
 
-/// Reads a body that holds an object. `expected` is the group, version and kind that it
-/// has where it does not say so itself.
+/// Reads a body that holds an object. `expected` is the default group, version and kind.
 ///
 /// # Errors
-/// As [`read`]; 415 for a type that cannot be read; 400 for broken YAML or protobuf.
+///
+/// As [`read`]; 415 for an unsupported media type; 400 for invalid YAML or protobuf.
 pub async fn read_object(
     headers: &HeaderMap,
     body: Body,

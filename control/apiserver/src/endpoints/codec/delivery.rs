@@ -1,9 +1,8 @@
-//! Bodies that take long to be sent or received: what they hold is counted while they hold
-//! it, and given back after a time, also if the client never reads.
+//! Memory accounting and timeouts for slow request and response bodies. A body's memory counts
+//! against a budget and is released after a deadline, even if the client never reads.
 //!
-//! hyper asks a body for more only when the client has made room. So a client that stops
-//! reading would keep whatever its body holds for as long as its connection lives; that is
-//! why a body's time is kept by a task of its own and not by the body.
+//! hyper polls a body only when the client can accept more. A client that stops reading would thus
+//! pin the body's memory for the life of the connection, so a separate task enforces the deadline.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,21 +19,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// Memory that bodies under way may hold together, in KiB: the answers that do not fit one
-/// piece, and what requests have brought so far. 256 MiB is some 80 bodies of the largest
-/// size, or thousands of lists read slowly; small answers never ask. When it is used up,
-/// clients are told to come back.
+/// The memory budget in KiB for bodies in flight: responses larger than one chunk, and partly
+/// received requests. 256 MiB holds about 80 bodies of the maximum size or thousands of slowly read
+/// lists. Small responses do not use it. When it is exhausted, clients get 429.
 const HELD_KIB_MAX: u32 = 256 << 10;
 
-/// What bodies under way may hold.
+/// The memory budget for bodies in flight.
 #[derive(Clone)]
 pub struct Budget(Arc<Semaphore>);
 
-/// A part of the budget, given back when dropped.
+/// A part of the budget. Released on drop.
 pub struct Held(Option<OwnedSemaphorePermit>);
 
 impl Budget {
-    /// An untouched budget.
+    /// A full budget.
     pub fn new() -> Self {
         Self::of(HELD_KIB_MAX)
     }
@@ -43,10 +41,11 @@ impl Budget {
         Budget(Arc::new(Semaphore::new(kib as usize)))
     }
 
-    /// Takes `bytes` from it. What is larger than the whole budget takes all of it.
+    /// Reserves `bytes`. A request larger than the whole budget takes all of it.
     ///
     /// # Errors
-    /// 429 if others hold too much.
+    ///
+    /// 429 if too little is free.
     pub fn hold(&self, bytes: usize) -> Result<Held> {
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);
         let permit = self.0.clone().try_acquire_many_owned(kib.min(HELD_KIB_MAX));
@@ -58,8 +57,8 @@ impl Budget {
         Ok(Held(Some(permit)))
     }
 
-    /// A request's body that is charged to the budget while it is read, and until the answer
-    /// to the request is there: [`Charge`] gives everything back.
+    /// Charges a request body to the budget as it is read. The [`Charge`] holds that memory until
+    /// the response is ready.
     pub fn charge(&self, body: Body) -> (Body, Charge) {
         let held = Charge(Arc::new(Mutex::new(Held(None))));
         let charged = Charged {
@@ -71,7 +70,7 @@ impl Budget {
     }
 }
 
-/// What a request's body has been charged; given back when dropped.
+/// The budget held by a request body. Released on drop.
 pub struct Charge(Arc<Mutex<Held>>);
 
 impl Drop for Charge {
@@ -118,22 +117,22 @@ impl http_body::Body for Charged {
     }
 }
 
-/// The error that a body of ours broke off with, if it was one.
+/// The `ApiError` in an error's source chain, if there is one.
 pub fn own_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a ApiError> {
     std::iter::successors(Some(error), |e| e.source()).find_map(|e| e.downcast_ref())
 }
 
-/// What becomes of a body whose time is over before it was sent.
+/// What happens to a body that misses its deadline.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Late {
-    /// It ends, as if it had been sent: for watches, which end at any time.
+    /// It ends normally. Used for watches, which may end at any time.
     Ends,
-    /// It breaks off, so that nobody takes a part for the whole.
+    /// It is aborted, so that a partial body is not mistaken for a complete one.
     Breaks,
 }
 
-/// A body of `pieces`, which lets go of them and of `held` once they are sent, the client
-/// is gone, or `deadline` has passed.
+/// A body that streams `pieces`. It drops them and `held` when they are sent, the client
+/// disconnects, or `deadline` passes.
 pub fn body(
     pieces: impl Stream<Item = Result<Bytes>> + Send + 'static,
     held: impl Send + 'static,
@@ -149,7 +148,7 @@ pub fn body(
     let reaper = tokio::spawn(async move {
         tokio::time::sleep_until(deadline).await;
         if let Some(shared) = reaped.upgrade() {
-            // Dropped outside of the lock: what it holds may be large.
+            // Drop it outside the lock, because it may be large.
             let sending = shared.lock().take();
             drop(sending);
         }
@@ -169,7 +168,7 @@ struct Sending {
 struct Timed {
     shared: Arc<Mutex<Option<Sending>>>,
     reaper: AbortHandle,
-    /// `None` once the end was told.
+    /// `None` once the timeout has been reported.
     late: Option<Late>,
 }
 

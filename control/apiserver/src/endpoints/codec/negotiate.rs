@@ -1,4 +1,4 @@
-//! Which representation a client accepts, and which one it sent.
+//! Content negotiation: the `Accept` and `Content-Type` headers.
 
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::Kind;
@@ -9,72 +9,74 @@ use http::{HeaderMap, HeaderValue};
 /// The media type of YAML.
 pub const YAML: &str = "application/yaml";
 
-/// Group of the forms that Kubernetes knows.
+/// The API group of Table and PartialObjectMetadata.
 const META: &str = "meta.k8s.io";
 
 /// The versions of tables and partial metadata. Their JSON is the same.
 const META_V1: &str = "meta.k8s.io/v1";
 const META_V1BETA1: &str = "meta.k8s.io/v1beta1";
 
-/// What we can make.
+/// The supported media types, for 406 responses.
 const SUPPORTED: &str = "application/json, application/yaml, application/json;as=Table;v=v1;g=meta.k8s.io, application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io, application/vnd.kubernetes.protobuf (built-in kinds)";
 
-/// How an object is shown.
+/// The representation of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
-    /// Whole.
+    /// The complete object.
     Object,
-    /// Whole but for `metadata.managedFields`, in JSON alone. They often outweigh the rest, and who follows all objects of a
-    /// kind reads them for nothing. Ours, and asked for as Kubernetes' own forms are, so that a server which does not know
-    /// it shows the objects whole.
+    /// The object without `metadata.managedFields`, which is often larger than the rest and useless
+    /// to informers. JSON only. This is a Euston extension, requested like Kubernetes' own forms,
+    /// so that a server without it returns complete objects.
     Lean,
-    /// As the rows that kubectl prints; in JSON alone.
+    /// The rows that kubectl prints. JSON only.
     Table,
-    /// Its metadata alone.
+    /// Only the metadata.
     Metadata,
 }
 
-/// How it is written down.
+/// The wire encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encoding {
-    /// As text.
+    /// JSON.
     Json,
-    /// As Kubernetes' protobuf; built-in kinds alone.
+    /// Kubernetes' protobuf. Built-in kinds only.
     Protobuf,
 }
 
-/// What an answer looks like.
+/// The negotiated response format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Accepted {
-    /// How an object is shown.
+    /// The representation.
     pub form: Form,
-    /// How it is written down.
+    /// The wire encoding.
     pub encoding: Encoding,
-    /// What is made as JSON is sent as YAML ([`response_format`](super::response_format)).
+    /// Whether the JSON is converted to YAML ([`response_format`](super::response_format)).
     pub yaml: bool,
     /// The `apiVersion` of tables and partial metadata.
     pub meta_version: &'static str,
 }
 
-/// True if the client likes YAML best.
+/// Whether the client prefers YAML.
 pub fn yaml(headers: &HeaderMap, kind: &Kind) -> bool {
     let named = |value: &HeaderValue| value.to_str().is_ok_and(|value| value.contains("yaml"));
     headers.get_all(ACCEPT).iter().any(named)
         && accepted(headers, kind).is_ok_and(|accepted| accepted.yaml)
 }
 
-/// What the client likes best of what this server can make of a kind.
+/// The client's preferred format among those supported for a kind.
 ///
 /// # Errors
-/// 406 if it likes nothing of that, for example a custom resource in protobuf alone.
+///
+/// 406 if there is none, for example if it accepts only protobuf for a custom resource.
 pub fn accepted(headers: &HeaderMap, kind: &Kind) -> Result<Accepted> {
     choose(headers, kind.message().is_some()).ok_or_else(|| ApiError::not_acceptable(SUPPORTED))
 }
 
-/// The same for what is shown whole or not at all.
+/// The same for responses that can only be complete objects.
 ///
 /// # Errors
-/// 406 if the client likes only other forms, such as a Table.
+///
+/// 406 if the client accepts only other forms, such as a Table.
 pub fn accepted_whole(headers: &HeaderMap, kind: &Kind) -> Result<Encoding> {
     let accepted = choose_of(headers, kind.message().is_some(), |a| {
         a.form == Form::Object
@@ -83,8 +85,8 @@ pub fn accepted_whole(headers: &HeaderMap, kind: &Kind) -> Result<Encoding> {
     Ok(accepted.encoding)
 }
 
-/// How the client likes an answer of the server's own, such as a Status. JSON also where
-/// it likes nothing that can be made: an error must be told in some way.
+/// The encoding for a response that the server generates, such as a Status. Falls back to JSON,
+/// because an error must always be reported.
 pub fn plain(headers: &HeaderMap) -> Encoding {
     choose(headers, true).map_or(Encoding::Json, |accepted| accepted.encoding)
 }
@@ -99,7 +101,7 @@ fn choose_of(
     possible: impl Fn(&Accepted) -> bool,
 ) -> Option<Accepted> {
     let all = headers.get_all(ACCEPT);
-    // Some clients send the header without a value, and mean the same as without the header.
+    // Some clients send an empty header. Treat it as absent.
     let blank = |value: &HeaderValue| value.as_bytes().trim_ascii().is_empty();
     if all.iter().all(blank) {
         return Some(Accepted {
@@ -115,7 +117,7 @@ fn choose_of(
         .flat_map(|value| value.split(','))
         .filter_map(Clause::parse)
         .collect();
-    // The most wanted first; then what says more; then as they stand.
+    // Sort by quality, then by specificity, then in header order.
     clauses.sort_by(|a, b| b.quality.total_cmp(&a.quality).then(a.vague.cmp(&b.vague)));
     let mut accepted = clauses
         .iter()
@@ -123,11 +125,11 @@ fn choose_of(
     accepted.find(possible)
 }
 
-/// A part of an Accept header.
+/// One media range of an Accept header.
 struct Clause<'a> {
     encoding: Encoding,
     yaml: bool,
-    /// How many of its two halves are a `*`.
+    /// The number of wildcards in its type and subtype.
     vague: u8,
     quality: f32,
     convert: Option<&'a str>,
@@ -136,7 +138,7 @@ struct Clause<'a> {
 }
 
 impl<'a> Clause<'a> {
-    /// `None` for a type that this server never makes, or that the client refuses.
+    /// `None` for a type that is unsupported or that the client refuses.
     fn parse(text: &'a str) -> Option<Self> {
         let mut parts = text.split(';').map(str::trim);
         let media_type = parts.next()?;

@@ -1,4 +1,4 @@
-//! Objects in Kubernetes' protobuf: from the JSON that everything here is made of, and to it.
+//! Converts between Kubernetes' protobuf and the JSON that the server uses internally.
 
 use bytes::Bytes;
 use euston_model::error::{ApiError, Result};
@@ -7,13 +7,13 @@ use euston_types::schema::types;
 
 use super::body::BODY_BYTES_MAX;
 
-/// The JSON of a body is at most this much longer than its protobuf: field names and quotes
-/// about double an object, base64 adds a third. More is an attempt to fill our memory.
+/// The size limit for a protobuf body converted to JSON. Field names and quotes roughly double an
+/// object, and base64 adds a third. Anything larger is an attempt to exhaust memory.
 const JSON_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
 
 const META: &str = "meta.k8s.io/v1";
 
-/// The message of a kind; `None` for what is no built-in kind.
+/// The message type of a built-in kind, or `None` for other kinds.
 pub fn message(group: &str, version: &str, kind: &str) -> Option<Message> {
     let types = types();
     Message::named(types.get(types.lookup_gvk(group, version, kind)?).name())
@@ -33,10 +33,11 @@ fn split(api_version: &str) -> (&str, &str) {
     api_version.split_once('/').unwrap_or(("", api_version))
 }
 
-/// Turns a request's body into JSON. `expected` is what it holds if it does not say so.
+/// Converts a request body to JSON. `expected` is the default group, version and kind.
 ///
 /// # Errors
-/// 400 with the field that is broken; 413 if the JSON would be far too long.
+///
+/// 400 with the invalid field; 413 if the JSON would be too large.
 pub fn to_json(body: &[u8], expected: (&str, &str, &str)) -> Result<Bytes> {
     // A DELETE without options may come with the client's usual type, and no body.
     if body.is_empty() {
@@ -76,10 +77,11 @@ pub fn to_json(body: &[u8], expected: (&str, &str, &str)) -> Result<Bytes> {
     }
 }
 
-/// A body that holds a JSON object or list of a built-in kind.
+/// Encodes a JSON object or list of a built-in kind as a protobuf body.
 ///
 /// # Errors
-/// 500 if the JSON is no such thing.
+///
+/// 500 if the JSON does not match the kind.
 pub fn body(api_version: &str, kind: &str, json: &[u8]) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(json.len());
     write(api_version, kind, json, &mut out)?;
@@ -123,7 +125,7 @@ mod tests {
 
     use super::*;
 
-    /// True if what the schema says of a value is what the table of messages says of it.
+    /// Whether a value has the same shape in the schema and in the message table.
     fn same(schema: schema::Shape, shape: Shape) -> bool {
         match (schema, shape) {
             (schema::Shape::Scalar(_) | schema::Shape::Struct(_), Shape::One(form)) => {
@@ -187,7 +189,7 @@ mod tests {
                 }
             }
         }
-        // What /version answers is JSON alone, in Kubernetes too.
+        // `/version` is JSON only, as in Kubernetes.
         assert_eq!(lacking, ["io.k8s.apimachinery.pkg.version.Info"]);
         assert!(found > 2_500, "{found}");
     }

@@ -1,4 +1,4 @@
-//! From results to responses.
+//! Builds HTTP responses.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -31,17 +31,18 @@ pub fn typed(status: StatusCode, content_type: &'static str, body: impl Into<Byt
     response
 }
 
-/// A response whose body comes in pieces.
+/// A streaming response.
 pub fn streamed(content_type: &'static str, body: Body) -> Response {
     let mut response = typed(StatusCode::OK, content_type, Bytes::new());
     *response.body_mut() = body;
     response
 }
 
-/// An object or list that stands there as JSON.
+/// A response with a JSON object or list, converted to `encoding`.
 ///
 /// # Errors
-/// 500 if it cannot be written so.
+///
+/// 500 if the conversion fails.
 pub fn encoded(
     status: StatusCode,
     encoding: Encoding,
@@ -57,10 +58,11 @@ pub fn encoded(
     }
 }
 
-/// A typed object of a built-in kind.
+/// A response with a typed object of a built-in kind.
 ///
 /// # Errors
-/// 500 if it cannot be written so.
+///
+/// 500 if encoding fails.
 pub fn serialized<T: Serialize + k8s_openapi::Resource>(
     status: StatusCode,
     encoding: Encoding,
@@ -70,10 +72,11 @@ pub fn serialized<T: Serialize + k8s_openapi::Resource>(
     encoded(status, encoding, (T::API_VERSION, T::KIND), json)
 }
 
-/// One object in the form that the client accepts.
+/// A response with one object in the form that the client accepts.
 ///
 /// # Errors
-/// 500 if the stored object cannot be shown so.
+///
+/// 500 if the stored object cannot be converted.
 pub fn object(
     status: StatusCode,
     resource: Resource<'_>,
@@ -105,11 +108,11 @@ pub fn object(
     }
 }
 
-/// The answer for an error.
+/// The response for an error.
 pub fn error(error: &ApiError, encoding: Encoding) -> Response {
     let code = StatusCode::from_u16(error.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let status = error.status();
-    // What cannot be written in one way is told in the other.
+    // Fall back to JSON if encoding fails.
     let mut response = serialized(code, encoding, &status)
         .unwrap_or_else(|_| json(code, serde_json::to_vec(&status).unwrap_or_default()));
     if let Some(seconds) = error.details.as_ref().and_then(|d| d.retry_after_seconds) {

@@ -12,16 +12,17 @@ use super::delivery::Budget;
 use super::negotiate::YAML;
 use crate::endpoints::request::Query;
 
-/// Answers larger than this are not indented; nobody reads them.
+/// Larger responses are not indented, because they are not read by people.
 const INDENTED_BYTES_MAX: u64 = 16 << 20;
 
-/// Answers larger than this are not made in YAML, which takes a multiple of their size.
+/// Larger responses are not converted to YAML, which needs several times their size in memory.
 const YAML_BYTES_MAX: usize = 8 << 20;
 
-/// An answer in JSON, in YAML.
+/// Converts a JSON response to YAML.
 ///
 /// # Errors
-/// 406 if it is too large; 429 if too many large ones are under way.
+///
+/// 406 if it is too large; 429 if too many large responses are in flight.
 pub async fn in_yaml(response: Response, budget: &Budget) -> Result<Response> {
     let content_type = response.headers().get(CONTENT_TYPE);
     if content_type.is_none_or(|t| t != "application/json") {
@@ -59,7 +60,7 @@ impl ResponseFormat {
         }
     }
 
-    /// Dresses a response.
+    /// Applies the format to a response.
     pub async fn apply(&self, response: Response) -> Response {
         let response = if self.pretty {
             indented(response).await
@@ -74,7 +75,7 @@ impl ResponseFormat {
     }
 }
 
-/// True if somebody asks for indentation, or uses a tool by hand (`isPrettyPrint` of
+/// Whether the client asks for indentation or is an interactive tool (`isPrettyPrint` of
 /// k8s.io/apiserver).
 fn pretty(query: Option<&str>, headers: &HeaderMap) -> bool {
     let text = |name| {
@@ -101,7 +102,7 @@ fn pretty(query: Option<&str>, headers: &HeaderMap) -> bool {
         .any(|tool| agent.starts_with(tool))
 }
 
-/// Indents an answer that is JSON, whole, and not named by its content (an ETag).
+/// Indents a JSON response, unless it is streamed or has an ETag.
 async fn indented(response: Response) -> Response {
     let whole = response.body().size_hint().exact();
     let json = response
@@ -116,7 +117,7 @@ async fn indented(response: Response) -> Response {
     parts.headers.remove(CONTENT_LENGTH);
     let body = match body.collect().await {
         Ok(collected) => Body::from(indent(&collected.to_bytes())),
-        // What is there whole cannot break off.
+        // Reading an in-memory body cannot fail.
         Err(_) => Body::empty(),
     };
     Response::from_parts(parts, body)

@@ -10,7 +10,7 @@ use super::partial;
 use crate::endpoints::request::Query;
 use crate::storage::Entry;
 
-/// What of the object a row carries besides its cells.
+/// How much of the object a row includes besides its cells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum IncludeObject {
     /// Nothing.
@@ -23,10 +23,11 @@ pub enum IncludeObject {
 }
 
 impl IncludeObject {
-    /// Reads the query parameter.
+    /// Parses the query parameter.
     ///
     /// # Errors
-    /// 400 for an unknown word.
+    ///
+    /// 400 for an unknown value.
     pub fn parse(query: &Query) -> Result<Self> {
         match query.get("includeObject") {
             None | Some("Metadata") => Ok(IncludeObject::Metadata),
@@ -39,11 +40,12 @@ impl IncludeObject {
     }
 }
 
-/// The beginning of a table with the list metadata `meta` (a JSON object), up to where the
-/// rows begin. Columns are left out of all but the first table of a watch.
+/// The start of a table, up to its rows. `meta` is the list metadata. In a watch, only the first
+/// table has `columns`.
 ///
 /// # Errors
-/// 500 if a part has no JSON form.
+///
+/// 500 if JSON encoding fails.
 pub fn head(
     kind: &Kind,
     api_version: &str,
@@ -81,7 +83,7 @@ pub fn head(
     Ok(out)
 }
 
-/// What closes a table behind its last row.
+/// The bytes after a table's last row.
 pub const TAIL: &[u8] = b"]}";
 
 /// Appends a row. `now` is for ages.

@@ -1,5 +1,5 @@
-//! `/openapi/...`: documents that are large, so made on first use, off the
-//! threads that serve.
+//! Serves `/openapi/...`. The documents are large, so they are built on first use, on a blocking
+//! thread.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::endpoints::codec::respond;
 use crate::endpoints::request::Query;
 use crate::openapi::{Document, OpenApi, ResourceDoc, SubresourceDoc, V2_PROTOBUF};
 
-/// What the documents tell of a kind.
+/// The OpenAPI description of a kind.
 pub fn resource_doc(kind: &Kind) -> ResourceDoc {
     let own = |verbs: &[&str]| verbs.iter().map(|&v| v.to_owned()).collect::<Vec<_>>();
     let names = &kind.names;
@@ -41,9 +41,10 @@ pub fn resource_doc(kind: &Kind) -> ResourceDoc {
     }
 }
 
-/// Answers a path below `/openapi/`.
+/// Serves a path below `/openapi/`.
 ///
 /// # Errors
+///
 /// 404.
 pub async fn respond(
     documents: &Arc<OpenApi>,
@@ -55,7 +56,7 @@ pub async fn respond(
         .get(ACCEPT)
         .and_then(|v| v.to_str().ok())
         .unwrap_or_default();
-    // kubectl asks with an @ that is no part of a media type, and wants it answered without.
+    // kubectl requests a media type with an invalid `@`, but expects a response without it.
     let protobuf =
         accept.contains("proto-openapi.spec.v2@v1.0+protobuf") || accept.contains(V2_PROTOBUF);
     let documents = documents.clone();
@@ -74,7 +75,7 @@ pub async fn respond(
     respond::header(&mut response, ETAG, &etag);
     respond::header(&mut response, http::header::VARY, "Accept");
     if query.get("hash") == Some(&*document.etag) {
-        // The URL names this very content, so it may be kept: a year, as Kubernetes says.
+        // The URL contains the content's hash, so it may be cached for a year, as in Kubernetes.
         respond::header(
             &mut response,
             http::header::CACHE_CONTROL,

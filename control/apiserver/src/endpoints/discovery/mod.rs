@@ -1,5 +1,5 @@
-//! What is served: aggregated and classic discovery, the version.
-//! Follows <https://kubernetes.io/docs/concepts/overview/kubernetes-api/#discovery-api>.
+//! Aggregated and legacy discovery, and `/version`. Follows
+//! <https://kubernetes.io/docs/concepts/overview/kubernetes-api/#discovery-api>.
 
 pub mod documents;
 mod snapshot;
@@ -24,9 +24,9 @@ use crate::aggregate::Version;
 
 pub use snapshot::DiscoveryCache;
 
-/// The Kubernetes version whose API this is: major and minor.
+/// The major and minor Kubernetes version of this API.
 pub const VERSION: (&str, &str) = ("1", "37");
-/// The same, with which build of ours serves it.
+/// The full Kubernetes version, with Euston's version as build metadata.
 pub const GIT_VERSION: &str = concat!("v1.37.0+euston-", env!("CARGO_PKG_VERSION"));
 
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
@@ -60,16 +60,16 @@ impl Document {
     }
 }
 
-/// All discovery documents of one state of the table: they are small.
+/// All discovery documents for one generation of the table. They are small.
 pub struct Discovery {
     aggregated: BTreeMap<&'static str, Document>,
     classic: BTreeMap<String, Document>,
-    /// The classic ones again.
+    /// The legacy documents in protobuf.
     protobuf: BTreeMap<String, Document>,
 }
 
 impl Discovery {
-    /// Makes the documents for a table of kinds, and for what API servers of `others` have.
+    /// Builds the documents for the local kinds and for the aggregated versions in `others`.
     pub fn new<'k>(kinds: impl Iterator<Item = &'k Arc<Kind>>, others: &'k [Version]) -> Self {
         let mut groups: BTreeMap<&str, BTreeMap<&str, Vec<&Kind>>> = BTreeMap::new();
         for kind in kinds {
@@ -109,7 +109,7 @@ impl Discovery {
                         format!("{group}/{version}"),
                     )
                 };
-                // Others are asked themselves what they have.
+                // Aggregated servers serve their own resource lists.
                 if !kinds.is_empty() {
                     add(path, resource_list(&group_version, kinds));
                 }
@@ -151,7 +151,7 @@ impl Discovery {
         }
     }
 
-    /// What `/` answers: the paths that there are, for people who look around.
+    /// The response for `/`: a list of paths.
     pub fn index(&self) -> Response {
         const OTHERS: [&str; 7] = [
             "/healthz",
@@ -167,7 +167,7 @@ impl Discovery {
         respond::json(StatusCode::OK, json!({ "paths": paths }).to_string())
     }
 
-    /// The document at a path, if it is one of discovery's.
+    /// The discovery document at a path, if there is one.
     pub fn respond(&self, path: &str, headers: &HeaderMap) -> Option<Response> {
         let path = path.trim_end_matches('/');
         let document = match self.aggregated.get(path) {
@@ -193,8 +193,8 @@ impl Discovery {
     }
 }
 
-/// True if the client takes aggregated discovery in its stable version, which comes
-/// before plain JSON wherever it is named.
+/// Whether the client accepts the stable version of aggregated discovery. It takes precedence over
+/// plain JSON, wherever it appears in the header.
 fn wants_aggregated(headers: &HeaderMap) -> bool {
     headers
         .get_all(ACCEPT)
@@ -290,7 +290,7 @@ fn aggregated(groups: &[(&&str, &BTreeMap<&str, Vec<&Kind>>)], others: &[Version
     })
 }
 
-/// What an API server of others has, from the list that it gives of that.
+/// Converts an aggregated server's resource list to the aggregated discovery format.
 fn others_resources(version: &Version) -> Vec<Value> {
     let list = version.resources.as_ref().map(|list| &list.resources);
     let mut told: Vec<(&str, Value)> = Vec::new();
@@ -311,7 +311,7 @@ fn others_resources(version: &Version) -> Vec<Value> {
         };
         let at = told.iter().position(|(known, _)| *known == name);
         let at = at.unwrap_or_else(|| {
-            // Metrics are subresources of what is no resource there: `pods/http_requests`.
+            // Metrics APIs list subresources without their parent, such as `pods/http_requests`.
             let nothing = json!({ "group": "", "version": "", "kind": "" });
             let of = json!({
                 "resource": name, "scope": scope, "responseKind": nothing, "singularResource": "", "verbs": [],
@@ -383,7 +383,7 @@ fn aggregated_resource(kind: &Kind) -> Value {
     resource
 }
 
-/// The answer to `/version`.
+/// The response for `/version`.
 pub fn version() -> Response {
     let version = json!({
         "major": VERSION.0,

@@ -13,11 +13,11 @@ use crate::resources::table::{ServedResources, Table};
 
 /// Discovery and OpenAPI for one generation of served kinds.
 pub struct DiscoverySnapshot {
-    /// Of the table, and of what others told.
+    /// The generations of the table and of the aggregated servers' discovery.
     generation: (u64, u64),
-    /// Which kinds there are.
+    /// The discovery documents.
     pub discovery: Discovery,
-    /// What their objects look like.
+    /// The OpenAPI documents.
     pub documents: Arc<OpenApi>,
 }
 
@@ -44,7 +44,7 @@ pub struct DiscoveryCache {
 }
 
 impl DiscoveryCache {
-    /// What is told of `table`, and of the `aggregated` servers of others.
+    /// Creates the cache for the kinds in `table` and those of the `aggregated` servers.
     pub fn new(table: Arc<Table>, aggregated: Arc<Aggregated>) -> Self {
         let first = DiscoverySnapshot::new(&table.now(), &aggregated.told(), None);
         DiscoveryCache {
@@ -77,7 +77,7 @@ impl DiscoveryCache {
         snapshot
     }
 
-    /// Frees the documents that nobody has asked for in `idle`.
+    /// Frees the documents that were not requested within `idle`.
     pub fn trim(&self, idle: Duration) {
         self.newest.load().documents.trim(idle);
     }

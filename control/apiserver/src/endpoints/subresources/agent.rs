@@ -1,4 +1,4 @@
-//! What questions to nodes' agents have in common: which container is meant, and clients that are connected with a node.
+//! Shared code for requests to node agents: container selection and upgraded connections.
 
 use std::time::Duration;
 
@@ -20,29 +20,30 @@ use tokio_util::sync::CancellationToken;
 
 use crate::endpoints::serve::held;
 
-/// How long a client may take to take up the upgrade that it asked for.
+/// How long a client may take to complete the upgrade that it requested.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(30);
-/// When one side has said all: how long the other may go on.
+/// How long one direction may continue after the other has closed.
 const LINGER: Duration = Duration::from_secs(10);
 
-/// The node that a pod runs on; empty while it is on none.
+/// The pod's node, or an empty string if it is unscheduled.
 pub fn node_of(pod: &Pod) -> &str {
     let spec = pod.spec.as_ref();
     spec.and_then(|s| s.node_name.as_deref())
         .unwrap_or_default()
 }
 
-/// A request's body that is empty.
+/// An empty request body.
 pub fn no_body() -> ClientBody {
     Empty::<Bytes>::new()
         .map_err(|never| match never {})
         .boxed_unsync()
 }
 
-/// The container that is asked for, or the only one.
+/// The requested container, or the only one.
 ///
 /// # Errors
-/// 400 if there is none of that name, or it is not clear which is meant.
+///
+/// 400 if it does not exist or the choice is ambiguous.
 pub fn container(pod: &Pod, pod_name: &str, asked: Option<&str>) -> Result<String> {
     let Some(spec) = &pod.spec else {
         return Err(ApiError::internal("the pod has no spec"));
@@ -84,20 +85,21 @@ pub fn container(pod: &Pod, pod_name: &str, asked: Option<&str>) -> Result<Strin
     }
 }
 
-/// A client that may be connected with a node: its place among the streams, and what it asked for.
+/// A client connection that may be upgraded and joined to a node.
 pub struct Pipe {
     /// The client's connection, if it can be upgraded.
     pub upgrade: Option<OnUpgrade>,
-    /// Its place.
+    /// Its stream slot.
     pub permit: OwnedSemaphorePermit,
-    /// Ends it.
+    /// Closes the connection on shutdown.
     pub shutdown: CancellationToken,
 }
 
 impl Pipe {
-    /// Looks whether the connection can be upgraded, before anybody is asked for that.
+    /// Checks that the connection can be upgraded, before the backend is contacted.
     ///
     /// # Errors
+    ///
     /// 400 if it cannot.
     pub fn check(&self) -> Result<()> {
         match self.upgrade {
@@ -108,7 +110,7 @@ impl Pipe {
         }
     }
 
-    /// Passes an answer on. After 101 that is bytes both ways, whatever they mean.
+    /// Relays a response. After a 101, it copies raw bytes in both directions.
     pub fn pass(self, mut answer: http::Response<Incoming>) -> Response {
         let Pipe {
             upgrade,
@@ -126,10 +128,12 @@ impl Pipe {
         answer.map(|_| Body::empty())
     }
 
-    /// Answers with an upgrade, whose headers are `agreed` on, and runs a session with the client once it has taken that up.
+    /// Responds with an upgrade and the negotiated headers in `agreed`, then runs `session` on the
+    /// upgraded connection.
     ///
     /// # Errors
-    /// 400 if its connection cannot be upgraded.
+    ///
+    /// 400 if the connection cannot be upgraded.
     pub fn run<F>(
         self,
         agreed: HeaderMap,
@@ -151,7 +155,7 @@ impl Pipe {
     }
 }
 
-/// The answer to a client that asks for an upgrade that cannot be.
+/// The error for a rejected upgrade.
 pub fn refused(refusal: Refusal) -> ApiError {
     ApiError {
         code: refusal.status.as_u16(),
@@ -163,7 +167,7 @@ pub fn refused(refusal: Refusal) -> ApiError {
     }
 }
 
-/// Waits for an upgrade and runs what follows on it, until its end or the server's.
+/// Waits for an upgrade, then runs `then` until it ends or the server shuts down.
 fn upgraded<T, F>(
     upgrade: impl Future<Output = std::result::Result<T, hyper::Error>> + Send + 'static,
     permit: OwnedSemaphorePermit,
@@ -185,7 +189,7 @@ fn upgraded<T, F>(
     }));
 }
 
-/// Copies both ways until one side has said all and the other had time to.
+/// Copies in both directions until one side closes and the other finishes or times out.
 async fn splice(
     client: impl AsyncRead + AsyncWrite + Send,
     agent: impl AsyncRead + AsyncWrite + Send,

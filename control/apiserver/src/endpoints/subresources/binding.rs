@@ -1,5 +1,5 @@
-//! The binding subresource: the scheduler's decision, fenced. And `finalize`,
-//! the namespace controller's.
+//! The `binding` subresource, which records the scheduler's decision, and `finalize`, which the
+//! namespace controller uses.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -18,10 +18,11 @@ use crate::registry::{Precondition, Registry};
 use crate::resources::{Resource, name_of};
 use crate::storage::ObjectKey;
 
-/// POST `pods/NAME/binding`. A pod is bound once: a second decision, or one made
-/// for another incarnation or version of the pod, is refused.
+/// POST `pods/NAME/binding`. A pod is bound only once. A second binding is rejected, as is one for
+/// another UID or resourceVersion.
 ///
 /// # Errors
+///
 /// 400, 404, 409.
 pub async fn bind(
     registry: &Registry,
@@ -39,9 +40,10 @@ pub async fn bind(
     assign(registry, resource, key, headers, query, &binding).await
 }
 
-/// POST `bindings`: the same for the pod that the Binding is called after.
+/// POST `bindings`: the same for the pod that has the Binding's name.
 ///
 /// # Errors
+///
 /// As [`bind`].
 pub async fn bind_named(
     registry: &Registry,
@@ -80,7 +82,7 @@ async fn assign(
     binding: &Binding,
 ) -> Result<Response> {
     let mut options = write::options(headers, query, "CreateOptions")?;
-    // As in Kubernetes: where a pod runs is nobody's field.
+    // As in Kubernetes, no field manager owns the node name.
     options.manager = None;
     let node = binding.target.name.clone().unwrap_or_default();
     let kind = binding.target.kind.as_deref().unwrap_or("Node");
@@ -146,7 +148,7 @@ async fn assign(
 
 fn mark_scheduled(pod: &mut Pod) {
     let status = pod.status.get_or_insert_default();
-    // It said where the pod was to go, and has come true or not. Who counts reserved room must not count it twice.
+    // Clear the nomination, so that the pod's resources are not counted twice.
     status.nominated_node_name = None;
     let conditions = status.conditions.get_or_insert_default();
     conditions.retain(|c| c.type_ != "PodScheduled");
@@ -192,10 +194,11 @@ pub async fn finalize(
     write::saved(headers, query, resource, &done)
 }
 
-/// The object of a kind that is of the type `T`.
+/// Downcasts an object to `T`.
 ///
 /// # Errors
-/// 404 for another kind: the subresource is not for it.
+///
+/// 404 for another kind, which does not have this subresource.
 pub fn typed<T: 'static>(object: &mut BoxObject) -> Result<&mut T> {
     object
         .as_any_mut()

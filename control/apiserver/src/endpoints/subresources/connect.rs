@@ -1,5 +1,5 @@
-//! `pods/NAME/exec`, `attach` and `portforward`: the upgraded connection is passed through to the
-//! pod's node, byte for byte, as Kubernetes does. What is spoken on it is decided there.
+//! `pods/NAME/exec`, `attach` and `portforward`. As in Kubernetes, the upgraded connection is
+//! passed through to the pod's node unchanged, and the node negotiates the protocol.
 
 use axum::response::Response;
 use euston_kinds::FromJson;
@@ -31,26 +31,27 @@ const PASSED_ON: [HeaderName; 6] = [
     HeaderName::from_static("x-stream-protocol-version"),
 ];
 
-/// One request to be passed on.
+/// A request to relay.
 pub struct Call<'a> {
-    /// The kind's row and cache.
+    /// The kind and its cache.
     pub resource: Resource<'a>,
     /// The pod.
     pub key: &'a ObjectKey,
-    /// What of it.
+    /// The subresource.
     pub sub: Subresource,
     /// The request's head.
     pub parts: &'a Parts,
     /// Its query.
     pub query: &'a Query,
-    /// What nodes are asked with.
+    /// The client for nodes.
     pub client: Option<&'a HttpsClient>,
 }
 
-/// GET or POST that asks for an upgrade.
+/// Handles a GET or POST with an upgrade.
 ///
 /// # Errors
-/// 400 for a request that cannot be meant so, 404, 503 if the node cannot be asked.
+///
+/// 400 for an invalid request; 404; 503 if the node is unreachable.
 pub async fn connect(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Response> {
     let Call {
         resource,
@@ -89,7 +90,7 @@ pub async fn connect(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<
     Err(agent.refusal(answer, &what).await)
 }
 
-/// What a client wants, as admission is told of it: `PodExecOptions` and its like. `rest` is the path behind `proxy`.
+/// The options object for admission, such as `PodExecOptions`. `rest` is the path after `proxy`.
 pub fn options(sub: Subresource, query: &Query, rest: &str) -> Value {
     let (_, version, kind) = sub.foreign_kind().unwrap_or_default();
     let mut options = json!({"apiVersion": version, "kind": kind});
@@ -129,7 +130,7 @@ fn passed_on(headers: &HeaderMap) -> HeaderMap {
     passed
 }
 
-/// Path and query on the node, which are the kubelet's.
+/// The path and query for the node, as in the kubelet's API.
 fn path(pod: &Pod, namespace: &str, name: &str, sub: Subresource, query: &Query) -> Result<String> {
     let mut passed = form_urlencoded::Serializer::new(String::new());
     if sub == Subresource::PortForward {

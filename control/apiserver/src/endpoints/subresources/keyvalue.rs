@@ -1,7 +1,7 @@
-//! `buckets/NAME/data`: what a bucket holds, to read and to write; and buckets that are deleted.
+//! `buckets/NAME/data`, which reads and writes a bucket's contents, and the deletion of buckets.
 //!
-//! Nodes POST a [`Call`] for their pods' guests: a few bytes of protobuf there and back. People have GET, PUT and DELETE with the
-//! key as a parameter, which `kubectl get --raw` and its like can send:
+//! Nodes POST a protobuf [`Call`] for their pods' guests. Users can send GET, PUT and DELETE with
+//! the key as a parameter, for example with `kubectl get --raw`:
 //!
 //! ```text
 //! GET    .../buckets/NAME/data?key=K             the value as it is
@@ -33,15 +33,15 @@ use crate::registry::Registry;
 use crate::resources::{Resource, name_of, namespace_of};
 use crate::storage::{Entry, ObjectKey};
 
-/// Calls under way at a time, with at most 2 MiB each way. They are apart from other requests, so that busy guests do not keep
-/// anybody from the API. More of them wait.
+/// Maximum concurrent calls, each with up to 2 MiB in either direction. The limit is separate from
+/// that of other requests, so that busy guests cannot starve the API. Further calls wait.
 const CALLS_MAX: usize = 1_000;
-/// For this long, and are then told to come back.
+/// How long a call waits for a slot before it gets 429.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// A call altogether: longer than the store takes to give one up.
+/// The timeout of a whole call. It is longer than the store's own timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The places of calls.
+/// The slots for concurrent calls.
 pub struct Calls(Semaphore);
 
 impl Default for Calls {
@@ -50,23 +50,24 @@ impl Default for Calls {
     }
 }
 
-/// What a request wants back.
+/// The form of the response.
 enum Form {
     /// An [`Answer`].
     Answer,
-    /// The one value.
+    /// The value of one key.
     Value(String),
     /// Keys as JSON.
     Keys,
-    /// That it is done.
+    /// An acknowledgement only.
     Done,
 }
 
-/// Answers a request about what a bucket holds.
+/// Handles a request for a bucket's data.
 ///
 /// # Errors
-/// 400 for what cannot be understood or breaks a bound; 404 for a key that is not there; 429 if too much is going on; those of
-/// [`crate::storage::KeyValue::call`].
+///
+/// 400 for an invalid request or an exceeded limit; 404 for a missing key; 429 if too many calls
+/// are in flight; those of [`crate::storage::KeyValue::call`].
 pub async fn answer(
     registry: &Registry,
     calls: &Calls,
@@ -165,7 +166,7 @@ async fn call(
         namespace: Some(namespace.to_owned()),
         ..ObjectMeta::default()
     };
-    // From a namespace that goes, keys may go too, and nothing comes into it.
+    // A terminating namespace allows reads and deletions, but no new data.
     if !verb.reads() && !matches!(verb, Verb::Delete(_)) {
         admission.namespace(resource, &meta)?;
     }
@@ -221,10 +222,11 @@ fn done(bucket: &str) -> Result<Response> {
     Ok(respond::json(StatusCode::OK, json))
 }
 
-/// DELETE of a bucket, or of all that are selected: they are emptied, and are there no more.
+/// DELETE of one bucket or of all selected buckets. A bucket ceases to exist once it is emptied.
 ///
 /// # Errors
-/// 404 for a bucket that is not there; the store's.
+///
+/// 404 for a missing bucket; store errors.
 pub async fn remove(
     registry: &Registry,
     resource: Resource<'_>,

@@ -19,7 +19,7 @@ use crate::registry::Registry;
 use crate::resources::{Resource, name_of};
 use crate::storage::ObjectKey;
 
-/// What of the query the node understands.
+/// The query parameters that are forwarded to the node.
 const PASSED_ON: &[&str] = &[
     "follow",
     "previous",
@@ -31,13 +31,15 @@ const PASSED_ON: &[&str] = &[
     "stream",
 ];
 
-/// What `stream` may be.
+/// The allowed values of `stream`.
 const STREAMS: [&str; 3] = ["All", "Stderr", "Stdout"];
 
 /// GET.
 ///
 /// # Errors
-/// 422 for options that make no sense, 400 for a container that is not there or not named, 404, 503 if the node cannot be asked.
+///
+/// 422 for invalid options; 400 for an unknown or unspecified container; 404; 503 if the node is
+/// unreachable.
 pub async fn get(
     registry: &Registry,
     resource: Resource<'_>,
@@ -52,7 +54,7 @@ pub async fn get(
     let container = container(&pod, pod_name, query.get("container"))?;
     let node = node_of(&pod);
     if node.is_empty() {
-        // As Kubernetes: a pod that nobody runs has written nothing.
+        // As in Kubernetes, an unscheduled pod has an empty log.
         return Ok(plain(StatusCode::OK, Body::empty()));
     }
     let agent = Agent::of(registry.table(), client, node)?;
@@ -72,7 +74,7 @@ pub async fn get(
     Err(agent.refusal(answer, &what).await)
 }
 
-/// What is asked for has to make sense, by the rules for PodLogOptions.
+/// Validates the query as PodLogOptions.
 fn check(query: &Query, pod: &str) -> Result<()> {
     let mut errors = ErrorList::new();
     for (name, least) in [("tailLines", 0), ("limitBytes", 1), ("sinceSeconds", 1)] {
@@ -108,10 +110,11 @@ fn check(query: &Query, pod: &str) -> Result<()> {
     Err(ApiError::invalid("", "PodLogOptions", pod, &errors))
 }
 
-/// The same log in the messages of a WebSocket.
+/// Sends the log over a WebSocket.
 ///
 /// # Errors
-/// 400 and 403 for an upgrade that cannot be.
+///
+/// 400 or 403 if the upgrade is rejected.
 pub fn over_websocket(log: Response, headers: &HeaderMap, pipe: Pipe) -> Result<Response> {
     let (agreed, answer) = negotiate(headers, Purpose::Reading).map_err(refused)?;
     let mut body = log.into_body();
@@ -129,7 +132,7 @@ pub fn over_websocket(log: Response, headers: &HeaderMap, pipe: Pipe) -> Result<
                 }
             }
         };
-        // A log that is followed may be silent for ever, and its reader gone.
+        // A followed log may stay silent forever, so also stop when the client disconnects.
         gone.run_until_cancelled(sending).await;
         session.finish().await;
     })

@@ -1,7 +1,7 @@
-//! The subresource `proxy`: any request, to what stands behind a node, a pod or a Service.
+//! The `proxy` subresource: forwards any request to a node, a pod or a Service.
 //!
-//! Pods have no address that the API server could reach: their node's agent hands the request to
-//! them. Names follow `k8s.io/apimachinery/pkg/util/net` (`SplitSchemeNamePort`).
+//! The API server cannot reach pod addresses, so the pod's node agent delivers the request. Names
+//! follow `k8s.io/apimachinery/pkg/util/net` (`SplitSchemeNamePort`).
 
 use std::time::Duration;
 
@@ -27,15 +27,13 @@ use crate::registry::Registry;
 use crate::resources::Resource;
 use crate::storage::ObjectKey;
 
-/// How long what stands behind may take to begin its answer; as long as a pod may take for a
-/// request.
+/// The timeout for the backend's response headers, equal to a pod's request timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(600);
 /// The port of a pod that names none.
 const DEFAULT_PORT: u16 = 80;
-/// Headers with which clients ask the API server to take them for somebody else.
+/// The prefix of impersonation headers.
 const IMPERSONATE: &str = "impersonate-";
-/// Headers by which a page of another origin may read answers: pods do not decide that for the
-/// API server's origin.
+/// The prefix of CORS headers. Pods must not set the CORS policy of the API server's origin.
 const CORS: &str = "access-control-";
 
 /// `[SCHEME:]NAME[:PORT]`
@@ -64,34 +62,35 @@ impl<'a> Id<'a> {
     }
 }
 
-/// Where a request goes.
+/// The target of a proxied request.
 #[derive(Debug, PartialEq, Eq)]
 struct Place {
     node: String,
-    /// The path on the node's agent that stands for the root.
+    /// The path prefix on the node's agent that maps to the target's root.
     root: String,
 }
 
-/// One request to be passed on.
+/// A request to proxy.
 pub struct Call<'a> {
-    /// The kind's row and cache.
+    /// The kind and its cache.
     pub resource: Resource<'a>,
-    /// Whom the kind's proxy speaks to.
+    /// The type of backend for this kind.
     pub to: ProxyTo,
-    /// What the request is about.
+    /// The parsed request path.
     pub target: &'a ResourcePath,
     /// Its head.
     pub parts: &'a Parts,
     /// Its body.
     pub body: Body,
-    /// What nodes are asked with.
+    /// The client for nodes.
     pub client: Option<&'a HttpsClient>,
 }
 
-/// Any method.
+/// Proxies a request with any method.
 ///
 /// # Errors
-/// 400 for a name that cannot be meant so, 404, 503 if nothing there can be asked.
+///
+/// 400 for an invalid name; 404; 503 if no backend is reachable.
 pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Response> {
     let Call {
         target,
@@ -127,8 +126,8 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
                     id.name, id.port
                 )));
             }
-            // A node's agent runs commands for whom the API server is: to the API server that
-            // must not look like reading.
+            // An agent runs commands with the API server's identity. That must not be possible with
+            // read permission alone.
             if upgrades && parts.method == Method::GET {
                 return Err(ApiError::bad_request(
                     "WebSockets are not proxied to nodes; use the pod's own exec, attach or portforward",
@@ -152,10 +151,10 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
                     Endpoint::Pod { node, pod, port } => {
                         Some(pod_root(&node, namespace, &pod, port))
                     }
-                    // Who may ask a Service is not therefore let into the network that this server stands in.
+                    // Access to a Service must not grant access to this server's network.
                     Endpoint::Outside(_) => None,
                 })
-                // Which of them does not matter; that they take turns does.
+                // Choose at random, to spread the load.
                 .choose(&mut rand::rng())
                 .ok_or_else(|| {
                     unreachable(format!("no endpoints available for service {:?}", id.name))
@@ -188,7 +187,7 @@ fn with_slash(parts: &Parts) -> Response {
     response
 }
 
-/// The path before what is passed on.
+/// The request path up to the forwarded part.
 fn prefix<'a>(parts: &'a Parts, target: &ResourcePath) -> &'a str {
     let path = parts.uri.path();
     path.strip_suffix(target.rest.as_str()).unwrap_or(path)
@@ -228,7 +227,7 @@ fn pod_place(pod: &Pod, namespace: &str, id: &Id<'_>) -> Result<Place> {
     }
 }
 
-/// The request as the node gets it.
+/// Builds the request to the node.
 fn inward(
     root: &str,
     target: &ResourcePath,
@@ -251,10 +250,10 @@ fn inward(
     Ok(request)
 }
 
-/// A request's headers as whoever it is passed on to gets them.
+/// The request headers to forward to a backend.
 pub fn without_credentials(parts: &Parts) -> HeaderMap {
     let mut headers = parts.headers.clone();
-    // Who the client is to the API server is nobody's business behind it.
+    // Backends must not see the client's API credentials.
     headers.remove(AUTHORIZATION);
     remove_starting_with(&mut headers, IMPERSONATE);
     euston_streams::strip_token(&mut headers);
@@ -268,11 +267,11 @@ pub fn without_credentials(parts: &Parts) -> HeaderMap {
     headers
 }
 
-/// The answer as the client gets it.
+/// Rewrites the response for the client.
 fn outward(mut answer: Response, prefix: &str) -> Response {
     let headers = answer.headers_mut();
     remove_starting_with(headers, CORS);
-    // A place on the same host is one behind the prefix.
+    // Add the proxy prefix to a redirect on the same host.
     if let Some(location) = headers.get(LOCATION).and_then(|value| value.to_str().ok())
         && location.starts_with('/')
         && !location.starts_with("//")

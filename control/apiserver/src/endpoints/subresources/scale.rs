@@ -1,4 +1,4 @@
-//! The scale subresource: replicas alone, as `autoscaling/v1 Scale`.
+//! The `scale` subresource: the replica count as an `autoscaling/v1 Scale`.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -69,7 +69,7 @@ fn respond_with(resource: Resource<'_>, entry: &Entry, headers: &HeaderMap) -> R
     respond::serialized(StatusCode::OK, negotiate::plain(headers), &scale)
 }
 
-/// A scale as kubectl prints it: between the name and the age of its object.
+/// A scale as kubectl prints it, with the name and age columns of its object.
 fn table(
     resource: Resource<'_>,
     object: &dyn AnyObject,

@@ -18,9 +18,10 @@ use crate::registry::Registry;
 use crate::resources::{Resource, name_of, namespace_of};
 use crate::storage::ObjectKey;
 
-/// Makes one.
+/// Issues a token.
 ///
 /// # Errors
+///
 /// 400, 403, 404, 409, 422.
 pub async fn create(
     registry: &Registry,
@@ -65,7 +66,7 @@ pub async fn create(
     let spec = asked.spec.get_or_insert_default();
     let (token, until) = access.tokens().make(namespace, name, spec)?;
     asked.status = Some(TokenRequestStatus {
-        // A dry run shows that it would go, and gives nothing away.
+        // A dry run returns no token.
         token: Some(if options.dry_run {
             String::new()
         } else {

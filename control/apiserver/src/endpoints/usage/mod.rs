@@ -1,5 +1,6 @@
-//! GET and LIST of what is measured (`metrics.k8s.io`, behind `kubectl top`, and `metrics.euston.dev`). Selectors are
-//! evaluated on the cached nodes and pods, and the figures are fetched from the nodes that run them.
+//! GET and LIST for the metrics APIs (`metrics.k8s.io`, used by `kubectl top`, and
+//! `metrics.euston.dev`). Selectors are evaluated on the cached nodes and pods, and the metrics are
+//! fetched from the nodes.
 
 mod nodes;
 mod summary;
@@ -28,10 +29,10 @@ use traffic::Traffic;
 
 pub use nodes::NodeFigures;
 
-/// The field of pods that says where they run.
+/// The pod field that names its node.
 const NODE_NAME: &str = "spec.nodeName";
 
-/// What the objects of a measured kind describe.
+/// What a metrics kind describes.
 #[derive(Clone, Copy, PartialEq)]
 enum Subject {
     NodeUsage,
@@ -51,21 +52,22 @@ impl Subject {
     }
 }
 
-/// What a request is answered from.
+/// The data sources for a metrics request.
 pub struct Source<'a> {
-    /// Which nodes and pods there are.
+    /// The cached nodes and pods.
     pub registry: &'a Registry,
-    /// What they said.
+    /// The cached node reports.
     pub figures: &'a NodeFigures,
-    /// What they are asked with.
+    /// The client for nodes.
     pub client: Option<&'a HttpsClient>,
 }
 
 impl Source<'_> {
-    /// All that are selected, as the objects of `resource`. What has no figures yet is left out.
+    /// Lists the selected objects of `resource`, omitting those without metrics.
     ///
     /// # Errors
-    /// 400 for selectors that cannot be read; the store's.
+    ///
+    /// 400 for invalid selectors; store errors.
     pub async fn list(
         &self,
         resource: Resource<'_>,
@@ -93,10 +95,11 @@ impl Source<'_> {
         Ok(page)
     }
 
-    /// One of them.
+    /// Gets one object.
     ///
     /// # Errors
-    /// 404 if it is not there, or has no figures.
+    ///
+    /// 404 if it does not exist or has no metrics.
     pub async fn get(&self, resource: Resource<'_>, key: &ObjectKey) -> Result<Arc<Entry>> {
         if Subject::of(resource) == Subject::Workload {
             let namespace = key.as_str().split_once('/').map(|(namespace, _)| namespace);
@@ -167,7 +170,7 @@ impl Source<'_> {
             false => entry.name().to_owned(),
         };
         let mut nodes: BTreeSet<String> = found.iter().map(|entry| node(entry)).collect();
-        // Pods that are on none.
+        // Skip unscheduled pods.
         nodes.remove("");
         let (registry, client) = (self.registry, self.client);
         let (usage, traffic) = match Subject::of(resource) {
@@ -198,7 +201,7 @@ impl Source<'_> {
     }
 }
 
-/// The metadata of an object that stands for another one now.
+/// The metadata of a metrics object, derived from its pod or node.
 fn metadata(things: &ServedResource, entry: &Entry) -> ObjectMeta {
     let labels = entry.attrs(&things.kind).labels.clone();
     let namespace = Some(entry.namespace()).filter(|n| !n.is_empty());

@@ -18,12 +18,12 @@ use crate::endpoints::subresources::agent::no_body;
 use crate::outbound::agent::Agent;
 use crate::registry::Registry;
 
-/// How long an answer is good for. Nodes average over ten seconds, so that nothing is missed; and `kubectl top` run
-/// again by `watch` shows news.
+/// How long a report is reused. Nodes average over ten seconds, so nothing is missed, and
+/// `watch kubectl top` still shows fresh values.
 const FRESH: Duration = Duration::from_secs(2);
-/// After this time an answer that nobody asked for again is forgotten.
+/// An unused report is dropped after this long.
 const KEPT: Duration = Duration::from_secs(60);
-/// Nodes asked at a time by one request: a thousand nodes are asked within a second.
+/// Concurrent fetches per request, enough to query a thousand nodes within a second.
 const ASKED_AT_ONCE: usize = 64;
 /// A node that timed out is left out for this long, so that it delays few requests of a client that polls.
 const TIMED_OUT: Duration = Duration::from_secs(10);
@@ -77,7 +77,7 @@ impl<R> Default for Reports<R> {
 }
 
 impl<R: Report> Reports<R> {
-    /// The figures of those of these nodes that have some.
+    /// The reports of these nodes, omitting those that fail.
     pub(super) async fn of(
         &self,
         registry: &Registry,

@@ -1,4 +1,4 @@
-//! What a node says of itself and its pods: the part that is needed of the kubelet's `/stats/summary`.
+//! Decodes the needed part of a node's `/stats/summary`, which has the kubelet's format.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use serde::Deserialize;
 
-/// A node's answer.
+/// A node's response.
 pub struct Summary {
-    /// The machine.
+    /// The usage of the whole node.
     pub node: Nodes,
     /// The containers of each pod that runs, by namespace and name.
     pub pods: HashMap<(String, String), Pod>,
@@ -20,17 +20,17 @@ pub struct Summary {
 
 /// The containers of one pod.
 pub struct Pod {
-    /// When, and over how long.
+    /// The measurement's time and window.
     pub measured: Nodes,
-    /// Each by itself.
+    /// The usage of each container.
     pub containers: Vec<ContainerMetrics>,
 }
 
-/// What was used, and when that was measured.
+/// A usage measurement.
 pub struct Nodes {
-    /// The end of the time that it was measured over.
+    /// The end of the measurement window.
     pub at: Timestamp,
-    /// The length of that time, as Go writes durations.
+    /// The length of the window, in Go's duration syntax.
     pub window: String,
     /// CPU and memory.
     pub usage: Usage,
@@ -115,9 +115,10 @@ impl Stats {
 }
 
 impl Summary {
-    /// Reads a node's answer.
+    /// Decodes a node's response.
     ///
     /// # Errors
+    ///
     /// 500 if it has another form.
     pub fn read(json: &[u8]) -> Result<Self> {
         let wire: Wire = serde_json::from_slice(json)

@@ -19,7 +19,7 @@ use crate::registry::{ApplyConfiguration, Precondition, Registry};
 use crate::resources::{Resource, name_of};
 use crate::storage::ObjectKey;
 
-/// The media type. The body is YAML, of which JSON is a part.
+/// The media type. The body is YAML, which includes JSON.
 pub const MEDIA_TYPE: &str = "application/apply-patch+yaml";
 
 /// True if the request is an apply.
@@ -27,10 +27,11 @@ pub fn is_apply(headers: &HeaderMap) -> bool {
     negotiate::content_type(headers) == MEDIA_TYPE
 }
 
-/// Reads the options of an apply, and whether it takes over what others own.
+/// Parses the options of an apply and its `force` flag.
 ///
 /// # Errors
-/// 422 without a `fieldManager`; 400 for unknown words.
+///
+/// 422 without a `fieldManager`; 400 for unknown values.
 pub fn options(headers: &HeaderMap, query: &Query) -> Result<(WriteOptions, bool)> {
     if query.get("fieldManager").is_none() {
         let mut errors = ErrorList::new();
@@ -46,10 +47,11 @@ pub fn options(headers: &HeaderMap, query: &Query) -> Result<(WriteOptions, bool
     Ok((options, query.flag("force")))
 }
 
-/// Reads a configuration as JSON, and what it says twice.
+/// Reads the configuration as JSON, with a message about duplicate YAML keys if there are any.
 ///
 /// # Errors
-/// 413, and 400 for what is no YAML.
+///
+/// 413; 400 for invalid YAML.
 pub async fn read(request: Body) -> Result<(Bytes, Option<String>)> {
     let bytes = body::read(request).await?;
     if bytes.first() == Some(&b'{')
@@ -61,11 +63,12 @@ pub async fn read(request: Body) -> Result<(Bytes, Option<String>)> {
     Ok((json.into(), twice))
 }
 
-/// What the client is to know of what a configuration says twice. Fields that the type does not have are not for here:
-/// nobody could own them, so they are refused in any case.
+/// The warnings about duplicate fields. Unknown fields are not handled here: no manager could own
+/// them, so they are always rejected.
 ///
 /// # Errors
-/// 400, if the client wants to be strict.
+///
+/// 400 for duplicates under strict validation.
 fn repeated(
     validation: FieldValidation,
     twice: Option<String>,
@@ -83,9 +86,10 @@ fn repeated(
     }
 }
 
-/// Refuses a configuration that is for another version or kind, or that sets owners.
+/// Rejects a configuration that has another version or kind, or that sets `managedFields`.
 ///
 /// # Errors
+///
 /// 400.
 pub fn check(
     config: &[u8],
@@ -117,7 +121,7 @@ pub fn check(
 ///
 /// # Errors
 /// Those of [`Registry::apply`].
-#[allow(clippy::too_many_arguments)] // what a request has, and who asks
+#[allow(clippy::too_many_arguments)] // the parts of a request, and its authorization
 pub async fn apply(
     registry: &Registry,
     resource: Resource<'_>,

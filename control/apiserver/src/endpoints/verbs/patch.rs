@@ -23,7 +23,7 @@ use crate::storage::ObjectKey;
 
 const SUPPORTED: &str = "application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json, application/apply-patch+yaml";
 
-/// The fields of an object, unread.
+/// The top-level fields of an object, unparsed.
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// A patch of one of the three types, read and not yet applied.
@@ -70,19 +70,20 @@ impl Patch {
         })
     }
 
-    /// True if the patch may look at or change `metadata.managedFields`. Other patches are
-    /// spared them: they often outweigh the object.
+    /// Whether the patch may read or change `metadata.managedFields`. Other patches are applied
+    /// without them, because they are often larger than the object.
     fn reaches_owners(&self) -> bool {
         let named = |text: &[u8]| self.body.windows(text.len()).any(|w| w == text);
-        // A JSON patch may name all of the metadata; an escaped key may be any key.
+        // A JSON patch may address all of the metadata, and an escaped key may be any key.
         matches!(self.kind, PatchKind::Json) || named(b"managedFields") || named(b"\\u")
     }
 
-    /// The patched object, from text to text. What the patch does not name at the top (mostly `spec`) is carried over as it
-    /// stands.
+    /// Patches encoded JSON. Top-level fields that the patch does not name, often `spec`, are
+    /// copied without parsing.
     ///
     /// # Errors
-    /// As [`apply`](Self::apply); 500 for an original that is no object.
+    ///
+    /// As [`apply`](Self::apply); 500 if the original is not an object.
     fn apply_to(&self, original: &[u8]) -> Result<Vec<u8>> {
         let (named, others) = match self.named(original) {
             Some((named, others)) => (Value::Object(named), others),
@@ -92,7 +93,7 @@ impl Patch {
             }
         };
         let mut json = serde_json::to_vec(&self.apply(named)?).map_err(ApiError::internal)?;
-        // Both are objects: the others go in front of the closing brace.
+        // Insert the untouched fields before the closing brace.
         for (name, value) in others {
             json.pop();
             if json.len() > 1 {
@@ -106,13 +107,14 @@ impl Patch {
         Ok(json)
     }
 
-    /// The fields of `original` that the patch names, and the others unread. `None` if it may be about any of them.
+    /// Splits `original` into the parsed fields that the patch names and the unparsed rest. `None`
+    /// if the patch may affect any field.
     fn named<'a>(&self, original: &'a [u8]) -> Option<(Map<String, Value>, Fields<'a>)> {
         if matches!(self.kind, PatchKind::Json) {
             return None;
         }
         let patch: Fields<'_> = serde_json::from_slice(&self.body).ok()?;
-        // A directive is about others than itself.
+        // A directive such as `$patch` affects other fields.
         if patch.keys().any(|name| name.starts_with('$')) {
             return None;
         }
@@ -126,10 +128,11 @@ impl Patch {
         Some((named, others))
     }
 
-    /// The patched object.
+    /// Applies the patch.
     ///
     /// # Errors
-    /// 400, 413, 422 for a patch that is broken or does not fit.
+    ///
+    /// 400, 413 or 422 for a patch that is malformed, too large or not applicable.
     pub fn apply(&self, original: Value) -> Result<Value> {
         let patched = match self.kind {
             PatchKind::Json => json_patch(&original, &self.body),
@@ -146,10 +149,11 @@ impl Patch {
     }
 }
 
-/// Only an apply takes over what others own.
+/// Rejects `force`, which only an apply supports.
 ///
 /// # Errors
-/// 422 if the client asks for it.
+///
+/// 422 if it is set.
 pub fn refuse_force(query: &Query) -> Result<()> {
     if query.get("force").is_none() {
         return Ok(());
@@ -201,8 +205,8 @@ pub async fn patch(
             let (object, findings) =
                 registry.decode_after(duplicates.clone(), resource, &json, options.validation)?;
             let mut precondition = Precondition::of(object.as_ref());
-            // The version that the server put in itself is no wish of the client's:
-            // a patch without one is applied again to whatever is there.
+            // This resourceVersion came from the stored object, not from the client. Without a
+            // precondition, the patch is retried on the latest version.
             if precondition.resource_version == Some(entry.revision.to_string()) {
                 precondition.resource_version = None;
             }

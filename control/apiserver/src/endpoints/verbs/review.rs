@@ -1,4 +1,4 @@
-//! POST of a question: answered at once, and not kept.
+//! POST for review kinds, which are answered immediately and not stored.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -12,10 +12,11 @@ use crate::endpoints::request::Query;
 use crate::registry::Registry;
 use crate::resources::Resource;
 
-/// Decodes, checks and answers.
+/// Decodes, validates and answers a review.
 ///
 /// # Errors
-/// 400, 415, 422 with everything wrong with the question.
+///
+/// 400; 415; 422 with all invalid fields.
 pub async fn answer(
     registry: &Registry,
     resource: Resource<'_>,

@@ -9,7 +9,7 @@ use euston_model::kind::Kind;
 use crate::endpoints::request::Query;
 use crate::storage::{Entry, ObjectKey, ResourceCache, Snapshot, Topic};
 
-/// Which objects of a kind a client wants.
+/// The objects of a kind that a request selects.
 pub struct Selection {
     namespace: Option<String>,
     labels: LabelSelector,
@@ -17,10 +17,11 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Reads `labelSelector` and `fieldSelector`.
+    /// Parses `labelSelector` and `fieldSelector`.
     ///
     /// # Errors
-    /// 400 for selectors that cannot be read, and for fields that this kind cannot be selected by.
+    ///
+    /// 400 for an invalid selector or a field that is not selectable.
     pub fn parse(kind: &Kind, namespace: Option<&str>, query: &Query) -> Result<Self> {
         let bad = |what: &str, text: &str, error: &dyn std::fmt::Display| {
             ApiError::bad_request(format!("unable to parse {what} selector {text:?}: {error}"))
@@ -76,25 +77,25 @@ impl Selection {
         cache.convert(&entries).await
     }
 
-    /// True if metadata alone do not tell whether an object is wanted.
+    /// Whether the field selector uses fields outside the metadata.
     pub fn looks_inside(&self) -> bool {
         let mut terms = self.fields.terms().iter();
         terms.any(|term| !term.field.starts_with("metadata."))
     }
 
-    /// The namespace, and the prefix of keys that it stands for.
+    /// The key prefix of the selected namespace, or an empty string for all namespaces.
     pub fn key_prefix(&self) -> String {
         self.namespace
             .as_ref()
             .map_or(String::new(), |n| format!("{n}/"))
     }
 
-    /// The one name that is asked for, if the field selector asks for one.
+    /// The name that the field selector requires, if any.
     pub fn name(&self) -> Option<&str> {
         self.fields.required_value("metadata.name")
     }
 
-    /// The key of the one object that can be meant, where the selectors say which.
+    /// The key of the only object that can match, if the selectors determine one.
     fn only_key(&self, kind: &Kind) -> Option<ObjectKey> {
         let name = self.name()?;
         match (&self.namespace, kind.names.namespaced) {
@@ -104,7 +105,7 @@ impl Selection {
         }
     }
 
-    /// What all that is wanted has in common, if changes are sorted by it.
+    /// The topic that all matching objects share, if changes are indexed by it.
     pub fn topic(&self, kind: &Kind) -> Option<Topic> {
         if let Some(key) = self.only_key(kind) {
             return Some(Topic::Key(key));
@@ -113,7 +114,7 @@ impl Selection {
         Some(Topic::Value(value.to_owned()))
     }
 
-    /// What is wanted of a snapshot, from the key `start` on, in order of the keys.
+    /// The matching objects of a snapshot in key order, starting at the key `start`.
     pub fn within<'a>(
         &'a self,
         kind: &'a Kind,
@@ -138,7 +139,7 @@ impl Selection {
             .map(|(_, entry)| entry)
     }
 
-    /// True if the object is wanted.
+    /// Whether the object matches.
     pub fn matches(&self, kind: &Kind, entry: &Entry) -> bool {
         if self
             .namespace
@@ -150,7 +151,7 @@ impl Selection {
         if self.is_everything() {
             return true;
         }
-        // Names need no decoding, and often decide.
+        // Check the name first, because it needs no decoding.
         if self.name().is_some_and(|n| n != entry.name()) {
             return false;
         }

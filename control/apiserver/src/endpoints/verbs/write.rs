@@ -25,16 +25,18 @@ use crate::registry::{Precondition, Registry, Saved, name_mismatch};
 use crate::resources::{Resource, name_of};
 use crate::storage::ObjectKey;
 
-/// Deletions under way at a time for one DELETECOLLECTION; the store groups them.
+/// Concurrent deletions per DELETECOLLECTION, which the store batches.
 const DELETIONS_AT_ONCE: usize = 64;
 
 /// Longest name of a field manager, in characters (Kubernetes' bound).
 const MANAGER_CHARS_MAX: usize = 128;
 
-/// Reads the options that every write takes; `kind` is what Kubernetes calls them.
+/// Parses the options common to all writes. `kind` is their Kubernetes type, such as
+/// `CreateOptions`.
 ///
 /// # Errors
-/// 422 with every unknown word, and for a name that no manager can have.
+///
+/// 422 for unknown values and for an invalid field manager name.
 pub fn options(headers: &HeaderMap, query: &Query, kind: &str) -> Result<WriteOptions> {
     let mut errors = ErrorList::new();
     let options = WriteOptions {
@@ -50,8 +52,7 @@ pub fn options(headers: &HeaderMap, query: &Query, kind: &str) -> Result<WriteOp
     Ok(options)
 }
 
-/// Who owns what the write changes: who the client says it is, or else the first word of its
-/// user agent.
+/// The field manager: the `fieldManager` parameter, or else the product name in the user agent.
 fn manager(headers: &HeaderMap, query: &Query, errors: &mut ErrorList) -> String {
     let Some(name) = query.get("fieldManager") else {
         let agent = headers.get(USER_AGENT).and_then(|v| v.to_str().ok());
@@ -73,9 +74,10 @@ fn manager(headers: &HeaderMap, query: &Query, errors: &mut ErrorList) -> String
     name.to_owned()
 }
 
-/// The answer to a write.
+/// The response to a write.
 ///
 /// # Errors
+///
 /// 406, 400, 500.
 pub fn saved(
     headers: &HeaderMap,
@@ -166,7 +168,7 @@ pub async fn replace(
     saved(headers, query, resource, &done)
 }
 
-/// 422 for a replacement of whatever is there, for kinds that do not allow it.
+/// Returns 422 for an update without a resourceVersion if the kind requires one.
 fn version_named(resource: Resource<'_>, name: &str, precondition: &Precondition) -> Result<()> {
     if !resource.kind.update_needs_version || precondition.resource_version.is_some() {
         return Ok(());
@@ -228,12 +230,12 @@ pub async fn delete(
     Ok(response)
 }
 
-/// DELETE of a collection: everything that the selectors match, or as much of it as the
-/// `limit` says.
+/// DELETE of a collection: all objects that match the selectors, up to `limit`.
 ///
 /// # Errors
-/// The first that a deletion met; what is gone meanwhile is no error.
-#[allow(clippy::too_many_arguments)] // what a request brings, and what its answer may hold
+///
+/// The first failed deletion. Objects that are already gone are not errors.
+#[allow(clippy::too_many_arguments)] // the parts of a request, and the response's budget
 pub async fn delete_collection(
     registry: &Arc<Registry>,
     resource: Resource<'_>,
@@ -278,7 +280,7 @@ pub async fn deletion(headers: &HeaderMap, query: &Query, request: Body) -> Resu
         serde_json::from_slice(&json)
             .map_err(|e| ApiError::bad_request(format!("the DeleteOptions cannot be read: {e}")))?
     };
-    // Parameters and body say the same things; the body wins where both do.
+    // Options can be in the query or the body. The body takes precedence.
     if options.grace_period_seconds.is_none() {
         options.grace_period_seconds = query.integer("gracePeriodSeconds")?;
     }

@@ -1,5 +1,5 @@
-//! May this pod be evicted? The decisions behind `pods/eviction`, without the writes.
-//! Follows `pkg/registry/core/pod/storage/eviction.go`.
+//! Decides whether a pod may be evicted, without doing the writes. Follows
+//! `pkg/registry/core/pod/storage/eviction.go`.
 
 use euston_api::selector::LabelSelector;
 use euston_model::error::ApiError;
@@ -8,39 +8,39 @@ use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, StatusCause, Time};
 
-/// Evictions that a budget's controller has not yet seen the end of; more are refused, so
-/// that the budget stays small.
+/// The maximum size of a budget's `disruptedPods`. Further evictions are rejected, to keep the
+/// object small.
 const DISRUPTED_PODS_MAX: usize = 2000;
 
-/// Seconds after which a budget that its controller has not looked at may have changed.
+/// The `Retry-After` in seconds if the controller has not processed the budget yet.
 const UNSEEN_RETRY_SECONDS: i32 = 10;
 
 const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
 const DISRUPTION_TARGET: &str = "DisruptionTarget";
 const SYNC_FAILED: &str = "SyncFailed";
 
-/// What stands between a pod and its eviction.
+/// What an eviction requires of the pod's budget.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Need {
-    /// Nothing: it does not run, or it ends already.
+    /// Nothing, because the pod is not running or already terminating.
     Nothing,
-    /// Nothing as long as it stays unready: this version of it may go.
+    /// Nothing while the pod stays unready, so only this version of it may be deleted.
     Unready,
     /// One disruption of the budget.
     Disruption,
 }
 
-/// True for a pod that no budget counts: it has ended, has not begun, or is ending.
+/// Whether budgets ignore the pod because it is finished, pending or terminating.
 pub fn is_past_budgets(pod: &Pod) -> bool {
     matches!(phase(pod), "Succeeded" | "Failed" | "Pending") || is_ending(pod)
 }
 
-/// True if a pod that no budget counts can begin to count before it is gone.
+/// Whether a pod that budgets ignore can become healthy before it is deleted.
 pub fn may_become_healthy(pod: &Pod) -> bool {
     !matches!(phase(pod), "Succeeded" | "Failed") && !is_ending(pod)
 }
 
-/// What the eviction of a pod needs of its only budget.
+/// What evicting a pod requires of its only budget.
 pub fn need(pod: &Pod, budget: &PodDisruptionBudget) -> Need {
     if is_past_budgets(pod) {
         return Need::Nothing;
@@ -54,7 +54,7 @@ pub fn need(pod: &Pod, budget: &PodDisruptionBudget) -> Need {
     let status = budget.status.as_ref().unwrap_or(&none);
     let desired = status.desired_healthy.unwrap_or_default();
     let healthy = status.current_healthy.unwrap_or_default();
-    // An unready pod is not among those that the budget keeps; those are enough without it.
+    // An unready pod does not count as healthy, so it can go if the budget is met without it.
     if policy == Some("AlwaysAllow") || (healthy >= desired && desired > 0) {
         Need::Unready
     } else {
@@ -62,8 +62,8 @@ pub fn need(pod: &Pod, budget: &PodDisruptionBudget) -> Need {
     }
 }
 
-/// True if the budget is about this pod. An empty selector means all pods of the
-/// namespace, none at all no pod.
+/// Whether the budget selects this pod. An empty selector matches all pods in the namespace, and an
+/// absent one none.
 pub fn covers(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
     let selector = budget.spec.as_ref().and_then(|s| s.selector.as_ref());
     selector.is_some()
@@ -71,18 +71,18 @@ pub fn covers(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
             .is_ok_and(|s| s.matches_optional(pod.metadata.labels.as_ref()))
 }
 
-/// Several budgets for one pod contradict each other, as far as anybody can tell.
+/// The error for a pod with several budgets, which may conflict.
 pub fn several_budgets() -> ApiError {
     ApiError::failure(
         "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.",
     )
 }
 
-/// Takes one disruption, for the pod called `name`, from the budget.
+/// Takes one disruption from the budget for the pod `name`.
 ///
 /// # Errors
-/// 429 if there is none, with the cause `DisruptionBudget`; 403 for a budget that cannot
-/// be right.
+///
+/// 429 with the cause `DisruptionBudget` if none is left; 403 for an invalid budget status.
 pub fn take_disruption(
     budget: &mut PodDisruptionBudget,
     name: &str,
@@ -124,13 +124,13 @@ pub fn take_disruption(
     if allowed == 1 {
         set_not_allowed(status, generation, &now);
     }
-    // Until it sees the pod gone, the budget's controller does not count it as healthy.
+    // This keeps the controller from counting the pod as healthy until it sees the deletion.
     let pods = status.disrupted_pods.get_or_insert_default();
     pods.insert(name.to_owned(), now);
     Ok(())
 }
 
-/// Says in the pod's status that it is evicted.
+/// Sets the pod's `DisruptionTarget` condition.
 pub fn mark(pod: &mut Pod, now: Timestamp) {
     let status = pod.status.get_or_insert_default();
     let conditions = status.conditions.get_or_insert_default();
@@ -157,7 +157,7 @@ fn refused(why: String) -> ApiError {
         "Cannot evict pod as it would violate the pod's disruption budget.",
     );
     let details = error.details.get_or_insert_default();
-    // Clients wait as long as they see fit.
+    // Clients choose their own retry delay.
     details.retry_after_seconds = None;
     details.causes = Some(vec![StatusCause {
         field: None,

@@ -24,7 +24,7 @@ use crate::resources::{Resource, name_of, namespace_of};
 use crate::storage::{Entry, ObjectKey};
 use budget::Need;
 
-/// Times that a pod is looked at again because it changed under the eviction.
+/// The maximum number of attempts if the pod changes during the eviction.
 const ATTEMPTS_MAX: usize = 16;
 
 /// POST `pods/NAME/eviction`.
@@ -70,7 +70,7 @@ pub async fn evict(
     loop {
         attempt += 1;
         match once(registry, resource, key, &deletion).await {
-            // The pod changed meanwhile, and the client does not mind in what way.
+            // The pod changed, and the client set no resourceVersion precondition. Retry.
             Err(error)
                 if error.reason == "Conflict"
                     && deletion.resource_version.is_none()
@@ -89,7 +89,7 @@ pub async fn evict(
     Ok(response)
 }
 
-/// Looks at the pod as it is now, and evicts it.
+/// One attempt to evict the pod in its current state.
 async fn once(
     registry: &Registry,
     resource: Resource<'_>,
@@ -127,7 +127,7 @@ async fn once(
     remove(registry, resource, key, deletion, &entry, exact).await
 }
 
-/// The one budget of a pod, and its row of the table.
+/// The PodDisruptionBudget resource, and the pod's only budget with its key.
 type Found = (
     crate::resources::table::ServedResource,
     (ObjectKey, PodDisruptionBudget),
@@ -155,7 +155,8 @@ fn budget_of(registry: &Registry, key: &ObjectKey, pod: &Pod) -> Result<Option<F
     Ok(found.map(|budget| (row, budget)))
 }
 
-/// Takes a disruption from the budget as it is when that is written: others do the same.
+/// Takes a disruption from the latest version of the budget, which concurrent evictions also
+/// update.
 async fn spend(
     registry: &Registry,
     budgets: Resource<'_>,
@@ -179,8 +180,8 @@ async fn spend(
     Ok(())
 }
 
-/// Says in the pod why it ends, then ends it. Where no disruption was needed because of
-/// what the pod was (`exact`), it has to be that still.
+/// Marks the pod as evicted, then deletes it. With `exact`, the pod's state exempted it from its
+/// budget, so it must not have changed since `seen`.
 async fn remove(
     registry: &Registry,
     resource: Resource<'_>,
@@ -206,12 +207,12 @@ async fn remove(
                 Ok((new, believed.clone(), Vec::new()))
             })
             .await?;
-        // The mark was the last change that the client's precondition, or ours, allows.
+        // Move the precondition to the version that the mark created.
         if deletion.resource_version.is_some() {
             deletion.resource_version = Some(marked.entry.revision.to_string());
         }
     }
-    // An eviction is no deletion to those who say what may be deleted.
+    // Admission has seen the eviction, and must not treat it as a client's deletion too.
     let own = Resource {
         by: None,
         ..resource

@@ -21,14 +21,15 @@ use crate::endpoints::serve::REQUEST_TIMEOUT;
 use crate::resources::Resource;
 use crate::storage::Entry;
 
-/// A piece is sent once it has this many bytes. Small enough that ten thousand clients that
-/// stop reading hold little, and large enough that encoding is not cut up for nothing.
+/// The chunk size. It is small enough that ten thousand stalled clients hold little memory, and
+/// large enough to encode efficiently.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The page as the client accepts it.
+/// Encodes the page in the accepted format.
 ///
 /// # Errors
-/// 500 if a stored object is broken; 429 if too many large lists are under way.
+///
+/// 500 if a stored object is corrupt; 429 if too many large lists are in flight.
 pub async fn respond(
     resource: Resource<'_>,
     page: Page,
@@ -45,7 +46,7 @@ pub async fn respond(
     let gvk = (version.as_str(), kind);
     let pointers = page.entries.len() * size_of::<Arc<Entry>>();
     if accepted.encoding == Encoding::Protobuf {
-        // All of it is there before the first byte is sent. It is shorter than the JSON.
+        // The whole body is built before it is sent. The size of the JSON is an upper bound.
         let bytes: usize = page.entries.iter().map(|entry| entry.value.len()).sum();
         let held = (bytes > PIECE_BYTES).then(|| budget.hold(bytes));
         let held = held.transpose()?;
@@ -60,7 +61,7 @@ pub async fn respond(
         return Ok(respond::streamed(media_type, body));
     }
     let mut pieces = Pieces::new(resource.kind, page, accepted, include, gvk)?;
-    // An error in the first piece is still an error of the request.
+    // An error in the first chunk can still be returned as an error response.
     let first = pieces.next().transpose()?.unwrap_or_default();
     let media_type = "application/json";
     if pieces.done {
@@ -72,13 +73,13 @@ pub async fn respond(
     Ok(respond::streamed(media_type, body))
 }
 
-/// The list as a body in protobuf. Such a body says how long it is before anything else; so it is made whole, but a piece
-/// at a time, so that others have their turn.
+/// Encodes the list as protobuf. The body starts with its length, so it is built completely, one
+/// chunk at a time to let other tasks run.
 async fn sealed(mut pieces: Pieces, (version, kind): (&str, &str)) -> Result<Vec<Bytes>> {
     pieces.apart = true;
-    // The place of what stands before the list.
+    // A placeholder for the envelope's header.
     let mut sealed = vec![Bytes::new()];
-    // Messages behind one another are one message, with the items of all.
+    // Concatenated protobuf messages decode as one message with all their items.
     for piece in pieces {
         let piece = piece?;
         let mut out = Vec::with_capacity(piece.len());
@@ -105,7 +106,7 @@ struct Pieces {
     entries: IntoIter<Arc<Entry>>,
     first: bool,
     done: bool,
-    /// Each piece is a list by itself.
+    /// Whether each chunk is a complete list.
     apart: bool,
 }
 

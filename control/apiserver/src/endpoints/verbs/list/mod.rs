@@ -30,7 +30,7 @@ const HISTORY_PAGE: usize = 1_000;
 
 /// A page of a list.
 pub struct Page {
-    /// The revision that the list stands for.
+    /// The list's revision.
     pub revision: u64,
     /// What matched.
     pub entries: Vec<Arc<Entry>>,
@@ -53,8 +53,9 @@ impl Page {
 /// Selects a page.
 ///
 /// # Errors
-/// 410 for a page whose revision is gone, with a token that goes on regardless;
-/// 504 for a revision not reached yet.
+///
+/// 410 if the page's revision was compacted, with a token for an inconsistent continuation; 504 if
+/// the revision has not been reached.
 pub async fn page(
     registry: &Registry,
     resource: Resource<'_>,
@@ -165,7 +166,7 @@ impl History<'_> {
                 page.entries.push(entry.clone());
             }
             match read.entries.last() {
-                // The key right behind it.
+                // The smallest key after the last one.
                 Some(last) if read.more => start = format!("{}\0", last.key.as_str()),
                 _ => return Ok(page),
             }
@@ -173,13 +174,13 @@ impl History<'_> {
     }
 }
 
-/// What a client is told of a revision that is gone.
+/// Rewrites the error for a compacted revision.
 fn expired(mut error: ApiError, continued: bool, start: &str) -> ApiError {
     if error.reason != "Expired" {
         return error;
     }
     if continued {
-        // The client may go on with what is true now, and is told that it differs.
+        // Offer a token that continues at the latest revision, and explain the inconsistency.
         error.message = "The provided continue parameter is too old to display a consistent list result. You can start a new list without the continue parameter, or use the continue token in this response to retrieve the remainder of the results. Continuing with the provided token results in an inconsistent list - objects that were created, modified, or deleted between the time the first chunk was returned and now may show up in the list.".to_owned();
         error.continue_token = Some(Continue::encode(None, start));
     } else {

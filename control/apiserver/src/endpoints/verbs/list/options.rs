@@ -1,4 +1,4 @@
-//! What of a list is asked for: which moment, how much.
+//! Parses the revision and page size of a list request.
 //!
 //! The rules are those of `internalversion/validation` and of the table at
 //! <https://kubernetes.io/docs/reference/using-api/api-concepts/#semantics-for-get-and-list>.
@@ -9,40 +9,41 @@ use euston_model::options::parse_resource_version;
 
 use crate::endpoints::request::Query;
 
-/// Which moment a list stands for.
+/// The revision that a list must reflect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Moment {
-    /// As of now: every write acknowledged before is in it.
+    /// The latest, including every write acknowledged before the request.
     MostRecent,
-    /// Whatever is at hand.
+    /// Any cached revision.
     Any,
     /// This revision or a later one.
     NotOlderThan(u64),
     /// This revision.
     Exact(u64),
-    /// That of the pages before, as their token says.
+    /// The revision in this continue token.
     Continued(String),
 }
 
-/// What of a list is asked for.
+/// The options of a list request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListOptions {
-    /// The moment.
+    /// The required revision.
     pub moment: Moment,
     /// Objects in a page; 0 for all.
     pub limit: usize,
 }
 
 impl ListOptions {
-    /// Reads and checks the query.
+    /// Parses and validates the query.
     ///
     /// # Errors
-    /// 422 with every contradiction and unknown word; 400 for what is no number.
+    ///
+    /// 422 with all conflicting and unknown values; 400 for an invalid number.
     pub fn parse(query: &Query) -> Result<Self> {
-        // As in etcd's storage layer, a limit that is not positive is none.
+        // As in the etcd storage layer, a limit that is not positive means no limit.
         let limit = query.integer("limit")?.unwrap_or(0);
         let limit = usize::try_from(limit).unwrap_or(0);
-        // Of watches alone, but as wrong here.
+        // Only watches use it, but an invalid value is rejected here too.
         query.integer("timeoutSeconds")?;
         refuse(&contradictions(query))?;
         let version = query.get("resourceVersion");
@@ -62,7 +63,7 @@ impl ListOptions {
             Some(version) => match query.get("resourceVersionMatch") {
                 Some("Exact") => Moment::Exact(version),
                 _ if version == 0 => Moment::Any,
-                // Older than the parameter: the first of many pages of one revision.
+                // Legacy semantics from before `resourceVersionMatch`: a paged list is exact.
                 None if limit > 0 => Moment::Exact(version),
                 _ => Moment::NotOlderThan(version),
             },
@@ -107,10 +108,11 @@ fn contradictions(query: &Query) -> ErrorList {
     errors
 }
 
-/// 422 for options of a list or watch with errors.
+/// Turns errors in list or watch options into a response.
 ///
 /// # Errors
-/// If there are any.
+///
+/// 422 if there are any.
 pub fn refuse(errors: &ErrorList) -> Result<()> {
     if errors.is_empty() {
         return Ok(());
