@@ -1,10 +1,10 @@
-//! What is asked, and the sentence that refuses it.
+//! The attributes of a request for authorization, and the message for a denial.
 
 use std::fmt;
 
 use crate::User;
 
-/// What is asked of a resource.
+/// The attributes of a resource request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Action<'a> {
     /// `get`, `list`, ...
@@ -13,7 +13,7 @@ pub struct Action<'a> {
     pub group: &'a str,
     /// Plural name.
     pub resource: &'a str,
-    /// What hangs below it, or empty.
+    /// The subresource, or empty.
     pub subresource: &'a str,
     /// Namespace; empty for cluster-wide resources, and for all namespaces.
     pub namespace: &'a str,
@@ -25,12 +25,12 @@ pub struct Action<'a> {
     pub labels: &'a str,
 }
 
-/// What is asked.
+/// The attributes of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asked<'a> {
-    /// Something of a resource.
+    /// A resource request.
     Resource(Action<'a>),
-    /// Something of a path that is no resource, such as `/version`.
+    /// A request for a non-resource path, such as `/version`.
     Path {
         /// The method in lower case.
         verb: &'a str,
@@ -40,7 +40,7 @@ pub enum Asked<'a> {
 }
 
 impl Asked<'_> {
-    /// The sentence that says that `user` may not, as Kubernetes writes it.
+    /// Kubernetes' message for denying this request to `user`.
     pub fn refusal(&self, user: &User) -> String {
         format!("User {:?} cannot {self}", user.name)
     }

@@ -1,13 +1,13 @@
-//! ClusterRoles that are made of others.
-//! Follows <https://kubernetes.io/docs/reference/access-authn-authz/rbac/#aggregated-clusterroles>.
+//! Aggregated ClusterRoles. Follows
+//! <https://kubernetes.io/docs/reference/access-authn-authz/rbac/#aggregated-clusterroles>.
 
 use std::collections::BTreeMap;
 
 use euston_api::selector::LabelSelector;
 use k8s_openapi::api::rbac::v1::{AggregationRule, ClusterRole, PolicyRule};
 
-/// The rules that an aggregated role has: those of all other roles that a selector matches, in the order of the roles'
-/// names, each once. A selector that cannot be read matches nothing.
+/// The rules of an aggregated role: those of all other roles that a selector matches, in name order
+/// and without duplicates. An invalid selector matches nothing.
 pub fn rules<'a>(
     own_name: &str,
     aggregation: &AggregationRule,

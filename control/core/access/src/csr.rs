@@ -1,13 +1,13 @@
-//! Certificate signing requests: who signs what, and what needs nobody's approval.
-//! Follows <https://kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests/>.
+//! The rules of the built-in certificate signers, and of automatic approval. Follows
+//! <https://kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests/>.
 
 use crate::user::{FRONT_PROXY, MASTERS, NODE_PREFIX, NODES};
 
-/// For clients of the API, after somebody's approval.
+/// The signer for API clients. Requests need manual approval.
 pub const CLIENT: &str = "kubernetes.io/kube-apiserver-client";
-/// For nodes as clients of the API, approved by itself for those who may.
+/// The signer for nodes as API clients. Authorized requests are approved automatically.
 pub const NODE_CLIENT: &str = "kubernetes.io/kube-apiserver-client-kubelet";
-/// For nodes as servers, after somebody's approval.
+/// The signer for nodes' serving certificates. Requests need manual approval.
 pub const NODE_SERVING: &str = "kubernetes.io/kubelet-serving";
 
 /// Every usage that a request may name.
@@ -37,7 +37,7 @@ pub const USAGES: &[&str] = &[
     "netscape sgc",
 ];
 
-/// What a request (PKCS #10) says of whom it is for.
+/// The subject of a PKCS #10 request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Subject {
     /// The common name: the user.
@@ -48,7 +48,7 @@ pub struct Subject {
     pub dns_names: Vec<String>,
     /// IP addresses.
     pub addresses: Vec<String>,
-    /// True if there are names of other sorts: mail, URI.
+    /// Whether it has other kinds of names, such as email addresses or URIs.
     pub other_names: bool,
 }
 
@@ -78,10 +78,12 @@ pub enum Purpose {
     Server,
 }
 
-/// Whether and for what the signer called `signer_name` signs a request; `None`: it is no signer of this cluster.
+/// The purpose for which `signer_name` signs a request. `None` if it is not a signer of this
+/// cluster.
 ///
 /// # Errors
-/// Why it never will.
+///
+/// Why the signer rejects the request.
 pub fn purpose(
     signer_name: &str,
     subject: &Subject,
@@ -136,7 +138,7 @@ fn judge(
             return Err("certificates for the group system:masters are not issued");
         }
         _ if subject.common_name.is_empty() => return Err("the subject has no common name"),
-        // One authority signs for all: whoever has this name is believed whatever they say of who asks.
+        // One CA signs all certificates, and one with this name could impersonate any user.
         _ if subject.common_name == FRONT_PROXY => {
             return Err("the name front-proxy-client is the API server's own");
         }
@@ -145,8 +147,8 @@ fn judge(
     Ok(())
 }
 
-/// The subresource of `certificatesigningrequests` that whoever sent this request must be allowed to create, for it to
-/// be approved without asking anybody. `None` if somebody has to.
+/// For automatic approval, the subresource of `certificatesigningrequests` that the requester must
+/// be allowed to create. `None` if the request needs manual approval.
 pub fn approved_by_right(
     signer_name: &str,
     subject: &Subject,

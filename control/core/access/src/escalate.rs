@@ -1,5 +1,5 @@
-//! What a user would grant and does not hold itself.
-//! Follows <https://kubernetes.io/docs/reference/access-authn-authz/rbac/#privilege-escalation-prevention-and-bootstrapping>.
+//! Finds the permissions that a user would grant without having them. Follows
+//! <https://kubernetes.io/docs/reference/access-authn-authz/rbac/#privilege-escalation-prevention-and-bootstrapping>.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,15 @@ use k8s_openapi::api::rbac::v1::PolicyRule;
 use crate::User;
 use crate::rule::{self, Grain};
 
-/// Most comparisons of a check. A role of some thousand rules stays far below it, and a role made to keep a server
-/// busy is refused.
+/// The maximum number of comparisons per check. A role with thousands of rules stays far below it,
+/// and one crafted to overload the server is rejected.
 const COMPARISONS_MAX: usize = 2_000_000;
 
-/// Refuses to grant `granted` unless `held` covers all of it.
+/// Checks that `held` covers all of `granted`.
 ///
 /// # Errors
-/// The sentence that tells `user` what is missing, in Kubernetes' words.
+///
+/// Kubernetes' message, which lists the permissions that `user` lacks.
 pub fn check(user: &User, held: &[&PolicyRule], granted: &[PolicyRule]) -> Result<(), String> {
     let mut comparisons = 0usize;
     let mut missing = Vec::new();
@@ -44,7 +45,7 @@ pub fn check(user: &User, held: &[&PolicyRule], granted: &[PolicyRule]) -> Resul
     ))
 }
 
-/// The grains as rules with many verbs, in order.
+/// Groups single permissions into sorted rules with several verbs.
 fn gathered(grains: &[Grain<'_>]) -> Vec<String> {
     let mut resources: BTreeMap<(&str, &str, Option<&str>), Vec<String>> = BTreeMap::new();
     let mut rules: Vec<String> = Vec::new();

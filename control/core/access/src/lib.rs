@@ -1,19 +1,18 @@
-//! Who may do what, as pure decisions over what the caller knows.
+//! Authentication and authorization logic as pure functions.
 //!
-//! ```text
-//! user      who asks: name, groups, and what else an authenticator says
-//! action    what is asked, and the sentence that refuses it
-//! rule      one RBAC rule: what it allows, what it covers
-//! policy    roles and bindings, indexed by subject: a decision is a few look-ups
-//! escalate  what a user would grant and does not hold
-//! defaults  the roles and bindings that every cluster has, and how they are kept
-//! node      what agents may
-//! csr       certificate signing requests
-//! token     service accounts' tokens and bootstrap tokens
-//! aggregate ClusterRoles that are made of others
-//! ```
+//! - `user`: the authenticated user: name, groups and extra attributes.
+//! - `action`: the attributes of a request, and the message for a denial.
+//! - `rule`: matching and coverage of one RBAC rule.
+//! - `policy`: roles and bindings, indexed by subject.
+//! - `escalate`: privilege escalation checks.
+//! - `defaults`: the default roles and bindings, and their reconciliation.
+//! - `node`: the node authorizer.
+//! - `csr`: certificate signing requests.
+//! - `token`: service account tokens and bootstrap tokens.
+//! - `aggregate`: aggregated ClusterRoles.
 //!
-//! Follows <https://kubernetes.io/docs/reference/access-authn-authz/>. Nothing here does I/O or knows the time.
+//! Follows <https://kubernetes.io/docs/reference/access-authn-authz/>. Nothing here does I/O or
+//! reads the clock.
 
 pub mod action;
 pub mod aggregate;

@@ -1,5 +1,5 @@
-//! Roles and bindings, indexed by subject: a decision is a few look-ups and no copy.
-//! Follows `k8s.io/kubernetes/pkg/registry/rbac/validation`.
+//! Roles and bindings, indexed by subject, so that a decision takes a few lookups and copies
+//! nothing. Follows `k8s.io/kubernetes/pkg/registry/rbac/validation`.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,7 +20,7 @@ pub enum Scope<'a> {
     Namespace(&'a str),
 }
 
-/// All roles and bindings. One writer keeps it; deciding only reads.
+/// All roles and bindings. There is one writer, and decisions only read.
 #[derive(Debug, Default)]
 pub struct Policy {
     cluster: Place,
@@ -40,14 +40,14 @@ struct Place {
 struct Bound {
     name: String,
     role: String,
-    /// In a namespace, whether the role is the namespace's own or the cluster's.
+    /// Whether the binding refers to a ClusterRole instead of a Role.
     of_cluster: bool,
     /// User names, then group names.
     users: Vec<String>,
     groups: Vec<String>,
 }
 
-/// Which binding allows something.
+/// The binding that allows a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Grant<'a> {
     bound: &'a Bound,
@@ -126,7 +126,7 @@ impl Place {
 }
 
 impl Policy {
-    /// Puts a role in, or takes it out.
+    /// Adds or replaces a role. `None` removes it.
     pub fn set_role(&mut self, scope: Scope<'_>, name: &str, rules: Option<Vec<PolicyRule>>) {
         let place = self.place_mut(scope);
         match rules {
@@ -140,7 +140,7 @@ impl Policy {
         self.tidy(scope);
     }
 
-    /// Puts a binding in, or takes it out.
+    /// Adds or replaces a binding. `None` removes it.
     pub fn set_binding(
         &mut self,
         scope: Scope<'_>,
@@ -203,7 +203,7 @@ impl Policy {
         }
     }
 
-    /// Forgets a namespace of which nothing is left.
+    /// Removes the entry of a namespace that has no roles or bindings left.
     fn tidy(&mut self, scope: Scope<'_>) {
         if let Scope::Namespace(namespace) = scope
             && self.namespaces.get(namespace).is_some_and(Place::is_empty)
@@ -221,8 +221,8 @@ impl Policy {
         place.roles.get(name).map(Vec::as_slice)
     }
 
-    /// Calls `visit` with every rule that holds for `user` in `namespace` (in none: the cluster's alone), with the
-    /// binding that grants it, until `visit` says that it is enough.
+    /// Calls `visit` with each rule that applies to `user` in `namespace`, and its binding, until
+    /// `visit` returns true. An empty namespace selects only cluster-wide rules.
     fn visit<'a>(
         &'a self,
         user: &'a User,
@@ -251,7 +251,7 @@ impl Policy {
         }
     }
 
-    /// The binding by which `user` may do what is asked; `None` if there is none.
+    /// The binding that allows the request for `user`, if any.
     pub fn allows<'a>(&'a self, user: &'a User, asked: &Asked<'a>) -> Option<Grant<'a>> {
         let namespace = match asked {
             Asked::Resource(action) => action.namespace,
@@ -267,7 +267,7 @@ impl Policy {
         found
     }
 
-    /// Every rule that holds for `user` in `namespace`.
+    /// All rules that apply to `user` in `namespace`.
     pub fn rules_of<'a>(&'a self, user: &'a User, namespace: &'a str) -> Vec<&'a PolicyRule> {
         let mut rules = Vec::new();
         self.visit(user, namespace, |rule, _| {
@@ -341,7 +341,7 @@ pub(crate) mod tests {
         bind(&mut policy, a, "own Role/reader u:bob s::local");
         bind(&mut policy, b, "own Role/writer u:bob g:readers");
         bind(&mut policy, b, "nothing Role/missing u:bob");
-        // Paths are the cluster's: a binding in a namespace gives none.
+        // Non-resource paths are cluster-scoped, so a RoleBinding grants none.
         bind(&mut policy, b, "paths ClusterRole/health u:bob");
         policy
     }

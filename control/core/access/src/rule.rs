@@ -1,5 +1,5 @@
-//! One rule of a role: what it allows, what it covers, how it is written.
-//! Follows `k8s.io/component-helpers/auth/rbac/validation`.
+//! One RBAC rule: matching, coverage and formatting. Follows
+//! `k8s.io/component-helpers/auth/rbac/validation`.
 
 use std::fmt::Write;
 
@@ -22,7 +22,7 @@ fn given(list: &Option<Vec<String>>) -> &[String] {
     list.as_deref().unwrap_or_default()
 }
 
-/// True if `rule` allows what is asked.
+/// Whether `rule` allows the request.
 pub fn allows(rule: &PolicyRule, asked: &Asked<'_>) -> bool {
     match *asked {
         Asked::Resource(action) => {
@@ -45,8 +45,8 @@ pub fn allows(rule: &PolicyRule, asked: &Asked<'_>) -> bool {
     }
 }
 
-/// True if `written` in a rule means the (sub)resource: its name, all of them, or `*/SUBRESOURCE`.
-/// `pods/*` means nothing, in Kubernetes too.
+/// Whether the rule entry `written` matches the resource or subresource: by name, as `*`, or as
+/// `*/SUBRESOURCE`. As in Kubernetes, `pods/*` is not a wildcard.
 fn names_resource(written: &str, resource: &str, subresource: &str) -> bool {
     if written == ALL {
         return true;
@@ -66,7 +66,7 @@ fn covers_path(written: &str, path: &str) -> bool {
             .is_some_and(|start| path.starts_with(start.trim_end_matches('*')))
 }
 
-/// The smallest thing that a rule grants: one verb on one resource (of one name), or on one path.
+/// A single permission: one verb on one resource, optionally by name, or on one path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Grain<'a> {
     /// On a resource.
@@ -75,7 +75,7 @@ pub enum Grain<'a> {
         group: &'a str,
         /// Resource, perhaps with a subresource.
         resource: &'a str,
-        /// The one object, if it is one.
+        /// The object's name, if the permission is for one object.
         name: Option<&'a str>,
         /// The verb.
         verb: &'a str,
@@ -115,7 +115,7 @@ pub fn grains(rule: &PolicyRule) -> impl Iterator<Item = Grain<'_>> {
     on_resources.chain(on_paths)
 }
 
-/// True if whoever holds `rule` may do all that `grain` stands for.
+/// Whether `rule` grants everything that `grain` does.
 pub fn covers(rule: &PolicyRule, grain: &Grain<'_>) -> bool {
     match *grain {
         Grain::Resource {
@@ -343,7 +343,7 @@ pub(crate) mod tests {
         );
         check("* *", &["get /", "post /x/y"], &["get - pods"]);
         check("get *", &["get /", "get /x"], &["post /x"]);
-        // A star anywhere else is a letter.
+        // A `*` elsewhere is literal.
         check("get /a/*/b", &["get /a/*/b"], &["get /a/x/b"]);
         check(
             "impersonate - users,groups =bob",

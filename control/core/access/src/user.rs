@@ -1,41 +1,42 @@
-//! Who asks.
+//! Users and well-known groups.
 
 use std::collections::BTreeMap;
 
-/// Members may do everything; no rule is looked at.
+/// Members of this group bypass authorization.
 pub const MASTERS: &str = "system:masters";
-/// Everybody whom an authenticator knows.
+/// The group of all authenticated users.
 pub const AUTHENTICATED: &str = "system:authenticated";
-/// Everybody else.
+/// The group of anonymous requests.
 pub const UNAUTHENTICATED: &str = "system:unauthenticated";
-/// The name of everybody else.
+/// The user name of anonymous requests.
 pub const ANONYMOUS: &str = "system:anonymous";
-/// Agents.
+/// The group of node agents.
 pub const NODES: &str = "system:nodes";
-/// How the API server shows itself to API servers of others, which believe it for whom it asks.
+/// The API server's own identity towards aggregated API servers, which trust the user headers that
+/// it sends.
 pub const FRONT_PROXY: &str = "front-proxy-client";
-/// What comes before a node's name in its user's.
+/// The prefix of a node's user name.
 pub const NODE_PREFIX: &str = "system:node:";
 /// All service accounts; with `:NAMESPACE`, those of one namespace.
 pub const SERVICE_ACCOUNTS: &str = "system:serviceaccounts";
-/// What comes before `NAMESPACE:NAME` in a service account's user name.
+/// The prefix of a service account's user name. `NAMESPACE:NAME` follows.
 pub const SERVICE_ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 
-/// A user, as an authenticator found it.
+/// An authenticated or anonymous user.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct User {
     /// Never empty.
     pub name: String,
-    /// Tells users of the same name apart over time; empty if nobody does.
+    /// Distinguishes users that had the same name at different times. May be empty.
     pub uid: String,
     /// Groups, `system:authenticated` or `system:unauthenticated` included.
     pub groups: Vec<String>,
-    /// What else is known: for a pod's token, which pod.
+    /// Extra attributes, such as the pod that a token is bound to.
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
 impl User {
-    /// A user whom an authenticator knows.
+    /// An authenticated user.
     pub fn known(name: impl Into<String>, groups: impl IntoIterator<Item = String>) -> Self {
         let mut groups: Vec<String> = groups.into_iter().collect();
         if !groups.iter().any(|g| g == AUTHENTICATED) {
@@ -48,7 +49,7 @@ impl User {
         }
     }
 
-    /// Somebody who shows nothing.
+    /// The anonymous user.
     pub fn anonymous() -> Self {
         User {
             name: ANONYMOUS.to_owned(),
@@ -73,12 +74,13 @@ impl User {
         self.groups.iter().any(|g| g == group)
     }
 
-    /// True if nothing is denied to the user.
+    /// Whether the user is in `system:masters`.
     pub fn is_master(&self) -> bool {
         self.is_in(MASTERS)
     }
 
-    /// The node whose agent this is. The name alone, without the group that the CA signs for, is nothing.
+    /// The node's name, if this is an agent. The user must have both a node's name and the nodes'
+    /// group.
     pub fn node(&self) -> Option<&str> {
         let node = self.name.strip_prefix(NODE_PREFIX)?;
         (!node.is_empty() && self.is_in(NODES)).then_some(node)

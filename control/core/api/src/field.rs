@@ -1,6 +1,6 @@
-//! Field errors: where in an object something is wrong, what stands there, and
-//! what would be right. Follows `k8s.io/apimachinery/pkg/util/validation/field`:
-//! the same paths, the same words, all errors of an object at once.
+//! Field errors: the path of an invalid field, its value, and the rule that it breaks. Follows
+//! `k8s.io/apimachinery/pkg/util/validation/field`, with the same paths and messages. All errors of
+//! an object are reported together.
 
 mod path;
 
@@ -8,9 +8,9 @@ use std::fmt;
 
 pub use path::Path;
 
-/// The bound of counts and sizes.
+/// The message for a negative count or size.
 pub const NOT_NEGATIVE: &str = "must be greater than or equal to 0";
-/// What is wrong with a changed field that may not change.
+/// The message for a change to an immutable field.
 pub const IMMUTABLE: &str = "field is immutable";
 
 /// What is wrong with a field; the name is the `reason` of the Status cause.
@@ -22,7 +22,7 @@ pub enum ErrorKind {
     Invalid,
     /// The value is none of the allowed ones.
     NotSupported,
-    /// The value stands twice where it must be unique.
+    /// The value must be unique but appears twice.
     Duplicate,
     /// The field must not be set here, or must not change.
     Forbidden,
@@ -66,16 +66,16 @@ impl ErrorKind {
     }
 }
 
-/// One thing that is wrong with one field.
+/// An error in one field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldError {
-    /// Which sort of wrong.
+    /// The type of error.
     pub kind: ErrorKind,
-    /// Where.
+    /// The field's path.
     pub path: Path,
     /// The bad value as JSON text, where showing it helps.
     pub value: Option<String>,
-    /// What would be right, in words.
+    /// The rule that the value breaks.
     pub detail: String,
 }
 
@@ -101,12 +101,12 @@ impl fmt::Display for FieldError {
     }
 }
 
-/// Everything that is wrong with an object.
+/// All validation errors of an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrorList(Vec<FieldError>);
 
 impl ErrorList {
-    /// No errors yet.
+    /// An empty list.
     pub fn new() -> Self {
         Self::default()
     }
@@ -138,14 +138,14 @@ impl ErrorList {
         }
     }
 
-    /// `value` is below zero and must not be.
+    /// Adds an error if `value` is negative.
     pub fn non_negative(&mut self, path: Path, value: i64) {
         if value < 0 {
             self.invalid(path, value, NOT_NEGATIVE);
         }
     }
 
-    /// `new` differs from `old` and must not.
+    /// Adds an error if `new` differs from `old`.
     pub fn immutable<T: serde::Serialize + PartialEq + ?Sized>(
         &mut self,
         path: Path,
@@ -172,7 +172,7 @@ impl ErrorList {
         self.push(ErrorKind::Invalid, path, Some(show(&value)), detail);
     }
 
-    /// What stands at `path` breaks the rule in `detail`; showing it would not help.
+    /// The value at `path` breaks the rule in `detail`. The message omits the value.
     pub fn broken(&mut self, path: Path, detail: impl Into<String>) {
         self.push(ErrorKind::Invalid, path, None, detail);
     }
@@ -184,7 +184,7 @@ impl ErrorList {
         self.push(ErrorKind::NotSupported, path, Some(show(&value)), detail);
     }
 
-    /// `value` at `path` stands there twice.
+    /// `value` at `path` is a duplicate.
     pub fn duplicate(&mut self, path: Path, value: impl serde::Serialize) {
         self.push(ErrorKind::Duplicate, path, Some(show(&value)), "");
     }
@@ -206,12 +206,12 @@ impl ErrorList {
         self.push(ErrorKind::TooMany, path, Some(actual.to_string()), detail);
     }
 
-    /// What `value` at `path` names does not exist.
+    /// `value` at `path` refers to something that does not exist.
     pub fn not_found(&mut self, path: Path, value: impl serde::Serialize) {
         self.push(ErrorKind::NotFound, path, Some(show(&value)), "");
     }
 
-    /// One more error, for kinds of error that have no method here.
+    /// Adds an error of a kind that has no method here.
     pub fn add(&mut self, error: FieldError) {
         self.0.push(error);
     }

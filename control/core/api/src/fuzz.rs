@@ -8,10 +8,11 @@ use crate::selector::{FieldSelector, LabelSelector};
 /// All targets of this crate.
 pub const TARGETS: &[Target] = &[("selectors", selectors), ("durations", durations)];
 
-/// A text as both kinds of selector: what is read shows itself as what is read as the same.
+/// A label or field selector that parses survives a round trip through its text form.
 ///
 /// # Panics
-/// Where it is not so.
+///
+/// If it does not.
 pub fn selectors(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else {
         return;

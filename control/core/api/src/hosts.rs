@@ -1,16 +1,18 @@
-//! The names outside of the cluster that a policy allows. Kubernetes' policies know addresses only, and those of a
-//! service on the internet change by the hour.
+//! External host names that a NetworkPolicy allows. Kubernetes' policies support only addresses,
+//! and those of internet services change frequently.
 
 use crate::names;
 
-/// Annotation on a NetworkPolicy: hosts outside that the pods it selects may reach, besides what its rules allow:
-/// `api.example.com, *.example.org:443`. It makes the policy one of egress.
+/// Annotation on a NetworkPolicy: external hosts that the selected pods may reach in addition to
+/// what its rules allow, such as `api.example.com, *.example.org:443`. It makes the policy an
+/// egress policy.
 pub const EGRESS_HOSTS: &str = "euston.dev/egress-hosts";
 
-/// Hosts of one policy; more are an error of whoever wrote it, and would cost every new pair.
+/// The maximum number of hosts per policy. More is likely a mistake, and would slow every new
+/// connection check.
 const HOSTS_MAX: usize = 1_000;
 
-/// One name that is allowed.
+/// One allowed host name or wildcard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostRule {
     /// In lower case; for `*.example.org` it is `.example.org`.
@@ -19,21 +21,22 @@ pub struct HostRule {
     port: Option<u16>,
 }
 
-/// Why the annotation cannot be used.
+/// Why the annotation is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadHost {
-    /// One of its parts is no host.
+    /// An entry is not a valid host.
     #[error("{0:?} is not a host: expected api.example.com, *.example.com or api.example.com:443")]
     Host(String),
-    /// There are too many.
+    /// There are too many hosts.
     #[error("it has {0} hosts; at most {HOSTS_MAX} are possible")]
     TooMany(usize),
 }
 
-/// Reads the annotation: hosts, with commas or white space between.
+/// Parses the annotation: hosts separated by commas or white space.
 ///
 /// # Errors
-/// At the first that is none.
+///
+/// The first invalid entry, or too many entries.
 pub fn read_hosts(text: &str) -> Result<Vec<HostRule>, BadHost> {
     let parts = text.split(|c: char| c == ',' || c.is_whitespace());
     let hosts = parts
@@ -57,7 +60,7 @@ impl HostRule {
             Some(rest) => (".", rest),
             None => ("", name.as_str()),
         };
-        // An address is for `ipBlock`; names that look like one are refused, so that nobody counts on them.
+        // Reject IP addresses, which belong in `ipBlock` and would have no effect here.
         let is_name = names::dns1123_subdomain(labels).is_empty() && labels.contains('.');
         let is_address = labels.parse::<std::net::IpAddr>().is_ok();
         (is_name && !is_address).then(|| Self {

@@ -1,9 +1,9 @@
-//! Which Ingresses the cluster's own gateway serves. Asked by nodes, by the API server (whose Secrets may nodes read?), and
-//! by the controller that fills in addresses.
+//! Decides which Ingresses the built-in gateway serves. Used by nodes, by the API server to
+//! authorize Secret reads, and by the controller that writes Ingress addresses.
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 
-/// The class that every cluster has, and its default.
+/// The built-in default IngressClass.
 pub const CLASS: &str = "euston";
 /// What an IngressClass has to name in `spec.controller` for its Ingresses to be served by the nodes.
 pub const CONTROLLER: &str = "euston.dev/gateway";
@@ -18,7 +18,7 @@ pub const ACME_CHALLENGE_GROUP: &str = "euston.dev";
 /// The kind of a `resource` backend whose name is the response to an HTTP-01 challenge. No such object exists.
 pub const ACME_CHALLENGE_KIND: &str = "AcmeChallenge";
 
-/// The class that an Ingress is of, if it names one. The field counts before the annotation.
+/// An Ingress's class, if it names one. The field takes precedence over the annotation.
 pub fn class_of(ingress: &Ingress) -> Option<&str> {
     let spec = ingress.spec.as_ref();
     let field = spec.and_then(|spec| spec.ingress_class_name.as_deref());
@@ -50,7 +50,7 @@ pub fn write_ports(http: Option<u16>, https: Option<u16>) -> String {
     ports.collect::<Vec<_>>().join(",")
 }
 
-/// Reads it: the ports of HTTP and HTTPS.
+/// Parses that annotation into the HTTP and HTTPS ports.
 pub fn read_ports(text: &str) -> (Option<u16>, Option<u16>) {
     let port = |wanted: &str| {
         let mut pairs = text.split(',').filter_map(|pair| pair.split_once('='));

@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use crate::field::{ErrorList, Path};
 use crate::names::format_error;
 
-/// The number in `25%`, or `None` if the text is no percentage.
+/// The number in `25%`, or `None` if the text is not a percentage.
 pub fn percent(value: &str) -> Option<i32> {
     let digits = value.strip_suffix('%')?;
     if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {

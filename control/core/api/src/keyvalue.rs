@@ -1,7 +1,7 @@
-//! Buckets of keys and values, which pods open through `wasi:keyvalue`: how they are called, what they
-//! hold at most, and what a node and the API server say to one another about them.
+//! The key-value buckets that pods open through `wasi:keyvalue`: their names, their limits, and the
+//! protocol between nodes and the API server.
 //!
-//! The messages are protobuf, so that a node and a server of different versions understand each other.
+//! The messages are protobuf, so that nodes and servers of different versions stay compatible.
 
 use prost::bytes::Bytes;
 
@@ -11,29 +11,31 @@ pub const GROUP: &str = "keyvalue.euston.dev";
 pub const VERSION: &str = "v1";
 /// The resource.
 pub const BUCKETS: &str = "buckets";
-/// The subresource of a bucket that is what it holds.
+/// The subresource for a bucket's contents.
 pub const DATA: &str = "data";
 
-/// The buckets that a pod may open, with commas between them. Without it that is [`DEFAULT_BUCKET`]; empty, it is none.
+/// Annotation on a pod: the comma-separated buckets that it may open. The default is
+/// [`DEFAULT_BUCKET`], and an empty value allows none.
 pub const ANNOTATION: &str = "euston.dev/keyvalue";
-/// The bucket that every pod may open unless it says otherwise, and that the empty name opens.
+/// The bucket of pods that declare none. Opening the empty name also gives this one.
 pub const DEFAULT_BUCKET: &str = "default";
 
-/// What a ResourceQuota calls the bytes of all keys and values of a namespace.
+/// The quota resource for the total size of a namespace's keys and values.
 pub const QUOTA_BYTES: &str = "keyvalue.euston.dev/bytes";
-/// What a ResourceQuota calls the number of all keys of a namespace.
+/// The quota resource for the number of keys in a namespace.
 pub const QUOTA_KEYS: &str = "keyvalue.euston.dev/keys";
 
 /// The longest key, in bytes.
 pub const KEY_BYTES_MAX: usize = 1_024;
-/// The largest value, in bytes: what a ConfigMap holds at most. The store keeps everything in memory, on every server.
+/// The largest value in bytes, equal to a ConfigMap's limit. Every server holds the whole store in
+/// memory.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
-/// Keys that one call may name.
+/// The maximum number of keys per call.
 pub const CALL_KEYS_MAX: usize = 256;
-/// Bytes of all keys and values of one call, and of the values that answer one. A call is one write of the store, which takes
-/// 3 MiB with all that belongs to it.
+/// The maximum size of the keys and values in one call or response. A call is one store write,
+/// which is limited to 3 MiB including overhead.
 pub const CALL_BYTES_MAX: usize = 2 << 20;
-/// Keys that one answer lists at most.
+/// The maximum number of keys in one list response.
 pub const PAGE_KEYS_MAX: usize = 1_000;
 
 /// The media type of [`Call`] and [`Answer`].
@@ -52,20 +54,20 @@ pub fn declared(annotation: Option<&str>) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The path of what a bucket holds, in the API. The names must be such that need no escaping.
+/// The API path of a bucket's contents. The names must not need escaping.
 pub fn path(namespace: &str, bucket: &str) -> String {
     format!("/apis/{GROUP}/{VERSION}/namespaces/{namespace}/{BUCKETS}/{bucket}/{DATA}")
 }
 
-/// What is to be done with a bucket. It happens as a whole or not at all.
+/// An atomic operation on a bucket.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Call {
-    /// What; a server that does not know it sees nothing here.
+    /// The operation. A server that does not know it decodes `None`.
     #[prost(oneof = "Verb", tags = "1, 2, 3, 4, 5, 6")]
     pub verb: Option<Verb>,
 }
 
-/// What is to be done.
+/// The operations on a bucket.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Verb {
     /// Read keys; answered by [`Answer::found`].
@@ -77,13 +79,13 @@ pub enum Verb {
     /// Write values.
     #[prost(message, tag = "3")]
     Set(Set),
-    /// Remove keys, as far as they are there.
+    /// Remove keys. Missing ones are ignored.
     #[prost(message, tag = "4")]
     Delete(Delete),
     /// Add to a number; answered by [`Answer::number`].
     #[prost(message, tag = "5")]
     Increment(Increment),
-    /// Write a value if nobody has since; otherwise answered by [`Answer::moved`] and what is there.
+    /// Compare and swap. On a mismatch, the response has [`Answer::moved`] and the current value.
     #[prost(message, tag = "6")]
     Swap(Swap),
 }
@@ -91,10 +93,10 @@ pub enum Verb {
 /// See [`Verb::Get`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Get {
-    /// Which.
+    /// The keys to read.
     #[prost(string, repeated, tag = "1")]
     pub keys: Vec<String>,
-    /// Whether they are there is all that is asked.
+    /// Only test whether the keys exist.
     #[prost(bool, tag = "2")]
     pub without_values: bool,
 }
@@ -102,13 +104,13 @@ pub struct Get {
 /// See [`Verb::List`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct List {
-    /// The key that the last answer ended with.
+    /// The last key of the previous page.
     #[prost(string, optional, tag = "1")]
     pub after: Option<String>,
-    /// What the keys begin with.
+    /// List only keys with this prefix.
     #[prost(string, tag = "2")]
     pub prefix: String,
-    /// How many at most; 0 for as many as fit.
+    /// The maximum number of keys, or 0 for as many as fit.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
 }
@@ -116,7 +118,7 @@ pub struct List {
 /// See [`Verb::Set`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Set {
-    /// Of a key that is named twice the last value counts.
+    /// The pairs to write. For a repeated key, the last value wins.
     #[prost(message, repeated, tag = "1")]
     pub pairs: Vec<Pair>,
 }
@@ -135,7 +137,7 @@ pub struct Pair {
 /// See [`Verb::Delete`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Delete {
-    /// Which.
+    /// The keys to remove.
     #[prost(string, repeated, tag = "1")]
     pub keys: Vec<String>,
 }
@@ -143,10 +145,10 @@ pub struct Delete {
 /// See [`Verb::Increment`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Increment {
-    /// The number's key. One that is not there is 0.
+    /// The counter's key. A missing counter starts at 0.
     #[prost(string, tag = "1")]
     pub key: String,
-    /// What is added.
+    /// The amount to add.
     #[prost(sint64, tag = "2")]
     pub delta: i64,
 }
@@ -157,7 +159,7 @@ pub struct Swap {
     /// The key.
     #[prost(string, tag = "1")]
     pub key: String,
-    /// [`Found::version`] of what is to be replaced.
+    /// The expected [`Found::version`] of the current value.
     #[prost(uint64, tag = "2")]
     pub version: u64,
     /// The new value.
@@ -165,30 +167,30 @@ pub struct Swap {
     pub value: Bytes,
 }
 
-/// What comes of a [`Call`] that was carried out. One that was refused is answered with a `Status`, as everything in the API.
+/// The result of a successful [`Call`]. A rejected one gets a `Status`, like any API request.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Answer {
-    /// Each key that was asked for, in that order.
+    /// One entry per requested key, in request order.
     #[prost(message, repeated, tag = "1")]
     pub found: Vec<Found>,
     /// A page of keys.
     #[prost(string, repeated, tag = "2")]
     pub keys: Vec<String>,
-    /// Others follow the last of `keys`.
+    /// Whether more keys follow the last of `keys`.
     #[prost(bool, tag = "3")]
     pub more: bool,
-    /// The number as it is now.
+    /// The counter's new value.
     #[prost(sint64, tag = "4")]
     pub number: i64,
-    /// Nothing was written, since somebody else has; `found` is what there is now.
+    /// The swap failed because the value had changed. `found` holds the current one.
     #[prost(bool, tag = "5")]
     pub moved: bool,
 }
 
-/// What stands at a key.
+/// The value of a key.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Found {
-    /// Another one after every write of the key; 0 if the key is not there.
+    /// Changes with every write of the key. 0 if the key does not exist.
     #[prost(uint64, tag = "1")]
     pub version: u64,
     /// The value.
@@ -202,7 +204,7 @@ impl Verb {
         matches!(self, Verb::Get(_) | Verb::List(_))
     }
 
-    /// Each key that it names, with the size of the value that it brings.
+    /// Each key in the call, with the size of its new value.
     pub fn sizes(&self) -> Vec<(&str, usize)> {
         match self {
             Verb::Get(get) => get.keys.iter().map(|key| (key.as_str(), 0)).collect(),
@@ -217,10 +219,11 @@ impl Verb {
         }
     }
 
-    /// Holds the call to the bounds.
+    /// Checks the call against the limits.
     ///
     /// # Errors
-    /// A sentence with the first bound that it breaks.
+    ///
+    /// A message for the first exceeded limit.
     pub fn check(&self) -> Result<(), String> {
         let sizes = self.sizes();
         if sizes.len() > CALL_KEYS_MAX {
@@ -316,7 +319,7 @@ mod tests {
             })),
         };
         assert_eq!(Call::decode(&*call.encode_to_vec()), Ok(call));
-        // What a later version may say.
+        // An operation added by a later version.
         let unknown = Call::decode(&[0x7a, 0x01, 0x00][..]).unwrap();
         assert_eq!(unknown.verb, None);
     }

@@ -18,7 +18,7 @@ pub const NODE_ROLE_PREFIX: &str = "node-role.kubernetes.io/";
 pub const NODE_ROLE: &str = "kubernetes.io/role";
 /// Label on EndpointSlices: the Service they belong to.
 pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
-/// Label on EndpointSlices: who writes them.
+/// Label on EndpointSlices: the controller that manages them.
 pub const ENDPOINT_SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 /// Label that a Deployment gives its ReplicaSets and pods.
 pub const POD_TEMPLATE_HASH: &str = "pod-template-hash";
@@ -29,8 +29,8 @@ pub const STATEFUL_SET_POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 /// Label on a StatefulSet's pod: its ordinal.
 pub const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 
-/// Annotation on a Deployment, StatefulSet or DaemonSet: `true` rolls its pods out anew when a
-/// ConfigMap or Secret that they use changes.
+/// Annotation on a Deployment, StatefulSet or DaemonSet: `true` restarts its pods when a ConfigMap
+/// or Secret that they use changes.
 pub const RESTART_ON_CONFIG_CHANGE: &str = "euston.dev/restart-on-config-change";
 /// Annotation on such a workload: fingerprints of the ConfigMaps and Secrets as they were last seen.
 pub const CONFIG_SEEN: &str = "euston.dev/config-seen";
@@ -38,16 +38,17 @@ pub const CONFIG_SEEN: &str = "euston.dev/config-seen";
 pub const CONFIG_CHANGED_AT: &str = "euston.dev/config-changed-at";
 /// Annotation with a Deployment's revision number.
 pub const DEPLOYMENT_REVISION: &str = "deployment.kubernetes.io/revision";
-/// Annotation on a pod: which container kubectl means unless told.
+/// Annotation on a pod: the default container for kubectl commands.
 pub const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 /// Annotation in which `kubectl apply` keeps what it sent.
 pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Taint of a node whose Ready condition is False.
 pub const TAINT_NOT_READY: &str = "node.kubernetes.io/not-ready";
-/// Taint of a node that is no longer heard of.
+/// Taint of a node that has stopped reporting.
 pub const TAINT_UNREACHABLE: &str = "node.kubernetes.io/unreachable";
-/// Put on a node by a person who knows that its machine is off, so that what cannot be asked of it is not waited for.
+/// Taint that an operator sets on a node whose machine is off, so that its pods are removed without
+/// confirmation.
 pub const TAINT_OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 /// Taint of a cordoned node.
 pub const TAINT_UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
@@ -60,13 +61,13 @@ pub const TAINT_PID_PRESSURE: &str = "node.kubernetes.io/pid-pressure";
 /// Taint of a node without a network.
 pub const TAINT_NETWORK_UNAVAILABLE: &str = "node.kubernetes.io/network-unavailable";
 
-/// Finalizer: dependants are to be kept when the object goes.
+/// Finalizer: orphan the dependents when the object is deleted.
 pub const FINALIZER_ORPHAN: &str = "orphan";
-/// Finalizer: the object goes after its dependants.
+/// Finalizer: delete the dependents before the object.
 pub const FINALIZER_FOREGROUND: &str = "foregroundDeletion";
-/// Finalizer of a ServiceCIDR: Services have addresses of it.
+/// Finalizer of a ServiceCIDR: Services may still use its addresses.
 pub const FINALIZER_SERVICE_CIDR: &str = "networking.k8s.io/service-cidr-finalizer";
-/// Finalizer in a namespace's spec: its contents go first.
+/// Finalizer in a namespace's spec: delete its contents first.
 pub const FINALIZER_KUBERNETES: &str = "kubernetes";
 
 /// The namespace of objects that name none.
@@ -96,7 +97,7 @@ const OWN_LABELS: &[&str] = &[
     "topology.kubernetes.io/region",
     "topology.kubernetes.io/zone",
 ];
-/// And those below these.
+/// Label prefixes that an agent may also set.
 const OWN_PREFIXES: &[&str] = &["kubelet.kubernetes.io/", "node.kubernetes.io/"];
 
 /// Whether a node may set this label on itself. Only labels in Kubernetes' domains are restricted.

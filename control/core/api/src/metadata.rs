@@ -1,4 +1,4 @@
-//! What `metadata` may hold. Follows `k8s.io/apimachinery/pkg/api/validation`.
+//! Validation of object metadata. Follows `k8s.io/apimachinery/pkg/api/validation`.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use crate::field::{ErrorList, Path};
 use crate::labels::{FINALIZER_FOREGROUND, FINALIZER_KUBERNETES, FINALIZER_ORPHAN};
 use crate::names::{self, NameRule};
 
-/// All annotations of an object together, keys and values, in bytes.
+/// The maximum total size of an object's annotation keys and values, in bytes.
 pub const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
 /// Longest name of a field manager, in bytes.
 const MANAGER_BYTES_MAX: usize = 128;
 
-/// Everything wrong with the metadata of an object that is to be stored.
+/// Validates the metadata of an object that is to be stored.
 pub fn validate(meta: &ObjectMeta, namespaced: bool, rule: NameRule, path: &Path) -> ErrorList {
     let mut errors = ErrorList::new();
     if let Some(prefix) = non_empty(&meta.generate_name) {
@@ -53,7 +53,7 @@ pub fn validate(meta: &ObjectMeta, namespaced: bool, rule: NameRule, path: &Path
     errors
 }
 
-/// Everything wrong with the step from `old` metadata to `new`.
+/// Validates a metadata update.
 pub fn validate_update(new: &ObjectMeta, old: &ObjectMeta, path: &Path) -> ErrorList {
     let mut errors = ErrorList::new();
     if old.deletion_timestamp.is_some() {
@@ -134,7 +134,7 @@ pub fn validate_annotations(
 fn validate_owners(owners: &[OwnerReference], path: &Path, errors: &mut ErrorList) {
     let mut controller: Option<&str> = None;
     for owner in owners {
-        // `v1` or `group/v1`; a version must stand there.
+        // `v1` or `group/v1`. The version is required.
         let version = owner.api_version.rsplit('/').next().unwrap_or_default();
         let required = [
             (

@@ -1,12 +1,11 @@
-//! What names may look like. Follows `k8s.io/apimachinery/pkg/util/validation`:
-//! each check returns every rule that the value breaks, in Kubernetes' words,
-//! and an empty list if the value is good.
+//! Validation of names. Follows `k8s.io/apimachinery/pkg/util/validation`: each check returns
+//! Kubernetes' message for every rule that the value breaks, and an empty list if it is valid.
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// What is wrong with a name; empty if nothing is.
+/// The messages for an invalid name. Empty if it is valid.
 pub type Problems = Vec<String>;
 
 /// Longest label of a domain name (RFC 1123), in bytes.
@@ -30,17 +29,16 @@ pub enum NameRule {
     Dns1123Label,
     /// `a-b`, up to 63 bytes, starting with a letter.
     Dns1035Label,
-    /// Anything that can stand between two slashes of a URL path, such as `system:node`.
+    /// Any valid segment of a URL path, such as `system:node`.
     PathSegment,
     /// An IP address in its canonical form.
     IpAddress,
 }
 
 impl NameRule {
-    /// What is wrong with `name`. A prefix (`generateName`) may end in a dash,
-    /// since something follows it.
+    /// Validates `name`. A prefix (`generateName`) may end in a dash, because a suffix is appended.
     pub fn check(self, name: &str, is_prefix: bool) -> Problems {
-        // Another dash before the last one still has to be followed by something.
+        // Mask only a single trailing dash.
         let masked;
         let name = match name.strip_suffix('-') {
             Some(stem)
@@ -101,7 +99,7 @@ pub fn dns1123_subdomain(value: &str) -> Problems {
     problems
 }
 
-/// A domain name below a star, which stands for one label: `*.example.com`.
+/// A wildcard domain name, in which `*` stands for one label: `*.example.com`.
 pub fn wildcard_dns1123_subdomain(value: &str) -> Problems {
     let mut problems = Vec::new();
     if value.len() > SUBDOMAIN_BYTES_MAX {
@@ -298,7 +296,7 @@ pub fn ip_address(value: &str) -> Problems {
     vec!["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)".to_owned()]
 }
 
-/// An IP address as it is written when it is made a text again: short and lower-case.
+/// An IP address in canonical form: shortest and lower-case.
 pub fn canonical_ip_address(value: &str) -> Problems {
     let problems = ip_address(value);
     match value.parse::<IpAddr>() {
@@ -331,7 +329,7 @@ fn not_canonical(canonical: &dyn std::fmt::Display) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cidr(IpNet);
 
-/// The range that `value` writes; `None` if it is none.
+/// Parses a CIDR. Returns `None` if it is invalid.
 pub fn parse_cidr(value: &str) -> Option<Cidr> {
     // `IpNet`'s own parser accepts leading zeros in an address, which Kubernetes rejects.
     let (address, bits) = value.split_once('/')?;

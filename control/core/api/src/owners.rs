@@ -1,4 +1,4 @@
-//! Who owns an object.
+//! Helpers for owner references.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 

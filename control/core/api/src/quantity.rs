@@ -17,7 +17,7 @@ const BINARY_DECIMALS_MAX: usize = 20;
 /// Decimal digits that surely fit into `i128`.
 const DIGITS_MAX: usize = 38;
 
-/// How a quantity was written, and so how it is written again.
+/// The notation in which a quantity was parsed and is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// `1e3`
@@ -28,7 +28,7 @@ pub enum Format {
     DecimalSi,
 }
 
-/// Why a text is no quantity.
+/// Why a text is not a valid quantity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuantityError {
     /// The text has the wrong shape.
@@ -52,7 +52,7 @@ pub struct Quantity {
 }
 
 impl Quantity {
-    /// Nothing.
+    /// Zero.
     pub const ZERO: Quantity = Quantity {
         nanos: 0,
         format: Format::DecimalSi,
@@ -74,7 +74,7 @@ impl Quantity {
         }
     }
 
-    /// Parses `500m`, `1.5Gi`, `1e3`. Takes time linear in the text, whatever it says.
+    /// Parses `500m`, `1.5Gi`, `1e3`. Runs in time linear in the length of the text.
     pub fn parse(text: &str) -> Result<Self, QuantityError> {
         let (negative, rest) = match text.as_bytes().first() {
             None => return Err(QuantityError::Format),
@@ -140,7 +140,7 @@ impl Quantity {
         self.nanos < 0
     }
 
-    /// True if nothing.
+    /// True if zero.
     pub fn is_zero(self) -> bool {
         self.nanos == 0
     }
@@ -159,7 +159,7 @@ impl Quantity {
         }
     }
 
-    /// The sum, capped; keeps this quantity's format unless it is nothing.
+    /// The sum, capped. Keeps this quantity's format unless it is zero.
     #[must_use]
     pub fn plus(self, other: Quantity) -> Self {
         let format = if self.is_zero() {
@@ -173,7 +173,7 @@ impl Quantity {
         }
     }
 
-    /// The difference, capped; keeps this quantity's format unless it is nothing.
+    /// The difference, capped. Keeps this quantity's format unless it is zero.
     #[must_use]
     pub fn minus(self, other: Quantity) -> Self {
         self.plus(Quantity {
@@ -300,7 +300,7 @@ fn decimal_nanos(whole: &str, decimals: &str, power: i64) -> Option<i128> {
         return None;
     }
     if kept <= 0 {
-        // Less than a billionth, and not nothing.
+        // A non-zero value below a billionth rounds up.
         return Some(1);
     }
     let kept = usize::try_from(kept).ok()?;

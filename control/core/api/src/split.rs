@@ -1,22 +1,23 @@
-//! Services that stand for others: each gets a share of the requests.
+//! Traffic splitting: a Service that distributes its requests over other Services by weight.
 
-/// Annotation on a Service without pods of its own: the Services of its namespace that its requests go to, with their
-/// shares: `shop-00001=90, shop-00002=10`. Names that come twice get both shares.
+/// Annotation on a Service without pods: the Services in its namespace that receive its requests,
+/// with their weights, such as `shop-00001=90, shop-00002=10`. The weights of a repeated name add
+/// up.
 pub const SPLIT: &str = "euston.dev/split";
 
-/// Services that one annotation may name.
+/// The maximum number of Services in one annotation.
 const PARTS_MAX: usize = 100;
 
-/// Why the annotation cannot be used.
+/// Why the annotation is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadSplit {
-    /// One of its parts is no share.
+    /// An entry is not `NAME=WEIGHT`.
     #[error("invalid traffic weight {0:?}: expected NAME=NUMBER, with a number from 0 to 10000")]
     Part(String),
-    /// Nobody would get anything.
+    /// All weights are 0.
     #[error("all weights are 0")]
     Nothing,
-    /// There are too many.
+    /// There are too many entries.
     #[error("it has {0} weights; the limit is {PARTS_MAX}")]
     TooMany(usize),
 }
@@ -30,10 +31,12 @@ pub fn write<'a>(shares: impl IntoIterator<Item = (&'a str, u32)>) -> String {
     shares.join(",")
 }
 
-/// Reads it: names and shares, of which at least one is above 0. Names without a share are left out.
+/// Parses the annotation into names and weights, of which at least one is above 0. Names with
+/// weight 0 are omitted.
 ///
 /// # Errors
-/// At the first part that is none.
+///
+/// If an entry is invalid, there are too many, or all weights are 0.
 pub fn read(text: &str) -> Result<Vec<(Box<str>, u32)>, BadSplit> {
     let parts = text.split(',').map(str::trim);
     let shares = parts
@@ -59,10 +62,10 @@ pub fn read(text: &str) -> Result<Vec<(Box<str>, u32)>, BadSplit> {
     Ok(some)
 }
 
-/// Which share the `number`th request belongs to. Any run of numbers is spread as the shares say, and evenly: with
-/// 90 and 10, one of ten in a row goes to the second.
+/// The Service for request number `number`. Any run of consecutive numbers is spread evenly by
+/// weight: with 90 and 10, about one in ten goes to the second.
 pub fn choose(shares: &[(Box<str>, u32)], number: u32) -> Option<&str> {
-    // The golden ratio of the range of numbers: its multiples fall evenly everywhere.
+    // 2^32 divided by the golden ratio. Its multiples are evenly distributed over the range.
     const STEP: u32 = 0x9E37_79B9;
     let all: u64 = shares.iter().map(|(_, share)| u64::from(*share)).sum();
     let mut at = (u64::from(number.wrapping_mul(STEP)) * all) >> 32;

@@ -1,10 +1,10 @@
-//! In which version objects are stored, as discovery says it.
+//! The storage version hash that discovery reports.
 
 use k8s_openapi::ByteString;
 use sha2::{Digest, Sha256};
 
-/// `storageVersionHash` of an `APIResource`: what tells whoever migrates objects that their kind is stored in another API version
-/// now (`k8s.io/apiserver/pkg/endpoints/discovery`).
+/// The `storageVersionHash` of an `APIResource`. A change tells migration tools that the kind has a
+/// new storage version (`k8s.io/apiserver/pkg/endpoints/discovery`).
 pub fn storage_version_hash(api_version: &str, kind: &str) -> String {
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let hash = Sha256::digest(format!("{group}/{version}/{kind}"));

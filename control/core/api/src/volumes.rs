@@ -1,6 +1,5 @@
-//! What claims and volumes say to one another: the words that the API's annotations are made of, which volumes fit a
-//! claim, and which claims a pod has.
-//! Follows <https://kubernetes.io/docs/concepts/storage/persistent-volumes/>.
+//! Helpers for PersistentVolumes and claims: their annotations, matching volumes to claims, and the
+//! claims of a pod. Follows <https://kubernetes.io/docs/concepts/storage/persistent-volumes/>.
 
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -8,39 +7,39 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use crate::quantity::Quantity;
 use crate::selector::LabelSelector;
 
-/// Who makes volumes that are directories of a node: the provisioner of StorageClasses, and the CSI driver that such
-/// volumes name as their source. Their `volumeHandle` is the directory's name.
+/// The provisioner and CSI driver name for volumes that are directories on a node. Their
+/// `volumeHandle` is the directory's name.
 pub const LOCAL_PATH: &str = "local-path.euston.dev";
 /// The volume attribute of [`LOCAL_PATH`] that names the node which has the data.
 pub const LOCAL_PATH_NODE: &str = "node";
-/// Finalizer: the node has not yet let go of the data.
+/// Finalizer: the node has not deleted the data yet.
 pub const FINALIZER_LOCAL_PATH: &str = "local-path.euston.dev/data";
-/// Finalizer: a claim that a pod uses stays.
+/// Finalizer: protects a claim that a pod uses.
 pub const FINALIZER_CLAIM: &str = "kubernetes.io/pvc-protection";
-/// Finalizer: a volume that a claim has stays.
+/// Finalizer: protects a bound volume.
 pub const FINALIZER_VOLUME: &str = "kubernetes.io/pv-protection";
 
-/// Annotation on a claim: its first pod is going to this node.
+/// Annotation on a claim: the node selected for its first pod.
 pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-/// Annotation on a claim: who is to make its volume.
+/// Annotation on a claim: the provisioner that should create its volume.
 pub const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 /// The same under its former name, which older provisioners look for.
 pub const PROVISIONER_BETA: &str = "volume.beta.kubernetes.io/storage-provisioner";
-/// Annotation on a volume: who made it.
+/// Annotation on a volume: the provisioner that created it.
 pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-/// Annotation on a claim: it has had its volume.
+/// Annotation on a claim: it has been bound.
 pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
-/// Annotation on a claim or volume: no person chose the other side.
+/// Annotation on a claim or volume: a controller made the binding, not a user.
 pub const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
-/// The class of a claim or volume, from before there was a field.
+/// The legacy annotation for the class of a claim or volume.
 pub const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
-/// The provisioner of classes whose volumes people make.
+/// The provisioner of classes whose volumes are created manually.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 /// `volumeBindingMode`: a claim gets its volume when its first pod gets its node.
 pub const WAIT_FOR_FIRST_CONSUMER: &str = "WaitForFirstConsumer";
 
-/// What an annotation says, if it is there.
+/// The value of an annotation, if present.
 pub fn annotation<'a>(meta: &'a ObjectMeta, name: &str) -> Option<&'a str> {
     meta.annotations.as_ref()?.get(name).map(String::as_str)
 }
@@ -69,14 +68,15 @@ pub fn volume_class(volume: &PersistentVolume) -> &str {
     class_of(&volume.metadata, field)
 }
 
-/// The class of a volume that nobody has and that may be had; empty if it has no class.
+/// The class of an available, unclaimed volume, or `None` for any other volume. Empty if it has no
+/// class.
 pub fn free_class(volume: &PersistentVolume) -> Option<&str> {
     let phase = volume.status.as_ref().and_then(|s| s.phase.as_deref());
     let claimed = volume.spec.as_ref().is_some_and(|s| s.claim_ref.is_some());
     (phase == Some("Available") && !claimed).then(|| volume_class(volume))
 }
 
-/// How much a claim asks for.
+/// A claim's storage request.
 pub fn claim_size(claim: &PersistentVolumeClaim) -> Quantity {
     let resources = claim.spec.as_ref().and_then(|s| s.resources.as_ref());
     let wanted = resources.and_then(|r| r.requests.as_ref()?.get("storage"));
@@ -85,7 +85,7 @@ pub fn claim_size(claim: &PersistentVolumeClaim) -> Quantity {
         .unwrap_or(Quantity::ZERO)
 }
 
-/// How much fits into a volume.
+/// A volume's capacity.
 pub fn volume_size(volume: &PersistentVolume) -> Quantity {
     let capacity = volume.spec.as_ref().and_then(|s| s.capacity.as_ref());
     capacity
@@ -93,7 +93,8 @@ pub fn volume_size(volume: &PersistentVolume) -> Quantity {
         .unwrap_or(Quantity::ZERO)
 }
 
-/// True if the volume is meant for this claim and no other; it may be one of this name that is still to come.
+/// Whether the volume's `claimRef` names this claim. A reference without a UID matches any claim of
+/// that name.
 pub fn is_for(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
     let Some(reference) = volume.spec.as_ref().and_then(|s| s.claim_ref.as_ref()) else {
         return false;
@@ -121,7 +122,8 @@ pub fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Opt
     compare(volume, claim, true)
 }
 
-/// Classes say what is alike; who wrote the claim's name into a volume has chosen without them.
+/// Compares classes only if `by_class`. A volume that was reserved for the claim by name may have
+/// any class.
 fn compare(
     volume: &PersistentVolume,
     claim: &PersistentVolumeClaim,
@@ -152,8 +154,8 @@ fn compare(
     }
 }
 
-/// Of the volumes that are free and suit the claim, the one that wastes least: of those with the fewest access modes the
-/// smallest, and of equals the first by name. A volume that is [meant for](is_for) the claim comes before all others.
+/// The best available volume for the claim: fewest access modes, then smallest, then first by name.
+/// A volume that is [reserved for](is_for) the claim takes precedence.
 pub fn best<'a, V>(
     claim: &PersistentVolumeClaim,
     volumes: impl IntoIterator<Item = &'a V>,
@@ -162,7 +164,7 @@ where
     V: AsRef<PersistentVolume> + 'a,
 {
     let selector = claim.spec.as_ref().and_then(|s| s.selector.as_ref());
-    // A claim without a selector takes any; one whose selector cannot be read takes none.
+    // An absent selector matches any volume, and an invalid one none.
     let selector = match selector {
         Some(selector) => {
             LabelSelector::from_api(Some(selector)).unwrap_or(LabelSelector::nothing())
@@ -202,11 +204,11 @@ pub struct PodClaim {
     pub volume: String,
     /// The claim in the pod's namespace.
     pub claim: String,
-    /// It is made for the pod, and goes with it.
+    /// Whether it is created for the pod and deleted with it.
     pub ephemeral: bool,
 }
 
-/// The name of the claim that stands behind an ephemeral volume.
+/// The name of an ephemeral volume's claim.
 pub fn ephemeral_claim(pod: &str, volume: &str) -> String {
     format!("{pod}-{volume}")
 }

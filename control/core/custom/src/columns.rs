@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::JsonPath;
 
-/// A column, read.
+/// A parsed printer column.
 #[derive(Debug)]
 pub struct PrinterColumn {
     /// Its heading.
@@ -16,7 +16,7 @@ pub struct PrinterColumn {
     pub of: String,
     /// A hint for clients.
     pub format: String,
-    /// What it means.
+    /// Its description.
     pub description: String,
     /// 0 is always shown, more with `-o wide`.
     pub priority: i32,
@@ -24,7 +24,7 @@ pub struct PrinterColumn {
 }
 
 impl PrinterColumn {
-    /// The columns of a version; an age where it names none.
+    /// The columns of a version. The default is a single Age column.
     pub fn all(columns: Option<&[CustomResourceColumnDefinition]>) -> Vec<Self> {
         match columns {
             Some(columns) if !columns.is_empty() => columns.iter().map(Self::new).collect(),
@@ -57,7 +57,7 @@ impl PrinterColumn {
         }
     }
 
-    /// The cell of an object; null where there is nothing to show. `age` says how long ago a time was.
+    /// The cell for an object, or null if it has no value. `age` formats a timestamp as an age.
     pub fn cell(&self, object: &Value, age: impl Fn(Timestamp) -> String) -> Value {
         let found = self.path.as_ref().map(|path| path.find(object));
         let Some(values) = found.filter(|values| !values.is_empty()) else {

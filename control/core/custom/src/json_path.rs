@@ -1,16 +1,16 @@
-//! The JSON paths of definitions: printer columns, scale, selectable fields.
+//! The JSON paths in definitions, for printer columns, scale and selectable fields.
 //!
-//! Follows <https://kubernetes.io/docs/reference/kubectl/jsonpath/> as far as a path without
-//! braces, ranges and recursion goes: fields, indices, slices, wildcards, filters.
+//! Supports the subset of <https://kubernetes.io/docs/reference/kubectl/jsonpath/> without braces,
+//! ranges and recursion: fields, indices, slices, wildcards and filters.
 
 use std::cmp::Ordering;
 
 use serde_json::{Map, Value};
 
-/// Values that one path may lead to; more are not looked at.
+/// The maximum number of matches per path. Further ones are ignored.
 const FOUND_MAX: usize = 1_000;
 
-/// A path, read.
+/// A parsed path.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JsonPath {
     steps: Vec<Step>,
@@ -28,7 +28,7 @@ enum Step {
 #[derive(Debug, Clone, PartialEq)]
 struct Filter {
     left: Vec<Step>,
-    /// Without one the left side has to be there.
+    /// Without a comparison, the filter tests for existence.
     compare: Option<(Comparison, Operand)>,
 }
 
@@ -49,10 +49,11 @@ enum Operand {
 }
 
 impl JsonPath {
-    /// Reads a path such as `.spec.replicas` or `.status.conditions[?(@.type=="Ready")].status`.
+    /// Parses a path such as `.spec.replicas` or `.status.conditions[?(@.type=="Ready")].status`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    ///
+    /// Why the path is invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
         if !text.starts_with(['.', '[']) && text != "$" && !text.starts_with('$') {
             return Err("must be a simple json path starting with .".to_owned());
@@ -78,18 +79,18 @@ impl JsonPath {
             .collect()
     }
 
-    /// Everything that the path leads to, in order.
+    /// All matching values, in order.
     pub fn find<'v>(&self, value: &'v Value) -> Vec<&'v Value> {
         walk(&self.steps, value)
     }
 
-    /// The first value that the path leads to.
+    /// The first matching value.
     pub fn first<'v>(&self, value: &'v Value) -> Option<&'v Value> {
         self.find(value).into_iter().next()
     }
 
-    /// Puts a value where a path of fields leads, making the objects on the way. What is there and no
-    /// object stays, and the value is not put.
+    /// Sets the value at a path of fields, creating missing parent objects. Does nothing if a
+    /// parent exists and is not an object.
     pub fn put(&self, object: &mut Map<String, Value>, new: Value) {
         let Some((last, on_the_way)) = self.fields().and_then(|fields| {
             let (last, rest) = fields.split_last()?;
@@ -237,7 +238,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A field's name, where a backslash takes the next character as it is.
+    /// Reads a field name. A backslash escapes the next character.
     fn name(&mut self) -> String {
         let mut name = String::new();
         let mut chars = self.rest.char_indices();

@@ -1,16 +1,14 @@
-//! What a CustomResourceDefinition says of its objects, as pure functions.
+//! The logic of CustomResourceDefinitions, as pure functions.
 //!
-//! ```text
-//! definition   is the definition itself sound? its defaults, its names, what it says of itself
-//! schema       structural schemas: pruning, defaulting, validation
-//! cel          rules of a schema in the Common Expression Language
-//! pattern      regular expressions in Go's syntax
-//! url          URLs as Go reads them
-//! json_path    the paths of printer columns, of scale, of selectable fields
-//! columns      cells of `kubectl get`
-//! ```
+//! - `definition`: validation, defaults, names and conditions of a definition.
+//! - `schema`: structural schemas: pruning, defaulting and validation.
+//! - `cel`: validation rules in the Common Expression Language.
+//! - `pattern`: regular expressions in Go's syntax.
+//! - `url`: URLs as Go parses them.
+//! - `json_path`: the paths of printer columns, scale and selectable fields.
+//! - `columns`: the cells of `kubectl get`.
 //!
-//! Objects are JSON here: custom resources are what the API has no types for.
+//! Objects are plain JSON here, because custom resources have no Rust types.
 
 pub mod cel;
 pub mod columns;

@@ -1,4 +1,4 @@
-//! The metadata of objects inside objects (`x-kubernetes-embedded-resource`).
+//! The metadata of embedded resources (`x-kubernetes-embedded-resource`).
 
 use euston_api::field::{ErrorKind, ErrorList, FieldError, Path};
 use euston_api::names::NameRule;
@@ -24,7 +24,7 @@ pub const FIELDS: &[&str] = &[
     "uid",
 ];
 
-/// Drops what no metadata has, and calls `note` for each.
+/// Drops unknown metadata fields, and calls `note` for each.
 pub(crate) fn drop_unknown(object: &mut Map<String, Value>, mut note: impl FnMut(&str)) {
     let Some(Value::Object(meta)) = object.get_mut("metadata") else {
         return;
@@ -38,7 +38,7 @@ pub(crate) fn drop_unknown(object: &mut Map<String, Value>, mut note: impl FnMut
     });
 }
 
-/// Everything wrong with an embedded object's kind and metadata.
+/// Validates an embedded resource's `apiVersion`, `kind` and metadata.
 pub(crate) fn validate(object: &Map<String, Value>, at: &Path) -> ErrorList {
     let mut errors = ErrorList::new();
     for field in ["apiVersion", "kind"] {
@@ -71,12 +71,12 @@ pub(crate) fn validate(object: &Map<String, Value>, at: &Path) -> ErrorList {
         None => {}
         Some(meta) => match serde_json::from_value::<ObjectMeta>(meta.clone()) {
             Ok(mut meta) => {
-                // A template's name is optional, and its namespace is the object's own affair.
+                // An embedded resource's name is optional, and it may or may not have a namespace.
                 if meta.name.as_deref().unwrap_or_default().is_empty() {
                     meta.name = Some("a".to_owned());
                 }
                 let namespaced = meta.namespace.is_some();
-                // Templates have names that are to be filled in.
+                // Use the most lenient rule, because template names may contain placeholders.
                 let rule = NameRule::PathSegment;
                 let found = euston_api::metadata::validate(&meta, namespaced, rule, &path);
                 errors.extend(found);

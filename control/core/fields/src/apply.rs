@@ -1,4 +1,4 @@
-//! Server-side apply: what a configuration makes of an object and of its owners.
+//! Server-side apply: merges a configuration into an object and updates its managed fields.
 
 use std::borrow::Cow;
 
@@ -13,45 +13,46 @@ use crate::schema::Schema;
 use crate::set::Set;
 use crate::tree::Tree;
 
-/// What is applied, and by whom.
+/// The input of an apply.
 #[derive(Debug, Clone)]
 pub struct Config<'a> {
-    /// What the client sent.
+    /// The configuration that the client sent.
     pub object: Tree<'a>,
-    /// Who sent it; the operation is an apply.
+    /// The field manager, whose operation is `Apply`.
     pub manager: Manager<'a>,
-    /// Take over what others own.
+    /// Whether to take over fields from other managers.
     pub force: bool,
-    /// The only field at the top that counts (`status` for the subresource of that name).
+    /// The only top-level field to apply (`status` for that subresource).
     pub only: Option<&'static str>,
-    /// A field at the top that does not count (the status, where it has a subresource).
+    /// A top-level field to ignore (`status`, if the kind has that subresource).
     pub except: Option<&'static str>,
 }
 
-/// What came of it.
+/// The result of an apply.
 #[derive(Debug, Clone)]
 pub struct Applied<'a> {
-    /// The object, without defaults for what is new in it.
+    /// The merged object. Defaults are not applied yet.
     pub object: Tree<'a>,
-    /// Who owns what now.
+    /// The new managed fields.
     pub managed: Managed<'a>,
 }
 
 /// Why nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApplyError {
-    /// The configuration does not fit the type.
+    /// The configuration does not match the type.
     Misfits(Vec<Misfit>),
-    /// Others own what it would change.
+    /// It would change fields of other managers.
     Conflicts(Conflicts),
 }
 
-/// Applies a configuration to `live` (`None` if there is no such object) with its entries.
-/// The manager's entry gets the time `now`, also if nothing changed: whether it did is for the
-/// caller to see, once defaults are in ([`Managed::same_but_times`]).
+/// Applies a configuration to `live`, which is `None` if the object does not exist. The manager's
+/// entry always gets the time `now`. The caller detects a no-op after defaulting
+/// ([`Managed::same_but_times`]).
 ///
 /// # Errors
-/// See [`ApplyError`]. Nothing conflicts with `force`.
+///
+/// See [`ApplyError`]. With `force` there are no conflicts.
 pub fn apply<'a>(
     schema: &dyn Schema,
     live: Option<&Tree<'a>>,
@@ -81,7 +82,7 @@ pub fn apply<'a>(
     let mut object = merge(schema, live.clone(), &wanted);
     replace(&mut managed, manager, fields, now);
     if let Some(last) = last {
-        // Also what nobody owns: whoever names an object does not take its name away.
+        // Include the fields that cannot be owned, so that the object's name is not removed.
         let mut all = named;
         for owner in managed.owners() {
             all.unite(owner.fields.clone());
@@ -108,7 +109,7 @@ pub fn apply<'a>(
     Ok(Applied { object, managed })
 }
 
-/// The part of the configuration that counts.
+/// The configuration restricted by `only` and `except`.
 fn relevant<'a>(config: &Config<'a>) -> Tree<'a> {
     let mut object = config.object.clone();
     if let Tree::Map(map) = &mut object {
@@ -120,7 +121,7 @@ fn relevant<'a>(config: &Config<'a>) -> Tree<'a> {
     object
 }
 
-/// The manager owns these fields and no others.
+/// Sets the manager's entry to exactly these fields.
 fn replace<'a>(managed: &mut Managed<'a>, manager: &Manager<'a>, fields: Set<'a>, now: &str) {
     let owner = Owner {
         manager: manager.clone(),

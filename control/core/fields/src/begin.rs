@@ -1,8 +1,8 @@
-//! Who owns the fields of an object that has just been created: whoever created it, all that stands there.
+//! The managed fields of a new object, whose creator owns all of its fields.
 //!
-//! Most objects are created by controllers, by the thousand, and differ from their siblings in names and times alone. So what
-//! a long field at the top comes to (`spec`) is remembered by its text. A text comes to the same for ever, so there is
-//! nothing to invalidate.
+//! Controllers create most objects, by the thousand, and those differ only in names and timestamps.
+//! The field set of a long top-level field such as `spec` is therefore cached by its text. The same
+//! text always gives the same set, so the cache needs no invalidation.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -19,16 +19,18 @@ use crate::schema::Schema;
 use crate::set::Set;
 use crate::tree::Tree;
 
-/// Shorter texts are read as quickly as they are found, longer ones would take much memory.
+/// The text sizes that are cached. Shorter texts parse as fast as a lookup, and longer ones would
+/// take much memory.
 const TEXT_BYTES: std::ops::Range<usize> = 256..8 << 10;
-/// Texts that are known, those seen once among them. When there are more, all are forgotten.
+/// The maximum number of cache entries, including texts seen only once. At the limit, all are
+/// dropped.
 const TEXTS_MAX: usize = 32;
 
-/// What objects of one type began with lately.
+/// A cache of the initial field sets of one type's objects.
 #[derive(Default)]
 pub struct Beginnings {
     hash: RandomState,
-    /// By the hash of a text; `None` if it was seen once, which is no reason to keep it.
+    /// Keyed by the text's hash. `None` for a text seen only once, which is not worth caching yet.
     seen: Mutex<HashMap<u64, Option<Seen>>>,
 }
 
@@ -38,12 +40,14 @@ struct Seen {
 }
 
 impl Beginnings {
-    /// `metadata.managedFields` of an object that `manager` has created, as JSON; `None` if it owns nothing. `new` is the object
-    /// without owners; what stands in its field `but` is nobody's. The same as [`Managed::update`](crate::Managed::update)
-    /// makes of a [comparison](crate::compare_objects) with nothing.
+    /// The `metadata.managedFields` JSON of an object that `manager` created, or `None` if it owns
+    /// nothing. `new` is the object without managed fields, and its top-level field `but` gets no
+    /// owner. The result equals [`Managed::update`](crate::Managed::update) applied to a
+    /// [comparison](crate::compare_objects) with no old object.
     ///
     /// # Errors
-    /// If the object is no JSON object.
+    ///
+    /// If `new` is not a JSON object.
     pub fn owners(
         &self,
         schema: &dyn Schema,
@@ -83,13 +87,13 @@ impl Beginnings {
             subresource: &manager.subresource,
             time: now,
         };
-        // An object without its first brace.
+        // Append the remaining fields without their opening brace.
         out.extend_from_slice(&serde_json::to_vec(&rest)?[1..]);
         out.push(b']');
         Ok(Some(out))
     }
 
-    /// What is owned of one field at the top, as `fieldsV1` has it below the field's name; empty if nothing is.
+    /// The `fieldsV1` value for one top-level field. Empty if nothing in it is owned.
     fn fields(&self, schema: &dyn Schema, name: &str, text: &str) -> serde_json::Result<Arc<str>> {
         if !TEXT_BYTES.contains(&text.len()) {
             return read(schema, name, text);

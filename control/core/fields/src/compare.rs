@@ -1,4 +1,4 @@
-//! What a write changed in an object, and what it took away.
+//! Computes the fields that a write changed and removed.
 
 use std::borrow::Cow;
 
@@ -14,9 +14,9 @@ use crate::walk::{self, DEPTH_MAX, Form};
 /// The difference between two states of an object.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Diff<'a> {
-    /// What is new or has another value. Objects are named through their fields.
+    /// The added and changed fields. An object appears only through its fields.
     pub changed: Set<'a>,
-    /// What is no longer there, with everything that was below it.
+    /// The removed fields, with all their descendants.
     pub removed: Set<'a>,
 }
 
@@ -27,7 +27,7 @@ impl Diff<'_> {
     }
 }
 
-/// Compares two states of an object; `None` if it was not there.
+/// Compares two states of an object. `old` is `None` on creation.
 pub fn compare<'a>(schema: &dyn Schema, old: Option<&Tree<'a>>, new: &Tree<'a>) -> Diff<'a> {
     let step = Walk { schema }.values(schema.root(), old, Some(new), 0);
     Diff {
@@ -36,13 +36,14 @@ pub fn compare<'a>(schema: &dyn Schema, old: Option<&Tree<'a>>, new: &Tree<'a>) 
     }
 }
 
-/// Compares two texts of an object, written by the same encoder; `None` if it was not there.
+/// Compares two JSON texts from the same encoder. `old` is `None` on creation.
 ///
-/// Fields at the top (metadata, spec, status) whose texts are equal are not read at all, which
-/// is what makes a change of the status cheap.
+/// Top-level fields (metadata, spec, status) with equal text are not parsed, which makes a status
+/// update cheap.
 ///
 /// # Errors
-/// If one of them is no JSON object.
+///
+/// If either is not a JSON object.
 pub fn compare_objects<'a>(
     schema: &dyn Schema,
     old: Option<&'a [u8]>,
@@ -68,14 +69,14 @@ pub fn compare_objects<'a>(
     })
 }
 
-/// What whoever creates an object owns of its field `name`.
+/// The paths under the top-level field `name` that an object's creator owns.
 pub(crate) fn created<'a>(schema: &dyn Schema, name: &str, value: &Tree<'a>) -> Node<'a> {
     let field = walk::stored_field(schema, schema.root(), name);
     let step = Walk { schema }.field(field.named, field.place, None, Some(value), 1);
     step.changed
 }
 
-/// What became of one value.
+/// The changes to one value.
 #[derive(Default)]
 struct Step<'a> {
     changed: Node<'a>,
@@ -83,9 +84,9 @@ struct Step<'a> {
 }
 
 impl<'a> Step<'a> {
-    /// Appends what became of a value below.
+    /// Adds the changes of a child value.
     fn push(&mut self, element: &Element<'a>, child: Step<'a>) {
-        // Most of what is compared is equal: nothing is cloned for it.
+        // Most values are unchanged, so clone the element only when needed.
         if !child.changed.is_empty() {
             self.changed.below.push(element.clone(), child.changed);
         }
@@ -112,7 +113,8 @@ impl Walk<'_> {
             Some(if depth >= DEPTH_MAX { Form::Leaf } else { form })
         };
         match (form(old), form(new)) {
-            // Another kind of value: all of the one is gone, all of the other is new.
+            // The value changed its form: the old one is entirely removed, and the new one entirely
+            // added.
             (Some(was), Some(is)) if was != is => Step {
                 changed: self.form(is, at, None, new, depth).changed,
                 removed: self.form(was, at, old, None, depth).removed,
@@ -156,13 +158,13 @@ impl Walk<'_> {
             let child = self.field(field.named, field.place, old, new, depth + 1);
             step.push(&Element::Field(key.clone()), child);
         }
-        // Who made an object owns its fields; who made a map owns also that it is there.
+        // The creator of a struct owns its fields. The creator of a map also owns the map itself.
         step.changed.member = old.is_none() && (!by_name || step.changed.below.is_empty());
         step.removed.member = new.is_none();
         step
     }
 
-    /// A value under a key.
+    /// Compares the values of one field.
     fn field<'a>(
         &self,
         named: bool,
@@ -176,7 +178,7 @@ impl Walk<'_> {
         step
     }
 
-    /// The items of a list, ordered by what tells them apart.
+    /// The items of a list, sorted by identity.
     fn items<'t, 'a>(
         &self,
         form: Form,
@@ -185,12 +187,12 @@ impl Walk<'_> {
     ) -> Option<Vec<Item<'t, 'a>>> {
         let list = value.and_then(Tree::as_list).unwrap_or_default();
         let mut items = walk::items(self.schema, at, form, list).ok()?;
-        // Stable: items that are there twice keep their order.
+        // A stable sort keeps duplicate items in order.
         items.sort_by(|a, b| a.0.cmp(&b.0));
         Some(items)
     }
 
-    /// `None` if the items cannot be told apart; then the list counts as one value.
+    /// `None` if the items cannot be identified. The list is then treated as atomic.
     fn lists<'a>(
         &self,
         form: Form,
@@ -212,7 +214,7 @@ impl Walk<'_> {
                 ([], [(_, new)]) => self.values(place, None, Some(new), depth + 1),
                 ([(_, old)], []) => self.values(place, Some(old), None, depth + 1),
                 ([(_, old)], [(_, new)]) => self.values(place, Some(old), Some(new), depth + 1),
-                // Twice there: all of them together are one value.
+                // Items with a duplicate key are treated together as one value.
                 (was, is) => {
                     let same = was.iter().map(|i| i.1).eq(is.iter().map(|i| i.1));
                     let mut child = Step::default();
@@ -230,7 +232,7 @@ impl Walk<'_> {
     }
 }
 
-/// An item of a list with what tells it apart.
+/// A list item with its identity.
 type Item<'t, 'a> = (Element<'a>, &'t Tree<'a>);
 
 fn entries<'t, 'a>(value: Option<&'t Tree<'a>>) -> &'t [(Cow<'a, str>, Tree<'a>)] {
@@ -245,7 +247,7 @@ fn first<'i, 'a>(left: &'i [Item<'_, 'a>], right: &'i [Item<'_, 'a>]) -> Option<
     }
 }
 
-/// The items at the beginning that are this one, and the rest.
+/// Splits off the leading items that have this identity.
 fn run<'i, 't, 'a>(
     items: &'i [Item<'t, 'a>],
     element: &Element<'a>,
@@ -264,7 +266,7 @@ fn leaf<'a>(old: Option<&Tree<'a>>, new: Option<&Tree<'a>>) -> Step<'a> {
     step
 }
 
-/// The fields of an object, in order, unread.
+/// The top-level fields of an object, sorted and unparsed.
 #[derive(Default)]
 pub(crate) struct Fields<'a>(pub(crate) Vec<(Cow<'a, str>, &'a RawValue)>);
 

@@ -1,14 +1,14 @@
-//! Who owns what an apply would change, in Kubernetes' words.
+//! Apply conflicts, with Kubernetes' messages.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::managed::Manager;
 
-/// A field that somebody else owns, and that an apply would change.
+/// A field of another manager that an apply would change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflict {
-    /// Who owns it.
+    /// The manager that owns it.
     pub manager: Manager<'static>,
     /// `.spec.replicas`
     pub path: String,
@@ -20,7 +20,7 @@ impl fmt::Display for Conflict {
     }
 }
 
-/// All that stands against an apply; never empty.
+/// All conflicts of an apply. Never empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflicts(pub Vec<Conflict>);
 

@@ -1,4 +1,4 @@
-//! A step of a path to a field, and how it is written in `fieldsV1`.
+//! An element of a field path, and its encoding in `fieldsV1`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,12 +7,12 @@ use serde_json::Number;
 
 use crate::tree::{Map, Tree};
 
-/// One step down. Steps are ordered as their texts are.
+/// One element of a path. Elements sort like their encoded forms.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Element<'a> {
     /// A field of an object or a key of a map: `f:replicas`.
     Field(Cow<'a, str>),
-    /// A place in a list: `i:0`. Atomic lists have no such steps; only old clients name them.
+    /// A list index: `i:0`. Atomic lists have no such elements, so only old clients send them.
     Index(i64),
     /// An item of a list of objects, by its keys: `k:{"name":"web"}`. JSON in canonical form.
     Key(Cow<'a, str>),
@@ -20,16 +20,17 @@ pub enum Element<'a> {
     Value(Cow<'a, str>),
 }
 
-/// A text that names no step.
+/// A `fieldsV1` key that is not a valid element.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} names no field: it must be `f:NAME`, `k:KEYS`, `v:VALUE` or `i:INDEX`")]
 pub struct MalformedElement(String);
 
 impl<'a> Element<'a> {
-    /// Reads a key of `fieldsV1`. Keys and values of items are brought into canonical form.
+    /// Parses a `fieldsV1` key, and canonicalizes the JSON of item keys and values.
     ///
     /// # Errors
-    /// If it names no step.
+    ///
+    /// If it is not a valid element.
     pub fn parse(text: Cow<'a, str>) -> Result<Self, MalformedElement> {
         let malformed = || MalformedElement(text.chars().take(128).collect());
         let kind = text.get(..2).ok_or_else(malformed)?;
@@ -53,11 +54,12 @@ impl<'a> Element<'a> {
         })
     }
 
-    /// Reads what [`Display`](fmt::Display) of [`Element::wire`] wrote: no canonical form is
-    /// made, since it is there.
+    /// Parses what the [`Display`](fmt::Display) of [`Element::wire`] wrote, which is already
+    /// canonical.
     ///
     /// # Errors
-    /// If it names no step.
+    ///
+    /// If it is not a valid element.
     pub(crate) fn parse_own(text: Cow<'a, str>) -> Result<Self, MalformedElement> {
         match text.get(..2) {
             Some("f:") => Ok(Element::Field(tail(text))),
@@ -106,7 +108,7 @@ impl<'a> Element<'a> {
 }
 
 impl fmt::Display for Element<'_> {
-    /// As it stands in a path for people: `.replicas`, `[name="web"]`, `[="a"]`, `[0]`.
+    /// The human-readable form: `.replicas`, `[name="web"]`, `[="a"]`, `[0]`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Element::Field(name) => write!(f, ".{name}"),
@@ -141,7 +143,7 @@ fn canonical(tree: Tree<'_>) -> String {
     whole(tree).to_json()
 }
 
-/// The tail of `text` if it says the same, and so need not be copied.
+/// Reuses the tail of `text` if it is already canonical, to avoid a copy.
 fn same_or(text: Cow<'_, str>, canonical: String) -> Cow<'_, str> {
     if canonical == text[2..] {
         tail(text)

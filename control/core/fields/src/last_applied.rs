@@ -1,9 +1,9 @@
-//! From client-side to server-side apply: the annotation that `kubectl apply` keeps.
+//! Migration from client-side to server-side apply, using the annotation that `kubectl apply`
+//! keeps.
 //!
-//! Kubernetes' server does two things for the manager named `kubectl`, and for no other:
-//! what the annotation says, and the object still is, was the same person's wish, so it is no
-//! conflict; and where there is an annotation, server-side apply keeps it up to date, so that
-//! going back is possible
+//! Kubernetes has two special rules for the manager named `kubectl`. Fields that still have the
+//! values in the annotation cause no conflict, because the same user set them. And server-side
+//! apply keeps an existing annotation up to date, so that the user can switch back
 //! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#upgrading-from-client-side-apply-to-server-side-apply>).
 
 use crate::compare::compare;
@@ -18,11 +18,11 @@ pub(crate) const KUBECTL: &str = "kubectl";
 
 const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Bytes of all annotations together (Kubernetes' bound): a larger text is not kept.
+/// Kubernetes' limit on the total size of annotations. A larger configuration is not recorded.
 const TEXT_BYTES_MAX: usize = 256 * 1024;
 
-/// The fields that the annotation names and that the object still has as they stand there.
-/// Empty if there is no annotation, or one that cannot be read.
+/// The fields that still have the values in the annotation. Empty if the annotation is absent or
+/// invalid.
 pub(crate) fn untouched(schema: &dyn Schema, live: &Tree<'_>) -> Set<'static> {
     let none = Set::default;
     let Some(text) = annotation(live, ANNOTATION) else {

@@ -1,20 +1,21 @@
-//! Who owns which field of an object: the decisions behind Kubernetes' server-side apply and
-//! `metadata.managedFields` (<https://kubernetes.io/docs/reference/using-api/server-side-apply/>).
+//! Field ownership: the logic of Kubernetes' server-side apply and `metadata.managedFields`
+//! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/>).
 //!
-//! Everything here is a pure function of texts, trees and a schema; nothing knows of HTTP, of
-//! the store or of a kind. The rules are those of `sigs.k8s.io/structured-merge-diff` and of
+//! Everything here is a pure function of JSON and a schema, independent of HTTP, the store and
+//! kinds. The rules are those of `sigs.k8s.io/structured-merge-diff` and
 //! `k8s.io/apimachinery/pkg/util/managedfields`.
 //!
-//! - `tree.rs`: JSON that borrows from the text it was read from;
-//! - `element.rs`, `set.rs`: a step of a path, and a set of paths (`fieldsV1`);
-//! - `schema.rs`: what has to be known about a type, as a trait; [`OpenApi`] is the schema of a
-//!   custom resource, built-in types bring their own;
-//! - `owned.rs`: what a configuration says something about;
-//! - `compare.rs`: what a write changed, and what it took away;
-//! - `merge.rs`, `remove.rs`: what an applied configuration makes of an object;
-//! - `managed.rs`: the entries of `metadata.managedFields` and what an ordinary write makes of them;
-//! - `begin.rs`: the entries of what has just been created;
-//! - `apply.rs`: what an apply makes of object and entries; `conflict.rs`: or why it may not.
+//! - `tree.rs`: JSON that borrows from its source text.
+//! - `element.rs`, `set.rs`: a path element, and a set of paths (`fieldsV1`).
+//! - `schema.rs`: the trait for type information. [`OpenApi`] implements it for custom resources,
+//!   and built-in types have their own implementation.
+//! - `owned.rs`: the fields that a configuration names.
+//! - `compare.rs`: the fields that a write changed and removed.
+//! - `merge.rs`, `remove.rs`: merging a configuration into an object, and removing abandoned
+//!   fields.
+//! - `managed.rs`: the entries of `metadata.managedFields`, and how an update changes them.
+//! - `begin.rs`: the entries of a new object.
+//! - `apply.rs`, `conflict.rs`: the apply operation and its conflicts.
 
 mod apply;
 mod begin;

@@ -1,5 +1,5 @@
-//! The entries of `metadata.managedFields`: who owns what, since when, and through which version.
-//! Follows `k8s.io/apimachinery/pkg/util/managedfields/internal`.
+//! The entries of `metadata.managedFields`: each manager's fields, time and API version. Follows
+//! `k8s.io/apimachinery/pkg/util/managedfields/internal`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,16 +10,16 @@ use serde_json::value::RawValue;
 use crate::compare::Diff;
 use crate::set::Set;
 
-/// Entries of ordinary writes past this are merged into one, oldest first (Kubernetes' bound).
+/// The maximum number of `Update` entries, as in Kubernetes. Beyond it, the oldest are merged.
 pub(crate) const UPDATERS_MAX: usize = 10;
 
-/// Who owns what those wrote whose entries were merged.
+/// The manager name of merged entries.
 const ANCIENT: &str = "ancient-changes";
 
-/// Who owned everything when an object without entries was first applied.
+/// The manager that gets the existing fields when an object without entries is first applied.
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
-/// Which metadata nobody owns: the server's, and what makes an object this one.
+/// The metadata fields that have no manager: those set by the server, and the object's identity.
 const NOBODYS: &[&str] = &[
     "creationTimestamp",
     "generation",
@@ -40,21 +40,21 @@ pub enum Operation {
     Update,
 }
 
-/// Who owns fields. An applier is the same through all versions of the API.
+/// A field manager. An applier has one entry for all API versions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manager<'a> {
     /// `kubectl`, from the query parameter `fieldManager` or the user agent.
     pub name: Cow<'a, str>,
-    /// How it wrote.
+    /// Its operation.
     pub operation: Operation,
-    /// `apps/v1`: in which version the paths are.
+    /// The API version that the paths refer to, such as `apps/v1`.
     pub api_version: Cow<'a, str>,
     /// `status`, `scale`; empty for the object itself.
     pub subresource: Cow<'a, str>,
 }
 
 impl Manager<'_> {
-    /// What an entry belongs to.
+    /// The key that identifies its entry.
     fn key(&self) -> (Operation, &str, &str, &str) {
         let version = match self.operation {
             Operation::Apply => "",
@@ -96,15 +96,15 @@ impl fmt::Display for Manager<'_> {
 /// One entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Owner<'a> {
-    /// Who.
+    /// The manager.
     pub manager: Manager<'a>,
-    /// When it last took something, as RFC 3339 in UTC with whole seconds; empty if unknown.
+    /// When it last gained fields, as RFC 3339 in UTC with whole seconds. Empty if unknown.
     pub time: Cow<'a, str>,
     /// What it owns; never empty.
     pub fields: Set<'a>,
 }
 
-/// All entries of an object: no two of the same manager.
+/// All entries of an object, at most one per manager.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Managed<'a>(Vec<Owner<'a>>);
 
@@ -141,20 +141,22 @@ struct Written<'s, 'a> {
 }
 
 impl<'a> Managed<'a> {
-    /// Reads the JSON of `metadata.managedFields` as any client may have written it.
+    /// Parses `metadata.managedFields` from any client.
     ///
     /// # Errors
-    /// If it is no list of entries, or a path in it makes no sense.
+    ///
+    /// If it is not a list of entries, or has an invalid path.
     pub fn parse(json: &'a [u8]) -> serde_json::Result<Self> {
         let mut managed = Self::read(json, Set::parse)?;
         managed.join();
         Ok(managed)
     }
 
-    /// Reads what [`Managed::to_json`] wrote.
+    /// Parses what [`Managed::to_json`] wrote.
     ///
     /// # Errors
-    /// If somebody else wrote it.
+    ///
+    /// If the JSON has another form.
     pub fn parse_own(json: &'a [u8]) -> serde_json::Result<Self> {
         Self::read(json, Set::parse_own)
     }
@@ -192,7 +194,7 @@ impl<'a> Managed<'a> {
         Ok(Managed(all))
     }
 
-    /// Makes one entry of those that one manager has.
+    /// Merges the entries of each manager into one.
     fn join(&mut self) {
         self.0.sort_by(|a, b| a.manager.key().cmp(&b.manager.key()));
         self.0.dedup_by(|later, earlier| {
@@ -228,7 +230,7 @@ impl<'a> Managed<'a> {
                 time: &owner.time,
             })
             .collect();
-        // Strings, lists and maps with string keys: there is always a text.
+        // Serializing strings, lists and string-keyed maps cannot fail.
         serde_json::to_vec(&entries).unwrap_or_default()
     }
 
@@ -242,7 +244,7 @@ impl<'a> Managed<'a> {
         self.0.is_empty()
     }
 
-    /// True if both say the same but for the times.
+    /// Whether both are equal apart from their times.
     pub fn same_but_times(&self, other: &Managed<'_>) -> bool {
         let (mine, theirs) = (self.in_order(), other.in_order());
         mine.len() == theirs.len()
@@ -258,8 +260,8 @@ impl<'a> Managed<'a> {
         all
     }
 
-    /// What an ordinary write of `manager` makes of the entries. It owns what it changed; from all
-    /// others that goes, and what it removed.
+    /// Records an update by `manager`. It gains the changed fields, and all other managers lose the
+    /// changed and removed ones.
     pub fn update(&mut self, diff: Diff<'a>, manager: Manager<'a>, now: &str) {
         let Diff { changed, removed } = diff;
         for owner in &mut self.0 {
@@ -279,8 +281,8 @@ impl<'a> Managed<'a> {
         self.cap();
     }
 
-    /// Calls a field otherwise, in every entry: the same thing has another place in another version of a kind.
-    /// Paths are fields with dots between, such as `spec.metrics`.
+    /// Renames a field in every entry, for a field whose path differs between API versions. Paths
+    /// are dotted, such as `spec.metrics`.
     pub fn rename(&mut self, from: &str, to: &str) {
         for owner in &mut self.0 {
             owner.fields.rename(from, to);
@@ -296,7 +298,7 @@ impl<'a> Managed<'a> {
         &mut self.0
     }
 
-    /// Gives all of an object that had no entries to one that stands for its past.
+    /// Assigns all fields of an object without entries to the `before-first-apply` manager.
     pub(crate) fn begin(&mut self, mut everything: Set<'a>, api_version: Cow<'a, str>) {
         strip(&mut everything);
         if !everything.is_empty() {
@@ -324,7 +326,7 @@ impl<'a> Managed<'a> {
         }
     }
 
-    /// Merges the oldest entries of ordinary writes, by version, until there are few enough.
+    /// Merges the oldest `Update` entries, per API version, until they are within the limit.
     fn cap(&mut self) {
         let is_update = |o: &Owner<'_>| o.manager.operation == Operation::Update;
         let mut count = self.0.iter().filter(|o| is_update(o)).count();
@@ -357,7 +359,7 @@ impl<'a> Managed<'a> {
     }
 }
 
-/// Takes out what nobody owns.
+/// Removes the fields that cannot be owned.
 pub(crate) fn strip(fields: &mut Set<'_>) {
     fields.remove_field("apiVersion");
     fields.remove_field("kind");

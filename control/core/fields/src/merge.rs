@@ -1,4 +1,4 @@
-//! What an object becomes when a configuration is laid over it.
+//! Merges an applied configuration into an object.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -8,9 +8,10 @@ use crate::schema::{Place, Schema};
 use crate::tree::{Map, Tree};
 use crate::walk::{self, DEPTH_MAX, Form};
 
-/// `live` with everything that `config` says. What `config` does not name stays.
+/// Merges `config` into `live`, keeping the fields that `config` does not name.
 ///
-/// The caller has checked `config` with [`owned`](crate::owned), so its items can be told apart.
+/// The caller must have checked `config` with [`owned`](crate::owned), so that its list items can
+/// be identified.
 pub(crate) fn merge<'a>(schema: &dyn Schema, live: Tree<'a>, config: &Tree<'a>) -> Tree<'a> {
     value(schema, schema.root(), Some(live), config, 0)
 }
@@ -27,7 +28,7 @@ fn value<'a>(
     };
     let wanted = walk::form(schema, at, config);
     let (form, null) = match (walk::form(schema, at, &live), wanted) {
-        // Null says nothing about what is in a map or list: its owner gives up what it had there.
+        // Null does not clear a map or list. The manager only gives up its own entries.
         (Some(form), None) if form != Form::Leaf && !live.is_empty() => (form, true),
         (Some(form), wanted) if wanted == Some(form) && depth < DEPTH_MAX => (form, false),
         _ => return config.clone(),
@@ -65,7 +66,8 @@ fn map<'a>(
     Map::from_entries(merged)
 }
 
-/// The items of `config` in its order; between them, where they stood, those that only `live` has.
+/// Merges two lists. The items of `config` keep its order, and those only in `live` keep their
+/// places between them.
 fn list<'a>(
     schema: &dyn Schema,
     at: Place,
@@ -74,7 +76,7 @@ fn list<'a>(
     config: &[Tree<'a>],
     depth: usize,
 ) -> Vec<Tree<'a>> {
-    // What has no name of its own (also: what `config` never names) is kept as it stands.
+    // An item without an identity is kept unchanged, like any item that `config` does not name.
     let name = |item: &Tree<'a>| walk::item(schema, at, form, item).ok();
     let names: Vec<Option<Element<'a>>> = live.iter().map(&name).collect();
     let wanted: Vec<Option<Element<'a>>> = config.iter().map(name).collect();
@@ -94,7 +96,7 @@ fn list<'a>(
     let mut live: Vec<Option<Tree<'a>>> = live.into_iter().map(Some).collect();
     let mut merged = Vec::with_capacity(live.len().max(config.len()));
     let mut cursor = 0;
-    // For each item of `config`: where in `live` the next one stands that both have.
+    // For each item of `config`, the index in `live` of the next item that both lists have.
     let mut shared = vec![None; config.len()];
     let mut next = None;
     for (index, name) in wanted.iter().enumerate().rev() {
@@ -117,7 +119,7 @@ fn list<'a>(
             .as_ref()
             .and_then(|name| match places.get(name)?[..] {
                 [one] => live[one].take(),
-                // Twice in `live`: there is no telling which one is meant.
+                // The key appears twice in `live`, so the match is ambiguous.
                 _ => None,
             });
         merged.push(value(schema, place, was, item, depth + 1));

@@ -1,4 +1,4 @@
-//! The schema of a custom resource, as it stands in a CustomResourceDefinition.
+//! The schema of a custom resource, from its CustomResourceDefinition.
 
 use std::collections::HashMap;
 
@@ -7,10 +7,10 @@ use serde_json::Value;
 use crate::schema::{Field, Place, Schema, Shape};
 use crate::tree::Tree;
 
-/// Levels of a schema that are read; below, values are judged by themselves.
+/// The maximum schema depth that is read. Deeper values are treated as untyped.
 const DEPTH_MAX: usize = 100;
 
-/// Places from here on are rows of this schema; those below are the metadata's.
+/// Places from this number up are rows of this schema. Lower ones belong to the metadata schema.
 const ROWS: u32 = 3 << 30;
 
 /// A structural OpenAPI v3 schema (`spec.versions[].schema.openAPIV3Schema`), read once into a
@@ -26,15 +26,15 @@ pub struct OpenApi {
 struct Row {
     shape: Option<Shape>,
     fields: HashMap<String, Place>,
-    /// Where values of keys are that `fields` does not name; `None` if there are none.
+    /// The schema of keys that are not in `fields`. `None` if there can be none.
     rest: Option<Place>,
     item: Option<Place>,
     keys: Vec<(String, Option<Value>)>,
 }
 
 impl OpenApi {
-    /// Reads the schema of an object. `metadata` is the schema of `metadata`, which no
-    /// definition says in full; its places are below `3 << 30`.
+    /// Compiles the schema of an object. `metadata` is the schema of `metadata`, which no
+    /// definition declares in full. Its places must be below `3 << 30`.
     pub fn new(schema: &Value, metadata: Option<&'static dyn Schema>) -> Self {
         let mut this = OpenApi {
             rows: Vec::new(),
@@ -45,7 +45,7 @@ impl OpenApi {
         this
     }
 
-    /// Gives an object what every Kubernetes object has.
+    /// Adds `apiVersion`, `kind` and `metadata` to an object's schema.
     fn embed(&mut self, at: Place) {
         let leaf = self.push(leaf());
         let metadata = self.metadata.map(Schema::root);
@@ -66,7 +66,7 @@ impl OpenApi {
     fn push(&mut self, row: Row) -> Place {
         let index = u32::try_from(self.rows.len()).ok();
         let Some(index) = index.filter(|index| *index < u32::MAX - ROWS) else {
-            // More than a definition has room for.
+            // No definition is large enough to have this many rows.
             return Place::UNTYPED;
         };
         self.rows.push(row);

@@ -1,4 +1,4 @@
-//! What a configuration says something about: the fields that its sender is to own.
+//! Computes the fields that a configuration names, which its manager will own.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -9,26 +9,25 @@ use crate::set::{Node, Set};
 use crate::tree::Tree;
 use crate::walk::{self, DEPTH_MAX, Form};
 
-/// Misfits past this are not listed.
+/// The maximum number of mismatches reported.
 const MISFITS_MAX: usize = 32;
 
-/// What in a configuration does not fit the type.
+/// A part of a configuration that does not match the type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {why}")]
 pub struct Misfit {
-    /// Where, for people: `.spec.ports`.
+    /// The human-readable path, such as `.spec.ports`.
     pub path: String,
-    /// Why, in the words of structured-merge-diff.
+    /// The message, in the wording of structured-merge-diff.
     pub why: Cow<'static, str>,
 }
 
-/// The fields that `object` names. An object is owned through its fields, a list through its
-/// items; what is null or empty, and whatever is a key of a map or an item of a list, is also
-/// owned itself.
+/// The fields that `object` names. An object is owned through its fields, and a list through its
+/// items. Null and empty values, map keys and list items are also owned themselves.
 ///
 /// # Errors
-/// Everything that does not fit: fields that the type does not have, items of a list that
-/// cannot be told apart, or that are there twice.
+///
+/// All mismatches: unknown fields, and list items that are duplicated or cannot be identified.
 pub fn owned<'a>(schema: &dyn Schema, object: &Tree<'a>) -> Result<Set<'a>, Vec<Misfit>> {
     let mut walk = Walk {
         schema,

@@ -1,4 +1,4 @@
-//! What an applier takes away by no longer naming it.
+//! Removes the fields that an applier no longer names.
 
 use crate::element::Element;
 use crate::schema::{Place, Schema};
@@ -6,9 +6,9 @@ use crate::set::{Node, Set};
 use crate::tree::Tree;
 use crate::walk;
 
-/// Removes from `object` what was in `last` and is in `managed` no longer: what the applier
-/// named last time, and what now nobody owns. A field of an object counts as named, or owned,
-/// also through what is below it. Whatever else is below a removed value goes with it.
+/// Removes the fields of `object` that are in `last`, the applier's previous set, and are not in
+/// `managed`. A field counts as being in a set if one of its descendants is. A removed value takes
+/// all its descendants with it.
 pub(crate) fn remove(
     schema: &dyn Schema,
     object: &mut Tree<'_>,

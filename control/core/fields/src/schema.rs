@@ -1,18 +1,18 @@
-//! What has to be known about a type in order to say who owns what in it.
+//! The type information that field management needs.
 
 use crate::tree::Tree;
 
-/// A place in a schema: a number that only the schema which gave it understands.
+/// An opaque handle for a node of a schema. Only the schema that returned it can interpret it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Place(pub u32);
 
 impl Place {
-    /// The place below which nothing is known. Objects are maps with free keys there, and
-    /// lists are atomic. The walks answer for it themselves and never ask a schema about it.
+    /// The place without type information. Objects are maps with arbitrary keys there, and lists
+    /// are atomic. The traversals handle it themselves and never pass it to a schema.
     pub const UNTYPED: Place = Place(u32::MAX);
 }
 
-/// What a value at a place is.
+/// How the value at a place is owned and merged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
     /// One value, owned as a whole: scalars, and lists, maps and objects that are `atomic`.
@@ -21,16 +21,16 @@ pub enum Shape {
     Map,
     /// A list of scalars, each at most once and with owners of its own (`list-type: set`).
     Set,
-    /// A list of objects, told apart by [`Schema::key`] (`list-type: map`).
+    /// A list of objects identified by [`Schema::key`] (`list-type: map`).
     Keyed,
-    /// As the value itself is: see [`Place::UNTYPED`].
+    /// Inferred from the value. See [`Place::UNTYPED`].
     Untyped,
 }
 
-/// What a key of an object is.
+/// The schema of an object's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Field {
-    /// Where its value is.
+    /// The place of its value.
     pub place: Place,
     /// The type lists it by name; otherwise it is a key of a map, or of an object that keeps
     /// unknown fields.
@@ -39,29 +39,29 @@ pub struct Field {
 
 /// The type of an object.
 ///
-/// The walks hold a [`Place`] and ask about it, level by level, so an implementation may be
-/// an index into a table (built-in types, [`OpenApi`](crate::OpenApi)) or anything else that
-/// answers quickly. Nothing is cloned.
+/// The traversals hold a [`Place`] and query it level by level, so an implementation can be an
+/// index into a table (built-in types, [`OpenApi`](crate::OpenApi)) or anything else that is fast.
+/// Nothing is cloned.
 ///
-/// The facts are those of OpenAPI's `x-kubernetes-list-type`, `-list-map-keys`, `-map-type`
-/// and `-preserve-unknown-fields`
+/// The information is that of OpenAPI's `x-kubernetes-list-type`, `-list-map-keys`, `-map-type` and
+/// `-preserve-unknown-fields`
 /// (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#merge-strategy>).
 pub trait Schema: Send + Sync {
-    /// Where the object as a whole is.
+    /// The place of the whole object.
     fn root(&self) -> Place;
 
-    /// What a value there is.
+    /// The shape of the value at a place.
     fn shape(&self, at: Place) -> Shape;
 
     /// The field of that name in an object there; `None` if the type has no such field.
     fn field(&self, at: Place, name: &str) -> Option<Field>;
 
-    /// Where the items of a list are.
+    /// The place of a list's items.
     fn item(&self, at: Place) -> Place;
 
-    /// The `nth` of the fields that tell the items of a [`Shape::Keyed`] list apart.
+    /// The `nth` key field of a [`Shape::Keyed`] list.
     fn key(&self, at: Place, nth: usize) -> Option<&str>;
 
-    /// What an item of the list that lacks the key stands for (`protocol: TCP` in ports).
+    /// The default of a key field, such as `protocol: TCP` in ports.
     fn key_default(&self, at: Place, key: &str) -> Option<Tree<'_>>;
 }

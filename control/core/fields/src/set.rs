@@ -14,16 +14,16 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 use crate::element::Element;
 use crate::tree::Text;
 
-/// Paths, each at most once, as a tree: common beginnings are shared.
+/// A set of paths, stored as a prefix tree.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Set<'a>(Vec<(Element<'a>, Node<'a>)>);
 
-/// What is at one step.
+/// A node of the prefix tree.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Node<'a> {
     /// The path that ends here is in the set.
     pub(crate) member: bool,
-    /// Paths that go on from here.
+    /// The paths that continue from here.
     pub(crate) below: Set<'a>,
 }
 
@@ -37,23 +37,24 @@ impl<'a> Node<'a> {
         !self.member && self.below.is_empty()
     }
 
-    /// As it stands below its step.
+    /// The node's `fieldsV1` value.
     pub(crate) fn to_json(&self) -> String {
-        // Maps with string keys: there is always a text.
+        // Serializing string-keyed maps cannot fail.
         serde_json::to_string(&Written::of(self)).unwrap_or_default()
     }
 }
 
 impl<'a> Set<'a> {
-    /// Reads `fieldsV1` from any client.
+    /// Parses `fieldsV1` from any client.
     ///
     /// # Errors
-    /// If it is no JSON, or a key names no field.
+    ///
+    /// If it is not JSON, or a key is not a valid element.
     pub fn parse(json: &'a str) -> serde_json::Result<Self> {
         Self::read(json, Element::parse)
     }
 
-    /// Reads `fieldsV1` that [`Serialize`] wrote; in a hurry.
+    /// Parses `fieldsV1` that [`Serialize`] wrote. Faster, because it skips canonicalization.
     pub(crate) fn parse_own(json: &'a str) -> serde_json::Result<Self> {
         Self::read(json, Element::parse_own)
     }
@@ -70,7 +71,7 @@ impl<'a> Set<'a> {
         self.0.is_empty()
     }
 
-    /// Takes out whatever is in `other`: path by path, not what is below.
+    /// Removes the paths that are in `other`. Their descendants are not removed with them.
     pub fn subtract(&mut self, other: &Set<'_>) {
         if other.is_empty() {
             return;
@@ -86,7 +87,7 @@ impl<'a> Set<'a> {
         });
     }
 
-    /// Puts in whatever is in `other`.
+    /// Adds the paths in `other`.
     pub fn unite(&mut self, other: Set<'a>) {
         if other.is_empty() {
             return;
@@ -142,13 +143,13 @@ impl<'a> Set<'a> {
         Set(both)
     }
 
-    /// Takes out a field at the top, and all below it.
+    /// Removes a top-level field and its descendants.
     pub fn remove_field(&mut self, name: &str) {
         self.0
             .retain(|(e, _)| !matches!(e, Element::Field(n) if n == name));
     }
 
-    /// Moves what is at one path of fields, and all below it, to another: `spec.metrics`.
+    /// Moves a field and its descendants to another dotted path, such as `spec.metrics`.
     pub(crate) fn rename(&mut self, from: &str, to: &str) {
         if let Some(node) = self.take(from) {
             let mut steps = to.rsplit('.');
@@ -195,7 +196,7 @@ impl<'a> Set<'a> {
         }
     }
 
-    /// Every path for people, in order: `.spec.replicas`.
+    /// All paths in order and in human-readable form, such as `.spec.replicas`.
     pub fn paths(&self) -> Vec<String> {
         let mut all = Vec::new();
         self.for_each(&mut |path| all.push(path.iter().map(ToString::to_string).collect()));
@@ -217,7 +218,7 @@ impl<'a> Set<'a> {
         Set(nodes.collect())
     }
 
-    /// What is at a step.
+    /// The child node for an element.
     pub(crate) fn node(&self, element: &Element<'_>) -> Option<&Node<'a>> {
         let at = self.find(element).ok()?;
         Some(&self.0[at].1)
@@ -227,7 +228,7 @@ impl<'a> Set<'a> {
         &mut self.0
     }
 
-    /// Appends a step that comes after all others, unless nothing is there.
+    /// Appends an element that sorts after all others, unless its node is empty.
     pub(crate) fn push(&mut self, element: Element<'a>, node: Node<'a>) {
         debug_assert!(self.0.last().is_none_or(|(last, _)| *last < element));
         if !node.is_empty() {
@@ -235,7 +236,7 @@ impl<'a> Set<'a> {
         }
     }
 
-    /// From steps in any order, each once.
+    /// Builds a set from distinct elements in any order.
     pub(crate) fn from_nodes(mut nodes: Vec<(Element<'a>, Node<'a>)>) -> Self {
         nodes.retain(|(_, node)| !node.is_empty());
         nodes.sort_by(|a, b| a.0.cmp(&b.0));
@@ -270,7 +271,7 @@ impl Serialize for Set<'_> {
 }
 
 struct Written<'s, 'a> {
-    /// And there is something below: a member without is just empty.
+    /// Whether to write `"."`. A member without children is written as an empty object instead.
     member: bool,
     below: &'s Set<'a>,
 }

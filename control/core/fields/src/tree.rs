@@ -1,8 +1,7 @@
-//! JSON as a tree whose strings point into the text that it was read from.
+//! A JSON tree whose strings borrow from the source text.
 //!
-//! Every write of an object is compared with what it replaces. That is cheap only if reading
-//! the two texts copies nothing; and if the keys of objects stand in order, so that two
-//! objects are compared by walking them side by side.
+//! Every write is compared with the previous object. To make that cheap, parsing copies nothing,
+//! and keys are sorted so that two objects can be walked side by side.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -29,22 +28,23 @@ pub enum Tree<'a> {
     Map(Map<'a>),
 }
 
-/// A JSON object: keys in order, each once.
+/// A JSON object with sorted, unique keys.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Map<'a>(Vec<(Cow<'a, str>, Tree<'a>)>);
 
 impl<'a> Tree<'a> {
-    /// Reads JSON.
+    /// Parses JSON.
     ///
     /// # Errors
-    /// If it is none, or nested deeper than serde_json reads (127).
+    ///
+    /// If it is invalid, or nested deeper than serde_json's limit of 127.
     pub fn parse(json: &'a [u8]) -> serde_json::Result<Self> {
         serde_json::from_slice(json)
     }
 
     /// As JSON without white space.
     pub fn to_json(&self) -> String {
-        // Keys are strings and numbers are finite: there is always a text.
+        // Keys are strings and numbers are finite, so this cannot fail.
         serde_json::to_string(self).unwrap_or_default()
     }
 
@@ -89,7 +89,7 @@ impl<'a> Tree<'a> {
 }
 
 impl PartialEq for Tree<'_> {
-    /// Equal as values: `1` and `1.0` are.
+    /// Compares by value, so `1` equals `1.0`.
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (Tree::Null, Tree::Null) => true,
@@ -105,7 +105,7 @@ impl PartialEq for Tree<'_> {
     }
 }
 
-/// Whole numbers compare exactly; as floating point, large neighbours are the same.
+/// Integers must be compared exactly, because large neighbours are equal as floats.
 fn both_whole(a: &Number, b: &Number) -> bool {
     !a.is_f64() && !b.is_f64()
 }
@@ -127,7 +127,7 @@ impl<'a> Map<'a> {
         self.0.is_empty()
     }
 
-    /// Puts a value under a key, in the place of what was there.
+    /// Inserts or replaces the value under a key.
     pub fn insert(&mut self, key: Cow<'a, str>, value: Tree<'a>) {
         match self.find(&key) {
             Ok(at) => self.0[at].1 = value,

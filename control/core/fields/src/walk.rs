@@ -1,4 +1,4 @@
-//! What the walks have in common: how a value counts at a place, and which item is which.
+//! Helpers shared by the traversals: the form of a value, and the identity of list items.
 
 use std::borrow::Cow;
 
@@ -6,12 +6,12 @@ use crate::element::Element;
 use crate::schema::{Field, Place, Schema, Shape};
 use crate::tree::{Map, Tree};
 
-/// Levels below which a value is owned as a whole. A set of fields is stored inside of the
-/// object it speaks of, four levels down, and serde_json reads 127 levels: without this
-/// bound, an object as deep as that could be stored with owners and never be read again.
+/// Values deeper than this are atomic. A field set is stored four levels inside its object, and
+/// serde_json reads 127 levels. Without this limit, a deep object could be stored with its managed
+/// fields and never be read again.
 pub(crate) const DEPTH_MAX: usize = 100;
 
-/// How a value counts at a place.
+/// How a value is treated at a place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
     Leaf,
@@ -20,7 +20,7 @@ pub(crate) enum Form {
     Keyed,
 }
 
-/// How a value counts; `None` for null, which goes along with any form.
+/// The form of a value. `None` for null, which is compatible with any form.
 pub(crate) fn form(schema: &dyn Schema, at: Place, value: &Tree<'_>) -> Option<Form> {
     let shape = shape(schema, at);
     Some(match (shape, value) {
@@ -28,7 +28,7 @@ pub(crate) fn form(schema: &dyn Schema, at: Place, value: &Tree<'_>) -> Option<F
         (Shape::Map | Shape::Untyped, Tree::Map(_)) => Form::Map,
         (Shape::Set, Tree::List(_)) => Form::Set,
         (Shape::Keyed, Tree::List(_)) => Form::Keyed,
-        // Also what has not the type that it should have: the decoder refuses that.
+        // This includes values of the wrong type, which the decoder rejects.
         _ => Form::Leaf,
     })
 }
@@ -53,7 +53,7 @@ pub(crate) fn field(schema: &dyn Schema, at: Place, name: &str) -> Option<Field>
     }
 }
 
-/// The same in an object that is stored already, and so in order.
+/// The same for a stored object, where an unknown field is treated as untyped.
 pub(crate) fn stored_field(schema: &dyn Schema, at: Place, name: &str) -> Field {
     field(schema, at, name).unwrap_or(Field {
         place: Place::UNTYPED,
@@ -61,10 +61,11 @@ pub(crate) fn stored_field(schema: &dyn Schema, at: Place, name: &str) -> Field 
     })
 }
 
-/// Which item of a [`Form::Set`] or [`Form::Keyed`] list this is.
+/// The identity of an item in a [`Form::Set`] or [`Form::Keyed`] list.
 ///
 /// # Errors
-/// Why that cannot be told.
+///
+/// Why the item has none.
 pub(crate) fn item<'a>(
     schema: &dyn Schema,
     at: Place,
@@ -111,13 +112,14 @@ pub(crate) fn item<'a>(
     Ok(Element::key(keys))
 }
 
-/// The items of a list, and what tells each apart.
+/// The items of a list, each with its identity.
 type Items<'a, 't> = Vec<(Element<'a>, &'t Tree<'a>)>;
 
-/// The items of a list with what tells them apart, in their order.
+/// The items of a list in order, each with its identity.
 ///
 /// # Errors
-/// Where the first is that cannot be told apart, and why.
+///
+/// The index of the first item without an identity, and the reason.
 pub(crate) fn items<'t, 'a>(
     schema: &dyn Schema,
     at: Place,

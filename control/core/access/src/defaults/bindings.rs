@@ -1,4 +1,4 @@
-//! Who has which role from the first moment: name, ClusterRole, subjects.
+//! The default ClusterRoleBindings: name, ClusterRole and subjects.
 
 /// A binding, its role, and its subjects: kind and name.
 type Row = (
@@ -67,9 +67,9 @@ pub(super) const BINDINGS: &[Row] = &[
         "system:kube-dns",
         &[("ServiceAccount", "kube-system/kube-dns")],
     ),
-    // The node authorizer says what nodes may.
+    // The node authorizer grants nodes their permissions.
     ("system:node", "system:node", &[]),
-    // An agent is also what Kubernetes' kube-proxy is, and pulls images from the registry on the API's port.
+    // An agent also acts as kube-proxy, and pulls images from the registry on the API's port.
     (
         "euston:node-proxier",
         "system:node-proxier",
@@ -85,7 +85,8 @@ pub(super) const BINDINGS: &[Row] = &[
         "euston:image-puller",
         &[("Group", "system:nodes")],
     ),
-    // What kubeadm sets up with every cluster: a bootstrap token gets a node its first certificate, and a node the next.
+    // As in kubeadm clusters, a bootstrap token obtains a node's first certificate, and the node
+    // renews it.
     (
         "euston:node-bootstrapper",
         "system:node-bootstrapper",

@@ -4,7 +4,7 @@
 use super::Grants::{self, Named, On};
 use super::{READ, READ_WRITE};
 
-/// What comes before a controller's name in that of its role.
+/// The prefix of a controller's role name.
 pub(super) const PREFIX: &str = "system:controller:";
 
 const LOOK: &str = "list,watch";
@@ -14,7 +14,7 @@ const UPDATE: &str = "get,list,update,watch";
 const EVENTS: Grants = On("create,patch,update", ",events.k8s.io", "events");
 const WORKLOADS: &str = "apps,extensions";
 
-/// A controller, and what it may.
+/// A controller and its permissions.
 pub(super) type Row = (&'static str, &'static [Grants]);
 
 pub(super) const CONTROLLERS: &[Row] = &[

@@ -1,5 +1,5 @@
-//! The roles and bindings that every cluster has, and how they are kept.
-//! Follows <https://kubernetes.io/docs/reference/access-authn-authz/rbac/#default-roles-and-role-bindings>.
+//! The default roles and bindings, and their reconciliation at startup. Follows
+//! <https://kubernetes.io/docs/reference/access-authn-authz/rbac/#default-roles-and-role-bindings>.
 
 mod bindings;
 mod controllers;
@@ -25,7 +25,7 @@ pub use within::AUTHENTICATION_FOR_OTHERS;
 
 /// The user of the cloud controllers and the node autoscaler.
 pub const CLOUD_CONTROLLER: &str = "system:euston:cloud-controller";
-/// The API group of all of them.
+/// The RBAC API group.
 pub const GROUP: &str = "rbac.authorization.k8s.io";
 /// With the value `false`, a role or binding is left alone at start.
 pub const AUTO_UPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
@@ -48,9 +48,9 @@ enum Grants {
 
 struct RoleRow {
     name: &'static str,
-    /// `admin`: it is part of that aggregated role.
+    /// The aggregated role that includes this one, such as `admin`.
     part_of: &'static str,
-    /// `admin`: it is the aggregated role, made of parts.
+    /// The aggregation label whose roles this one includes, such as `admin`.
     made_of: &'static str,
     rules: &'static [Grants],
 }
@@ -127,11 +127,11 @@ pub fn controller_group(controller: &str) -> String {
     format!("system:{}{controller}", own::PREFIX)
 }
 
-/// Every ClusterRole, the aggregated ones with the rules that they are made of here.
+/// All default ClusterRoles, with the rules of aggregated ones filled in.
 pub fn cluster_roles() -> Vec<ClusterRole> {
     let tables = [users::ROLES, parts::ROLES, nodes::ROLES];
     let mut roles: Vec<ClusterRole> = tables.into_iter().flatten().map(RoleRow::role).collect();
-    // In the order of the table: what `admin` is made of comes before it.
+    // Aggregate in table order, where the parts of `admin` come before it.
     for index in 0..roles.len() {
         let role = &roles[index];
         if let Some(aggregation) = &role.aggregation_rule {
@@ -170,7 +170,7 @@ pub fn cluster_role_bindings() -> Vec<ClusterRoleBinding> {
     rows.chain(controllers).chain(own).collect()
 }
 
-/// Every Role and RoleBinding, each within a namespace of the cluster's own.
+/// All default Roles and RoleBindings, which are in the system namespaces.
 pub fn roles_within() -> Vec<(Role, RoleBinding)> {
     let meta = |namespace: &str, name: &str| ObjectMeta {
         namespace: Some(namespace.to_owned()),
@@ -216,13 +216,13 @@ fn subject(kind: &str, name: &str) -> Subject {
     }
 }
 
-/// True if an administrator said that this object is theirs.
+/// Whether an administrator disabled automatic updates for this object.
 fn left_alone(meta: &ObjectMeta) -> bool {
     let auto = meta.annotations.as_ref().and_then(|a| a.get(AUTO_UPDATE));
     auto.is_some_and(|value| value == "false")
 }
 
-/// Adds to `have` what it lacks of `want`; true if it did.
+/// Adds the labels and annotations of `want` that `have` lacks. Returns whether it added any.
 fn add_meta(have: &mut ObjectMeta, want: &ObjectMeta) -> bool {
     let pairs = [
         (&mut have.labels, &want.labels),
@@ -241,8 +241,8 @@ fn add_meta(have: &mut ObjectMeta, want: &ObjectMeta) -> bool {
     added
 }
 
-/// What a stored role becomes at start: missing permissions come back, others stay. `None` if it is right as it is,
-/// or left alone.
+/// Reconciles a stored role at startup: restores missing permissions and keeps extra ones. `None`
+/// if it needs no change or has automatic updates disabled.
 pub fn restored_role(stored: &ClusterRole, want: &ClusterRole) -> Option<ClusterRole> {
     if left_alone(&stored.metadata) {
         return None;
@@ -250,7 +250,7 @@ pub fn restored_role(stored: &ClusterRole, want: &ClusterRole) -> Option<Cluster
     let mut role = stored.clone();
     let mut changed = add_meta(&mut role.metadata, &want.metadata);
     if want.aggregation_rule.is_some() {
-        // Its rules are made by the controller.
+        // The aggregation controller sets its rules.
         if role.aggregation_rule.is_none() {
             role.aggregation_rule = want.aggregation_rule.clone();
             changed = true;
@@ -268,14 +268,14 @@ pub fn restored_role(stored: &ClusterRole, want: &ClusterRole) -> Option<Cluster
     changed.then_some(role)
 }
 
-/// What becomes of a stored binding at start.
+/// How a stored binding is reconciled at startup.
 #[derive(Debug, PartialEq)]
 pub enum Restored {
-    /// Nothing.
+    /// No change is needed.
     Right,
     /// It gets the subjects that it lacks.
     Changed(Box<ClusterRoleBinding>),
-    /// It binds another role, which cannot be changed: it is deleted and created.
+    /// It refers to another role. `roleRef` is immutable, so the binding is deleted and recreated.
     Replaced,
 }
 

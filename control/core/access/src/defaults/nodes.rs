@@ -1,5 +1,5 @@
-//! Roles around nodes. What a node may is decided by the node authorizer; `system:node` is what Kubernetes keeps for
-//! clusters without it, and is bound to nobody.
+//! Roles related to nodes. The node authorizer decides what a node may do. `system:node` exists for
+//! compatibility with Kubernetes and has no subjects.
 
 use super::Grants::On;
 use super::{READ, RoleRow, role};

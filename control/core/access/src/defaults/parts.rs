@@ -1,4 +1,4 @@
-//! Roles for the parts of a cluster.
+//! Roles for cluster components.
 
 use super::Grants::{Named, On};
 use super::{READ, READ_WRITE, RoleRow, role};
@@ -85,7 +85,7 @@ pub(super) const ROLES: &[RoleRow] = &[
             On("list,watch", "networking.k8s.io", "servicecidrs"),
         ],
     ),
-    // What the nodes' gateways and network policies are made from.
+    // The inputs of the nodes' gateways and network policies.
     role(
         "euston:node-network",
         &[

@@ -1,4 +1,4 @@
-//! Roles for people, and for everybody.
+//! User-facing roles, and the roles granted to all users.
 
 use super::Grants::{Named, On, Paths};
 use super::{READ, READ_WRITE, RoleRow, WRITE, role};
@@ -102,7 +102,7 @@ pub(super) const ROLES: &[RoleRow] = &[
             ),
         ],
     ),
-    // What buckets hold may be as secret as Secrets: reading it is for those who edit.
+    // Bucket data may be as sensitive as Secrets, so reading it requires `edit`.
     part(
         "euston:aggregate-to-view",
         "view",
@@ -127,7 +127,7 @@ pub(super) const ROLES: &[RoleRow] = &[
             ),
         ],
     ),
-    // What metrics-server brings along.
+    // The role that metrics-server installs.
     part(
         "system:aggregated-metrics-reader",
         "view",

@@ -1,17 +1,17 @@
-//! Roles and bindings within the cluster's own namespaces.
+//! Roles and bindings in the system namespaces.
 
 use super::Grants::{self, Named, On};
 use super::READ;
 
-/// Who reads by what API servers of others know this one: the ConfigMap in `kube-system`, and what comes before `-reader` in the
-/// name of its role.
+/// The name of the `kube-system` ConfigMap with which aggregated API servers authenticate this one.
+/// With the suffix `-reader`, it names the role that may read it.
 pub const AUTHENTICATION_FOR_OTHERS: &str = "extension-apiserver-authentication";
 
 const EVENTS: Grants = On("create,patch,update", ",events.k8s.io", "events");
 const MANAGER: (&str, &str) = ("User", "system:kube-controller-manager");
 const SCHEDULER: (&str, &str) = ("User", "system:kube-scheduler");
 
-/// A role in a namespace, and who has it by a binding of the same name, or of that which follows.
+/// A namespaced role with its binding. `bound_by` is the binding's name.
 pub(super) struct Row {
     pub(super) namespace: &'static str,
     pub(super) name: &'static str,

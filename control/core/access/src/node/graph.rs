@@ -21,7 +21,7 @@ pub enum Referred {
     Bucket,
 }
 
-/// What is read of a pod: where it is, and to what it refers.
+/// The fields of a pod that name its node and the objects that it references.
 #[derive(Debug, Default, Deserialize)]
 pub struct References {
     #[serde(default)]
@@ -142,7 +142,7 @@ struct Placed {
     refers_to: HashSet<(Referred, String)>,
 }
 
-/// What pods refer to, and how many of them.
+/// Referenced objects, with the number of pods that reference each.
 type Counted = HashMap<(Referred, String), usize>;
 
 /// Pods by node, and what they refer to.
@@ -155,14 +155,15 @@ pub struct Graph {
 }
 
 impl Graph {
-    /// True if the pod is known and on a node: neither that nor what it refers to changes any more.
+    /// Whether the pod is recorded with its node. Its node and references no longer change after
+    /// that.
     pub fn is_placed(&self, namespace: &str, name: &str) -> bool {
         self.pods
             .get(namespace)
             .is_some_and(|pods| pods.contains_key(name))
     }
 
-    /// Puts a pod in, if it is on a node.
+    /// Records a pod, if it has a node.
     pub fn place(&mut self, namespace: &str, name: &str, pod: &References) {
         self.remove(namespace, name);
         if pod.node().is_empty() {
@@ -181,7 +182,7 @@ impl Graph {
         pods.insert(name.to_owned(), placed);
     }
 
-    /// Takes a pod out.
+    /// Removes a pod.
     pub fn remove(&mut self, namespace: &str, name: &str) {
         let Some(pods) = self.pods.get_mut(namespace) else {
             return;

@@ -1,11 +1,12 @@
-//! Which Secrets the nodes' gateways need: those that the Ingresses they serve take certificates from, and no others.
+//! Tracks the TLS Secrets of the Ingresses that the nodes' gateways serve, so that nodes can read
+//! those and no others.
 
 use std::collections::{HashMap, HashSet};
 
 use euston_api::ingress;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 
-/// What an Ingress says: its class, and the Secrets that it names.
+/// An Ingress's class and TLS Secrets.
 #[derive(Debug)]
 struct Named {
     class: Option<String>,
@@ -23,7 +24,7 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Takes a class as it is now; `None`: it is gone.
+    /// Adds or updates a class. `None` removes it.
     pub fn set_class(&mut self, name: &str, class: Option<&IngressClass>) {
         if class.is_some_and(ingress::is_ours) {
             self.ours.insert(name.to_owned());
@@ -32,7 +33,7 @@ impl Certificates {
         }
     }
 
-    /// Takes an Ingress as it is now; `None`: it is gone.
+    /// Adds or updates an Ingress. `None` removes it.
     pub fn set_ingress(&mut self, namespace: &str, name: &str, ingress: Option<&Ingress>) {
         let there = self.ingresses.entry(namespace.to_owned()).or_default();
         let by_secret = self.by_secret.entry(namespace.to_owned()).or_default();

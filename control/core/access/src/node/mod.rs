@@ -1,5 +1,5 @@
-//! What an agent may: its own node, the pods on it, and what those refer to.
-//! Follows <https://kubernetes.io/docs/reference/access-authn-authz/node/>
+//! The node authorizer: an agent may access its own Node, the pods on it, and the objects that they
+//! reference. Follows <https://kubernetes.io/docs/reference/access-authn-authz/node/>
 //! (`k8s.io/kubernetes/plugin/pkg/auth/authorizer/node`).
 
 mod graph;
@@ -16,26 +16,27 @@ pub use standby::Standbys;
 
 use crate::Action;
 
-/// The namespace of nodes' heartbeats.
+/// The namespace of node Leases.
 pub const LEASES: &str = "kube-node-lease";
 
-/// What the rules for nodes say.
+/// The node authorizer's decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict<'a> {
-    /// It may.
+    /// Allowed.
     Allowed,
-    /// It may if a pod on the node refers to this object of the action's namespace; a Secret also if [`Certificates`]
-    /// need it, and a bucket if [`Standbys`] have it.
+    /// Allowed if a pod on the node references this object in the action's namespace. A Secret is
+    /// also allowed if [`Certificates`] need it, and a bucket if [`Standbys`] have it.
     IfReferred(Referred, &'a str),
-    /// It may if the pod of this name is on the node.
+    /// Allowed if the pod of this name is on the node.
     IfOwnPod(&'a str),
-    /// It may if the PersistentVolume of this name belongs to a claim that a pod on the node refers to.
+    /// Allowed if the PersistentVolume of this name is bound to a claim that a pod on the node
+    /// references.
     IfVolume(&'a str),
-    /// Nothing allows it here; roles may.
+    /// Not allowed by the node authorizer. RBAC may still allow it.
     No(&'static str),
 }
 
-/// What the rules say of an action of `node`.
+/// Decides on an action by `node`.
 pub fn verdict<'a>(node: &str, action: &Action<'a>) -> Verdict<'a> {
     use Verdict::{Allowed, IfOwnPod, IfReferred, IfVolume, No};
     let own = action.name == node;
@@ -68,7 +69,7 @@ pub fn verdict<'a>(node: &str, action: &Action<'a>) -> Verdict<'a> {
         ("", "persistentvolumes", "") if action.verb == "get" && !action.name.is_empty() => {
             IfVolume(action.name)
         }
-        // Those that are its directories have its name. Kubernetes knows no such volumes.
+        // A node's local volumes are labelled with its name. Kubernetes has no such rule.
         ("", "persistentvolumes", "") if matches!(action.verb, "list" | "watch") => allowed(
             is_labelled(action.labels, HOSTNAME, node),
             "can only list/watch persistentvolumes with its name in the label kubernetes.io/hostname",
@@ -81,7 +82,7 @@ pub fn verdict<'a>(node: &str, action: &Action<'a>) -> Verdict<'a> {
         ("", "serviceaccounts", "") if action.verb == "get" && !action.name.is_empty() => {
             IfReferred(Referred::Account, action.name)
         }
-        // For its pods' guests, which read and write in one call.
+        // Guests read and write buckets through this one verb.
         (keyvalue::GROUP, keyvalue::BUCKETS, keyvalue::DATA) if action.verb == "create" => {
             IfReferred(Referred::Bucket, action.name)
         }
@@ -97,7 +98,7 @@ pub fn verdict<'a>(node: &str, action: &Action<'a>) -> Verdict<'a> {
             (writes || matches!(action.verb, "get" | "delete")) && (action.verb == "create" || own),
             "can only access CSINode with the same name as the requesting node",
         ),
-        // Admission sees what is written: its own node, its own pods.
+        // Admission restricts these writes to the node's own Node and pods.
         ("", "nodes", "") if action.verb == "create" => Allowed,
         ("", "nodes", "") if reads || writes => allowed(
             own,
@@ -113,7 +114,7 @@ pub fn verdict<'a>(node: &str, action: &Action<'a>) -> Verdict<'a> {
                 selects(action.fields, "spec.nodeName", node),
                 "can only list/watch pods with spec.nodeName field selector",
             ),
-            // Admission sees whose it is; one that is gone is not found, and not forbidden.
+            // Admission checks the pod's node. This way a deleted pod gives 404 instead of 403.
             "create" | "delete" => Allowed,
             _ => No("can only read, create mirror and delete pods"),
         },

@@ -1,5 +1,5 @@
-//! Bootstrap tokens: Secrets that let a new node ask for its certificate.
-//! Follows <https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/>.
+//! Bootstrap tokens: Secrets that let a new node request its certificate. Follows
+//! <https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/>.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use crate::User;
 pub const NAMESPACE: &str = "kube-system";
 /// The type of their Secrets.
 pub const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
-/// What comes before the id in the name of a Secret.
+/// The prefix of a Secret's name. The token's ID follows.
 pub const NAME_PREFIX: &str = "bootstrap-token-";
-/// Every holder of one is in it.
+/// The group of all bootstrap token users.
 pub const GROUP: &str = "system:bootstrappers";
 const EXTRA_GROUP_BYTES_MAX: usize = 256;
 
@@ -24,19 +24,20 @@ fn word(text: &str, length: usize) -> bool {
             .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit())
 }
 
-/// Id and secret of a text that may be a bootstrap token.
+/// Splits a bootstrap token into ID and secret. `None` if the text has another format.
 pub fn parts(token: &str) -> Option<(&str, &str)> {
     let (id, secret) = token.split_once('.')?;
     (word(id, 6) && word(secret, 16)).then_some((id, secret))
 }
 
-/// Equal, in a time that does not tell where they differ.
+/// Constant-time comparison.
 fn equal(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |d, (x, y)| d | (x ^ y)) == 0
 }
 
-/// The user whom a token shows, going by the data of the Secret with its id; `None` if it shows nobody. `ended` tells
-/// whether a time (RFC 3339) has passed, `None` if it is no time.
+/// Authenticates a token against the data of the Secret with its ID. Returns `None` if it is
+/// invalid. `ended` tests whether an RFC 3339 time has passed, and returns `None` for an invalid
+/// time.
 pub fn user(
     (id, secret): (&str, &str),
     kind: &str,
@@ -64,7 +65,8 @@ pub fn user(
         .split(',')
         .filter(|g| !g.is_empty())
     {
-        // One that cannot be read makes the whole token useless: better than a node with half its rights.
+        // An invalid group rejects the whole token, which is better than a node with partial
+        // permissions.
         if !is_extra_group(group) {
             return None;
         }

@@ -1,5 +1,5 @@
-//! What a service account's token says, and whether that is good now.
-//! Follows `k8s.io/kubernetes/pkg/serviceaccount/claims.go`.
+//! The claims of a service account token, and their validation. Follows
+//! `k8s.io/kubernetes/pkg/serviceaccount/claims.go`.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,12 +8,12 @@ use crate::user::service_account_name;
 /// How far the clocks of servers may differ, in seconds.
 const LEEWAY: i64 = 60;
 
-/// An object, as a token names it.
+/// A reference to an object in a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named {
     /// Its name.
     pub name: String,
-    /// Its uid: another object of the same name is another.
+    /// Its UID, which distinguishes it from other objects of the same name.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uid: String,
 }
@@ -26,42 +26,42 @@ pub struct Kubernetes {
     /// The node that the pod is on, or that the token is for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Named>,
-    /// The pod that the token lives as long as.
+    /// The pod that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<Named>,
-    /// The secret that the token lives as long as.
+    /// The Secret that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Named>,
-    /// Whose token it is.
+    /// The token's service account.
     #[serde(rename = "serviceaccount")]
     pub service_account: Named,
-    /// After this second it should have been renewed, though it is good for longer.
+    /// The time by which the token should have been renewed, although it stays valid.
     #[serde(rename = "warnafter", default, skip_serializing_if = "Option::is_none")]
     pub warn_after: Option<i64>,
 }
 
-/// What a token says (RFC 7519). Times are seconds since 1970.
+/// A token's claims (RFC 7519). Times are Unix seconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
-    /// For whom it is.
+    /// The audiences.
     #[serde(rename = "aud")]
     pub audiences: Vec<String>,
-    /// When it ends.
+    /// The expiry time.
     #[serde(rename = "exp")]
     pub expires: i64,
-    /// When it was made.
+    /// The time of issue.
     #[serde(rename = "iat")]
     pub issued: i64,
-    /// Who made it.
+    /// The issuer.
     #[serde(rename = "iss")]
     pub issuer: String,
-    /// Its own name.
+    /// The token's unique ID.
     #[serde(rename = "jti", default)]
     pub id: String,
-    /// About whom, and bound to what.
+    /// The service account and the bound objects.
     #[serde(rename = "kubernetes.io")]
     pub kubernetes: Kubernetes,
-    /// When it begins.
+    /// The start of the validity period.
     #[serde(rename = "nbf")]
     pub not_before: i64,
     /// The user.
@@ -69,34 +69,35 @@ pub struct Claims {
     pub subject: String,
 }
 
-/// Why a well-signed token is not accepted.
+/// Why a token with a valid signature is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Rejected {
-    /// The payload is none of ours.
+    /// The payload cannot be decoded.
     #[error("token claims are not valid: {0}")]
     Unreadable(String),
-    /// Made by somebody else with the same key.
+    /// The issuer differs.
     #[error("token is issued by {0:?}")]
     Issuer(String),
-    /// For somebody else.
+    /// No audience matches.
     #[error("token audiences {0:?} is invalid for the target audiences {1:?}")]
     Audience(Vec<String>, Vec<String>),
-    /// Too late.
+    /// The token has expired.
     #[error("service account token has expired")]
     Expired,
-    /// Too early.
+    /// The token is not valid yet.
     #[error("service account token is not valid yet")]
     NotYet,
-    /// The user is not the service account.
+    /// The subject does not match the service account.
     #[error("token subject {0:?} is not its service account")]
     Subject(String),
 }
 
 impl Claims {
-    /// Reads the payload of a token whose signature is good.
+    /// Decodes the payload of a token whose signature was verified.
     ///
     /// # Errors
-    /// If it holds something else.
+    ///
+    /// If it is malformed or its subject is wrong.
     pub fn read(payload: &[u8]) -> Result<Self, Rejected> {
         let claims: Claims = serde_json::from_slice(payload)
             .map_err(|error| Rejected::Unreadable(error.to_string()))?;
@@ -107,10 +108,11 @@ impl Claims {
         Ok(claims)
     }
 
-    /// Checks issuer and times; `now` is in seconds since 1970.
+    /// Checks the issuer and the validity period. `now` is in Unix seconds.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    ///
+    /// The first failed check.
     pub fn check(&self, issuer: &str, now: i64) -> Result<(), Rejected> {
         if self.issuer != issuer {
             return Err(Rejected::Issuer(self.issuer.clone()));
@@ -124,9 +126,10 @@ impl Claims {
         Ok(())
     }
 
-    /// Those of `wanted` that the token is for.
+    /// The audiences in `wanted` that the token has.
     ///
     /// # Errors
+    ///
     /// If there are none.
     pub fn audiences_of(&self, wanted: &[String]) -> Result<Vec<String>, Rejected> {
         let shared: Vec<String> = wanted

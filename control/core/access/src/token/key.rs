@@ -19,13 +19,13 @@ const SPKI_PREFIX: &[u8] = &[
     0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
-/// The only algorithm: a token that names another one is not looked at further.
+/// The only accepted algorithm.
 const ALGORITHM: &str = "ES256";
 
-/// The longest token that is looked at, in bytes. Ours have about 1,200.
+/// The maximum token length in bytes. Tokens issued here have about 1,200.
 const TOKEN_BYTES_MAX: usize = 8 << 10;
 
-/// Signs tokens, and tells whether it did.
+/// A key that signs and verifies tokens.
 pub struct SigningKey {
     pair: EcdsaKeyPair,
     id: String,
@@ -40,19 +40,19 @@ impl fmt::Debug for SigningKey {
     }
 }
 
-/// Why a key cannot be used or made.
+/// Why a key cannot be generated or used.
 #[derive(Debug, thiserror::Error)]
 #[error("the key for service accounts' tokens: {0}")]
 pub struct KeyError(String);
 
 impl KeyError {
-    /// There is no key at all.
+    /// The error for an empty set of keys.
     pub(super) fn none() -> Self {
         KeyError("there is none".to_owned())
     }
 }
 
-/// Why a text is no token of this key.
+/// Why a token does not verify with this key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// Not three parts of base64 and JSON, or far too long.
@@ -71,20 +71,22 @@ struct Header {
 }
 
 impl SigningKey {
-    /// A new key as PKCS #8, for [`open`](Self::open). Secret.
+    /// Generates a private key in PKCS #8, for [`open`](Self::open). The result is secret.
     ///
     /// # Errors
-    /// When the system has no random numbers.
+    ///
+    /// If the system's random number generator fails.
     pub fn generate() -> Result<Vec<u8>, KeyError> {
         EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new())
             .map(|document| document.as_ref().to_vec())
             .map_err(|e| KeyError(format!("cannot be made: {e}")))
     }
 
-    /// Opens a key that [`generate`](Self::generate) made.
+    /// Loads a key from [`generate`](Self::generate).
     ///
     /// # Errors
-    /// When it is none.
+    ///
+    /// If the key is invalid.
     pub fn open(pkcs8: &[u8]) -> Result<Self, KeyError> {
         let random = SystemRandom::new();
         let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, pkcs8, &random)
@@ -94,7 +96,7 @@ impl SigningKey {
         Ok(SigningKey { pair, id, random })
     }
 
-    /// By what tokens name it.
+    /// The key ID (`kid`).
     pub fn id(&self) -> &str {
         &self.id
     }
@@ -102,7 +104,8 @@ impl SigningKey {
     /// Signs a JSON object.
     ///
     /// # Errors
-    /// When the system has no random numbers.
+    ///
+    /// If the system's random number generator fails.
     pub fn sign(&self, payload: &[u8]) -> Result<String, KeyError> {
         let header = json!({ "alg": ALGORITHM, "kid": self.id }).to_string();
         let mut token = URL_SAFE_NO_PAD.encode(header);
@@ -117,10 +120,11 @@ impl SigningKey {
         Ok(token)
     }
 
-    /// The payload of a token that this key signed.
+    /// Verifies a token and returns its payload.
     ///
     /// # Errors
-    /// If it did not.
+    ///
+    /// If it is malformed or this key did not sign it.
     pub fn verify(&self, token: &str) -> Result<Vec<u8>, Malformed> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(Malformed::NoToken);
@@ -157,7 +161,7 @@ impl SigningKey {
     }
 }
 
-/// The document that others find the keys with (OpenID Connect Discovery 1.0). `keys_url` is where the key set is.
+/// The OpenID Connect Discovery 1.0 document. `keys_url` is the URL of the key set.
 pub fn discovery(issuer: &str, keys_url: &str) -> Value {
     json!({
         "issuer": issuer,

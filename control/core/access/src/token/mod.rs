@@ -1,12 +1,10 @@
-//! Tokens: service accounts' signed ones, and the plain ones that nodes join with.
+//! Signed service account tokens, and the plain bootstrap tokens that nodes join with.
 //!
-//! ```text
-//! key        a key pair that signs and verifies, and how it is published
-//! ring       all of them: keys are exchanged while tokens of the old ones are around
-//! claims     what a token says, and whether that is good now
-//! request    what may be asked of a new token
-//! bootstrap  tokens that are Secrets (`ID.SECRET`)
-//! ```
+//! - `key`: one signing key, and its published form.
+//! - `ring`: all keys, so that old tokens stay valid during a rotation.
+//! - `claims`: a token's claims and their validation.
+//! - `request`: defaults and validation for token requests.
+//! - `bootstrap`: tokens stored in Secrets (`ID.SECRET`).
 
 pub mod bootstrap;
 pub mod claims;
@@ -18,5 +16,5 @@ pub use claims::{Claims, Named};
 pub use key::SigningKey;
 pub use ring::KeyRing;
 
-/// Whose tokens these are, and for whom, unless the request says so: the address at which pods know the API.
+/// The issuer and default audience of tokens: the API's address as pods see it.
 pub const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";

@@ -1,5 +1,5 @@
-//! What may be asked of a new token (`serviceaccounts/token`).
-//! Follows `k8s.io/kubernetes/pkg/apis/authentication/validation` and `pkg/registry/core/serviceaccount/storage`.
+//! Defaults and validation for token requests (`serviceaccounts/token`). Follows
+//! `k8s.io/kubernetes/pkg/apis/authentication/validation` and `pkg/registry/core/serviceaccount/storage`.
 
 use euston_api::field::{ErrorList, Path};
 use k8s_openapi::api::authentication::v1::TokenRequestSpec;
@@ -8,13 +8,13 @@ use super::ISSUER;
 use super::claims::{Claims, Kubernetes, Named};
 use crate::user::service_account_name;
 
-/// How long a token is good for if the request does not say so, in seconds.
+/// The default lifetime of a token, in seconds.
 pub const SECONDS_DEFAULT: i64 = 3_600;
 const SECONDS_MIN: i64 = 600;
 const SECONDS_MAX: i64 = 1 << 32;
 
-/// What admission asks for pods. Whoever asks for this does not know of expiry: old clients read their token once. So
-/// the token is good for a year, and says after an hour that it should have been renewed.
+/// The lifetime that admission requests for pods. Old clients read their token only once, so such a
+/// token is valid for a year and is marked as due for renewal after an hour.
 pub const SECONDS_OF_PODS: i64 = 3_607;
 const SECONDS_EXTENDED: i64 = 365 * 24 * 3_600;
 
@@ -26,7 +26,7 @@ pub fn default(spec: &mut TokenRequestSpec) {
     }
 }
 
-/// Everything wrong with a request.
+/// Validates a request.
 pub fn validate(spec: &TokenRequestSpec) -> ErrorList {
     let mut errors = ErrorList::new();
     let path = Path::new("spec").child("expirationSeconds");
@@ -52,8 +52,8 @@ pub struct Bound {
     pub node: Option<Named>,
 }
 
-/// The claims of a new token, and the second at which its holder should have another one. `spec` has its defaults;
-/// `id` is random, `now` in seconds since 1970.
+/// The claims of a new token, and the time by which it should be renewed. `spec` must be defaulted,
+/// `id` is random, and `now` is in Unix seconds.
 pub fn claims(
     spec: &TokenRequestSpec,
     namespace: &str,

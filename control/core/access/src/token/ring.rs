@@ -1,18 +1,19 @@
-//! The keys of a cluster: the newest signs, and all are believed.
+//! A cluster's signing keys. The newest active key signs, and all of them verify.
 
 use serde_json::{Value, json};
 
 use super::key::{KeyError, Malformed, SigningKey};
 
-/// Keys, and from when on each signs, in seconds since 1970.
+/// The keys, each with its activation time in Unix seconds.
 #[derive(Debug)]
 pub struct KeyRing(Vec<(i64, SigningKey)>);
 
 impl KeyRing {
-    /// Of `keys`, in whatever order.
+    /// Creates a ring from `keys` in any order.
     ///
     /// # Errors
-    /// If there is none.
+    ///
+    /// If `keys` is empty.
     pub fn new(mut keys: Vec<(i64, SigningKey)>) -> Result<Self, KeyError> {
         if keys.is_empty() {
             return Err(KeyError::none());
@@ -21,10 +22,11 @@ impl KeyRing {
         Ok(KeyRing(keys))
     }
 
-    /// Signs a JSON object with the newest key that signs at `now`.
+    /// Signs a JSON object with the newest key that is active at `now`.
     ///
     /// # Errors
-    /// When the system has no random numbers.
+    ///
+    /// If the system's random number generator fails.
     pub fn sign(&self, payload: &[u8], now: i64) -> Result<String, KeyError> {
         let ripe = self.0.iter().rfind(|(from, _)| *from <= now);
         let (_, key) = ripe.unwrap_or(&self.0[0]);
@@ -38,7 +40,7 @@ impl KeyRing {
     pub fn verify(&self, token: &str) -> Result<(Vec<u8>, String), Malformed> {
         for (_, key) in &self.0 {
             match key.verify(token) {
-                // Of another key, as its head says: no signature was looked at.
+                // Not signed by this key. Try the next one.
                 Err(Malformed::Signature) => {}
                 verified => return verified.map(|payload| (payload, key.id().to_owned())),
             }
@@ -46,13 +48,13 @@ impl KeyRing {
         Err(Malformed::Signature)
     }
 
-    /// From when on the key of that id signs, if there is one.
+    /// The activation time of the key with this ID, if it exists.
     pub fn find(&self, id: &str) -> Option<i64> {
         let found = self.0.iter().find(|(_, key)| key.id() == id);
         found.map(|(from, _)| *from)
     }
 
-    /// True if no other key than that of this id signs at `now`.
+    /// Whether no key other than this one is active at `now`.
     pub fn signs_alone(&self, id: &str, now: i64) -> bool {
         let mut others = self.0.iter().filter(|(_, key)| key.id() != id);
         others.all(|(from, _)| *from > now)

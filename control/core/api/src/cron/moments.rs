@@ -1,8 +1,8 @@
-//! When a schedule is due.
+//! Computes the times at which a schedule fires.
 //!
-//! A calendar is read on the clock of its time zone, as that clock goes: what is due in an hour that the
-//! clocks skip in spring is left out, and what is due in the hour that they repeat in autumn is due twice.
-//! So does the library of Kubernetes, which documents it.
+//! Calendar schedules follow the wall clock of their time zone. A time in the hour skipped by
+//! daylight saving does not fire, and one in the repeated hour fires twice. The library that
+//! Kubernetes uses documents the same behaviour.
 
 use std::time::Duration;
 
@@ -12,14 +12,15 @@ use jiff::{SignedDuration, Timestamp, ToSpan};
 
 use super::{Calendar, Schedule, is_time_zone};
 
-/// A calendar that names no moment within so many years names none (`0 0 31 2 *`). The rarest real one is
-/// the 29th of February on a given weekday, every 28 years, or 40 around a century that has none.
+/// The search limit in years. A schedule with no match by then never fires (`0 0 31 2 *`). The
+/// rarest valid one is 29 February on a given weekday: every 28 years, or 40 across a century
+/// without a leap day.
 const YEARS_MAX: i16 = 41;
 
-/// Moments that were missed are counted up to this; who missed more has another problem.
+/// Missed times are counted only up to this limit.
 pub const MISSED_MAX: usize = 100;
 
-/// The time zone of that name in the database of this program.
+/// Looks up a time zone in the compiled-in database.
 pub fn time_zone(name: &str) -> Option<TimeZone> {
     if name == "UTC" {
         return Some(TimeZone::UTC);
@@ -28,7 +29,7 @@ pub fn time_zone(name: &str) -> Option<TimeZone> {
     TimeZone::tzif(canonical, data).ok()
 }
 
-/// The name of the time zone that stands before a schedule, if one does.
+/// The time zone in a schedule's prefix, if it has one.
 pub fn zone_of(schedule: &str) -> Option<&str> {
     let rest = schedule
         .strip_prefix("CRON_TZ=")
@@ -37,7 +38,7 @@ pub fn zone_of(schedule: &str) -> Option<&str> {
 }
 
 impl Schedule {
-    /// The first moment after `after`, in whole seconds; `None` if there is none.
+    /// The first scheduled time after `after`, in whole seconds, if there is one.
     pub fn next(&self, after: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
         let start = Timestamp::from_second(after.as_second()).ok()?;
         match self {
@@ -46,8 +47,8 @@ impl Schedule {
         }
     }
 
-    /// The last moment after `after` and not after `until`, and how many there are, counted up to one
-    /// more than [`MISSED_MAX`].
+    /// The last scheduled time after `after` and not after `until`, and the number of such times,
+    /// capped at [`MISSED_MAX`] plus one.
     pub fn last(
         &self,
         after: Timestamp,
@@ -63,13 +64,13 @@ impl Schedule {
             return Some((last, count + 1));
         }
         if let Schedule::Every(pause) = self {
-            // They are counted from the first one on.
+            // Intervals count from the first scheduled time.
             let pause = i64::try_from(pause.as_secs()).ok()?.max(1);
             let since = until.as_second() - last.as_second();
             let last = Timestamp::from_second(last.as_second() + since / pause * pause).ok()?;
             return Some((last, count + 1));
         }
-        // Look back ever further: where a window is empty, the next one holds few.
+        // Search backwards in growing windows. If one is empty, the next holds only a few times.
         let hours = [1, 24, 24 * 32, 24 * 366, i64::from(YEARS_MAX) * 24 * 366];
         let windows = hours
             .iter()
@@ -84,7 +85,7 @@ impl Calendar {
         let minute = Duration::from_secs(60);
         let first = zone.to_datetime(after);
         let last_year = first.year().saturating_add(YEARS_MAX);
-        // The next full minute of that clock.
+        // The next full minute in that zone.
         let mut at = after
             .checked_add(SignedDuration::from_secs(60 - i64::from(first.second())))
             .ok()?;
@@ -105,7 +106,7 @@ impl Calendar {
             } else {
                 return Some(at);
             };
-            // Where clocks go back over midnight, the start of a day may lie behind.
+            // If clocks go back across midnight, the start of the day may be in the past.
             at = if next > at {
                 next
             } else {
@@ -129,7 +130,7 @@ fn has(bits: u64, value: i8) -> bool {
     u32::try_from(value).is_ok_and(|value| bits.checked_shr(value).unwrap_or(0) & 1 == 1)
 }
 
-/// The first moment of a day, which is not midnight where clocks skip that.
+/// The first instant of a day, which is later than midnight if the clocks skip it.
 fn start_of(day: Date, zone: &TimeZone) -> Option<Timestamp> {
     zone.to_timestamp(day.to_datetime(Time::midnight())).ok()
 }
@@ -256,7 +257,7 @@ mod tests {
             "2026-03-29T00:00:00Z",
             &["2026-03-29T01:00:00Z", "2026-03-29T02:00:00Z"],
         );
-        // Half an hour's change, and zones off the hour.
+        // A half-hour daylight saving shift, and offsets that are not whole hours.
         check(
             "0 * * * *",
             "Australia/Lord_Howe",

@@ -1,11 +1,11 @@
-//! Where in an object something is.
+//! Field paths.
 //!
-//! Validation names the path of every field that it looks at, and of a good object nobody reads any. So a path is made without
-//! an allocation: its text is part of it, unless it is uncommonly long.
+//! Validation builds a path for every field, but they are read only on errors. A path is therefore
+//! stored inline without allocation, unless it is unusually long.
 
 use std::fmt::{self, Write};
 
-/// Bytes of a path that need no allocation: the longest of a Deployment's fields that have short names.
+/// The inline capacity in bytes, enough for the deepest fields of a Deployment with short names.
 const SHORT_MAX: usize = 103;
 
 /// A path to a field, such as `spec.containers[0].name` or `metadata.labels[app]`.
@@ -80,7 +80,7 @@ impl Path {
     }
 
     fn as_str(&self) -> &str {
-        // Made of whole strings.
+        // The bytes are a concatenation of strings, so they are valid UTF-8.
         std::str::from_utf8(self.as_bytes()).unwrap_or_default()
     }
 }

@@ -1,5 +1,5 @@
-//! Which nodes a pod may be on, by the nodes' names, labels and taints. The scheduler asks it to place
-//! pods, the DaemonSet controller to know where pods belong, and whoever evicts to know which may stay.
+//! Matches pods against the names, labels and taints of nodes. Used by the scheduler, the DaemonSet
+//! controller and taint-based eviction.
 
 mod ports;
 mod rules;

@@ -1,4 +1,4 @@
-//! Ports on a node's own address, each of which one pod can have.
+//! Host ports, each of which only one pod on a node can use.
 
 use k8s_openapi::api::core::v1::PodSpec;
 
@@ -14,7 +14,7 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// Those that a pod asks for.
+    /// The host ports that a pod requests.
     pub fn of_pod(spec: &PodSpec) -> Vec<Self> {
         let on_host = spec.host_network == Some(true);
         let init = spec.init_containers.iter().flatten();

@@ -1,4 +1,4 @@
-//! What may be said of the nodes that something is to be on, whoever says it.
+//! Validation of node selectors and node affinity, for any kind that has them.
 
 use k8s_openapi::api::core::v1::{
     NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm,
@@ -7,12 +7,12 @@ use k8s_openapi::api::core::v1::{
 use crate::field::{ErrorList, Path};
 use crate::names;
 
-/// The field of an affinity that has demands.
+/// The field of an affinity with its required terms.
 pub const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
-/// The field of an affinity that has preferences.
+/// The field of an affinity with its preferred terms.
 pub const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-/// A label that nodes share where they are in the same place.
+/// Validates a topology key.
 pub fn validate_topology_key(key: &str, path: &Path, errors: &mut ErrorList) {
     if key.is_empty() {
         errors.required(path.clone(), "can not be empty");
@@ -21,7 +21,7 @@ pub fn validate_topology_key(key: &str, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// Which nodes something is at.
+/// Validates a node selector.
 pub fn validate_node_selector(nodes: &NodeSelector, path: &Path, errors: &mut ErrorList) {
     let path = path.child("nodeSelectorTerms");
     if nodes.node_selector_terms.is_empty() {
@@ -32,7 +32,7 @@ pub fn validate_node_selector(nodes: &NodeSelector, path: &Path, errors: &mut Er
     }
 }
 
-/// Which nodes a pod is to be on, and rather on.
+/// Validates required and preferred node affinity.
 pub fn validate_node_affinity(nodes: &NodeAffinity, path: &Path, errors: &mut ErrorList) {
     if let Some(required) = &nodes.required_during_scheduling_ignored_during_execution {
         validate_node_selector(required, &path.child(REQUIRED), errors);
@@ -45,7 +45,7 @@ pub fn validate_node_affinity(nodes: &NodeAffinity, path: &Path, errors: &mut Er
     }
 }
 
-/// What a preference counts.
+/// Validates the weight of a preferred term.
 pub fn validate_weight(weight: i32, path: &Path, errors: &mut ErrorList) {
     if !(1..=100).contains(&weight) {
         errors.invalid(path.child("weight"), weight, "must be in the range 1-100");

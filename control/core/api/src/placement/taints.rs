@@ -8,7 +8,7 @@ pub fn is_tolerated(taint: &Taint, tolerations: &[Toleration]) -> bool {
     tolerations.iter().any(|t| tolerates(t, taint))
 }
 
-/// Whether `toleration` is about `taint`, for however long.
+/// Whether `toleration` matches `taint`, regardless of `tolerationSeconds`.
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     let effect = toleration.effect.as_deref().unwrap_or_default();
     if !effect.is_empty() && effect != taint.effect {

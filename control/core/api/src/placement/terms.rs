@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::api::storage::v1::StorageClass;
 
-/// What a pod demands of a node's labels and name, and what it prefers.
+/// A pod's required and preferred node labels and names.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeTerms {
     /// `spec.nodeSelector`: all of these.
@@ -39,7 +39,7 @@ enum Test {
     DoesNotExist,
     GreaterThan(i64),
     LessThan(i64),
-    /// An operator or a bound that cannot be read: matches no node rather than any.
+    /// An invalid operator or bound. It matches no node.
     Never,
 }
 
@@ -72,7 +72,7 @@ impl NodeTerms {
         }
     }
 
-    /// From which nodes a volume can be reached; `None` if from all.
+    /// A volume's node affinity. `None` if all nodes can reach it.
     pub fn of_volume(volume: &PersistentVolume) -> Option<Self> {
         let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?;
         let terms = &affinity.required.as_ref()?.node_selector_terms;
@@ -82,7 +82,7 @@ impl NodeTerms {
         })
     }
 
-    /// On which nodes volumes of a class can be made, by its `allowedTopologies`.
+    /// The nodes on which a class can provision volumes, from its `allowedTopologies`.
     pub fn of_class(class: &StorageClass) -> Self {
         let allowed = class.allowed_topologies.as_ref().filter(|t| !t.is_empty());
         let required = allowed.map(|terms| {
@@ -107,7 +107,7 @@ impl NodeTerms {
         }
     }
 
-    /// Whether there is any demand.
+    /// Whether there is a node selector or required affinity.
     pub fn demands_anything(&self) -> bool {
         !self.selector.is_empty() || self.required.is_some()
     }
@@ -117,7 +117,7 @@ impl NodeTerms {
         !self.preferred.is_empty()
     }
 
-    /// Whether the node of that name and with those labels meets the demands.
+    /// Whether the node with this name and these labels meets the requirements.
     pub fn matches(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
         self.selector
             .iter()
@@ -137,8 +137,8 @@ impl NodeTerms {
             .sum()
     }
 
-    /// The only nodes that can match, where the demand is for names: what a DaemonSet writes. Spares
-    /// looking at all the others.
+    /// The only nodes that can match, if every required term lists node names, as those of
+    /// DaemonSet pods do. The scheduler can then skip all others.
     pub fn names(&self) -> Option<Vec<&str>> {
         let mut names = Vec::new();
         for term in self.required.as_ref()? {

@@ -16,7 +16,7 @@ pub struct FieldTerm {
     pub value: String,
 }
 
-/// Conditions that must all hold. Shows itself in the form that [`parse`](Self::parse) reads.
+/// Conditions that must all hold. `Display` writes the form that [`parse`](Self::parse) reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldSelector {
     terms: Vec<FieldTerm>,
@@ -28,8 +28,8 @@ impl FieldSelector {
         Self::default()
     }
 
-    /// Reads the `fieldSelector` parameter: `a=b,c!=d`. A backslash takes the meaning
-    /// from a comma, an equals sign or a backslash in a value.
+    /// Parses the `fieldSelector` parameter: `a=b,c!=d`. In a value, a backslash escapes a comma,
+    /// an equals sign or a backslash.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
         let fail = |term: &str| SelectorError::Field {
             selector: text.to_owned(),
@@ -61,16 +61,16 @@ impl FieldSelector {
         self.terms.is_empty()
     }
 
-    /// True if an object is meant whose fields `value_of` looks up; a field that it does
-    /// not know is empty.
+    /// Whether the object whose fields `value_of` looks up matches. An unknown field counts as
+    /// empty.
     pub fn matches<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.terms
             .iter()
             .all(|term| (value_of(&term.field).unwrap_or_default() == term.value) == term.equals)
     }
 
-    /// The value that `field` must have, if the selector says so: with `metadata.name`,
-    /// a list is a get.
+    /// The value that the selector requires for `field`, if any. With `metadata.name`, a list
+    /// becomes a get.
     pub fn required_value(&self, field: &str) -> Option<&str> {
         self.terms
             .iter()

@@ -155,7 +155,7 @@ impl fmt::Display for Requirement {
     }
 }
 
-/// Conditions that must all hold. Shows itself in the form that [`parse`](Self::parse) reads.
+/// Conditions that must all hold. `Display` writes the form that [`parse`](Self::parse) reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LabelSelector {
     requirements: Vec<Requirement>,
@@ -243,12 +243,12 @@ impl LabelSelector {
         })
     }
 
-    /// True if an object with these labels is meant.
+    /// Whether an object with these labels matches.
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
         !self.nothing && self.requirements.iter().all(|r| r.matches(labels))
     }
 
-    /// [`matches`](Self::matches) for metadata, where no labels may stand at all.
+    /// [`matches`](Self::matches) for metadata, whose labels may be absent.
     pub fn matches_optional(&self, labels: Option<&BTreeMap<String, String>>) -> bool {
         match labels {
             Some(labels) => self.matches(labels),
@@ -266,7 +266,7 @@ impl LabelSelector {
         self.nothing
     }
 
-    /// Labels that all objects have that match: those that are asked for by one value.
+    /// The label pairs that every matching object has, from the requirements with a single value.
     pub fn pairs(&self) -> impl Iterator<Item = (&String, &String)> {
         self.requirements.iter().filter_map(|one| {
             let by_value = matches!(one.operator, Operator::Equals | Operator::In);
@@ -310,7 +310,7 @@ pub fn format_label_selector(selector: &meta::LabelSelector) -> String {
     }
 }
 
-/// Adds an error for everything wrong with an API object's selector.
+/// Validates an API object's selector.
 pub fn validate(selector: &meta::LabelSelector, path: &Path, errors: &mut ErrorList) {
     let labels = selector.match_labels.as_ref();
     crate::metadata::validate_labels(labels, &path.child("matchLabels"), errors);

@@ -1,4 +1,4 @@
-//! Selectors: which objects a list, a watch, a Service or a Deployment means.
+//! Label and field selectors.
 
 mod fields;
 mod labels;
@@ -7,7 +7,7 @@ mod parse;
 pub use fields::{FieldSelector, FieldTerm};
 pub use labels::{LabelSelector, Operator, Requirement, format_label_selector, validate};
 
-/// Why a text is no selector.
+/// Why a selector is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SelectorError {
     /// The text breaks the grammar.

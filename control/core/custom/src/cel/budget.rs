@@ -1,4 +1,4 @@
-//! Whether the rules of a schema may cost too much at worst: each of them, and all together. Follows
+//! Checks the worst-case cost of a schema's rules, individually and in total. Follows
 //! `apiextensions-apiserver/pkg/apis/apiextensions/validation/cel_validation.go`.
 
 use euston_api::field::{ErrorList, Path};
@@ -6,24 +6,25 @@ use euston_api::field::{ErrorList, Path};
 use super::cost::{occurrences_max, worst};
 use crate::schema::{Additional, Schema, Type};
 
-/// What a rule may cost at worst, in all places of one object (Kubernetes' `StaticEstimatedCostLimit`).
+/// The cost limit of one rule over all its evaluations on one object (Kubernetes'
+/// `StaticEstimatedCostLimit`).
 const RULE_COST_MAX: u64 = 10_000_000;
 
 /// What all rules of a schema may cost together (Kubernetes' `StaticEstimatedCRDCostLimit`).
 const SCHEMA_COST_MAX: u64 = 100_000_000;
 
-/// The most expensive rules that are named when all together cost too much.
+/// How many of the most expensive rules are reported when the total is exceeded.
 const NAMED_MAX: usize = 4;
 
 #[derive(Default)]
 struct Total {
     cost: u64,
-    /// Those that matter, with their places.
+    /// The costs and paths of the expensive rules.
     expensive: Vec<(u64, Path)>,
 }
 
 impl Schema {
-    /// Every rule that could cost too much. `path` is the schema's.
+    /// Reports every rule that could exceed a cost limit. `path` is the schema's.
     pub(crate) fn check_costs(&self, path: &Path, errors: &mut ErrorList) {
         let mut total = Total::default();
         node(self, path, Some(1), true, &mut total, errors);
@@ -44,7 +45,7 @@ impl Schema {
     }
 }
 
-/// `times` is how often the node can stand in an object; `None` if no bound says so.
+/// `times` is the maximum number of occurrences of this node in an object, or `None` if unbounded.
 fn node(
     schema: &Schema,
     path: &Path,
@@ -97,7 +98,7 @@ fn node(
     }
 }
 
-/// How many values of what is below it a value holds at most; `None` if there is no bound.
+/// The maximum number of items or entries in a value, or `None` if unbounded.
 fn held_max(schema: &Schema) -> Option<u64> {
     let bound = match (schema.of, &schema.additional) {
         (Some(Type::Array), _) => schema.values.max_items,
@@ -111,7 +112,7 @@ fn exceeded(what: &str, cost: u64, max: u64) -> String {
     let factor = cost as f64 / max as f64;
     let factor = match factor {
         f if f > 100.0 => "more than 100x".to_owned(),
-        // Else it would say 1.0x.
+        // With one decimal it would print as 1.0x.
         f if f < 1.5 => format!("{f:.6}x"),
         f => format!("{f:.1}x"),
     };
@@ -144,7 +145,7 @@ mod tests {
             "items": {"type": "string", "maxLength": length_max}})
     }
 
-    /// The largest bounds that Kubernetes 1.36 takes, as others measured them.
+    /// The largest bounds that Kubernetes 1.36 accepts, from third-party measurements.
     #[test]
     fn a_rule_fits_where_it_fits_in_kubernetes() {
         for (length, items) in [(16, 909_090), (63, 333_333), (253, 94_339), (1_024, 24_154)] {

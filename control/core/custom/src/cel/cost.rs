@@ -1,9 +1,11 @@
-//! What an expression may cost at worst, told from the bounds of a schema before any object is there.
+//! Estimates an expression's worst-case cost from the bounds in a schema.
 //!
-//! A definition whose rules could take too long is refused when it is written, and not when an object meets them. The
-//! figures are those of Kubernetes, so that what it takes is taken here: the model of cel-go's `checker/cost.go` with the
-//! sizes of `k8s.io/apiserver/pkg/cel/common/schemas.go` and the functions of `pkg/cel/library/cost.go`. Where
-//! Kubernetes knows no bound of a text that a function makes, the size of what went in stands here: that refuses less.
+//! A definition with rules that could take too long is rejected when it is written, not when an
+//! object is validated. The costs are Kubernetes', so that everything it accepts is accepted here:
+//! the model of cel-go's `checker/cost.go`, the sizes of
+//! `k8s.io/apiserver/pkg/cel/common/schemas.go` and the functions of `pkg/cel/library/cost.go`.
+//! Where Kubernetes has no bound for a string that a function returns, the input's size is used,
+//! which rejects fewer rules.
 
 use super::library;
 use super::syntax::{Each, Expr, What};
@@ -11,16 +13,17 @@ use super::types::property;
 use super::value::Value;
 use crate::schema::{Additional, Schema, Type};
 
-/// The largest request, in bytes: what nothing else bounds fits into one.
+/// The maximum request size in bytes, which bounds every value that has no other limit.
 const REQUEST: u64 = 3 << 20;
 
-/// Costs of cel-go's `common/cost.go`: to look through ten characters, and what stands for four characters of a pattern.
+/// Costs from cel-go's `common/cost.go`. Text costs one unit per ten characters, and a pattern one
+/// per four.
 const LIST: u64 = 10;
 const MAP: u64 = 30;
 const TEXT: f64 = 0.1;
 const PATTERN: f64 = 0.25;
 
-/// How many characters, items or entries, at least and at most.
+/// The minimum and maximum number of characters, items or entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Size {
     min: u64,
@@ -65,28 +68,28 @@ impl Size {
 
 /// `size` units at `each`, rounded up.
 fn at(each: f64, size: u64) -> u64 {
-    // A float has room for less than 64 bits; casts stay within bounds by saturating.
+    // The float loses precision for large values, and the cast saturates.
     (size as f64 * each).ceil() as u64
 }
 
-/// What a value is.
+/// The type of a value.
 #[derive(Debug, Clone)]
 enum Of<'s> {
-    /// What stands at a place of the schema; true for a whole object.
+    /// A value described by a schema node. The flag is true for a whole resource.
     Place(&'s Schema, bool),
     /// The metadata of a whole object.
     Metadata,
     Text,
     List(Box<Guess<'s>>),
     Map(Box<Guess<'s>>),
-    /// A number, a time, yes or no, or what only functions know.
+    /// A number, time, boolean or opaque value.
     Single,
 }
 
-/// A value that nobody has seen yet.
+/// The estimated type, size and cost of a value.
 #[derive(Debug, Clone)]
 struct Guess<'s> {
-    /// The work to come by it.
+    /// The cost of computing it.
     cost: u64,
     size: Size,
     of: Of<'s>,
@@ -161,7 +164,7 @@ impl<'s> Guess<'s> {
         }
     }
 
-    /// What a list or map holds.
+    /// The estimate for an item of a list or a value of a map.
     fn item(&self) -> Self {
         match &self.of {
             Of::List(item) | Of::Map(item) => item.as_ref().clone().costing(0),
@@ -186,8 +189,8 @@ impl<'s> Guess<'s> {
             Of::Place(schema, _) => {
                 match property(schema, name) {
                     Some(of) => Guess::place(of, of.embedded),
-                    // Kubernetes does not find a map's key among the fields, and then a number
-                    // or boolean has a size: comparing it costs.
+                    // Kubernetes does not resolve a map key as a field. A number or boolean then
+                    // has a size, and comparing it has a cost.
                     None => {
                         let mut item = self.item();
                         if item.size.max == 0 {
@@ -202,7 +205,7 @@ impl<'s> Guess<'s> {
     }
 }
 
-/// The most characters, items or entries that a value may have; 0 for what has none.
+/// The maximum number of characters, items or entries in a value. 0 for types without a size.
 fn elements_max(schema: &Schema) -> u64 {
     let bound = |bound: Option<usize>| bound.map(|b| b as u64);
     let values = &schema.values;
@@ -254,7 +257,7 @@ fn least_bytes(schema: &Schema) -> u64 {
         },
         Some(Type::Object) => {
             let required = schema.values.required.iter().filter_map(|name| {
-                // What has a default need not be sent.
+                // A field with a default can be omitted.
                 let field = schema.properties.get(name)?;
                 (field.default.is_none()).then(|| name.len() as u64 + least_bytes(field) + 4)
             });
@@ -263,12 +266,12 @@ fn least_bytes(schema: &Schema) -> u64 {
     }
 }
 
-/// How often a node can stand in one request, where no bound above it says so.
+/// The maximum number of occurrences of a node in one request, if no parent bounds it.
 pub(super) fn occurrences_max(schema: &Schema) -> u64 {
     REQUEST / (least_bytes(schema) + 1)
 }
 
-/// What an expression over `self` and `oldSelf` of a schema costs at worst.
+/// The worst-case cost of an expression over `self` and `oldSelf` of a schema.
 pub(super) fn worst(expr: &Expr, schema: &Schema, whole: bool) -> u64 {
     let this = Guess::place(schema, whole);
     let variables = ["self", "oldSelf"].map(|name| (name.to_owned(), this.clone()));
@@ -377,7 +380,7 @@ impl<'s> Costs<'s> {
         }
     }
 
-    /// A macro: its steps are what cel-go makes of it, a loop that gathers a result.
+    /// The cost of a macro, which cel-go expands to a loop with an accumulator.
     fn each(&mut self, each: &Each) -> Guess<'s> {
         let over = self.of(&each.over);
         let (key, item) = (over.key(), over.item());
@@ -438,16 +441,16 @@ impl<'s> Costs<'s> {
     }
 }
 
-/// What a function costs by itself, and what it makes.
+/// The cost of a function itself, and the estimate for its result.
 fn function<'s>(
     module: Option<&str>,
     name: &str,
     target: Option<&Guess<'s>>,
     args: &[Guess<'s>],
 ) -> Guess<'s> {
-    // To look through the shorter of two.
+    // A comparison scans the shorter operand.
     let compare = |a: &Guess, b: &Guess| at(TEXT, a.size.max.min(b.size.max));
-    // One is added, since a pattern costs something on an empty text too.
+    // Add one, because matching an empty string also has a cost.
     let search = |text: &Guess, pattern: &Guess| {
         let text = at(TEXT, text.size.max.saturating_add(1));
         text.saturating_mul(at(PATTERN, pattern.size.max))
@@ -528,7 +531,7 @@ fn function<'s>(
             Guess::text(at(TEXT, size.max), size)
         }
         ("string", None, [of]) if of.is_text() => Guess::text(1, of.size),
-        // The longest number, time or quantity that has a form.
+        // The longest string form of a number, time or quantity.
         ("string", None, [_]) => Guess::text(1, Size::up_to(32)),
         ("format", Some(text), [args]) => {
             let size = args.size.times(args.item().size).plus(text.size);
@@ -537,7 +540,7 @@ fn function<'s>(
         ("url" | "quantity" | "isQuantity" | "cidr" | "isIP" | "isCIDR" | "ip", None, [text]) => {
             Guess::single(at(TEXT, text.size.max))
         }
-        // Reads both, which are 16 bytes at most, and text first.
+        // Parses a string argument, then compares two addresses of at most 16 bytes.
         ("containsIP" | "containsCIDR", Some(_), [other]) => {
             let read = if other.is_text() {
                 at(TEXT, other.size.max)
@@ -562,11 +565,11 @@ fn function<'s>(
     }
 }
 
-/// How long a text is after `before` was replaced by `after` in it.
+/// The size of a string after replacing `before` with `after`.
 fn replaced(text: Size, before: Size, after: Size) -> Size {
     let of = |text: u64, before: u64, after: u64, grows: bool| {
         if before == 0 {
-            // It stands between all characters.
+            // An empty `before` matches between all characters.
             text.saturating_add(1)
                 .saturating_mul(after)
                 .saturating_add(text)
@@ -613,7 +616,7 @@ mod tests {
         schema
     }
 
-    /// Kubernetes' own estimates, as its tests of `schema/cel` have them.
+    /// Kubernetes' estimates, taken from its `schema/cel` tests.
     #[test]
     fn without_bounds_a_request_is_the_bound() {
         let number = || json!({"type": "number"});

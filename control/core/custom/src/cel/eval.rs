@@ -1,4 +1,4 @@
-//! Evaluation, with its cost counted: what takes too long ends with an error, whatever the rule says.
+//! The evaluator. It counts cost and fails an evaluation that exceeds its budget.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -9,12 +9,12 @@ use super::syntax::{Each, Expr, What};
 use super::value::{Key, Value};
 use crate::pattern::Pattern;
 
-/// Why there is no value.
+/// Why an evaluation failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Error {
-    /// In cel-go's words.
+    /// A runtime error, with cel-go's message.
     Failed(String),
-    /// The work that one evaluation may take is done.
+    /// The cost budget is exhausted.
     TooMuch,
 }
 
@@ -45,7 +45,7 @@ const PATTERN_COST: u64 = 10_000;
 /// Computed patterns that an evaluation keeps compiled.
 const PATTERNS_MAX: usize = 16;
 
-/// An evaluation under way: its variables, and the work that is left to it.
+/// An evaluation in progress: its variables and remaining budget.
 pub(super) struct Evaluation {
     variables: Vec<(String, Value)>,
     patterns: Vec<(String, Arc<Pattern>)>,
@@ -53,7 +53,7 @@ pub(super) struct Evaluation {
 }
 
 impl Evaluation {
-    /// One that may take `cost` steps.
+    /// An evaluation with a budget of `cost`.
     pub(super) fn new(variables: Vec<(String, Value)>, cost: u64) -> Self {
         Evaluation {
             variables,
@@ -75,12 +75,12 @@ impl Evaluation {
         Ok(regex)
     }
 
-    /// The work that is left.
+    /// The remaining budget.
     pub(super) fn left(&self) -> u64 {
         self.left
     }
 
-    /// Takes from the work that is left.
+    /// Charges `cost` to the budget.
     pub(super) fn spend(&mut self, cost: u64) -> Result<()> {
         match self.left.checked_sub(cost) {
             Some(left) => {
@@ -94,7 +94,7 @@ impl Evaluation {
         }
     }
 
-    /// Gives a variable another value.
+    /// Sets a variable.
     pub(super) fn define(&mut self, name: &str, value: Value) {
         match self.variables.iter_mut().find(|(n, _)| n == name) {
             Some((_, old)) => *old = value,
@@ -207,7 +207,7 @@ impl Evaluation {
         }
     }
 
-    /// `||` and `&&`: whichever side decides, an error on the other does not matter.
+    /// `||` and `&&`. If either side decides the result, an error on the other side is ignored.
     fn either(&mut self, left: &Expr, right: &Expr, decides: bool) -> Result<Value> {
         let left = match self.value(left) {
             Ok(Value::Bool(is)) if is == decides => return Ok(Value::Bool(decides)),
@@ -230,7 +230,7 @@ impl Evaluation {
             return library::in_module(self, module, name, &args);
         }
         if let (Some(of), "or" | "orValue") = (target, name) {
-            // The alternative is asked for only if it is needed.
+            // The alternative is evaluated lazily.
             let [alternative] = args else {
                 return Err(Error::overload());
             };
@@ -274,7 +274,7 @@ impl Evaluation {
         let mut failed = None;
         for (key, value) in pairs {
             self.spend(1)?;
-            // Of a map, one variable is the key.
+            // With a single variable, a map yields its keys.
             let single = if is_map { &key } else { &value };
             let bound = match each.names.as_slice() {
                 [one] => vec![(one.clone(), single.clone())],

@@ -1,4 +1,4 @@
-//! Expressions over values that have names: what admission policies are made of. Follows
+//! CEL expressions over named variables, for admission policies. Follows
 //! <https://kubernetes.io/docs/reference/access-authn-authz/validating-admission-policy/>.
 
 use std::collections::BTreeMap;
@@ -12,12 +12,12 @@ use super::syntax::Expr;
 use super::value::{Key, Value, of_any};
 use super::{COST_MAX, check, message};
 
-/// What holds the values that other expressions gave names to.
+/// The variable that holds a policy's composited variables.
 const VARIABLES: &str = "variables";
-/// Whom expressions ask who may do what.
+/// The variable for authorization checks.
 const AUTHORIZER: &str = "authorizer";
 
-/// An expression that was read and checked.
+/// A parsed and checked expression.
 #[derive(Debug)]
 pub struct Expression {
     source: String,
@@ -25,28 +25,32 @@ pub struct Expression {
 }
 
 impl Expression {
-    /// Reads an expression over `names`. Of `variables`, where that is among them, there are those in `variables`.
+    /// Compiles an expression over the variables `names`. If these include `variables`, the
+    /// argument of that name lists its fields.
     ///
     /// # Errors
-    /// What is wrong, in cel-go's words.
+    ///
+    /// cel-go's error message.
     pub fn new(source: &str, names: &[&str], variables: &[&str]) -> Result<Self, String> {
         Self::of(source, names, variables, |_| None)
     }
 
-    /// The same for one that must say yes or no.
+    /// The same for an expression that must evaluate to a bool.
     ///
     /// # Errors
-    /// As [`new`](Self::new), and for one that cannot.
+    ///
+    /// As [`new`](Self::new), and if it cannot be a bool.
     pub fn condition(source: &str, names: &[&str], variables: &[&str]) -> Result<Self, String> {
         Self::of(source, names, variables, |checked| {
             (!checked.may_be_bool).then_some("must evaluate to bool")
         })
     }
 
-    /// The same for one that must give a text.
+    /// The same for an expression that must evaluate to a string.
     ///
     /// # Errors
-    /// As [`new`](Self::new), and for one that cannot.
+    ///
+    /// As [`new`](Self::new), and if it cannot be a string.
     pub fn text(source: &str, names: &[&str], variables: &[&str]) -> Result<Self, String> {
         Self::of(source, names, variables, |checked| {
             (!checked.may_be_text).then_some("must evaluate to string")
@@ -91,22 +95,23 @@ impl Expression {
         }
     }
 
-    /// As it was written.
+    /// The source text.
     pub fn source(&self) -> &str {
         &self.source
     }
 }
 
-/// Values with names, and the work that is left for questions about them.
+/// The variables and the remaining cost budget for evaluating expressions.
 pub struct Facts {
     evaluation: Evaluation,
     variables: BTreeMap<Key, Value>,
-    /// Variables that have no value, and why.
+    /// Composited variables that failed, with their errors.
     failed: Vec<(String, String)>,
 }
 
 impl Facts {
-    /// What is known, as JSON. All questions together may take as much work as the rules of one object.
+    /// Creates the variables from JSON. All evaluations share the cost budget of one object's
+    /// rules.
     pub fn new<'a>(known: impl IntoIterator<Item = (&'a str, &'a Json)>) -> Self {
         let values = known
             .into_iter()
@@ -120,7 +125,7 @@ impl Facts {
         facts
     }
 
-    /// Has expressions ask `by` who may do what, as `authorizer`.
+    /// Binds the `authorizer` variable to `by`.
     #[must_use]
     pub fn asking(mut self, by: Arc<dyn Authorizer>) -> Self {
         let asking = Value::Asking(Arc::new(Asking::new(by)));
@@ -128,10 +133,11 @@ impl Facts {
         self
     }
 
-    /// The value of an expression, as JSON.
+    /// Evaluates an expression to JSON.
     ///
     /// # Errors
-    /// Why there is none.
+    ///
+    /// The evaluation error.
     pub fn value(&mut self, expression: &Expression) -> Result<Json, String> {
         match self.evaluation.value(&expression.expr) {
             Ok(value) => value.to_json(),
@@ -139,8 +145,8 @@ impl Facts {
         }
     }
 
-    /// Gives the value of an expression a name, for those that come after it: `variables.NAME`. One that fails is an
-    /// error of whoever uses it.
+    /// Binds an expression's value to `variables.NAME` for later expressions. If it fails, the
+    /// error is reported where the variable is used.
     pub fn define(&mut self, name: &str, expression: &Expression) {
         match self.evaluation.value(&expression.expr) {
             Ok(value) => {
@@ -156,10 +162,11 @@ impl Facts {
         self.evaluation.define(VARIABLES, all);
     }
 
-    /// Whether it is so.
+    /// Evaluates a condition.
     ///
     /// # Errors
-    /// Why that cannot be said.
+    ///
+    /// If the evaluation fails or the result is not a bool.
     pub fn is_so(&mut self, expression: &Expression) -> Result<bool, String> {
         match self.evaluation.value(&expression.expr) {
             Ok(Value::Bool(is)) => Ok(is),
@@ -168,12 +175,13 @@ impl Facts {
         }
     }
 
-    /// The text that an expression makes for people; `None` for one that makes none.
+    /// Evaluates a message expression. `None` if it gives no valid message.
     pub fn message(&mut self, expression: &Expression) -> Option<String> {
         message(&mut self.evaluation, &expression.expr)
     }
 
-    /// A variable that is missing, because it failed, is told by its own failure.
+    /// Formats an error. A variable that is missing because it failed is reported with its own
+    /// error.
     fn explain(&self, error: &Error) -> String {
         let said = error.to_string();
         let missing = said.strip_prefix("no such key: ");
@@ -221,7 +229,7 @@ mod tests {
         check("object.spec.replicas > 'a'", Err("no such overload"));
     }
 
-    /// One by whom everybody may read.
+    /// An authorizer that lets every user read.
     #[derive(Debug)]
     struct Readers;
 

@@ -1,10 +1,11 @@
-//! What policies and webhooks are told besides the object, whose type is not known here. Follows `BuildRequestType` and
-//! `BuildNamespaceType` of `k8s.io/apiserver/pkg/admission/plugin/cel`.
+//! The static types of the variables that policies and webhooks get besides the untyped object.
+//! Follows `BuildRequestType` and `BuildNamespaceType` of
+//! `k8s.io/apiserver/pkg/admission/plugin/cel`.
 
-/// A field and what it holds.
+/// A field's name and type.
 pub(super) type Field = (&'static str, Fact);
 
-/// What is known of a value.
+/// The type of a built-in variable or field.
 #[derive(Clone, Copy)]
 pub(super) enum Fact {
     Any,
@@ -46,7 +47,7 @@ const NAMESPACE: Fact = Fields(&[
     ("status", Fields(&[("phase", Text)])),
 ]);
 
-/// What the variable of that name holds.
+/// The type of the variable with this name.
 pub(super) fn named(name: &str) -> Fact {
     match name {
         "request" => REQUEST,

@@ -1,22 +1,21 @@
-//! Rules of a schema in the Common Expression Language (`x-kubernetes-validations`).
+//! A schema's validation rules in the Common Expression Language (`x-kubernetes-validations`).
 //!
-//! ```text
-//! syntax    a rule is read
-//! types     static types, and the type of a schema
-//! check     the type checker
-//! cost      what it may cost at worst
-//! budget    whether that is too much
-//! value     what JSON is to it
-//! list      sets and map lists
-//! eval      it is evaluated, and its cost counted
-//! expression  the same without a schema, for admission policies
-//! facts     what these know of a request
-//! library   what it may call
-//! ```
+//! - `syntax`: the parser.
+//! - `types`: static types, and the type of a schema.
+//! - `check`: the type checker.
+//! - `cost`: the worst-case cost estimate.
+//! - `budget`: the limits on that estimate.
+//! - `value`: runtime values, and their conversion from JSON.
+//! - `list`: sets and map lists.
+//! - `eval`: the evaluator, which counts cost.
+//! - `expression`: expressions without a schema, for admission policies.
+//! - `facts`: the types of those expressions' variables.
+//! - `library`: the functions.
 //!
-//! Follows <https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/#validation-rules>
-//! and `apiextensions-apiserver/pkg/apiserver/schema/cel`. Written here because the crates that there are bound
-//! neither the work of a rule nor check it before it is used.
+//! Follows
+//! <https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/#validation-rules>
+//! and `apiextensions-apiserver/pkg/apiserver/schema/cel`. It is implemented here because the
+//! existing crates neither bound a rule's cost nor check it before use.
 
 mod budget;
 mod check;
@@ -45,20 +44,20 @@ use value::Value;
 pub use expression::{Expression, Facts};
 pub use library::{Authorizer, Question};
 
-/// The work that one evaluation of a rule may take, in steps (Kubernetes' `PerCallLimit`): about 0.1 s.
+/// The cost limit of one rule evaluation (Kubernetes' `PerCallLimit`), which is about 0.1 s.
 const CALL_COST_MAX: u64 = 1_000_000;
 
-/// The work that all rules together may take for one object (Kubernetes' `RuntimeCELCostBudget`).
+/// The cost limit of all rules for one object (Kubernetes' `RuntimeCELCostBudget`).
 const COST_MAX: u64 = 10_000_000;
 
-/// The longest message that a rule may make of an object, in bytes.
+/// The maximum length of a computed message, in bytes.
 const MESSAGE_BYTES_MAX: usize = 5 << 10;
 
 /// The rules of a node.
 #[derive(Debug, Default)]
 pub struct Rules {
     rules: Vec<Rule>,
-    /// There are rules here or below.
+    /// Whether this node or a descendant has rules.
     anywhere: bool,
 }
 
@@ -71,7 +70,7 @@ struct Rule {
     reason: ErrorKind,
     field_path: Option<JsonPath>,
     old_is_optional: bool,
-    /// It speaks of the object before.
+    /// Whether it is a transition rule, which refers to `oldSelf`.
     transition: bool,
 }
 
@@ -132,7 +131,7 @@ impl Rule {
         }
     }
 
-    /// The rule in a few words.
+    /// The rule's message, or its source if it has none.
     fn words(&self) -> &str {
         self.message.as_deref().unwrap_or(&self.source)
     }
@@ -150,7 +149,7 @@ impl Schema {
         self.rules.anywhere
     }
 
-    /// Everything that the rules say is wrong with an object. With `old`, the object before the change.
+    /// Evaluates the rules on an object. For an update, `old` is the previous object.
     pub fn evaluate(&self, new: &Json, old: Option<&Json>) -> ErrorList {
         let mut walk = Walk {
             errors: ErrorList::new(),
@@ -160,7 +159,7 @@ impl Schema {
         walk.errors
     }
 
-    /// Everything wrong with the rules themselves.
+    /// Validates the rules themselves.
     pub(crate) fn check_rules(&self, props: &JSONSchemaProps, path: &Path, errors: &mut ErrorList) {
         check_node(self, props, path, None, true, errors);
     }
@@ -179,7 +178,7 @@ impl Walk {
             let value = of(new);
             let before = old.map(of);
             for rule in &schema.rules.rules {
-                // What did not change is not held against the object (KEP-4008).
+                // Unchanged values are not validated again (KEP-4008).
                 if !rule.transition && old == Some(new) {
                     continue;
                 }
@@ -223,7 +222,7 @@ impl Walk {
             let old = match (rule.old_is_optional, old) {
                 (true, old) => Value::Optional(old.cloned().map(Into::into)),
                 (false, Some(old)) => old.clone(),
-                // Nothing was there that the rule could speak of.
+                // A transition rule is skipped without an old value.
                 (false, None) => return,
             };
             variables.push(("oldSelf".to_owned(), old));
@@ -259,7 +258,7 @@ impl Walk {
             }
             Ok(_) => format!("rule does not evaluate to a bool: {}", rule.words()),
             Err(Error::TooMuch) => {
-                // One rule without end is enough: no other is asked.
+                // After one rule exceeds the limit, no others run.
                 self.left = 0;
                 format!(
                     "'{}': no further validation rules will be run due to call cost exceeds limit for rule: {}",
@@ -295,7 +294,7 @@ impl Walk {
     }
 }
 
-/// The message that a rule makes; `None` for one that is no message.
+/// Evaluates a message expression. `None` if the result is not a valid message.
 fn message(evaluation: &mut Evaluation, expr: &Expr) -> Option<String> {
     match evaluation.value(expr) {
         Ok(Value::String(text)) => {
@@ -307,7 +306,7 @@ fn message(evaluation: &mut Evaluation, expr: &Expr) -> Option<String> {
     }
 }
 
-/// What no field may be called in a rule.
+/// Reserved words, which must be escaped as field names.
 const RESERVED: &[&str] = &[
     "true",
     "false",
@@ -332,7 +331,7 @@ const RESERVED: &[&str] = &[
     "while",
 ];
 
-/// The field that a rule calls by this name.
+/// Converts an identifier in a rule to the field's name.
 fn unescape(name: &str) -> String {
     let inner = name.strip_prefix("__").and_then(|n| n.strip_suffix("__"));
     if let Some(inner) = inner.filter(|inner| RESERVED.contains(inner)) {
@@ -357,7 +356,7 @@ fn unescape(name: &str) -> String {
     field
 }
 
-/// The name by which a rule calls a field.
+/// Converts a field's name to its identifier in a rule.
 fn escape(name: &str) -> String {
     if RESERVED.contains(&name) {
         return format!("__{name}__");
@@ -368,8 +367,8 @@ fn escape(name: &str) -> String {
         .replace('/', "__slash__")
 }
 
-/// Checks the rules of a node and of those below. `unrelated` is the place from which on an item cannot be told
-/// from the one that it was.
+/// Validates the rules of a node and its descendants. `unrelated` is the path of the enclosing list
+/// whose items cannot be correlated with their old values, if any.
 fn check_node(
     schema: &Schema,
     props: &JSONSchemaProps,

@@ -1,12 +1,14 @@
-//! Expressions, read. Follows the grammar of the CEL language definition
-//! (<https://github.com/google/cel-spec/blob/master/doc/langdef.md>), with the macros that Kubernetes turns on.
+//! The parser. Follows the grammar of the CEL language definition
+//! (<https://github.com/google/cel-spec/blob/master/doc/langdef.md>), with the macros that
+//! Kubernetes enables.
 
 use std::sync::Arc;
 
 use super::library;
 use super::value::{PatternLiteral, Value};
 
-/// Expressions inside one another; cel-go's bound is 250. Each takes some stack to read and to evaluate.
+/// The maximum nesting depth; cel-go allows 250. Each level uses stack in the parser and the
+/// evaluator.
 const DEPTH_MAX: usize = 100;
 
 /// The height of the syntax tree, to which chains of operators and members add. cel-go's limit.
@@ -31,7 +33,7 @@ pub(super) enum Expr {
     /// Items; true for one that is optional (`?x`).
     List(Vec<(bool, Expr)>),
     Map(Vec<(bool, Expr, Expr)>),
-    /// `Object.spec{replicas: 3}`: a map that says of which type it is.
+    /// `Object.spec{replicas: 3}`: a map with a type name.
     Object(String, Vec<(bool, Expr, Expr)>),
     And(Box<Expr>, Box<Expr>),
     Or(Box<Expr>, Box<Expr>),
@@ -66,10 +68,11 @@ pub(super) enum What {
     TransformMapEntry,
 }
 
-/// Reads an expression.
+/// Parses an expression.
 ///
 /// # Errors
-/// Where and what, as `ERROR: <input>:1:5: Syntax error: ...`.
+///
+/// The position and cause, as in `ERROR: <input>:1:5: Syntax error: ...`.
 pub(super) fn parse(source: &str) -> Result<Expr, String> {
     if source.len() > SOURCE_BYTES_MAX {
         return Err(format!(
@@ -217,7 +220,7 @@ fn number(rest: &str) -> Result<(Token, usize), String> {
         let value = text.parse().map_err(|_| bad(text))?;
         return Ok((Token::Literal(Value::Uint(value)), end + 1));
     }
-    // The least integer is written with a minus before a number that is none by itself.
+    // The minimum integer is written as a minus before a number that is itself out of range.
     match text.parse::<i64>() {
         Ok(value) => Ok((Token::Literal(Value::Int(value)), end)),
         Err(_) if text == "9223372036854775808" => Ok((Token::Literal(Value::Int(i64::MIN)), end)),
@@ -225,7 +228,7 @@ fn number(rest: &str) -> Result<(Token, usize), String> {
     }
 }
 
-/// A text or bytes in any of their quotes; `None` if none begins here.
+/// Lexes a string or bytes literal in any quoting style. `None` if none starts here.
 fn text(rest: &str) -> Result<Option<(Token, usize)>, String> {
     let mut at = 0;
     let (mut raw, mut bytes) = (false, false);
@@ -279,7 +282,7 @@ fn text(rest: &str) -> Result<Option<(Token, usize)>, String> {
     Ok(Some((Token::Literal(token), at)))
 }
 
-/// What follows a backslash; returns its length.
+/// Decodes the escape sequence after a backslash, and returns its length.
 fn escape(rest: &str, bytes: bool, out: &mut Vec<u8>) -> Result<usize, String> {
     let bad = || format!("invalid escape \\{}", rest.chars().next().unwrap_or(' '));
     let c = rest.chars().next().ok_or_else(bad)?;
@@ -401,7 +404,7 @@ impl Parser<'_> {
         })
     }
 
-    /// Operators of one rank, from the left.
+    /// Parses left-associative operators of one precedence level.
     fn chain(
         &mut self,
         signs: &[&'static str],
@@ -478,7 +481,7 @@ impl Parser<'_> {
         }
     }
 
-    /// What stands between the braces of an object.
+    /// Parses the fields of an object literal.
     fn fields(&mut self) -> Result<Vec<(bool, Expr, Expr)>, String> {
         let mut fields = Vec::new();
         while !self.eat("}") {
@@ -512,7 +515,7 @@ impl Parser<'_> {
     }
 
     fn primary(&mut self) -> Result<Expr, String> {
-        // A leading dot names what is at the top, which everything here is.
+        // A leading dot selects the root scope, which is the only one here.
         self.eat(".");
         if self.eat("(") {
             let expr = self.expr()?;
@@ -562,7 +565,7 @@ impl Parser<'_> {
         }
     }
 
-    /// A call, or what a macro makes of it.
+    /// Builds a call, or expands it if it is a macro.
     fn call(
         &self,
         name: String,
@@ -641,7 +644,7 @@ impl Parser<'_> {
     }
 }
 
-/// `a.b.c`, if that is all that an expression is.
+/// The dotted name, such as `a.b.c`, if the expression is nothing more.
 fn qualified(expr: &Expr) -> Option<String> {
     match expr {
         Expr::Ident(name) => Some(name.clone()),
@@ -650,7 +653,7 @@ fn qualified(expr: &Expr) -> Option<String> {
     }
 }
 
-/// A tree of little depth, so that a long condition needs little stack.
+/// Builds a balanced tree, so that a long condition needs little stack.
 fn balanced(mut terms: Vec<Expr>, join: &impl Fn(Expr, Expr) -> Expr) -> Expr {
     if terms.len() == 1 {
         return terms.remove(0);
@@ -660,7 +663,7 @@ fn balanced(mut terms: Vec<Expr>, join: &impl Fn(Expr, Expr) -> Expr) -> Expr {
 }
 
 impl Expr {
-    /// Calls `look` for this and everything in it.
+    /// Calls `look` for this expression and all its subexpressions.
     pub(super) fn visit<'e>(&'e self, look: &mut impl FnMut(&'e Expr)) {
         look(self);
         for operand in self.operands() {

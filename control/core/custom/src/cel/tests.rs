@@ -197,7 +197,7 @@ fn schema(rule: Json) -> Schema {
     } }))
 }
 
-/// Everything that a rule at `spec` says of a step.
+/// Checks the errors that a rule on `spec` reports for a create or update.
 fn check(rule: Json, old: Option<Json>, new: Json, expect: &[&str]) {
     let schema = schema(rule.clone());
     let object = |spec: &Json| json!({ "apiVersion": "a/v1", "kind": "A", "metadata": { "name": "x" }, "spec": spec });
@@ -314,7 +314,7 @@ fn what_did_not_change_is_not_judged_again() {
     );
 }
 
-/// Everything wrong with a rule at `spec` itself.
+/// Checks the compile errors of a rule on `spec`.
 fn check_compile(rule: Json, expect: &[&str]) {
     let props = json!({ "type": "object", "properties": {
         "spec": { "type": "object", "x-kubernetes-validations": [rule], "properties": {

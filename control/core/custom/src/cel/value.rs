@@ -1,4 +1,4 @@
-//! Values of expressions, and what JSON is as one.
+//! Runtime values, and their conversion from JSON.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -41,9 +41,9 @@ pub(super) enum Value {
     Semver([u64; 3], Arc<str>),
     /// A named format (`format.dns1123Label()`).
     Format(&'static str),
-    /// A question about who may do what.
+    /// A partly built authorization check.
     Asking(Arc<super::library::Asking>),
-    /// The answer, and why it is no.
+    /// An authorization decision, with the reason for a denial.
     Decision(bool, Arc<str>),
 }
 
@@ -66,11 +66,11 @@ impl PatternLiteral {
     }
 }
 
-/// What a map's entries are found by.
+/// A map key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     Bool(bool),
-    /// Of either sign; one number is one key, whatever its type.
+    /// A signed or unsigned integer. Equal numbers are the same key, whatever their type.
     Number(i128),
     String(Arc<str>),
 }
@@ -149,7 +149,7 @@ impl Value {
         }
     }
 
-    /// The order of two values of a kind; numbers of every type are of one.
+    /// Compares two values of the same type. All numeric types are comparable with each other.
     pub(super) fn order(&self, other: &Value) -> Option<Ordering> {
         use Value::{
             Bool, Bytes, Double, Duration, Int, Quantity, Semver, String, Timestamp, Uint,
@@ -177,7 +177,7 @@ impl Value {
         }
     }
 
-    /// Equality; of values of different kinds, false.
+    /// Equality. Values of unrelated types are not equal.
     pub(super) fn equals(&self, other: &Value) -> bool {
         use Value::{Cidr, Format, Ip, List, Map, Null, Object, Optional, Type, Url};
         match (self, other) {
@@ -202,10 +202,11 @@ impl Value {
         }
     }
 
-    /// As JSON.
+    /// Converts to JSON.
     ///
     /// # Errors
-    /// What has no such form.
+    ///
+    /// If the value has no JSON form.
     pub(super) fn to_json(&self) -> Result<Json, String> {
         Ok(match self {
             Value::Null => Json::Null,
@@ -235,7 +236,7 @@ impl Value {
         })
     }
 
-    /// How much work it is to go through it: its items, or a tenth of its bytes.
+    /// The cost of traversing it: its number of items, or a tenth of its bytes.
     pub(super) fn weight(&self) -> u64 {
         let size = match self {
             Value::String(text) => text.len() / 10,
@@ -248,7 +249,7 @@ impl Value {
     }
 }
 
-/// The order of versions before a release: none at all is the release, and comes last.
+/// Compares pre-release identifiers. An empty one is the release and sorts last.
 fn prerelease(a: &str, b: &str) -> Ordering {
     match (a.is_empty(), b.is_empty()) {
         (true, true) => return Ordering::Equal,
@@ -344,7 +345,7 @@ fn of_metadata(json: &Json, schema: Option<&Schema>, root: bool) -> Value {
     Value::Object(Arc::new(fields.collect()))
 }
 
-/// JSON of which no schema is known.
+/// Converts JSON that has no schema.
 pub(super) fn of_any(json: &Json) -> Value {
     match json {
         Json::Object(fields) => {

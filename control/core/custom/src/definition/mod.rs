@@ -1,4 +1,4 @@
-//! The definition itself: its defaults, its rules, its names, what it says of itself.
+//! CustomResourceDefinitions: defaults, validation, names and conditions.
 
 #[cfg(test)]
 mod compatibility_tests;
@@ -20,7 +20,7 @@ pub use validation::{
 };
 pub use versions::sorted as sorted_versions;
 
-/// Holds a definition until its objects are gone.
+/// The finalizer that keeps a definition until its objects are deleted.
 pub const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 /// The condition that says that the objects are served.
@@ -66,7 +66,7 @@ pub fn storage_version(spec: &CustomResourceDefinitionSpec) -> Option<&str> {
     stored.map(|version| version.name.as_str())
 }
 
-/// Notes that objects may from now on be stored in the storage version.
+/// Adds the storage version to `status.storedVersions`.
 pub fn note_storage_version(definition: &mut CustomResourceDefinition) {
     let Some(version) = storage_version(&definition.spec).map(str::to_owned) else {
         return;

@@ -1,4 +1,4 @@
-//! Which names a definition gets: of two that want the same, the first keeps it
+//! Decides which names a definition is granted. If two request the same name, the first keeps it
 //! (`apiextensions-apiserver/pkg/controller/status`).
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{ESTABLISHED, NAMES_ACCEPTED, set_condition};
 
-/// Names that others of the group have.
+/// The names that other kinds in the group use.
 #[derive(Debug, Default)]
 pub struct Taken {
     resources: BTreeSet<String>,
@@ -18,7 +18,7 @@ pub struct Taken {
 }
 
 impl Taken {
-    /// Takes in the names of a kind.
+    /// Adds the names of a kind.
     pub fn add<'n>(
         &mut self,
         resources: impl IntoIterator<Item = &'n str>,
@@ -37,7 +37,7 @@ impl Taken {
         }
     }
 
-    /// Takes in what another definition was given.
+    /// Adds the accepted names of another definition.
     pub fn add_accepted(&mut self, other: &CustomResourceDefinition) {
         let Some(names) = other
             .status
@@ -59,8 +59,8 @@ impl Taken {
     }
 }
 
-/// The definition with what it may have of what it asks for, and the conditions that tell. Nothing changes
-/// if nothing is new.
+/// Returns the definition with its accepted names and conditions updated. It is unchanged if they
+/// are current.
 pub fn accept(
     definition: &CustomResourceDefinition,
     taken: &Taken,
@@ -82,7 +82,7 @@ pub fn accept(
         if used.is_empty() {
             return true;
         }
-        // The last one is told, as Kubernetes does.
+        // As in Kubernetes, the last conflict is reported.
         conflict = Some((reason, used.join(", ")));
         false
     };
@@ -127,7 +127,7 @@ pub fn accept(
         ),
     };
     set_condition(&mut new, NAMES_ACCEPTED, conflict.is_none(), names, now);
-    // Once served, always served: objects may be there.
+    // An established definition stays established, because it may have objects.
     if !established {
         set_condition(&mut new, ESTABLISHED, conflict.is_none(), served, now);
     }

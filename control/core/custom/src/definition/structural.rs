@@ -1,4 +1,4 @@
-//! What makes a schema structural, and what OpenAPI it may use
+//! Checks that a schema is structural and uses only supported OpenAPI features
 //! (<https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/#specifying-a-structural-schema>;
 //! `apiextensions-apiserver/pkg/apiserver/schema/validation.go` and `pkg/apis/apiextensions/validation`).
 
@@ -13,7 +13,7 @@ use crate::schema::{Pruned, Schema, Type};
 
 const INVALID_PATTERN: &str = "must be a valid regular expression";
 
-/// Where in a schema a node stands.
+/// The position of a node in a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Level {
     Root,
@@ -21,7 +21,7 @@ enum Level {
     Item,
 }
 
-/// Everything that keeps a schema from being structural, and every wrong bound, default and rule in it.
+/// Validates a schema's structure, bounds, defaults and rules.
 pub(super) fn validate(props: &JSONSchemaProps, path: &Path) -> ErrorList {
     let mut errors = ErrorList::new();
     node(props, Level::Root, path, &mut errors);
@@ -136,7 +136,7 @@ fn children(props: &JSONSchemaProps, of: &str, path: &Path, errors: &mut ErrorLi
     }
 }
 
-/// OpenAPI that definitions may not use.
+/// Rejects the OpenAPI features that definitions may not use.
 fn unsupported(props: &JSONSchemaProps, path: &Path, errors: &mut ErrorList) {
     let present = [
         ("$ref", props.ref_path.is_some()),
@@ -297,7 +297,7 @@ fn list_type(props: &JSONSchemaProps, of: &str, path: &Path, errors: &mut ErrorL
     }
 }
 
-/// What the schema of a whole object may say of what every object has.
+/// Checks what a resource's schema declares for `metadata`, `apiVersion` and `kind`.
 fn root(props: &JSONSchemaProps, path: &Path, errors: &mut ErrorList) {
     let fields = path.child("properties");
     for (name, wanted) in [
@@ -339,9 +339,9 @@ fn root(props: &JSONSchemaProps, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// Schemas below `allOf` and the like may bound values only: structure is said outside of them.
-/// At the root (`whole`) they name no field that is not specified there. Kubernetes does not look deeper, and there are
-/// definitions that live by that.
+/// Schemas under `allOf`, `anyOf`, `oneOf` and `not` may only constrain values; structure is
+/// declared outside them. At the root (`whole`), they may name only declared fields. Kubernetes
+/// does not check that at deeper levels, and existing definitions rely on it.
 fn junctors(props: &JSONSchemaProps, whole: bool, path: &Path, errors: &mut ErrorList) {
     for (name, schemas) in [
         ("allOf", &props.all_of),
@@ -417,7 +417,7 @@ fn bound(
                 .is_some_and(|r| !r.is_empty()),
         ),
     ];
-    // An int-or-string says its two types again, by tradition.
+    // By convention, an int-or-string may repeat its two types.
     let traditional =
         outside.x_kubernetes_int_or_string == Some(true) || lists_int_or_string(outside);
     for (field, said) in said {
@@ -462,7 +462,7 @@ fn bound(
     }
 }
 
-/// A default has to be a value of its schema.
+/// Checks that each default is valid under its schema.
 fn defaults(props: &JSONSchemaProps, schema: &Schema, path: &Path, errors: &mut ErrorList) {
     if let Some(default) = &props.default {
         let at = path.child("default");
@@ -710,7 +710,7 @@ mod tests {
                 "oneOf[0].properties[b].type: Forbidden: must be empty to be structural",
             ],
         );
-        // Only at the root must all that they name be specified.
+        // Only at the root must the fields that they name be declared.
         check_root(
             json!({ "type": "object", "properties": { "a": { "type": "object" } }, "anyOf": [{ "properties": { "a": { "properties": { "b": {} } }, "c": {} } }] }),
             &[

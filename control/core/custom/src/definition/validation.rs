@@ -1,4 +1,5 @@
-//! Everything wrong with a definition (`apiextensions-apiserver/pkg/apis/apiextensions/validation`).
+//! Validation of CustomResourceDefinitions
+//! (`apiextensions-apiserver/pkg/apis/apiextensions/validation`).
 
 use std::collections::HashSet;
 
@@ -19,15 +20,16 @@ const SELECTABLE_FIELDS_MAX: usize = 8;
 /// The longest deprecation warning, in bytes.
 const WARNING_BYTES_MAX: usize = 256;
 
-/// Everything wrong with the definition by itself.
+/// Validates a definition.
 pub fn validate(definition: &CustomResourceDefinition) -> ErrorList {
     let mut errors = validate_without_schemas(definition);
     errors.extend(validate_schemas(definition, None));
     errors
 }
 
-/// Everything wrong with the schemas, except for invalid values that `old` has too. A definition that an earlier
-/// release stored can therefore be updated, even if one of its rules, patterns or defaults is now rejected.
+/// Validates the schemas, but ignores invalid values that `old` has too. A definition that an
+/// earlier release stored can therefore be updated, even if one of its rules, patterns or defaults
+/// is now rejected.
 pub fn validate_schemas(
     new: &CustomResourceDefinition,
     old: Option<&CustomResourceDefinition>,
@@ -117,7 +119,7 @@ pub fn validate_without_schemas(definition: &CustomResourceDefinition) -> ErrorL
     errors
 }
 
-/// Every rule that could cost too much, in schemas that `old` does not have: what was taken once stays.
+/// Reports rules that could cost too much. Schemas that `old` already has are exempt.
 pub fn validate_costs(
     new: &CustomResourceDefinition,
     old: Option<&CustomResourceDefinition>,
@@ -141,7 +143,7 @@ pub fn validate_costs(
     errors
 }
 
-/// Everything wrong with the step from `old` to `new`: what is served keeps its identity.
+/// Validates an update. The identity of a served kind is immutable.
 pub fn validate_update(
     new: &CustomResourceDefinition,
     old: &CustomResourceDefinition,
@@ -188,7 +190,7 @@ pub fn warnings(definition: &CustomResourceDefinition) -> Vec<String> {
     warnings
 }
 
-/// Everything wrong with a new status.
+/// Validates a status update.
 pub fn validate_status_update(new: &CustomResourceDefinition) -> ErrorList {
     let mut errors = ErrorList::new();
     let path = Path::new("status").child("storedVersions");
@@ -221,7 +223,7 @@ pub fn validate_status_update(new: &CustomResourceDefinition) -> ErrorList {
     errors
 }
 
-/// Groups of Kubernetes' own are for those whose API was reviewed
+/// Kubernetes' own groups require an API approval annotation
 /// (<https://github.com/kubernetes/enhancements/pull/1111>).
 fn validate_approval(definition: &CustomResourceDefinition, errors: &mut ErrorList) {
     const APPROVED: &str = "api-approved.kubernetes.io";

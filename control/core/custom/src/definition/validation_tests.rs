@@ -24,7 +24,7 @@ fn sound() -> Value {
     })
 }
 
-/// Checks the sound definition with one value put elsewhere; null takes a field away.
+/// Checks a valid definition after setting one value. Null removes the field.
 fn check(pointer: &str, value: Value, expect: &[&str]) {
     let mut definition = sound();
     let (parent, field) = pointer.rsplit_once('/').unwrap();

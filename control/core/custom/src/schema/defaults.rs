@@ -1,12 +1,12 @@
-//! Defaulting: what a schema says stands where nothing does.
+//! Applies a schema's defaults.
 
 use serde_json::{Map, Value};
 
 use super::{Schema, is_unwanted_null};
 
 impl Schema {
-    /// Fills in the defaults of an object, at every depth. Nulls where none may be give way to
-    /// the default, or go if there is none. Idempotent.
+    /// Applies defaults to an object recursively. A null in a non-nullable field is replaced by the
+    /// default, or removed if there is none. Idempotent.
     pub fn default_fields(&self, fields: &mut Map<String, Value>) {
         for (name, of) in &self.properties {
             let Some(default) = &of.default else {
@@ -35,7 +35,7 @@ impl Schema {
         });
     }
 
-    /// As [`default_fields`](Self::default_fields), of any value.
+    /// Like [`default_fields`](Self::default_fields), for any value.
     pub fn default_value(&self, value: &mut Value) {
         match value {
             Value::Object(fields) => self.default_fields(fields),

@@ -1,5 +1,5 @@
-//! The formats of strings that Kubernetes checks; others say nothing
-//! (`k8s.io/kube-openapi/pkg/validation/strfmt`).
+//! The string formats that Kubernetes validates (`k8s.io/kube-openapi/pkg/validation/strfmt`).
+//! Other formats are ignored.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::OnceLock;
@@ -10,7 +10,7 @@ use regex::Regex;
 
 use crate::url::Url;
 
-/// True if `text` is of that format, or the format is none that is checked.
+/// Whether `text` has the format. Always true for a format that is not validated.
 pub(crate) fn is_of(format: &str, text: &str) -> bool {
     match format {
         "date" => text.parse::<jiff::civil::Date>().is_ok() && text.len() == 10,
@@ -50,7 +50,7 @@ const RGB_PATTERN: &str = r"^rgb\(\s*(0|[1-9]\d?|1\d\d?|2[0-4]\d|25[0-5])\s*,\s*
 fn like(cell: &OnceLock<Regex>, pattern: &str, text: &str) -> bool {
     let regex = cell.get_or_init(|| match Regex::new(pattern) {
         Ok(regex) => regex,
-        // Part of the program: a test goes through each.
+        // The patterns are constants, and a test compiles each one.
         Err(error) => unreachable!("a built-in pattern is damaged: {error}"),
     });
     regex.is_match(text)
@@ -58,7 +58,7 @@ fn like(cell: &OnceLock<Regex>, pattern: &str, text: &str) -> bool {
 
 /// A value of the format `date-time`.
 pub(crate) fn parse_date_time(text: &str) -> Option<Timestamp> {
-    // RFC 3339 wants the offset; a name of a zone in brackets is no part of it.
+    // RFC 3339 requires the offset and does not allow a zone name in brackets.
     if text.len() < 20 || text.contains('[') || text.as_bytes()[4] != b'-' {
         return None;
     }

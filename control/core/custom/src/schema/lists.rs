@@ -1,5 +1,5 @@
-//! Lists whose items are told apart: none may stand there twice
-//! (`x-kubernetes-list-type`, `apiextensions-apiserver/pkg/apiserver/schema/listtype`).
+//! Uniqueness of the items in sets and map lists (`x-kubernetes-list-type`,
+//! `apiextensions-apiserver/pkg/apiserver/schema/listtype`).
 
 use std::collections::HashSet;
 
@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use super::{ListType, Place, Schema};
 
 impl Schema {
-    /// Every item that stands twice in a set, or whose keys stand twice in a map.
+    /// Reports duplicate items in sets and duplicate keys in map lists.
     pub fn duplicates(&self, object: &Value) -> ErrorList {
         let mut errors = ErrorList::new();
         self.find_duplicates(object, &mut Place::default(), &mut errors);

@@ -1,7 +1,8 @@
-//! A structural schema, read once from a definition and asked for every object.
+//! A structural schema, compiled once from a definition and applied to every object.
 //!
-//! Follows <https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/#specifying-a-structural-schema>.
-//! What makes a schema structural is checked by [`crate::definition`]; what is here takes any.
+//! Follows
+//! <https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/#specifying-a-structural-schema>.
+//! [`crate::definition`] checks that a schema is structural; this module accepts any schema.
 
 mod defaults;
 mod formats;
@@ -66,7 +67,7 @@ impl Type {
     }
 }
 
-/// How the items of a list are told apart (`x-kubernetes-list-type`).
+/// How the items of a list are identified (`x-kubernetes-list-type`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum ListType {
     /// The list is one value.
@@ -74,16 +75,16 @@ pub enum ListType {
     Atomic,
     /// Each item at most once.
     Set,
-    /// Objects, told apart by these fields.
+    /// Objects identified by these key fields.
     Map(Vec<String>),
 }
 
-/// What `additionalProperties` says.
+/// The value of `additionalProperties`.
 #[derive(Debug)]
 pub enum Additional {
-    /// Any field, or none.
+    /// Whether arbitrary other fields are allowed.
     Any(bool),
-    /// Any field of that schema.
+    /// Other fields must match this schema.
     Of(Box<Schema>),
 }
 
@@ -92,13 +93,13 @@ pub enum Additional {
 pub struct Schema {
     /// The type; without one any value will do.
     pub of: Option<Type>,
-    /// Null is a value of it.
+    /// Whether null is allowed.
     pub nullable: bool,
     /// An integer or a string.
     pub int_or_string: bool,
-    /// Fields that are not specified stay.
+    /// Whether unknown fields are preserved.
     pub preserve_unknown: bool,
-    /// A whole object, with `apiVersion`, `kind` and `metadata`.
+    /// Whether it is an embedded resource, with `apiVersion`, `kind` and `metadata`.
     pub embedded: bool,
     /// The fields.
     pub properties: BTreeMap<String, Schema>,
@@ -106,13 +107,13 @@ pub struct Schema {
     pub additional: Option<Additional>,
     /// The items of a list.
     pub items: Option<Box<Schema>>,
-    /// What stands there if nothing does.
+    /// The default value.
     pub default: Option<Value>,
-    /// How a list's items are told apart.
+    /// The list type.
     pub list: ListType,
-    /// The object is one value to server-side apply.
+    /// Whether server-side apply treats the object as one value.
     pub atomic: bool,
-    /// What values it takes.
+    /// The constraints on its values.
     pub values: Values,
     /// Rules in CEL.
     pub rules: Rules,
@@ -144,7 +145,7 @@ pub struct Values {
 }
 
 impl Schema {
-    /// Reads a schema.
+    /// Compiles a schema.
     pub fn new(props: &JSONSchemaProps) -> Self {
         let all = |schemas: &Option<Vec<JSONSchemaProps>>| {
             schemas.iter().flatten().map(Schema::new).collect()
@@ -220,17 +221,17 @@ impl Schema {
     }
 }
 
-/// Null, where the schema has no place for it.
+/// Whether the value is a null that the schema does not allow.
 fn is_unwanted_null(value: &Value, schema: &Schema) -> bool {
     value.is_null() && !schema.nullable
 }
 
-/// A place in an object, written as Kubernetes writes it: `spec.list[0].name`.
+/// A path in an object, in Kubernetes' notation: `spec.list[0].name`.
 #[derive(Default)]
 pub(crate) struct Place(String);
 
 impl Place {
-    /// Calls `work` at a field of this place.
+    /// Calls `work` with a field appended to this path.
     pub(crate) fn at_field<T>(&mut self, name: &str, work: impl FnOnce(&mut Self) -> T) -> T {
         let length = self.0.len();
         if length > 0 {
@@ -242,7 +243,7 @@ impl Place {
         done
     }
 
-    /// Calls `work` at an item of this place.
+    /// Calls `work` with an index appended to this path.
     pub(crate) fn at_index<T>(&mut self, index: usize, work: impl FnOnce(&mut Self) -> T) -> T {
         let length = self.0.len();
         self.0.push_str(&format!("[{index}]"));
@@ -260,18 +261,18 @@ impl Place {
     }
 }
 
-/// Whoever goes through a value, and knows where it is.
+/// A traversal of a value that tracks its current path.
 trait Walker: Sized {
     fn place(&mut self) -> &mut Place;
 
-    /// Does the work at a field.
+    /// Runs `work` at a field.
     fn at_field(&mut self, name: &str, work: impl FnOnce(&mut Self)) {
         let mut place = std::mem::take(self.place());
         place.at_field(name, |place| self.at(place, work));
         *self.place() = place;
     }
 
-    /// Does the work at an item.
+    /// Runs `work` at an item.
     fn at_index(&mut self, index: usize, work: impl FnOnce(&mut Self)) {
         let mut place = std::mem::take(self.place());
         place.at_index(index, |place| self.at(place, work));

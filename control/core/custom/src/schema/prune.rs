@@ -1,4 +1,4 @@
-//! Pruning: what a schema does not specify is dropped, and told to whoever wants to know.
+//! Pruning: drops the fields that a schema does not declare, and reports them.
 
 use serde_json::{Map, Value};
 
@@ -117,7 +117,7 @@ mod tests {
             json!({ "spec": { "a": "b", "list": [{ "x": "1" }, 3], "map": { "k": { "x": "1" } }, "free": { "q": [{ "r": 1 }] } } }),
             &["spec.b", "spec.list[0].y", "spec.map.k.z", "status"],
         );
-        // Of a wrong type: for validation to say.
+        // A value of the wrong type is left for validation.
         check(
             schema,
             json!({ "spec": "text" }),

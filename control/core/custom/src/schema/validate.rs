@@ -1,7 +1,7 @@
-//! Validation of values, in the words of Kubernetes (kube-openapi's validators, as
+//! Validates values with Kubernetes' messages (kube-openapi's validators, as
 //! `apiextensions-apiserver/pkg/apiserver/validation` turns them into field errors).
 //!
-//! On an update, what did not change is not held against it (KEP-4008, ratcheting).
+//! On an update, unchanged values are not validated (KEP-4008, ratcheting).
 
 use std::collections::HashSet;
 
@@ -11,11 +11,11 @@ use serde_json::{Map, Value};
 use super::{Additional, ListType, Place, Schema, Type, Walker, formats};
 use crate::metadata;
 
-/// Errors past this are not listed: who has so many looks at them one by one anyway.
+/// The maximum number of errors reported. More would not be useful at once.
 const ERRORS_MAX: usize = 256;
 
 impl Schema {
-    /// Everything wrong with an object by itself. With `old`, only what is wrong where it differs.
+    /// Validates an object. With `old`, only changed values are validated.
     pub fn validate(&self, object: &Value, old: Option<&Value>) -> ErrorList {
         let mut found = Found::default();
         self.validate_value(object, old, &mut found);
@@ -133,7 +133,7 @@ impl Schema {
         }
     }
 
-    /// The item of the old list that this one was, if the list tells its items apart.
+    /// The corresponding item in the old list, if the list type identifies its items.
     pub(crate) fn counterpart<'v>(&self, item: &Value, old: &'v [Value]) -> Option<&'v Value> {
         match &self.list {
             ListType::Map(keys) => {
@@ -148,7 +148,7 @@ impl Schema {
         }
     }
 
-    /// A key's value in an item, or what it has by default.
+    /// A key's value in an item, or its default.
     pub(super) fn key_of<'v>(&'v self, item: &'v Value, key: &str) -> Option<&'v Value> {
         let default = || self.items.as_ref()?.properties.get(key)?.default.as_ref();
         item.get(key).or_else(default)
@@ -227,7 +227,7 @@ impl Schema {
         }
     }
 
-    /// What holds for values of any type: `enum`, and the four that combine schemas.
+    /// The checks for values of any type: `enum`, `allOf`, `anyOf`, `oneOf` and `not`.
     fn validate_any(&self, value: &Value, old: Option<&Value>, found: &mut Found) {
         let values = &self.values;
         if let Some(allowed) = &values.allowed
@@ -303,7 +303,7 @@ fn type_of(value: &Value) -> &'static str {
     }
 }
 
-/// What was found, and where the search is.
+/// The errors so far, and the current path.
 #[derive(Default)]
 struct Found {
     place: Place,
@@ -317,7 +317,7 @@ impl Walker for Found {
 }
 
 impl Found {
-    /// `spec.x in body` and what it should be or do.
+    /// Adds an error of the form `spec.x in body DETAIL`.
     fn push(&mut self, kind: ErrorKind, value: &Value, detail: &str) {
         let text = self.place.text();
         let detail = match text.is_empty() {

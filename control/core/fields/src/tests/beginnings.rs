@@ -5,7 +5,7 @@ use crate::{Beginnings, Managed, Manager, Operation, compare_objects};
 
 const NOW: &str = "2026-01-01T00:00:00Z";
 
-/// What the usual way makes of a creation.
+/// The managed fields of a new object, computed without the cache.
 fn compared(json: &[u8], but: Option<&str>, manager: Manager<'_>) -> Option<Vec<u8>> {
     let mut diff = compare_objects(&thing(), None, json).unwrap();
     if let Some(but) = but {
@@ -30,7 +30,7 @@ fn a_creation_is_owned_as_a_comparison_with_nothing_says() {
     ];
     let beginnings = Beginnings::default();
     for (name, subresource) in [("kubectl-create", ""), ("a\\b", "scale")] {
-        // Met for the first time, again, and known.
+        // First seen, then cached, then read from the cache.
         for _ in 0..3 {
             for spec in &specs {
                 let meta =

@@ -1,7 +1,7 @@
 use super::{spec, thing};
 use crate::{Tree, compare, compare_objects};
 
-/// What a write from `old` to `new` changed and took away, below `.spec`.
+/// Checks the paths under `.spec` that a write from `old` to `new` changed and removed.
 fn check(old: &str, new: &str, changed: &[&str], removed: &[&str]) {
     let (old_text, new_text) = (spec(old), spec(new));
     let trees = [&old_text, &new_text].map(|text| Tree::parse(text.as_bytes()).unwrap());
@@ -283,7 +283,7 @@ fn list_maps() {
         &[r#".items[name="a"]"#],
         &[],
     );
-    // Items that cannot be told apart: the list is one value.
+    // If items cannot be identified, the list is atomic.
     check(&item("{}"), &item(r#"{"value":1}"#), &[".items"], &[]);
     check(&item("7"), &item("7"), &[], &[]);
     check(

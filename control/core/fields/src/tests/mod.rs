@@ -1,5 +1,5 @@
-//! Tables over all of the crate: a schema with every kind of list and map, and stories of
-//! writers that follow one another.
+//! Table-driven tests of the whole crate, with a schema that has every kind of list and map, and
+//! scenarios of successive writers.
 
 mod beginnings;
 mod comparing;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::OpenApi;
 
-/// A custom resource with everything that the walks tell apart.
+/// A custom resource with every shape that the traversals distinguish.
 fn thing() -> OpenApi {
     let scalar = |kind: &str| json!({"type": kind});
     let (string, int) = (scalar("string"), scalar("integer"));

@@ -1,7 +1,7 @@
 use super::{spec, thing};
 use crate::{Tree, owned};
 
-/// What the sender of this spec owns, below `.spec`.
+/// Checks the paths under `.spec` that applying this spec owns.
 fn check(json: &str, expect: &[&str]) {
     let text = spec(json);
     let fields = owned(&thing(), &Tree::parse(text.as_bytes()).unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! What holds for every object and every writer.
+//! Property tests over random objects and writers.
 
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
@@ -7,7 +7,7 @@ use super::story::Story;
 use super::thing;
 use crate::{Managed, Set, Tree, compare, owned};
 
-/// Specs with a few of everything; small alphabets, so that writers meet.
+/// Random specs with every shape. The alphabets are small, so that writers overlap.
 fn spec() -> impl Strategy<Value = Value> {
     let number = || (0..3i64).prop_map(Value::from);
     let name = || prop::sample::select(vec!["a", "b", "c"]);
@@ -107,7 +107,7 @@ proptest! {
         let back = compare(&thing(), Some(&y), &x);
         prop_assert_eq!(there.is_empty(), back.is_empty());
         if there.is_empty() {
-            // The order of items is nobody's.
+            // The order of items is not an owned field.
             prop_assert!(compare(&thing(), None, &x) == compare(&thing(), None, &y));
         }
     }
@@ -152,7 +152,7 @@ proptest! {
             orphans.remove_field(name);
         }
         orphans.subtract(&all);
-        // Empty maps and lists that others emptied, and items emptied by others, may be nobody's.
+        // Maps, lists and items that other managers emptied may have no owner.
         let object_json = &object;
         let mut lost = Vec::new();
         orphans.for_each(&mut |path| {
@@ -180,7 +180,7 @@ proptest! {
         story.try_apply("m", &nothing, false).unwrap();
         let managed = story.managed();
         prop_assert!(managed.owners().iter().all(|o| o.manager.name != "m"));
-        // Nobody else lost a field, but for what was in items that nobody else held.
+        // No remaining manager gained a field.
         for owner in managed.owners() {
             for path in owner.fields.paths() {
                 prop_assert!(others.contains(&path), "{} is new", path);

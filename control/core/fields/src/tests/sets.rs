@@ -138,7 +138,7 @@ fn sets_are_united_subtracted_and_intersected() {
     check(b, a, ab, b, "{}");
     check(ab, a, ab, b, a);
     check(ab, b, ab, a, b);
-    // A path is one thing, what is below it another.
+    // A path is distinct from its descendants.
     let (below, with) = (r#"{"f:a":{"f:x":{}}}"#, r#"{"f:a":{".":{},"f:x":{}}}"#);
     check(a, below, with, a, "{}");
     check(below, a, with, below, "{}");
@@ -183,7 +183,7 @@ fn entries_are_read_and_written_in_order() {
     ] {
         assert!(Managed::parse(bad.as_bytes()).is_err(), "{bad}");
     }
-    // Two of the same manager are one; those that own nothing are none.
+    // Entries of one manager are merged, and empty entries are dropped.
     let double = format!("[{apply},{apply},{}]", apply.replace("f:a", "f:z"));
     let one = Managed::parse(double.as_bytes()).unwrap();
     assert_eq!(one.owners().len(), 1);

@@ -50,7 +50,7 @@ fn force_takes_over() {
         .is(r#"{"replicas":2,"name":"x"}"#)
         .owns("a", &[".name"])
         .owns("b", &[".replicas"])
-        // A loses nothing more by no longer naming what it lost.
+        // Omitting a field that `a` has lost does not remove it.
         .apply("a", r#"{"name":"x"}"#)
         .is(r#"{"replicas":2,"name":"x"}"#);
 }
@@ -87,7 +87,7 @@ fn what_is_no_longer_applied_goes_unless_somebody_else_owns_it() {
         .owns("u!", &[".replicas"])
         .apply("a", r#"{"name":"x"}"#)
         .is(r#"{"replicas":5,"name":"x"}"#);
-    // What nobody applied stays.
+    // Fields that were never applied stay.
     Story::new()
         .update("u", r#"{"replicas":5}"#)
         .apply("a", r#"{"name":"x"}"#)
@@ -136,7 +136,7 @@ fn list_maps_belong_to_many() {
             r#"{"items":[{"name":"i","value":7}]}"#,
             &[("a", r#".items[name="i"].value"#)],
         )
-        // The item is b's, too.
+        // `b` also owns the item.
         .apply("a", r#"{}"#)
         .is(r#"{"items":[{"name":"i","image":"x"}]}"#)
         .apply("b", r#"{}"#)
@@ -166,7 +166,7 @@ fn nested_items_vanish_one_by_one() {
         .apply("a", &config(f))
         .is(&config(f))
         .apply("b", &config(e))
-        // What only the object has stands first, as in Kubernetes.
+        // Items that only the live object has come first, as in Kubernetes.
         .is(&config(&format!("{f},{e}")))
         .apply("a", r#"{"items":[{"name":"i"}]}"#)
         .is(&config(e))
@@ -243,11 +243,11 @@ fn empty_is_not_absent() {
         .owns("a", &[".items", ".labels", ".struct", ".tags"])
         .apply("b", r#"{"labels":{"x":"1"},"tags":["t"]}"#)
         .apply("b", r#"{}"#)
-        // A still says that they are there.
+        // `a` still names them.
         .is(r#"{"labels":{},"tags":[],"items":[],"struct":{}}"#)
         .apply("a", r#"{"name":"n"}"#)
         .is(r#"{"name":"n"}"#);
-    // What one empties oneself stays empty.
+    // A map or list that a manager empties stays as an empty value.
     Story::new()
         .apply(
             "a",
@@ -266,7 +266,7 @@ fn null_gives_up_what_was_there() {
         .owns("a", &[".nullable"])
         .apply("a", r#"{"nullable":{"a":2}}"#)
         .is(r#"{"nullable":{"a":2}}"#);
-    // What is another's stays.
+    // Another manager's fields stay.
     Story::new()
         .apply("a", r#"{"struct":{"a":1}}"#)
         .apply("b", r#"{"struct":null}"#)

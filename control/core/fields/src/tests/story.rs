@@ -1,4 +1,4 @@
-//! One object and those who write it.
+//! A test harness for one object and its writers.
 
 use serde_json::Value;
 
@@ -78,7 +78,7 @@ impl Story {
         self
     }
 
-    /// The apply is refused because of these (manager, path below `.spec`).
+    /// Checks that the apply fails with these conflicts, as (manager, path under `.spec`).
     pub(super) fn conflict(mut self, name: &str, config: &str, expect: &[(&str, &str)]) -> Self {
         let before = (self.object.clone(), self.managed.clone());
         let Err(ApplyError::Conflicts(conflicts)) = self.try_apply(name, &parse(config), false)
@@ -115,20 +115,20 @@ impl Story {
         self
     }
 
-    /// All entries are gone.
+    /// Clears all entries.
     pub(super) fn reset(mut self) -> Self {
         self.managed = b"[]".to_vec();
         self
     }
 
-    /// The object's spec is this.
+    /// Checks the object's spec.
     pub(super) fn is(self, expect: &str) -> Self {
         let expect: Value = serde_json::from_str(expect).unwrap();
         assert_eq!(self.object.as_ref().unwrap()["spec"], expect);
         self
     }
 
-    /// What a manager owns, below `.spec`; `NAME!` for ordinary writes.
+    /// Checks a manager's paths under `.spec`. `NAME!` selects its `Update` entry.
     pub(super) fn owns(self, name: &str, expect: &[&str]) -> Self {
         let (name, operation) = match name.strip_suffix('!') {
             Some(name) => (name, Operation::Update),
@@ -149,7 +149,7 @@ impl Story {
         self
     }
 
-    /// How many entries there are.
+    /// Checks the number of entries.
     pub(super) fn entries(self, expect: usize) -> Self {
         let managed = Managed::parse_own(&self.managed).unwrap();
         assert_eq!(managed.owners().len(), expect);

@@ -6,7 +6,7 @@ use super::story::Story;
 
 const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// What `kubectl apply` leaves: a spec, and the annotation that says it.
+/// An object as client-side `kubectl apply` leaves it: a spec and its last-applied annotation.
 fn applied_by_client(spec: Value) -> String {
     let config =
         json!({"apiVersion": "v1", "kind": "Thing", "metadata": {"name": "t"}, "spec": spec});

@@ -1,4 +1,4 @@
-//! Questions about who may do what: the variable `authorizer`. Follows
+//! The `authorizer` variable, for authorization checks. Follows
 //! <https://kubernetes.io/docs/reference/using-api/cel/#kubernetes-authorizer-library>.
 
 use std::fmt::Debug;
@@ -7,45 +7,46 @@ use std::sync::Arc;
 use super::super::eval::{Error, Evaluation, Result};
 use super::super::value::Value;
 
-/// What one question costs (Kubernetes' estimate for a call out of its process).
+/// The cost of one check, which is Kubernetes' estimate for a remote call.
 const CHECK_COST: u64 = 350_000;
 
-/// Somebody who knows who may do what.
+/// Performs authorization checks for expressions.
 pub trait Authorizer: Debug + Send + Sync {
-    /// What the request is about that the expression speaks of, as `authorizer.requestResource`.
+    /// The resource of the request under admission, for `authorizer.requestResource`.
     fn request(&self) -> Question;
 
-    /// Whether somebody may.
+    /// Checks whether the action is allowed.
     ///
     /// # Errors
-    /// Why not.
+    ///
+    /// The reason for a denial.
     fn may(&self, question: &Question) -> std::result::Result<(), String>;
 }
 
-/// What somebody may do, or may not.
+/// The attributes of an authorization check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Question {
-    /// Namespace and name of the service account that is asked about, in place of who made the request.
+    /// The namespace and name of a service account to check instead of the requesting user.
     pub service_account: Option<(String, String)>,
-    /// A path that is no resource.
+    /// A non-resource path.
     pub path: Option<String>,
     /// API group; empty for core.
     pub group: String,
     /// Plural name.
     pub resource: String,
-    /// What hangs below the object.
+    /// The subresource.
     pub subresource: String,
     /// The namespace; empty for all.
     pub namespace: String,
     /// The object; empty for any.
     pub name: String,
-    /// A selector of fields, and one of labels, that narrow a list.
+    /// The field selector and the label selector of a list.
     pub selectors: [String; 2],
-    /// What is to be done.
+    /// The verb.
     pub verb: String,
 }
 
-/// A question that is not complete yet, and who answers it.
+/// A partly built check, with its authorizer.
 #[derive(Debug, Clone)]
 pub struct Asking {
     by: Arc<dyn Authorizer>,
@@ -58,7 +59,7 @@ impl Asking {
         Asking { by, question }
     }
 
-    /// The same about what the request is about.
+    /// The same check for the resource of the request under admission.
     pub(in crate::cel) fn about_request(&self) -> Self {
         Asking {
             by: self.by.clone(),
@@ -82,7 +83,7 @@ pub(super) fn method(
             return Some(match (name, args) {
                 ("allowed", []) => Ok(Value::Bool(*allowed)),
                 ("reason", []) => Ok(Value::String(why.clone())),
-                // It always knows.
+                // This authorizer never fails.
                 ("errored", []) => Ok(Value::Bool(false)),
                 ("error", []) => Ok(Value::text("")),
                 _ => Err(Error::overload()),

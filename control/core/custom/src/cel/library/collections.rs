@@ -5,7 +5,7 @@ use super::{Error, Evaluation, Ordering, Result, Value, index, numbers};
 /// How deep lists in lists are flattened.
 const FLATTEN_MAX: i64 = 64;
 
-/// `None` if it is no method of these.
+/// Calls a list method. `None` if there is no such method.
 pub(super) fn method(name: &str, target: &Value, args: &[Value]) -> Option<Result<Value>> {
     let Value::List(items) = target else {
         return None;

@@ -1,4 +1,4 @@
-//! Kubernetes' own: quantities, addresses, URLs, versions, named formats.
+//! Kubernetes' CEL libraries: quantities, IP addresses, URLs, semantic versions and named formats.
 
 use std::cmp::Ordering;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ fn quantity(text: &str) -> Result<Quantity> {
     Quantity::parse(text).map_err(|error| Error::failed(error.to_string()))
 }
 
-/// An address without a zone, and no IPv4 address in the clothes of an IPv6 one.
+/// Parses an IP address. Zones and IPv4-mapped IPv6 addresses are rejected.
 fn ip(text: &str) -> Option<IpAddr> {
     let ip: IpAddr = text.parse().ok()?;
     match ip {
@@ -56,7 +56,7 @@ fn semver(text: &str, normalize: bool) -> Option<Value> {
     Some(Value::Semver(numbers, pre.unwrap_or_default().into()))
 }
 
-/// `None` if it is no function of these.
+/// Calls a function of this module. `None` if there is no such function.
 pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
     use Value::String as Text;
     let is = |is: bool| Ok(Value::Bool(is));
@@ -93,7 +93,7 @@ pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
     })
 }
 
-/// `None` if it is no method of these.
+/// Calls a method of this module. `None` if there is no such method.
 pub(super) fn method(name: &str, target: &Value, args: &[Value]) -> Option<Result<Value>> {
     let is = |is: bool| Ok(Value::Bool(is));
     Some(match (target, name, args) {

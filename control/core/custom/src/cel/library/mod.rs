@@ -173,7 +173,7 @@ fn is_zero(value: &Value) -> bool {
     }
 }
 
-/// A count as an index, if it is one of those that there are.
+/// Converts `value` to an index from 0 to `length`, inclusive.
 fn index(value: i64, length: usize) -> Result<usize> {
     let at = usize::try_from(value).ok().filter(|at| *at <= length);
     at.ok_or_else(|| Error::failed(format!("index out of range: {value}")))

@@ -2,7 +2,7 @@
 
 use super::{Error, Ordering, Result, Value};
 
-/// `None` if it is no function of these.
+/// Calls a function of this module. `None` if there is no such function.
 pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
     use Value::{Double, Int, Uint};
     let overflow = |value: Option<Value>, of: &str| {

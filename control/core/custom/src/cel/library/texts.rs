@@ -1,4 +1,4 @@
-//! Texts, patterns, base64.
+//! Strings, regular expressions and base64.
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ fn show_double(n: f64) -> String {
     }
 }
 
-/// `None` if it is no function of these.
+/// Calls a function of this module. `None` if there is no such function.
 pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
     Some(match (name, args) {
         ("string", [Value::Bytes(bytes)]) => match std::str::from_utf8(bytes) {
@@ -82,7 +82,7 @@ pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
     })
 }
 
-/// `None` if it is no method of these.
+/// Calls a method of this module. `None` if there is no such method.
 pub(super) fn method(
     evaluation: &mut Evaluation,
     name: &str,
@@ -138,7 +138,7 @@ pub(super) fn method(
             to,
             usize::try_from(*times).unwrap_or(usize::MAX),
         ),
-        // Every part is a value of its own.
+        // Charge by length, because each part is allocated separately.
         ("split", _) if evaluation.spend(text.len() as u64).is_err() => Err(Error::TooMuch),
         ("split", [Text(by)]) => Ok(split(text, by, None)),
         ("split", [Text(by), Int(parts)]) => Ok(split(text, by, usize::try_from(*parts).ok())),
@@ -161,7 +161,7 @@ pub(super) fn method(
     })
 }
 
-/// Whether a text of so many bytes may be made: asked before it is.
+/// Checks the size of a string before it is built.
 pub(super) fn sized(bytes: usize) -> Result<()> {
     if bytes > TEXT_BYTES_MAX {
         return Err(Error::TooMuch);
@@ -206,7 +206,7 @@ fn matching(
     }
 }
 
-/// Where a part begins, counted in characters; -1 if nowhere.
+/// The character index of `part` in `text`, or -1 if it is not found.
 fn place_of(name: &str, text: &str, part: &str, from: &[Value]) -> Result<Value> {
     let chars: Vec<char> = text.chars().collect();
     let wanted: Vec<char> = part.chars().collect();

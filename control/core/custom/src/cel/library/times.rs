@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp, Zoned, tz::TimeZone};
 
 use super::{Error, Result, Value};
 
-/// `None` if it is no function of these.
+/// Calls a function of this module. `None` if there is no such function.
 pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
     use Value::{Duration, Timestamp as Time};
     let range = |value: Option<Value>| value.ok_or_else(|| Error::failed("timestamp overflow"));
@@ -39,7 +39,7 @@ pub(super) fn function(name: &str, args: &[Value]) -> Option<Result<Value>> {
     })
 }
 
-/// `None` if it is no method of these.
+/// Calls a method of this module. `None` if there is no such method.
 pub(super) fn method(name: &str, target: &Value, args: &[Value]) -> Option<Result<Value>> {
     match target {
         Value::Timestamp(time) => {
