@@ -1,4 +1,4 @@
-//! Checks for the tests of kinds: JSON in, sentences out.
+//! Helpers for the tests of kinds: JSON in, error messages out.
 
 use euston_api::field::ErrorList;
 use euston_model::strategy::Strategy;
@@ -13,14 +13,14 @@ pub(super) fn time(seconds: i64) -> jiff::Timestamp {
     jiff::Timestamp::from_second(seconds).unwrap()
 }
 
-/// `base` with `patch` merged into it (RFC 7386, but `null` stands for itself deleted).
+/// `base` with `patch` merged into it (RFC 7386). `null` deletes a field.
 pub(super) fn merged(base: &Value, patch: &Value) -> Value {
     let mut merged = base.clone();
     json_patch::merge(&mut merged, patch);
     merged
 }
 
-/// What the object becomes when it is created.
+/// The object after defaulting and preparation for creation.
 pub(super) fn created<S: Strategy>(strategy: &S, value: &Value) -> S::Object {
     let mut object: S::Object = object(value);
     strategy.default(&mut object);
@@ -28,8 +28,8 @@ pub(super) fn created<S: Strategy>(strategy: &S, value: &Value) -> S::Object {
     object
 }
 
-/// Creates the object and compares everything wrong with it: each error must start with
-/// the expected text, in order.
+/// Creates the object and checks its validation errors. Each must start with the expected text, in
+/// order.
 pub(super) fn check_create<S: Strategy>(strategy: &S, value: &Value, expected: &[&str]) {
     let object = created(strategy, value);
     let mut errors = strategy.validate(&object);
@@ -46,7 +46,7 @@ pub(super) fn check_create<S: Strategy>(strategy: &S, value: &Value, expected: &
     );
 }
 
-/// Updates `old` to `new`, both as clients send them, and compares everything wrong.
+/// Updates `old` to `new`, both as clients send them, and checks the validation errors.
 pub(super) fn check_update<S: Strategy>(strategy: &S, old: &Value, new: &Value, expected: &[&str]) {
     let old = created(strategy, old);
     let mut updated: S::Object = object(new);
@@ -57,7 +57,7 @@ pub(super) fn check_update<S: Strategy>(strategy: &S, old: &Value, new: &Value, 
     compare(new, &errors, expected);
 }
 
-/// Writes the status of `new` to `old` and compares everything wrong with it.
+/// Writes the status of `new` to `old` and checks the validation errors.
 pub(super) fn check_status<S: Strategy>(strategy: &S, old: &Value, new: &Value, expected: &[&str]) {
     let (old, mut updated): (S::Object, S::Object) = (object(old), object(new));
     strategy.prepare_for_status_update(&mut updated, &old);

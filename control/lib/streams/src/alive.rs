@@ -1,9 +1,9 @@
-//! When a connection is given up.
+//! Keep-alive pings and idle timeouts.
 //!
-//! A peer that vanished without a word (power cut, dropped route) leaves pings unacknowledged, and
-//! TCP reports that after some minutes as a failed write. A peer that lives but does not answer is
-//! left alone: `kubectl exec ... | less` reads nothing, pings included, while somebody looks at a
-//! page. What remains is the limit on sessions in which nothing happens, the kubelet's.
+//! A peer that vanishes (power cut, dropped route) leaves pings unacknowledged, and TCP reports a
+//! failed write after some minutes. A live peer that does not answer pings is tolerated, because
+//! `kubectl exec ... | less` reads nothing while the user looks at a page. The only other limit is
+//! the kubelet's idle timeout.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,13 +13,13 @@ use tokio::time::Instant;
 
 /// How often the peer is pinged. Proxies and NATs commonly forget connections after 30 to 60 s.
 pub(crate) const PING_EVERY: Duration = Duration::from_secs(15);
-/// A session that carried no byte for so long ends (the kubelet's
-/// `streamingConnectionIdleTimeout`). A write that waits for so long for its peer, too.
+/// A session ends after this long without traffic (the kubelet's `streamingConnectionIdleTimeout`).
+/// It is also the write timeout.
 pub(crate) const IDLE_MAX: Duration = Duration::from_secs(4 * 3600);
-/// After the last was said: how long the peer has to close before it is closed on.
+/// How long the peer has to close the connection after the last message.
 pub(crate) const LINGER: Duration = Duration::from_secs(5);
 
-/// When bytes last went one way or the other. Clones share it.
+/// The time of the last traffic in either direction. Clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct Activity {
     began: Instant,

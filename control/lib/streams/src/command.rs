@@ -1,4 +1,4 @@
-//! exec and attach: standard streams, the size of the terminal, how it ended.
+//! exec and attach: the standard streams, the terminal size and the exit status.
 //!
 //! Follows `k8s.io/kubelet/pkg/cri/streaming/remotecommand`.
 
@@ -20,13 +20,13 @@ use crate::ws::connection as ws;
 /// `DefaultStreamCreationTimeout`).
 const STREAMS_WITHIN: Duration = Duration::from_secs(30);
 
-/// The header that says what a SPDY stream is.
+/// The header that gives a SPDY stream's type.
 const STREAM_TYPE: &str = "streamtype";
 
-/// The channels of WebSockets, in order.
+/// The number of WebSocket channels.
 const CHANNELS: u8 = 5;
 
-/// The streams that a client wants.
+/// The streams that a client requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Asked {
     /// Standard input.
@@ -40,10 +40,11 @@ pub struct Asked {
 }
 
 impl Asked {
-    /// Checks what a client asked for. With a terminal there is no standard error of its own.
+    /// Validates the requested streams. With a terminal, there is no separate standard error.
     ///
     /// # Errors
-    /// When nothing would be streamed.
+    ///
+    /// If no stream is requested.
     pub fn new(stdin: bool, stdout: bool, stderr: bool, tty: bool) -> Result<Self, &'static str> {
         if !stdin && !stdout && !stderr {
             return Err("you must specify at least 1 of stdin, stdout, stderr");
@@ -57,13 +58,13 @@ impl Asked {
     }
 }
 
-/// One exec or attach with a client that is there.
+/// An exec or attach session with a connected client.
 #[derive(Debug)]
 pub struct CommandSession {
-    /// What the client types, if it asked for that.
+    /// The client's standard input, if requested.
     pub stdin: Option<Inbox>,
-    /// The other half of `stdin`. Nothing is said on it, but its end would say that nothing more is read: client-go
-    /// stops sending then.
+    /// The sending half of the `stdin` stream. It carries no data but must stay open, because
+    /// client-go stops sending when it closes.
     _stdin_open: Option<Outbox>,
     stdout: Option<Outbox>,
     stderr: Option<Outbox>,
@@ -82,10 +83,11 @@ pub enum Channel {
 }
 
 impl CommandSession {
-    /// Begins a session on an upgraded connection; tasks of this runtime serve it.
+    /// Starts a session on an upgraded connection, served by tasks of the current runtime.
     ///
     /// # Errors
-    /// If the client does not open the streams that it asked for.
+    ///
+    /// If the client does not open the streams that it requested.
     pub async fn begin(
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         agreed: Agreed,
@@ -110,7 +112,7 @@ impl CommandSession {
                     ended,
                 };
                 tokio::spawn(discard(resize.0));
-                // Clients wait for a first message to know that the session stands.
+                // Clients wait for a first message before they consider the session established.
                 let greeted = session.stdout.as_ref().or(session.stderr.as_ref());
                 let greeting = greeted.unwrap_or(&session.error).greet().await;
                 greeting.map_err(|Gone| SessionError::Lost)?;
@@ -122,7 +124,7 @@ impl CommandSession {
                     .await
                     .map_err(|_| SessionError::Streams(STREAMS_WITHIN))?
             }
-            // Never agreed on for commands.
+            // Never negotiated for commands.
             Wire::Tunnel => Err(SessionError::Lost),
         }
     }
@@ -154,7 +156,7 @@ impl CommandSession {
                 });
             }
             let opened = incoming.next().await.ok_or(SessionError::Lost)?;
-            // A stream that was not asked for, or is there already, ends here.
+            // An unrequested or duplicate stream is dropped here.
             match opened.headers.get(STREAM_TYPE) {
                 Some("error") if error.is_none() => error = Some(opened.outbox),
                 Some("stdin") if asked.stdin => {
@@ -204,15 +206,15 @@ impl CommandSession {
         self.ended.clone()
     }
 
-    /// Tells the client how it ended, after all output, and closes. Returns when the connection is
-    /// over, which the client may delay by some seconds.
+    /// Sends the outcome after all output, and closes the session. Returns when the connection has
+    /// ended, which the client may delay by some seconds.
     pub async fn finish(mut self, outcome: &Outcome) {
         let text = if self.status {
             outcome.status()
         } else {
             outcome.sentence()
         };
-        // A client that is gone is told nothing.
+        // Ignore the error if the client is gone.
         let _ = self.error.send(text.into()).await;
         for outbox in [self.stdout.take(), self.stderr.take()]
             .into_iter()
@@ -232,8 +234,8 @@ fn known(headers: &Headers) -> bool {
     )
 }
 
-/// There is no kernel terminal whose size could be set: what clients say about theirs is read, so
-/// that their connection goes on. Ends with the connection.
+/// Reads and discards resize messages until the connection ends. There is no kernel terminal to
+/// resize, but unread messages would block the connection.
 async fn discard(mut resize: Inbox) {
     while let Ok(Some(_)) = resize.next().await {}
 }

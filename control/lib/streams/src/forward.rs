@@ -1,5 +1,5 @@
-//! Port-forward: connections to ports of a pod, each a pair of streams, one for the bytes and one
-//! for what went wrong.
+//! Port forwarding. Each connection to a pod's port is a pair of streams, one for data and one for
+//! errors.
 //!
 //! Follows `k8s.io/kubelet/pkg/cri/streaming/portforward`.
 
@@ -22,10 +22,10 @@ use crate::ws::tunnel::Tunnel;
 
 /// How long a client may take to open the second stream of a pair.
 const PAIR_WITHIN: Duration = Duration::from_secs(30);
-/// Ports of one WebSocket. Each has two channels, whose number is a byte of which 255 has another
-/// meaning.
+/// The maximum number of ports per WebSocket. Each takes two channels, a channel number is one
+/// byte, and 255 is reserved.
 const PORTS_MAX: usize = 127;
-/// Connections that wait to be taken.
+/// The size of the queue of connections that the session has not accepted yet.
 const WAITING_MAX: usize = 4;
 
 const STREAM_TYPE: &str = "streamtype";
@@ -39,23 +39,24 @@ pub struct Forward {
     pub port: u16,
     /// What the client sends.
     pub from_client: Inbox,
-    /// What the pod answers.
+    /// What the pod sends.
     pub to_client: Outbox,
-    /// A sentence for the client, where it fails; clients take anything here for a failure.
+    /// The stream for an error message. Clients treat any data on it as a failure.
     pub error: Outbox,
 }
 
-/// A port-forward with a client that is there.
+/// A port-forward session with a connected client.
 pub struct ForwardSession {
     forwards: mpsc::Receiver<Forward>,
     ended: CancellationToken,
 }
 
-/// Reads the ports that a WebSocket client asks for: numbers, separated by commas, in parameters
-/// that may be there several times.
+/// Parses the ports that a WebSocket client requests: comma-separated numbers in a repeatable
+/// parameter.
 ///
 /// # Errors
-/// A sentence with the value that is no port.
+///
+/// A message that names the invalid value.
 pub fn ports<'a>(values: impl IntoIterator<Item = &'a str>) -> Result<Vec<u16>, String> {
     let mut ports = Vec::new();
     for text in values.into_iter().flat_map(|value| value.split(',')) {
@@ -77,11 +78,12 @@ pub fn ports<'a>(values: impl IntoIterator<Item = &'a str>) -> Result<Vec<u16>, 
 }
 
 impl ForwardSession {
-    /// Begins a session on an upgraded connection; tasks of this runtime serve it. `ports` are for
-    /// clients that name them in the request, which those with channels have to.
+    /// Starts a session on an upgraded connection, served by tasks of the current runtime. `ports`
+    /// come from the request, and only channel protocols need them.
     ///
     /// # Errors
-    /// If the client is gone already.
+    ///
+    /// If the client is already gone.
     pub async fn begin(
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         agreed: Agreed,
@@ -91,7 +93,7 @@ impl ForwardSession {
         let (sender, forwards) = mpsc::channel(WAITING_MAX);
         match agreed.wire {
             Wire::Channels(dialect) => {
-                // As many as `ports` lets through.
+                // `ports()` limits the count so that it fits.
                 let count = u8::try_from(2 * ports.len()).map_err(|_| SessionError::Lost)?;
                 let streams = ws::serve(io, dialect, count, ended.clone());
                 tokio::spawn(channels(streams, ports.to_vec(), sender));
@@ -108,7 +110,7 @@ impl ForwardSession {
         Ok(Self { forwards, ended })
     }
 
-    /// Whether a client with this wire has to name its ports in the request.
+    /// Whether this protocol requires the ports in the request.
     pub fn needs_ports(agreed: Agreed) -> bool {
         matches!(agreed.wire, Wire::Channels(_))
     }
@@ -155,7 +157,7 @@ fn known(headers: &Headers) -> bool {
     matches!(headers.get(STREAM_TYPE), Some("data" | "error")) && port.is_some_and(|port| port > 0)
 }
 
-/// A pair of which one stream is there.
+/// A stream pair that is waiting for its second stream.
 struct Half {
     data: Option<Opened>,
     error: Option<Opened>,
@@ -197,7 +199,7 @@ async fn pair(mut incoming: spdy::Incoming, sender: mpsc::Sender<Forward>) {
         } else {
             &mut half.error
         };
-        // A second stream of a kind ends here.
+        // A duplicate stream is dropped here.
         place.get_or_insert(opened);
         if half.data.is_none() || half.error.is_none() {
             continue;
@@ -212,7 +214,7 @@ async fn pair(mut incoming: spdy::Incoming, sender: mpsc::Sender<Forward>) {
         };
         let port = data.headers.get(PORT).and_then(|port| port.parse().ok());
         let forward = Forward {
-            // Streams without a port are not welcome.
+            // Streams without a port were already rejected.
             port: port.unwrap_or_default(),
             from_client: data.inbox,
             to_client: data.outbox,
@@ -224,7 +226,8 @@ async fn pair(mut incoming: spdy::Incoming, sender: mpsc::Sender<Forward>) {
     }
 }
 
-/// Old clients send no request id; theirs open the error stream first, and the data stream next.
+/// The request ID that pairs two streams. Old clients send none, but open the data stream directly
+/// after the error stream.
 fn request_of(opened: &Opened, is_data: bool) -> String {
     match opened.headers.get(REQUEST_ID) {
         Some(id) => id.to_owned(),
@@ -239,7 +242,7 @@ async fn give_up(request: &str, half: Option<Half>) {
             "timed out waiting for the data stream of request {request}, {} s after its error stream",
             PAIR_WITHIN.as_secs()
         );
-        // A client that is gone is told nothing.
+        // Ignore the error if the client is gone.
         let _ = error.outbox.send(why.into()).await;
     }
 }

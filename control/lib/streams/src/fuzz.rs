@@ -1,5 +1,5 @@
-//! Fuzz targets: what clients send over the two wires. `control/fuzz` has a binary for each; see docs/fuzzing.md. Not part
-//! of the public interface.
+//! Fuzz targets for client input over SPDY and WebSocket. `control/fuzz` has a binary for each; see
+//! docs/fuzzing.md. Not part of the public interface.
 
 use fuzz_support::Target;
 
@@ -51,7 +51,7 @@ mod tests {
         ] {
             encoder.encode(&frame, &mut spdy);
         }
-        // Masked with zeros, the bytes are themselves.
+        // A zero mask leaves the payload unchanged.
         let frame = |first: u8, payload: &[u8]| {
             let length = 0x80 | payload.len() as u8;
             [&[first, length, 0, 0, 0, 0], payload].concat()

@@ -1,18 +1,18 @@
-//! Kubernetes' streams, the serving side: exec, attach and port-forward over WebSocket and
-//! SPDY/3.1, logs and events over WebSocket. Knows nothing of pods, and runs nothing.
+//! The server side of Kubernetes' streaming protocols: exec, attach and port-forward over WebSocket
+//! and SPDY/3.1, and logs and events over WebSocket. It knows nothing about pods and runs no
+//! commands.
 //!
-//! The way through this crate:
+//! 1. [`negotiate`] reads the request headers, chooses a protocol and builds the response headers.
+//! 2. [`CommandSession`], [`ForwardSession`] and [`ReadingSession`] wrap the upgraded connection,
+//!    whatever its protocol. They provide standard streams with an exit status, connections to
+//!    ports, and one output stream, respectively. [`send_events`] sends one message per event
+//!    ([`negotiate_events`]).
+//! 3. Below them, `mux` provides streams with back-pressure for both transports, `spdy` and `ws`.
+//!    In each, frames and messages are handled without I/O, and one task per connection reads and
+//!    writes them.
 //!
-//! 1. [`negotiate`] reads the head of a request: which wire the client wants,
-//!    and what to answer.
-//! 2. [`CommandSession`], [`ForwardSession`] and [`ReadingSession`] make of the upgraded connection what it is for,
-//!    whatever the wire: standard streams and how it ended, connections to ports, or one stream out. [`send_events`] is for
-//!    what comes in messages of its own ([`negotiate_events`]).
-//! 3. Below them, `mux` is what the wires have in common: streams with back-pressure. `spdy` and
-//!    `ws` are the wires. In each, frames and messages are pure; one task per connection moves them.
-//!
-//! Whatever a client sends is bounded: frames, header blocks, messages, streams, and what waits to
-//! be read or sent. What breaks the protocol ends its connection with a close that says why.
+//! All client input is bounded: frames, header blocks, messages, streams and queues. A protocol
+//! violation closes the connection with a reason.
 
 #![allow(
     clippy::result_large_err,
@@ -44,11 +44,11 @@ pub use ws::connection::send_events;
 
 use std::time::Duration;
 
-/// The header by which a node tells the API server that an answer to a proxied request is its own,
-/// not that of what stands behind: a refusal, in a sentence.
+/// The header with which a node marks a response to a proxied request as its own error message, as
+/// opposed to the backend's response.
 pub const UNDELIVERED: &str = "euston-undelivered";
 
-/// A session that did not begin.
+/// Why a session could not start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
     /// The client is gone.

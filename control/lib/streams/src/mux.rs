@@ -1,9 +1,9 @@
-//! What the two wires have in common: numbered streams over one connection, each with bytes in and
-//! bytes out, under back-pressure.
+//! The multiplexing shared by both transports: numbered bidirectional streams over one connection,
+//! with back-pressure.
 //!
-//! Whoever runs a session holds an [`Inbox`] and an [`Outbox`] per stream. Behind them stands one
-//! task that owns the connection: it fills the inboxes, and sends what the outboxes give it. When
-//! every outbox is gone it ends the connection in order.
+//! A session holds an [`Inbox`] and an [`Outbox`] per stream. One task owns the connection, fills
+//! the inboxes and sends the data from the outboxes. It closes the connection gracefully once all
+//! outboxes are dropped.
 
 use std::io;
 use std::pin::Pin;
@@ -17,12 +17,12 @@ use tokio_util::sync::CancellationToken;
 use crate::spdy::frame::Reset;
 use crate::spdy::window::Windows;
 
-/// Pieces that wait to be read from one stream. When it is full the whole connection is not read on,
-/// and TCP holds the peer back: stock SPDY peers know no other way.
+/// The number of unread chunks per stream. When it is reached, reading stops on the whole
+/// connection and TCP slows the peer, because stock SPDY peers have no flow control.
 const INBOX_PIECES: usize = 4;
-/// Pieces that wait to be sent on one connection. When it is full, those who write wait.
+/// The number of unsent chunks per connection. When it is reached, writers wait.
 const OUT_PIECES: usize = 16;
-/// Bytes of a piece, either way. What is longer is cut, so that streams take turns.
+/// The maximum chunk size in either direction. Longer data is split, so that streams interleave.
 const PIECE_BYTES_MAX: usize = 32 << 10;
 
 /// The stream, or the whole connection, is gone.
@@ -30,20 +30,20 @@ const PIECE_BYTES_MAX: usize = 32 << 10;
 #[error("the client is gone")]
 pub struct Gone;
 
-/// What is to be sent on a connection.
+/// An item in a connection's send queue.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Out {
-    /// A stream that the peer opened is welcome.
+    /// Accept a stream that the peer opened.
     Accept(u32),
-    /// It is not, or no longer; with the draft's status.
+    /// Reset a stream, with the SPDY draft's status code.
     Reset(u32, Reset),
-    /// Bytes of a stream.
+    /// Data for a stream.
     Data(u32, Bytes),
-    /// Nothing more comes on a stream.
+    /// The end of a stream.
     Fin(u32),
-    /// So many bytes of a stream were read by whom they were for.
+    /// The session has read this many bytes of a stream.
     Consumed(u32, u32),
-    /// The answer to a ping.
+    /// The response to a ping.
     Pong(u32),
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn out_queue() -> (mpsc::Sender<Out>, mpsc::Receiver<Out>) {
     mpsc::channel(OUT_PIECES)
 }
 
-/// The filling end of an [`Inbox`].
+/// The sending end of an [`Inbox`].
 #[derive(Debug)]
 pub(crate) struct Filler {
     pieces: mpsc::Sender<Bytes>,
@@ -60,7 +60,7 @@ pub(crate) struct Filler {
 }
 
 impl Filler {
-    /// Waits for room. What nobody reads any more is dropped.
+    /// Queues data, waiting for room. Discards it if the inbox was dropped.
     pub(crate) async fn fill(&self, mut bytes: Bytes) {
         while !bytes.is_empty() {
             let piece = bytes.split_to(bytes.len().min(PIECE_BYTES_MAX));
@@ -70,7 +70,7 @@ impl Filler {
         }
     }
 
-    /// The peer has said that nothing more comes.
+    /// Ends the stream normally, after the peer closed it.
     pub(crate) fn end(mut self) {
         self.ended = true;
     }
@@ -90,13 +90,13 @@ pub struct Inbox {
     id: u32,
     pieces: mpsc::Receiver<Bytes>,
     left: Bytes,
-    /// Told what was consumed, where the wire has windows.
+    /// Receives the counts of consumed bytes, if the transport has flow control.
     consumed: Option<mpsc::WeakSender<Out>>,
     untold: u32,
     reset: CancellationToken,
 }
 
-/// Bytes that are consumed before the peer is told: half of the window that peers begin with.
+/// The number of consumed bytes that triggers a window update: half of the initial window.
 const TELL_AFTER: u32 = 32 << 10;
 
 impl Inbox {
@@ -130,7 +130,7 @@ impl Inbox {
             .saturating_add(u32::try_from(bytes).unwrap_or(u32::MAX));
         if self.untold >= TELL_AFTER
             && let Some(out) = out.upgrade()
-            // When the queue is full it is told with the next bytes.
+            // If the queue is full, the update is sent after the next read.
             && out.try_send(Out::Consumed(self.id, self.untold)).is_ok()
         {
             self.untold = 0;
@@ -191,9 +191,10 @@ impl Outbox {
         Ok(())
     }
 
-    /// Sends a message that may be empty, where the wire has messages.
+    /// Sends an empty message, if the transport has messages.
     ///
     /// # Errors
+    ///
     /// When the client is gone.
     pub(crate) async fn greet(&self) -> Result<(), Gone> {
         self.put(Out::Data(self.id, Bytes::new())).await
@@ -235,15 +236,15 @@ impl Drop for Outbox {
         if let Err(mpsc::error::TrySendError::Full(fin)) = self.out.try_send(Out::Fin(self.id))
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            // It must not be lost: the client would wait for the end for ever. Such a task ends
-            // with the connection, and there is one per stream at most.
+            // The FIN must not be lost, or the client would wait forever. There is at most one such
+            // task per stream, and it ends with the connection.
             let out = self.out.clone();
             runtime.spawn(async move { out.send(fin).await });
         }
     }
 }
 
-/// Makes the ends of a stream. `windows` where the wire has them.
+/// Creates the ends of a stream. `windows` is set if the transport has flow control.
 pub(crate) fn stream(
     id: u32,
     out: &mpsc::Sender<Out>,

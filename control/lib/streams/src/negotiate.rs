@@ -1,4 +1,4 @@
-//! Which wire a client wants, from the head of its request, and the head of the answer.
+//! Chooses a streaming protocol from the request headers and builds the response headers.
 //!
 //! Follows RFC 6455 (section 4.2) for WebSocket, and `k8s.io/apimachinery/pkg/util/httpstream` for
 //! SPDY.
@@ -15,9 +15,9 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use crate::ws::channel::Form;
 use crate::ws::connection::Dialect;
 
-/// The versions of the protocol inside SPDY that a client offers, and the one that is taken.
+/// The header with the SPDY subprotocols that a client offers, and the one that the server chooses.
 const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
-/// Those that the server knows, where it knows none of the client's.
+/// The header that lists the supported subprotocols if none of the client's match.
 const ACCEPTED_PROTOCOLS: HeaderName =
     HeaderName::from_static("x-accepted-stream-protocol-versions");
 const SPDY: &str = "SPDY/3.1";
@@ -25,7 +25,8 @@ const SPDY: &str = "SPDY/3.1";
 const PORT_FORWARD: &str = "portforward.k8s.io";
 /// The same, in SPDY in a WebSocket.
 const TUNNEL: &str = "SPDY/3.1+portforward.k8s.io";
-/// Browsers cannot set headers, so tokens travel as subprotocols. They are for the API server.
+/// The prefix of a bearer token sent as a subprotocol, because browsers cannot set headers. Only
+/// the API server may see it.
 const TOKEN: &str = "base64url.bearer.authorization.k8s.io.";
 
 /// What a session is for.
@@ -39,7 +40,7 @@ pub enum Purpose {
     Reading,
 }
 
-/// What was agreed on.
+/// The negotiated transport.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wire {
     Channels(Dialect),
@@ -48,24 +49,24 @@ pub(crate) enum Wire {
     Tunnel,
 }
 
-/// How an upgraded connection is to be spoken on. Made by [`negotiate`].
+/// The protocol of an upgraded connection, as chosen by [`negotiate`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Agreed {
     pub(crate) wire: Wire,
-    /// The error stream carries a `Status`, rather than a sentence (v4).
+    /// Whether the error stream carries a `Status` instead of plain text (v4).
     pub(crate) status: bool,
-    /// The size of terminals is told (v3).
+    /// Whether the client sends terminal sizes (v3).
     pub(crate) resize: bool,
 }
 
-/// An upgrade that is refused.
+/// A rejected upgrade.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// The status to answer with.
+    /// The response status.
     pub status: StatusCode,
-    /// Why.
+    /// The error message.
     pub message: String,
-    /// Headers of the answer, by which clients find what would have been accepted.
+    /// Response headers that tell the client what is supported.
     pub headers: HeaderMap,
 }
 
@@ -91,7 +92,7 @@ const fn ws(name: &'static str, form: Form, version: u8) -> Version {
         agreed: Agreed {
             wire: Wire::Channels(Dialect { form, closes }),
             status: version >= 4,
-            // The channel is there in every version.
+            // The resize channel exists in every WebSocket version.
             resize: true,
         },
     }
@@ -154,8 +155,8 @@ pub fn wanted_upgrade(headers: &HeaderMap) -> Option<String> {
     upgrades.then(|| to.to_ascii_lowercase())
 }
 
-/// Removes the bearer token that a browser sent as a subprotocol: it was for the API server, and
-/// must not reach whoever stands behind it.
+/// Removes a bearer token that a browser sent as a subprotocol. It is meant for the API server and
+/// must not reach a backend.
 pub fn strip_token(headers: &mut HeaderMap) {
     let offered: Vec<String> = values(headers, &SEC_WEBSOCKET_PROTOCOL)
         .map(str::to_owned)
@@ -169,7 +170,7 @@ pub fn strip_token(headers: &mut HeaderMap) {
         .map(String::as_str)
         .filter(|protocol| !protocol.starts_with(TOKEN))
         .collect();
-    // They came out of a header, so they fit into one.
+    // The values came from a header, so they are valid in one.
     if let Ok(kept) = HeaderValue::from_str(&kept.join(","))
         && !kept.is_empty()
     {
@@ -188,10 +189,11 @@ fn values<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item =
         .filter(|value| !value.is_empty())
 }
 
-/// Agrees on a wire. The headers are those of the answer, whose status is 101.
+/// Chooses a protocol. Returns it with the headers for the 101 response.
 ///
 /// # Errors
-/// The answer to a client that asks for no upgrade, or for none that is spoken here.
+///
+/// If the request asks for no upgrade, or for an unsupported one.
 pub fn negotiate(headers: &HeaderMap, purpose: Purpose) -> Result<(Agreed, HeaderMap), Refusal> {
     let upgrade = wanted_upgrade(headers)
         .ok_or_else(|| Refusal::new(StatusCode::BAD_REQUEST, "Upgrade request required"))?;
@@ -207,14 +209,16 @@ pub fn negotiate(headers: &HeaderMap, purpose: Purpose) -> Result<(Agreed, Heade
     }
 }
 
-/// Agrees on a WebSocket for events, one in a message. They are the same under any name: the first subprotocol that the client
-/// offers is taken, whatever it is. (kube-apiserver takes any, too, but only one.)
+/// Negotiates a WebSocket that carries one event per message. The subprotocol does not affect the
+/// format, so the client's first is accepted. (kube-apiserver also accepts any, but only if there
+/// is just one.)
 ///
 /// # Errors
-/// The answer to a client whose handshake is none.
+///
+/// If the handshake is invalid.
 pub fn negotiate_events(headers: &HeaderMap) -> Result<HeaderMap, Refusal> {
     let mut answer = handshake(headers)?;
-    // It came out of a header, so it fits into one.
+    // The value came from a header, so it is valid in one.
     if let Some(name) = protocols(headers).first()
         && let Ok(name) = HeaderValue::from_str(name)
     {
@@ -254,7 +258,7 @@ fn protocols(headers: &HeaderMap) -> Vec<&str> {
         .collect()
 }
 
-/// Checks a client's handshake. The headers are those of the answer, but for the subprotocol.
+/// Validates a client's handshake. Returns the response headers, except for the subprotocol.
 fn handshake(headers: &HeaderMap) -> Result<HeaderMap, Refusal> {
     if headers
         .get(SEC_WEBSOCKET_VERSION)
@@ -287,7 +291,7 @@ fn handshake(headers: &HeaderMap) -> Result<HeaderMap, Refusal> {
     Ok(answer)
 }
 
-/// The proof that the key was understood (RFC 6455, 4.2.2). SHA-1 keeps no secret here.
+/// The `Sec-WebSocket-Accept` value (RFC 6455, 4.2.2). SHA-1 has no security role here.
 fn accept(key: &[u8]) -> String {
     const GUID: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
     let proof = digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key, GUID].concat());
@@ -328,7 +332,7 @@ fn spdy_upgrade(headers: &HeaderMap, purpose: Purpose) -> Result<(Agreed, Header
     Ok((chosen.agreed, answer))
 }
 
-/// The first of the client's that is known.
+/// The client's first offer that is supported.
 fn choose<'a>(known: &'a [Version], offered: &[&str]) -> Option<&'a Version> {
     offered
         .iter()

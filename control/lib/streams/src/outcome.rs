@@ -1,7 +1,7 @@
-//! How a command ended, as clients are told on the error stream.
+//! The result of a command, as it is sent on the error stream.
 //!
-//! From `v4` on that is a `Status` in JSON (`k8s.io/kubelet/pkg/cri/streaming/remotecommand`);
-//! before, it was a sentence, and nothing for success.
+//! From `v4` on it is a `Status` in JSON (`k8s.io/kubelet/pkg/cri/streaming/remotecommand`).
+//! Earlier versions send plain text, and nothing on success.
 
 use serde_json::json;
 
@@ -12,7 +12,7 @@ pub enum Outcome {
     Success,
     /// Another exit code.
     Exit(i32),
-    /// It could not be run, or did not end by itself; in a sentence.
+    /// The command could not start or was aborted, with this message.
     Failed(String),
 }
 
@@ -40,7 +40,7 @@ impl Outcome {
         .to_string()
     }
 
-    /// What clients from before `v4` are told; nothing for success.
+    /// The text for protocols before `v4`. Empty on success.
     pub fn sentence(&self) -> String {
         match self {
             Outcome::Success => String::new(),

@@ -1,4 +1,4 @@
-//! What a client only reads, over a WebSocket: a log.
+//! A read-only stream over a WebSocket, used for logs.
 //!
 //! Follows `k8s.io/apiserver/pkg/util/wsstream` (`Reader`).
 
@@ -11,7 +11,7 @@ use crate::mux::{Gone, Outbox};
 use crate::negotiate::{Agreed, Wire};
 use crate::ws::connection as ws;
 
-/// One stream to a client that is there.
+/// One output stream to a connected client.
 #[derive(Debug)]
 pub struct ReadingSession {
     out: Outbox,
@@ -19,10 +19,11 @@ pub struct ReadingSession {
 }
 
 impl ReadingSession {
-    /// Begins a session on an upgraded connection; tasks of this runtime serve it.
+    /// Starts a session on an upgraded connection, served by tasks of the current runtime.
     ///
     /// # Errors
-    /// For what was agreed on for another purpose.
+    ///
+    /// If `agreed` was negotiated for another purpose.
     pub fn begin(
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         agreed: Agreed,

@@ -1,4 +1,5 @@
-//! Policies and conditions of webhooks whose expressions were read: how they are checked, and what admission asks.
+//! Compiles the CEL expressions of policies and of webhook match conditions, for both validation
+//! and admission.
 
 use euston_api::field::{ErrorList, Path};
 use euston_custom::cel::Expression;
@@ -6,7 +7,7 @@ use k8s_openapi::api::admissionregistration::v1::{
     MatchCondition, MutatingAdmissionPolicySpec, ValidatingAdmissionPolicySpec, Variable,
 };
 
-/// What every expression may speak of.
+/// The variables available to every expression.
 const NAMES: [&str; 5] = [
     "object",
     "oldObject",
@@ -14,61 +15,61 @@ const NAMES: [&str; 5] = [
     "namespaceObject",
     "authorizer",
 ];
-/// Besides, where the policy has a kind of parameters.
+/// Also available if the policy has a `paramKind`.
 const PARAMS: &str = "params";
-/// Besides, in all but the conditions.
+/// Also available, except in match conditions.
 const VARIABLES: &str = "variables";
-/// The types that changes are made of.
+/// The type names available to mutations.
 const TYPES: [&str; 2] = ["Object", "JSONPatch"];
 
 /// The expressions of a policy.
 #[derive(Default)]
 pub struct Compiled {
-    /// When it applies at all.
+    /// The match conditions.
     pub conditions: Vec<Expression>,
-    /// Names for values that several of the others need.
+    /// The composited variables.
     pub variables: Vec<(String, Expression)>,
-    /// What must be so.
+    /// The validations.
     pub validations: Vec<Validation>,
 }
 
-/// Something that must be so.
+/// One validation of a policy.
 pub struct Validation {
-    /// Says whether it is.
+    /// The condition that must hold.
     pub expression: Expression,
-    /// What a client is told if not.
+    /// The static failure message.
     pub message: Option<String>,
-    /// Makes that of the object.
+    /// The expression that computes the failure message.
     pub message_expression: Option<Expression>,
     /// The reason of the Status.
     pub reason: Option<String>,
 }
 
-/// The expressions of a policy that changes objects.
+/// The expressions of a mutating policy.
 #[derive(Default)]
 pub struct Changes {
-    /// When it applies at all.
+    /// The match conditions.
     pub conditions: Vec<Expression>,
-    /// Names for values that several of the others need.
+    /// The composited variables.
     pub variables: Vec<(String, Expression)>,
-    /// What is done, one after the other.
+    /// The mutations, in order.
     pub changes: Vec<Change>,
 }
 
-/// One change.
+/// One mutation.
 pub struct Change {
-    /// Makes it of the object.
+    /// The expression that computes it.
     pub expression: Expression,
-    /// What it makes.
+    /// Its patch type.
     pub way: Way,
 }
 
-/// How a change is written.
+/// The patch type of a mutation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// The fields that are to be so (`ApplyConfiguration`).
+    /// An apply configuration (`ApplyConfiguration`).
     Apply,
-    /// The steps of a JSON patch.
+    /// A JSON patch.
     Patch,
 }
 
@@ -81,7 +82,7 @@ struct Compiler<'a> {
 }
 
 impl<'a> Compiler<'a> {
-    /// What must be so of a request, for anybody to be asked about it.
+    /// Compiles match conditions.
     fn conditions(&mut self, all: Option<&[MatchCondition]>, path: &Path) -> Vec<Expression> {
         let path = path.child("matchConditions");
         let mut read = Vec::new();
@@ -92,7 +93,7 @@ impl<'a> Compiler<'a> {
         read
     }
 
-    /// The variables of a policy, from now on known to what follows; `path` is that of its spec.
+    /// Compiles a policy's variables and declares them for later expressions. `path` is the spec's.
     fn variables(&mut self, all: Option<&'a [Variable]>, path: &Path) -> Vec<(String, Expression)> {
         self.names.push(VARIABLES);
         let mut known = Vec::new();
@@ -100,7 +101,7 @@ impl<'a> Compiler<'a> {
             let path = path.child("variables").index(index).child("expression");
             let read = self.read(&variable.expression, path, Expression::new);
             known.extend(read.map(|read| (variable.name.clone(), read)));
-            // One speaks of those before it.
+            // A variable can refer only to earlier ones.
             self.variables.push(&variable.name);
         }
         known
@@ -122,7 +123,8 @@ impl<'a> Compiler<'a> {
     }
 }
 
-/// Reads when a webhook is called; `path` is its own. What is wrong is added to `errors`.
+/// Compiles a webhook's match conditions and adds their errors to `errors`. `path` is the
+/// webhook's.
 pub fn compile_conditions(
     conditions: Option<&[MatchCondition]>,
     path: &Path,
@@ -136,7 +138,7 @@ pub fn compile_conditions(
     compiler.conditions(conditions, path)
 }
 
-/// Reads the expressions of a policy; `path` is that of its spec. What is wrong with them is added to `errors`.
+/// Compiles a policy's expressions and adds their errors to `errors`. `path` is the spec's.
 pub fn compile(
     spec: &ValidatingAdmissionPolicySpec,
     path: &Path,
@@ -184,7 +186,7 @@ pub fn compile(
     compiled
 }
 
-/// As [`compile`], for a policy that changes objects.
+/// As [`compile`], for a mutating policy.
 pub fn compile_changes(
     spec: &MutatingAdmissionPolicySpec,
     path: &Path,

@@ -12,7 +12,7 @@ use super::rules::{default_scope, validate_rule};
 use super::{EQUIVALENT, MATCH_POLICIES};
 use crate::common::pod_spec::{none_or_one_of, one_of, required_name, text};
 
-/// What may be done where a parameter is missing.
+/// The values of `parameterNotFoundAction`.
 const NOT_FOUND: [&str; 2] = ["Allow", "Deny"];
 
 pub(super) fn default_match(resources: &mut MatchResources) {
@@ -67,7 +67,7 @@ fn validate_named(rule: &NamedRuleWithOperations, path: &Path, errors: &mut Erro
     }
 }
 
-/// The rules that a policy must have: they say what its expressions are about.
+/// Validates a policy's `matchConstraints`, which must have resource rules.
 pub(super) fn validate_constraints(
     constraints: Option<&MatchResources>,
     path: &Path,
@@ -141,7 +141,7 @@ pub(super) fn validate_variables(
     }
 }
 
-/// The policy that a binding is of, and its parameters.
+/// Validates a binding's policy name, parameters and match rules.
 pub(super) fn validate_binding(
     policy: &str,
     params: Option<&ParamRef>,

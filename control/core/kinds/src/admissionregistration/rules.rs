@@ -1,4 +1,5 @@
-//! Which requests a webhook or a policy is about. Follows `validateRuleWithOperations`.
+//! Defaults and validation for the match rules of webhooks and policies. Follows
+//! `validateRuleWithOperations`.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ const OPERATIONS: [&str; 5] = [ALL, "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const SCOPES: [&str; 3] = [ALL, "Cluster", "Namespaced"];
 const CONDITIONS_MAX: usize = 64;
 
-/// A rule that names no scope is about both.
+/// A rule without a scope matches both cluster-scoped and namespaced resources.
 pub(super) fn default_scope(scope: &mut Option<String>) {
     scope.get_or_insert_with(|| ALL.to_owned());
 }
@@ -44,7 +45,7 @@ pub(super) fn validate_rule(rule: &RuleWithOperations, path: &Path, errors: &mut
     }
 }
 
-/// There is one at least, and where all are meant no other is named.
+/// The list must not be empty, and `*` must be its only entry if present.
 fn validate_list(list: &[String], what: &str, path: &Path, errors: &mut ErrorList) {
     if list.is_empty() {
         errors.required(path.clone(), "");

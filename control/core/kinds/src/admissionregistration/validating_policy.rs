@@ -153,7 +153,8 @@ impl Strategy for ValidatingPolicyStrategy {
     }
 }
 
-/// Expressions are checked before a policy is stored: there is nothing to wait for.
+/// The status of a checked policy. Expressions are checked before it is stored, so no controller is
+/// needed.
 fn checked(generation: i64) -> ValidatingAdmissionPolicyStatus {
     ValidatingAdmissionPolicyStatus {
         observed_generation: Some(generation),

@@ -1,4 +1,4 @@
-//! One webhook: when it is called, and where it listens. Validating and mutating ones share it.
+//! Defaults and validation for one validating or mutating webhook.
 
 use std::collections::BTreeSet;
 
@@ -16,35 +16,35 @@ use super::{EQUIVALENT, FAIL, FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION};
 use crate::common::pod_spec::{none_or_one_of, one_of};
 
 const SIDE_EFFECTS: [&str; 2] = ["None", "NoneOnDryRun"];
-/// The versions of AdmissionReview that are spoken.
+/// The supported versions of AdmissionReview.
 pub const REVIEWS: [&str; 2] = ["v1", "v1beta1"];
-/// How long a webhook may take that does not say.
+/// The default timeout of a webhook.
 pub const TIMEOUT_SECONDS: i32 = 10;
 const TIMEOUT_SECONDS_MAX: i32 = 30;
 const HTTPS: i32 = 443;
 
-/// What both sorts of webhook have.
+/// The fields common to validating and mutating webhooks.
 pub struct Webhook<'a> {
     /// Its name, a domain.
     pub name: &'a str,
-    /// Where it listens, and whom it is.
+    /// Its address and CA bundle.
     pub config: &'a WebhookClientConfig,
-    /// Which requests it is about.
+    /// Its match rules.
     pub rules: &'a [RuleWithOperations],
-    /// What follows if it cannot be asked.
+    /// What happens if a call fails.
     pub failure_policy: Option<&'a str>,
-    /// Whether versions matter.
+    /// Whether rules also match equivalent API versions.
     pub match_policy: Option<&'a str>,
-    /// Of namespaces and of objects, by the names of their fields.
+    /// The namespace and object selectors, each with its field name.
     pub selectors: [(&'static str, Option<&'a LabelSelector>); 2],
     side_effects: &'a str,
-    /// How long it may take.
+    /// Its timeout.
     pub timeout_seconds: Option<i32>,
-    /// The versions of AdmissionReview that it reads, the best first.
+    /// The AdmissionReview versions that it accepts, in order of preference.
     pub review_versions: &'a [String],
-    /// When it is called at all.
+    /// Its match conditions.
     pub conditions: Option<&'a [MatchCondition]>,
-    /// Whether it is called again after others.
+    /// Its reinvocation policy.
     pub reinvocation: Option<&'a str>,
 }
 
@@ -120,7 +120,7 @@ impl Defaults<'_> {
     }
 }
 
-/// Everything wrong with the webhooks of one configuration.
+/// Validates the webhooks of one configuration.
 pub(super) fn validate<'a>(hooks: impl Iterator<Item = Webhook<'a>>) -> ErrorList {
     let mut errors = ErrorList::new();
     let mut seen = BTreeSet::new();
@@ -212,7 +212,7 @@ fn validate_name(name: &str, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// Adds an error for everything wrong with a webhook's url.
+/// Validates a webhook's URL.
 pub fn validate_url(url: &str, path: &Path, errors: &mut ErrorList) {
     const FORM: &str = "; desired format: https://host[/path]";
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
@@ -238,7 +238,7 @@ pub fn validate_url(url: &str, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// The same for the Service that stands for one.
+/// Validates a webhook's Service reference.
 pub fn validate_service(service: &ServiceReference, path: &Path, errors: &mut ErrorList) {
     if service.name.is_empty() {
         errors.required(path.child("name"), "service name is required");

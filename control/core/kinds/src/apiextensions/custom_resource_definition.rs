@@ -1,5 +1,4 @@
-//! CustomResourceDefinition: a kind that a user brings. What it says of its objects is the
-//! affair of the crate `euston-custom`.
+//! CustomResourceDefinition: a user-defined kind. Its logic is in the crate `euston-custom`.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::time::whole_seconds;

@@ -1,4 +1,4 @@
-//! APIService: who serves which version of which group.
+//! APIService: registers the server for a group version.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names::{self, NameRule};
@@ -14,14 +14,14 @@ use crate::common::cells;
 use crate::common::macros::keeps_status_apart;
 use crate::common::pod_spec::{one_of, text};
 
-/// The condition that says whether it answers.
+/// The condition that says whether the server responds.
 pub const AVAILABLE: &str = "Available";
 const STATUSES: [&str; 3] = ["False", "True", "Unknown"];
 const HTTPS: i32 = 443;
 const GROUP_PRIORITY_MAX: i32 = 20_000;
 const VERSION_PRIORITY_MAX: i32 = 1_000;
 
-/// The condition of what this server serves itself.
+/// The condition of a locally served APIService.
 pub fn local_condition(since: Option<Time>) -> APIServiceCondition {
     APIServiceCondition {
         type_: AVAILABLE.to_owned(),

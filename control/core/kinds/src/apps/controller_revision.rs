@@ -1,4 +1,4 @@
-//! ControllerRevision: a state of a StatefulSet or DaemonSet to come back to.
+//! ControllerRevision: a saved template of a StatefulSet or DaemonSet, for rollbacks.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::owners::controller_of;

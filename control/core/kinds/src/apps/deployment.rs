@@ -1,4 +1,4 @@
-//! Deployment: a template, and how to get from one version of it to the next.
+//! Deployment: a pod template and the strategy for rolling it out.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::int_or_percent::{is_zero, validate_at_most_all, validate_non_negative};
@@ -126,7 +126,7 @@ impl Strategy for DeploymentStrategy {
     }
 
     fn bumps_generation(&self, new: &Deployment, old: &Deployment) -> bool {
-        // Annotations count: a rollback is asked for through one.
+        // Annotations count too, because a rollback is requested through one.
         new.spec != old.spec || new.metadata.annotations != old.metadata.annotations
     }
 
@@ -264,7 +264,7 @@ mod tests {
         for (pointer, value) in expected {
             assert_eq!(made.pointer(pointer), Some(&value), "{pointer}");
         }
-        // What only real pods get.
+        // These defaults apply to pods but not to templates.
         for field in [
             "tolerations",
             "enableServiceLinks",

@@ -1,4 +1,4 @@
-//! ReplicaSet: so many pods of one template.
+//! ReplicaSet: a fixed number of pods from one template.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::selector::format_label_selector;

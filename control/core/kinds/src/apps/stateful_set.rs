@@ -252,14 +252,14 @@ fn validate_spec(spec: &StatefulSetSpec, path: &Path, errors: &mut ErrorList) {
     }
     let template = Some(&spec.template);
     workload::validate_selector(&spec.selector, template, path, errors);
-    // Volumes of the same name as a claim's template are put in by the controller.
+    // The controller adds a volume for each claim template.
     let mut template = spec.template.clone();
     add_claimed_volumes(&mut template, spec);
     let here = path.child("template");
     workload::validate_template(&template, "StatefulSet", &here, errors);
 }
 
-/// Adds a volume for each claim that its pods get, so that their mounts name something.
+/// Adds a volume for each claim template, so that the volume mounts validate.
 fn add_claimed_volumes(
     template: &mut k8s_openapi::api::core::v1::PodTemplateSpec,
     spec: &StatefulSetSpec,

@@ -160,7 +160,8 @@ impl Strategy for SubjectAccessReviewStrategy {
     }
 }
 
-/// Answers LocalSubjectAccessReviews, which are about one namespace: so that whoever manages it may ask.
+/// Answers LocalSubjectAccessReviews. They are limited to one namespace, so that its administrators
+/// can be allowed to create them.
 pub struct LocalSubjectAccessReviewStrategy;
 
 impl Strategy for LocalSubjectAccessReviewStrategy {

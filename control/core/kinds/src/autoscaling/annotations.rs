@@ -1,8 +1,8 @@
-//! What autoscaling/v1 has no fields for, as its annotations hold it.
+//! The annotations in which autoscaling/v1 holds the data that it has no fields for.
 //!
-//! Metrics stand there as `k8s.io/api/autoscaling/v1` has them: with the target's value beside the metric's name, and not
-//! in objects of their own. The behaviour stands there with the names that Go gives fields without tags, since Kubernetes
-//! writes its internal type; names are read in any case, as Go reads them.
+//! Metrics have the form of `k8s.io/api/autoscaling/v1`, with the target value next to the metric's
+//! name instead of in a nested object. The behaviour uses Go's untagged field names, because
+//! Kubernetes serializes its internal type. As in Go, those names are read case-insensitively.
 
 use k8s_openapi::api::autoscaling::v2::{
     ContainerResourceMetricSource, ContainerResourceMetricStatus, CrossVersionObjectReference,
@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde::{Deserialize, Serialize};
 
-/// A metric: what is wanted of it, or how it is.
+/// A metric's spec or status.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Metric {
@@ -65,12 +65,12 @@ struct Source {
     current_average_utilization: Option<i32>,
 }
 
-/// What stands in a field that Go never leaves out.
+/// Defaults a field that Go always serializes to zero.
 fn or_zero(value: Option<Quantity>) -> Option<Quantity> {
     value.or_else(|| Some(Quantity("0".to_owned())))
 }
 
-/// A value that says nothing beside an average is none.
+/// Drops a zero value if there is an average value.
 fn beside(value: Option<Quantity>, average: Option<&Quantity>) -> Option<Quantity> {
     value.filter(|value| average.is_none() || value.0 != "0")
 }
@@ -268,7 +268,7 @@ impl From<Metric> for MetricStatus {
     }
 }
 
-/// How fast the number changes.
+/// The scaling behaviour.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Behavior {
@@ -362,7 +362,7 @@ mod tests {
     use serde::de::DeserializeOwned;
     use serde_json::{Value, json};
 
-    /// `there` is how v2 has it, `here` how the annotation does.
+    /// `there` is the v2 form, and `here` the annotation's.
     fn check<T, A>(there: Value, here: Value)
     where
         T: DeserializeOwned + Clone + PartialEq + std::fmt::Debug + From<A>,

@@ -1,4 +1,4 @@
-//! What is measured, and what is aimed at. Follows `validateMetricSpec` of
+//! Validation of metric specs and their targets. Follows `validateMetricSpec` of
 //! `pkg/apis/autoscaling/validation`.
 
 use euston_api::field::{ErrorList, Path};
@@ -25,7 +25,7 @@ pub(super) fn validate(metric: &MetricSpec, path: &Path, errors: &mut ErrorList)
     if !TYPES.contains(&kind) {
         errors.not_supported(path.child("type"), kind, &TYPES);
     }
-    // The first that is there is looked at.
+    // Only the first source that is present is validated.
     let mut present = Vec::new();
     if metric.object.is_some() {
         present.push("object");
@@ -187,7 +187,7 @@ fn validate_target(target: &MetricTarget, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// -1, 0 or 1. What is no quantity is not positive.
+/// The sign: -1, 0 or 1. An invalid quantity counts as negative.
 pub(super) fn sign(quantity: &ApiQuantity) -> i32 {
     match Quantity::from_api(quantity) {
         Ok(quantity) if quantity.is_zero() => 0,

@@ -1,5 +1,4 @@
-//! The group autoscaling: HorizontalPodAutoscaler, which follows a load with a number of
-//! pods. Stored as v2, and shown as v1 too.
+//! The API group `autoscaling`. HorizontalPodAutoscalers are stored as v2 and also served as v1.
 
 mod annotations;
 mod metrics;
@@ -20,7 +19,7 @@ use serde_json::Value;
 
 use crate::common::macros::keeps_status_apart;
 
-/// Percentage of the requested CPU that is aimed at where no metric is named.
+/// The default target, as a percentage of the requested CPU.
 const CPU_UTILIZATION: i32 = 80;
 
 /// The kinds of this group.
@@ -71,7 +70,7 @@ impl Strategy for HorizontalPodAutoscalerStrategy {
     ) -> ErrorList {
         let mut errors = ErrorList::new();
         let (target, before) = (&new.spec.scale_target_ref, &old.spec.scale_target_ref);
-        // Those from before this was asked can still be changed.
+        // Check only a changed target, so that objects from before this rule can still be updated.
         if (&target.api_version, &target.kind) != (&before.api_version, &before.kind) {
             validation::validate_target(&new.spec, &mut errors);
         }
@@ -114,7 +113,7 @@ impl Strategy for HorizontalPodAutoscalerStrategy {
     }
 }
 
-/// The metric that aims at a percentage of the requested CPU.
+/// The metric with a target of this percentage of the requested CPU.
 fn cpu_utilization(percentage: i32) -> MetricSpec {
     MetricSpec {
         type_: "Resource".to_owned(),
@@ -130,7 +129,7 @@ fn cpu_utilization(percentage: i32) -> MetricSpec {
     }
 }
 
-/// How fast the number changes, where it is said for one direction at least.
+/// Defaults both scaling directions if `behavior` is set.
 fn default_behavior(spec: &mut HorizontalPodAutoscalerSpec) {
     let Some(behavior) = &mut spec.behavior else {
         return;

@@ -97,7 +97,7 @@ fn one(spec: &MetricSpec, status: Option<&MetricStatus>) -> String {
     }
 }
 
-/// A metric that is a number as a whole or for each pod.
+/// Formats a metric that has a total or a per-pod average target.
 fn amounts(target: Option<&MetricTarget>, current: Option<&MetricValueStatus>) -> String {
     let average = target.and_then(|t| t.average_value.as_ref());
     if average.is_some() {

@@ -107,7 +107,7 @@ fn the_group_of_a_target_is_said() {
             "spec.scaleTargetRef.apiVersion: Invalid value: \"a/b/c\": unexpected GroupVersion string: a/b/c",
         ],
     );
-    // One that was stored before this was asked.
+    // An object stored before this rule existed.
     let old = scaler(to(json!(null), "Deployment"));
     let strategy = HorizontalPodAutoscalerStrategy;
     let more = merged(&old, &json!({"spec": {"maxReplicas": 6}}));
@@ -274,7 +274,7 @@ fn counts_of_a_status_are_not_negative() {
     );
 }
 
-/// One of every sort of metric, with what is measured.
+/// An autoscaler with every type of metric, and their current values.
 fn full() -> Value {
     let average = json!({"type": "AverageValue", "averageValue": "10"});
     merged(
@@ -373,7 +373,7 @@ fn the_percentage_of_v1_is_a_metric() {
             "target": {"type": "Utilization", "averageUtilization": 30}}}])
     );
     assert_eq!(send(json!({}))["spec"].get("metrics"), None);
-    // Anybody may write annotations: what cannot be read is dropped.
+    // Any client can write annotations, so invalid ones are dropped.
     let stored = send(json!({"metadata": {"annotations": {
         "autoscaling.alpha.kubernetes.io/metrics": "no JSON",
         "autoscaling.alpha.kubernetes.io/behavior": "[]",

@@ -1,5 +1,5 @@
-//! HorizontalPodAutoscalers as autoscaling/v1 shows them: CPU alone. What v1 has no
-//! field for stands in annotations, so that an update through v1 loses nothing. Follows
+//! HorizontalPodAutoscalers in autoscaling/v1, which has fields only for CPU. Everything else is
+//! kept in annotations, so that an update through v1 loses nothing. Follows
 //! `pkg/apis/autoscaling/v1/conversion.go`.
 
 use euston_model::version::{Aliases, Version};
@@ -24,7 +24,7 @@ const CURRENT_METRICS: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
 const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions";
 const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
 
-/// autoscaling/v1 over autoscaling/v2.
+/// Converts between autoscaling/v1 and the stored autoscaling/v2.
 pub(super) struct V1;
 
 impl Version for V1 {
@@ -134,8 +134,8 @@ fn cpu_percentage(metric: &MetricSpec) -> Option<i32> {
     source.target.average_utilization
 }
 
-/// Takes what an annotation holds. One that cannot be read counts as absent, since
-/// anybody may write annotations.
+/// Removes and decodes an annotation. An invalid one counts as absent, because any client can write
+/// annotations.
 fn take<T: DeserializeOwned>(meta: &mut ObjectMeta, key: &str) -> Option<T> {
     let annotations = meta.annotations.as_mut()?;
     let text = annotations.remove(key);

@@ -1,4 +1,4 @@
-//! What a HorizontalPodAutoscaler asks for. Follows `pkg/apis/autoscaling/validation`.
+//! Validation of a HorizontalPodAutoscaler's spec. Follows `pkg/apis/autoscaling/validation`.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names::path_segment;
@@ -10,9 +10,9 @@ use super::metrics;
 
 const SELECT_POLICIES: [&str; 3] = ["Disabled", "Max", "Min"];
 const POLICY_TYPES: [&str; 2] = ["Percent", "Pods"];
-/// Longest look back, in seconds.
+/// The longest stabilization window, in seconds.
 const WINDOW_SECONDS_MAX: i32 = 3600;
-/// Longest time that a policy is for, in seconds.
+/// The longest period of a scaling policy, in seconds.
 const PERIOD_SECONDS_MAX: i32 = 1800;
 
 pub(super) fn validate(spec: &HorizontalPodAutoscalerSpec, path: &Path, errors: &mut ErrorList) {
@@ -20,7 +20,7 @@ pub(super) fn validate(spec: &HorizontalPodAutoscalerSpec, path: &Path, errors: 
         let rule = "must be greater than or equal to 0";
         errors.invalid(path.child("minReplicas"), min, rule);
     }
-    // Without pods there is nothing to measure but what is outside of them.
+    // At zero replicas, only Object and External metrics have values.
     let mut metrics = spec.metrics.iter().flatten();
     if spec.min_replicas == Some(0) && !metrics.any(|m| m.object.is_some() || m.external.is_some())
     {
@@ -57,7 +57,7 @@ pub(super) fn validate(spec: &HorizontalPodAutoscalerSpec, path: &Path, errors: 
     }
 }
 
-/// An object by kind and name.
+/// Validates a reference's kind and name.
 pub(super) fn validate_reference(
     reference: &CrossVersionObjectReference,
     path: &Path,
@@ -73,7 +73,7 @@ pub(super) fn validate_reference(
     }
 }
 
-/// Whether the group of what is scaled is said. Only ReplicationControllers have none.
+/// Checks that the scale target names its API group. Only ReplicationControllers have none.
 pub(super) fn validate_target(spec: &HorizontalPodAutoscalerSpec, errors: &mut ErrorList) {
     let target = &spec.scale_target_ref;
     let version = target.api_version.as_deref().unwrap_or_default();

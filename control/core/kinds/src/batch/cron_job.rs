@@ -17,7 +17,7 @@ use crate::common::{cells, workload};
 const POLICIES: [&str; 3] = ["Allow", "Forbid", "Replace"];
 const SUCCESSFUL_HISTORY: i32 = 3;
 const FAILED_HISTORY: i32 = 1;
-/// What a Job's name is longer than its CronJob's: a dash and the minute it is for.
+/// The length of the suffix in a Job's name: a dash and the scheduled minute.
 const SUFFIX_BYTES: usize = 11;
 
 /// The rules of CronJobs.
@@ -38,7 +38,7 @@ impl Strategy for CronJobStrategy {
         );
         done.get_or_insert(SUCCESSFUL_HISTORY);
         failed.get_or_insert(FAILED_HISTORY);
-        // Its own defaults a Job gets when it is made.
+        // The Job's own defaults are applied when it is created.
         let job = spec.job_template.spec.get_or_insert_default();
         workload::default_template(&mut job.template);
     }
@@ -167,7 +167,7 @@ impl Strategy for CronJobStrategy {
     }
 }
 
-/// A Job without the selector, which it gets when it is made.
+/// Validates a Job template. It must not have a selector, which is generated for each Job.
 fn validate_job_template(spec: &CronJobSpec, path: &Path, errors: &mut ErrorList) {
     let path = path.child("spec");
     let Some(job) = &spec.job_template.spec else {
@@ -183,7 +183,8 @@ fn validate_job_template(spec: &CronJobSpec, path: &Path, errors: &mut ErrorList
     }
 }
 
-/// A zone stands in its own field; in the schedule only if it `had` one there before.
+/// The time zone belongs in `timeZone`. It is allowed in the schedule only if the old object `had`
+/// one there.
 fn validate_zone_in_schedule(spec: &CronJobSpec, had: bool, errors: &mut ErrorList) {
     if !spec.schedule.contains("TZ") {
         return;
@@ -249,7 +250,7 @@ mod tests {
         ] {
             assert_eq!(made.pointer(pointer), Some(&value), "{pointer}");
         }
-        // What a Job gets when it is made.
+        // These are set only when a Job is created.
         for field in ["backoffLimit", "completions", "selector", "suspend"] {
             assert_eq!(
                 made["spec"]["jobTemplate"]["spec"].get(field),

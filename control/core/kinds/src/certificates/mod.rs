@@ -1,5 +1,6 @@
-//! CertificateSigningRequest: somebody asks for a certificate, somebody approves, the cluster's CA signs.
-//! Follows `k8s.io/kubernetes/pkg/apis/certificates` (validation) and `pkg/registry/certificates` (strategies).
+//! CertificateSigningRequest: a request for a certificate, which the cluster's CA signs once it is
+//! approved. Follows `k8s.io/kubernetes/pkg/apis/certificates` (validation) and
+//! `pkg/registry/certificates` (strategies).
 
 mod trust_bundle;
 
@@ -21,7 +22,7 @@ const DENIED: &str = "Denied";
 const FAILED: &str = "Failed";
 
 const SECONDS_MIN: i32 = 600;
-/// Kubernetes' own signer of before there were names of signers.
+/// The signer name for requests that predate signer names.
 const LEGACY: &str = "kubernetes.io/legacy-unknown";
 
 /// The X.509 checks of this group. The caller supplies them, so that this crate does not depend on the TLS stack. Each
@@ -68,7 +69,7 @@ fn certificate(request: &CertificateSigningRequest) -> Option<&[u8]> {
     Some(certificate.0.as_slice()).filter(|c| !c.is_empty())
 }
 
-/// Times that whoever wrote a condition left out.
+/// Fills in the missing times of conditions.
 fn stamp(request: &mut CertificateSigningRequest, old: &CertificateSigningRequest) {
     let now = time::whole_seconds(Timestamp::now());
     let list = request
@@ -207,7 +208,7 @@ impl Strategy for CertificateSigningRequestStrategy {
         old: &CertificateSigningRequest,
     ) {
         new.spec = old.spec.clone();
-        // Approval has its own door.
+        // Only the approval subresource can change these conditions.
         let decided =
             |c: &CertificateSigningRequestCondition| matches!(c.type_.as_str(), APPROVED | DENIED);
         let kept: Vec<_> = conditions(old)

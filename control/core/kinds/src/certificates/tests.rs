@@ -61,7 +61,7 @@ fn a_request_says_what_for_and_whom_it_asks() {
         json!({"signerName": "me"}),
         &["spec.signerName: Invalid value: \"me\": must be a fully qualified"],
     );
-    // A request does not approve of itself.
+    // A request cannot be created as approved.
     let value = merged(
         &good(),
         &json!({"status": {"conditions": [{"type": "Approved", "status": "True"}]}}),

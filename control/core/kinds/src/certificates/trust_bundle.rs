@@ -1,4 +1,4 @@
-//! ClusterTrustBundle: which certificates a signer's certificates are to be verified with.
+//! ClusterTrustBundle: the trust anchors for a signer's certificates.
 
 use euston_access::csr;
 use euston_api::field::{ErrorList, Path};

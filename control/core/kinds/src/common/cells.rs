@@ -9,9 +9,9 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
-/// What stands where there is nothing to show.
+/// The cell for an absent value.
 pub(crate) const NONE: &str = "<none>";
-/// What stands where nothing is set.
+/// The cell for an unset value.
 pub(crate) const UNSET: &str = "<unset>";
 
 pub(crate) fn name(meta: &ObjectMeta) -> Value {
@@ -64,7 +64,7 @@ pub(crate) fn containers(containers: &[Container]) -> [Value; 2] {
     [names.join(",").into(), images.join(",").into()]
 }
 
-/// The amount of a resource, or nothing.
+/// The amount of a resource, or an empty cell.
 pub(crate) fn amount(amounts: Option<&BTreeMap<String, Quantity>>, name: &str) -> Value {
     let amount = amounts.and_then(|a| a.get(name));
     amount.map(|q| q.0.as_str()).unwrap_or_default().into()

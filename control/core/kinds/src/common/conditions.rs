@@ -13,12 +13,12 @@ const STATUSES: [&str; 3] = ["False", "True", "Unknown"];
 const REASON_BYTES_MAX: usize = 1024;
 const MESSAGE_BYTES_MAX: usize = 32 << 10;
 
-/// Adds an error for everything wrong with `status.conditions`.
+/// Validates `status.conditions`.
 pub(crate) fn validate(conditions: Option<&[Condition]>, errors: &mut ErrorList) {
     validate_at(conditions, &Path::new("status").child("conditions"), errors);
 }
 
-/// [`validate`] for conditions that stand elsewhere.
+/// [`validate`] for conditions at another path.
 pub(crate) fn validate_at(conditions: Option<&[Condition]>, path: &Path, errors: &mut ErrorList) {
     let mut seen = BTreeSet::new();
     for (index, condition) in conditions.unwrap_or_default().iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What a whole pod asks for, or may take. Follows `PodRequests` and `PodLimits` of
+//! The total requests and limits of a pod. Follows `PodRequests` and `PodLimits` of
 //! k8s.io/component-helpers.
 
 use std::collections::BTreeMap;
@@ -10,16 +10,16 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 /// Amounts by resource.
 pub type Amounts = BTreeMap<String, Quantity>;
 
-/// Which of the two a sum is of.
+/// Selects requests or limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// What is set aside.
+    /// The reserved amounts.
     Requests,
-    /// What is not exceeded.
+    /// The maximum amounts.
     Limits,
 }
 
-/// Parsed amounts. One that does not parse counts as nothing: validation has refused it.
+/// Parses amounts. Invalid ones, which validation rejects, are skipped.
 pub fn parsed(amounts: Option<&BTreeMap<String, ApiQuantity>>) -> Amounts {
     let amounts = amounts.into_iter().flatten();
     amounts
@@ -80,7 +80,8 @@ pub fn of_containers(spec: &PodSpec, of: Side) -> Amounts {
     total
 }
 
-/// [`of_containers`], and its overhead; what is said of the pod as a whole goes first.
+/// [`of_containers`] plus the pod's overhead. Pod-level resources take precedence over the
+/// containers' sum.
 pub fn of_pod(spec: &PodSpec, of: Side) -> Amounts {
     let mut total = of_containers(spec, of);
     total.extend(side(spec.resources.as_ref(), of));

@@ -15,7 +15,7 @@ pub(crate) fn default_template(template: &mut PodTemplateSpec) {
     pod_spec::default_pod_spec(template.spec.get_or_insert_default());
 }
 
-/// The selector of an object, and that its template's pods are among what it selects.
+/// Validates a workload's selector, and checks that it matches the template's labels.
 pub(crate) fn validate_selector(
     selector: &ApiSelector,
     template: Option<&PodTemplateSpec>,
@@ -38,7 +38,7 @@ pub(crate) fn validate_selector(
         Err(_) => errors.invalid(here, selector, "invalid label selector"),
         Ok(wanted) => {
             let labels = template.metadata.as_ref().and_then(|m| m.labels.as_ref());
-            // One that is left out matches nothing.
+            // An absent selector matches nothing.
             if absent || !wanted.matches_optional(labels) {
                 errors.invalid(
                     path.child("template").child("metadata").child("labels"),
@@ -50,7 +50,8 @@ pub(crate) fn validate_selector(
     }
 }
 
-/// A template whose pods are kept running by an `owner`, which is for a sentence.
+/// Validates the template of a workload that keeps its pods running. `owner` is the kind's name for
+/// messages.
 pub(crate) fn validate_template(
     template: &PodTemplateSpec,
     owner: &str,
@@ -72,7 +73,7 @@ pub(crate) fn validate_template(
     }
 }
 
-/// Counts in a status: none is negative, and none is more than another that contains it.
+/// Validates the counts in a status: none is negative, and none exceeds a count that includes it.
 pub(crate) fn validate_counts(
     counts: &[(&str, Option<i32>)],
     within: &[(&str, &str, &str)],
@@ -97,7 +98,7 @@ pub(crate) fn validate_counts(
     }
 }
 
-/// How often names of a controller's own objects collided is only ever counted up.
+/// Checks that the collision count does not decrease.
 pub(crate) fn validate_collisions(new: Option<i32>, old: Option<i32>, errors: &mut ErrorList) {
     if let Some(was) = old
         && new.is_none_or(|is| is < was)
@@ -107,13 +108,13 @@ pub(crate) fn validate_collisions(new: Option<i32>, old: Option<i32>, errors: &m
     }
 }
 
-/// Which generation a status was written for.
+/// Validates `status.observedGeneration`.
 pub(crate) fn validate_observed_generation(generation: Option<i64>, errors: &mut ErrorList) {
     let path = Path::new("status").child("observedGeneration");
     errors.non_negative(path, generation.unwrap_or_default());
 }
 
-/// What the client should know of a template.
+/// The warnings for a template.
 pub(crate) fn template_warnings(template: Option<&PodTemplateSpec>, path: &Path) -> Vec<String> {
     let spec = template.and_then(|t| t.spec.as_ref());
     spec.map_or_else(Vec::new, |spec| {
@@ -127,7 +128,7 @@ pub(crate) fn containers(template: Option<&PodTemplateSpec>) -> &[Container] {
     spec.map(|s| s.containers.as_slice()).unwrap_or_default()
 }
 
-/// The selector as the scale subresource and tables tell it.
+/// The selector as text, for the scale subresource and tables.
 pub(crate) fn selector_text(selector: &ApiSelector) -> String {
     LabelSelector::from_api(Some(selector))
         .map(|s| s.to_string())

@@ -1,4 +1,4 @@
-//! Lease: who leads, and which nodes are alive.
+//! Lease: used for leader election and node heartbeats.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names;

@@ -1,5 +1,5 @@
-//! Binding: the node that a pod is to run on. It is not kept: creating one is `pods/NAME/binding`, which
-//! schedulers of old call so.
+//! Binding: assigns a pod to a node. It is not stored. Creating one is the legacy form of
+//! `pods/NAME/binding`.
 
 use euston_api::field::ErrorList;
 use euston_model::strategy::{Column, NAME, Strategy};

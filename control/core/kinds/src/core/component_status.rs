@@ -1,5 +1,5 @@
-//! ComponentStatus: how the parts of the control plane do. Old, and still what `kubectl get cs` asks for.
-//! Follows `pkg/registry/core/componentstatus`.
+//! ComponentStatus: the health of the control plane's components. It is deprecated, but
+//! `kubectl get cs` still uses it. Follows `pkg/registry/core/componentstatus`.
 
 use euston_api::field::ErrorList;
 use euston_model::cluster_status::ClusterStatus;
@@ -14,7 +14,7 @@ use crate::common::cells;
 /// The one condition that there is.
 const HEALTHY: &str = "Healthy";
 
-/// Looks at the parts.
+/// Computes the ComponentStatuses.
 pub struct ComponentStatusStrategy;
 
 impl Strategy for ComponentStatusStrategy {
@@ -25,7 +25,7 @@ impl Strategy for ComponentStatusStrategy {
     }
 
     fn list_virtual(&self, cluster: &ClusterStatus) -> Vec<ComponentStatus> {
-        // Controllers and scheduler run where the store leads.
+        // The controllers and the scheduler run on the store's leader.
         let leader =
             (!cluster.has_leader).then(|| "not running: the cluster has no leader".to_owned());
         vec![

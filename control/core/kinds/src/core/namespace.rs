@@ -1,4 +1,4 @@
-//! Namespace: what names are unique in, and what goes with everything in it.
+//! Namespace: a scope for names. Deleting it deletes its contents.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::labels::{

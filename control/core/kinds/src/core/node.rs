@@ -28,7 +28,7 @@ impl Strategy for NodeStrategy {
         {
             pod_spec::canonical_amounts(amounts.as_mut());
         }
-        // What a node offers is what it has, unless it says otherwise.
+        // The allocatable resources default to the capacity.
         if let Some(status) = &mut node.status
             && status.allocatable.as_ref().is_none_or(|a| a.is_empty())
             && status.capacity.is_some()

@@ -1,4 +1,4 @@
-//! ReplicationController: what ReplicaSets were before they had selectors with operators.
+//! ReplicationController: the predecessor of ReplicaSet, with equality-only selectors.
 
 use std::collections::BTreeMap;
 

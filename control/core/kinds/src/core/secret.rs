@@ -1,4 +1,4 @@
-//! Secret: like a ConfigMap, but not for everyone's eyes.
+//! Secret: like a ConfigMap, but for confidential data.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names;
@@ -12,7 +12,7 @@ use super::config_map::{DATA_BYTES_MAX, IMMUTABLE};
 use crate::common::cells;
 
 const OPAQUE: &str = "Opaque";
-/// Annotation of a token Secret: whose token it is.
+/// The annotation that names a token Secret's service account.
 const SERVICE_ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 
 /// The rules of Secrets.
@@ -126,7 +126,7 @@ fn validate_type(secret: &Secret, errors: &mut ErrorList) {
         }
         "kubernetes.io/dockercfg" => validate_json(".dockercfg", &value, errors),
         "kubernetes.io/dockerconfigjson" => validate_json(".dockerconfigjson", &value, errors),
-        // One of the two is enough: a token needs no name.
+        // Either key is enough, because a token needs no user name.
         "kubernetes.io/basic-auth"
             if value("username").is_none() && value("password").is_none() =>
         {

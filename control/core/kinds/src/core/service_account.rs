@@ -1,4 +1,4 @@
-//! ServiceAccount: who a pod is towards the API.
+//! ServiceAccount: a pod's identity in the API.
 
 use euston_api::field::ErrorList;
 use euston_model::strategy::{AGE, Column, NAME, Strategy};
@@ -27,7 +27,7 @@ impl Strategy for ServiceAccountStrategy {
     }
 
     fn columns(&self) -> &'static [Column] {
-        // No `Secrets`: nothing fills it any more, so Kubernetes 1.35 stopped to show it.
+        // No `Secrets` column: nothing fills that field any more, and Kubernetes 1.35 dropped it.
         const COLUMNS: &[Column] = &[NAME, AGE];
         COLUMNS
     }
@@ -40,7 +40,7 @@ impl Strategy for ServiceAccountStrategy {
     }
 }
 
-/// Secrets are named within the namespace; the rest of a reference would be a lie.
+/// Keeps only the name in each Secret reference. The other fields would be ignored.
 fn keep_names_only(account: &mut ServiceAccount) {
     for secret in account.secrets.iter_mut().flatten() {
         *secret = ObjectReference {

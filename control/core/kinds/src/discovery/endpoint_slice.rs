@@ -188,8 +188,8 @@ fn validate_address(address: &str, kind: &str, path: &Path, errors: &mut ErrorLi
     }
 }
 
-/// Refuses addresses that mean something else on each machine. Loopback is allowed, unlike
-/// in Kubernetes: the API server and the nodes of a one-machine cluster listen there.
+/// Rejects addresses whose meaning differs between machines. Unlike in Kubernetes, loopback is
+/// allowed, because the API server and the nodes of a single-machine cluster listen there.
 pub(crate) fn validate_reachable(ip: IpAddr, address: &str, path: &Path, errors: &mut ErrorList) {
     let (local, local_multicast) = match ip {
         IpAddr::V4(ip) => (ip.is_link_local(), ip.octets()[..3] == [224, 0, 0]),

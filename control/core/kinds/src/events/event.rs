@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Event as Stored, EventSeries as StoredSeries};
 use k8s_openapi::api::events::v1::{Event, EventSeries};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 
-/// events.k8s.io/v1 over core/v1.
+/// Converts between events.k8s.io/v1 and the stored core/v1.
 pub struct NewerEvent;
 
 impl Version for NewerEvent {
@@ -194,7 +194,7 @@ mod tests {
                 "type: Invalid value: \"Warning\": field is immutable",
             ],
         );
-        // The older group does not mind.
+        // core/v1 allows this change.
         let new = merged(&stored(), &json!({"reason": "Other"}));
         check_update(&EventStrategy::core(), &stored(), &new, &[]);
     }

@@ -147,7 +147,8 @@ fn validate_rule(rule: &PolicyRulesWithSubjects, path: &Path, errors: &mut Error
     }
 }
 
-/// Something, or everything: `what` is what the list holds.
+/// The list must not be empty, and `*` must be its only entry if present. `what` names the entries
+/// in messages.
 fn needs_some(list: &[String], rule: &str, what: &str, path: Path, errors: &mut ErrorList) {
     if list.is_empty() {
         errors.required(path, rule);

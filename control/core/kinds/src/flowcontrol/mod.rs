@@ -5,7 +5,7 @@ mod priority_level;
 
 use euston_model::kind::{Kind, Subresource};
 
-/// What is never held up.
+/// The name of the level whose requests are never limited.
 const EXEMPT: &str = "exempt";
 
 /// The kinds of this group.

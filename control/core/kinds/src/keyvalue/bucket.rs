@@ -1,5 +1,5 @@
-//! Buckets: what `wasi:keyvalue` opens, as the API shows them. They come to be with their first key and go with their last,
-//! so nobody writes this kind; what they hold is the subresource `data`.
+//! Bucket: the API view of a `wasi:keyvalue` store. A bucket exists while it has keys, so objects
+//! of this kind are never written. The contents are the subresource `data`.
 
 use euston_api::field::ErrorList;
 use euston_api::keyvalue::{BUCKETS, GROUP, VERSION};
@@ -69,7 +69,7 @@ pub struct BucketStrategy;
 impl Strategy for BucketStrategy {
     type Object = Bucket;
 
-    /// Nobody writes them.
+    /// The kind is read-only.
     fn validate(&self, _bucket: &Bucket) -> ErrorList {
         ErrorList::new()
     }
@@ -111,7 +111,7 @@ impl Strategy for BucketStrategy {
     }
 }
 
-/// Bytes, or as many whole Ki or Mi as that is.
+/// A size in bytes, or rounded down to whole Ki or Mi.
 fn size(bytes: u64) -> String {
     let (bytes, format) = match bytes {
         0..1_024 => (bytes, Format::DecimalSi),

@@ -23,7 +23,7 @@ const API_VERSION: &str = "metrics.k8s.io/v1beta1";
 
 /// The kinds of this group.
 pub(crate) fn kinds() -> Vec<Kind> {
-    // kubectl and others know them by these names, which are those of the things measured.
+    // Clients know these resources as `nodes` and `pods`, after the objects that they measure.
     vec![
         Kind::new(NodeMetricsStrategy, "", false).virtual_source(VirtualSource::Nodes),
         Kind::new(PodMetricsStrategy, "", true).virtual_source(VirtualSource::Nodes),
@@ -173,7 +173,7 @@ struct NodeMetricsStrategy;
 impl Strategy for NodeMetricsStrategy {
     type Object = NodeMetrics;
 
-    /// Nobody writes them.
+    /// The kind is read-only.
     fn validate(&self, _object: &NodeMetrics) -> ErrorList {
         ErrorList::new()
     }
@@ -197,7 +197,7 @@ struct PodMetricsStrategy;
 impl Strategy for PodMetricsStrategy {
     type Object = PodMetrics;
 
-    /// Nobody writes them.
+    /// The kind is read-only.
     fn validate(&self, _object: &PodMetrics) -> ErrorList {
         ErrorList::new()
     }

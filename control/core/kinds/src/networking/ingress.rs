@@ -20,7 +20,8 @@ use crate::common::pod_spec::{required_name, text};
 use crate::core::service::validate_load_balancer_point;
 
 const PATH_TYPES: [&str; 3] = ["Exact", "ImplementationSpecific", "Prefix"];
-/// What a path that is matched literally may not hold: a server would take it for another path.
+/// Sequences that a literal path must not contain, because a server would normalize them to another
+/// path.
 const BAD_SEQUENCES: [&str; 5] = ["//", "/./", "/../", "%2f", "%2F"];
 const BAD_ENDS: [&str; 2] = ["/..", "/."];
 /// Hosts that a table shows.

@@ -15,14 +15,14 @@ use crate::common::cells;
 use crate::common::macros::counts_spec_changes;
 use crate::common::pod_spec::text;
 
-/// Annotation of the class of Ingresses that name none.
+/// The annotation that marks the default class.
 const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 
 const CONTROLLER_BYTES_MAX: usize = 250;
 const CLUSTER: &str = "Cluster";
 const NAMESPACE: &str = "Namespace";
 
-/// True for the class of Ingresses that name none.
+/// Whether this is the default class.
 pub fn is_default(meta: &ObjectMeta) -> bool {
     let annotations = meta.annotations.as_ref();
     annotations

@@ -1,4 +1,4 @@
-//! IPAddress: an address that is given out, and to what.
+//! IPAddress: an allocated address and the object that uses it.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names::{self, NameRule};

@@ -31,7 +31,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
     ]
 }
 
-/// A reference to an object of any group, whose three parts are a path's segments.
+/// Validates a reference to an object of any group. Its parts must be valid path segments.
 fn validate_reference(
     group: Option<&str>,
     kind: &str,
@@ -62,7 +62,7 @@ fn validate_local_reference(
     validate_reference(group, &reference.kind, &reference.name, path, errors);
 }
 
-/// A name that is one segment of a path and must be there.
+/// Validates a required name that is one path segment.
 fn required_segment(value: &str, path: Path, errors: &mut ErrorList) {
     required_name(value, |v| names::path_segment(v, false), path, errors);
 }

@@ -1,4 +1,4 @@
-//! NetworkPolicy: who may talk to which pods.
+//! NetworkPolicy: the allowed connections to and from pods.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::hosts::{EGRESS_HOSTS, read_hosts};

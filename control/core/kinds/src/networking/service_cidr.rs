@@ -15,9 +15,9 @@ use crate::common::macros::keeps_status_apart;
 /// One network for each family.
 const CIDRS_MAX: usize = 2;
 
-/// The network that a cluster begins with.
+/// The cluster's default Service network.
 pub const SERVICE_NETWORK: &str = "10.96.0.0/16";
-/// What its ServiceCIDR is called.
+/// The name of its ServiceCIDR.
 pub const SERVICE_NETWORK_NAME: &str = "kubernetes";
 
 /// The rules of ServiceCIDRs.
@@ -97,7 +97,7 @@ impl Strategy for ServiceCidrStrategy {
     }
 }
 
-/// Whether addresses come from it, as they do from its first moment.
+/// The `Ready` condition. An IPv4 range is ready as soon as it is created.
 fn ready(network: &ServiceCIDR) -> Condition {
     let mut cidrs = cidrs(network).iter().filter_map(|c| names::parse_cidr(c));
     let (status, reason, message) = if cidrs.any(|cidr| cidr.address().is_ipv4()) {

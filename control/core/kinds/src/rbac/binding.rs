@@ -1,4 +1,4 @@
-//! RoleBinding and ClusterRoleBinding: who has a role.
+//! RoleBinding and ClusterRoleBinding: grant a role to subjects.
 
 use euston_access::defaults::GROUP;
 use euston_api::field::{ErrorList, Path};

@@ -1,5 +1,4 @@
-//! Roles and bindings: who may do what.
-//! Follows `k8s.io/kubernetes/pkg/apis/rbac` (defaults, validation).
+//! RBAC roles and bindings. Follows `k8s.io/kubernetes/pkg/apis/rbac` (defaults, validation).
 
 mod binding;
 mod role;

@@ -1,4 +1,4 @@
-//! Role and ClusterRole: what may be done.
+//! Role and ClusterRole: sets of permissions.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names::NameRule;

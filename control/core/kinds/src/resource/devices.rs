@@ -91,14 +91,14 @@ fn bounded(count: usize, max: usize, path: Path, errors: &mut ErrorList) {
     }
 }
 
-/// True if the name is a good one.
+/// Validates a name and returns whether it is valid.
 fn validate_name(name: &str, path: &Path, errors: &mut ErrorList) -> bool {
     let before = errors.len();
     required_name(name, names::dns1123_label, path.child("name"), errors);
     errors.len() == before
 }
 
-/// The names of the alternatives, as constraints refer to them.
+/// Validates a request. Returns the names of its alternatives, as constraints refer to them.
 fn validate_request(request: &DeviceRequest, path: &Path, errors: &mut ErrorList) -> Vec<String> {
     let alternatives = request.first_available.as_deref().unwrap_or_default();
     match (&request.exactly, alternatives) {
@@ -213,7 +213,7 @@ fn validate_constraint(
     }
 }
 
-/// Requests that something is about must be there.
+/// Checks that the referenced requests exist.
 fn validate_known(
     requests: Option<&[String]>,
     names: &BTreeSet<String>,
@@ -292,7 +292,7 @@ fn validate_tolerations(
     }
 }
 
-/// What keeps claims away from a device.
+/// Validates a device taint.
 pub(super) fn validate_taint(taint: &DeviceTaint, path: &Path, errors: &mut ErrorList) {
     required_name(&taint.key, names::qualified_name, path.child("key"), errors);
     let value = taint.value.as_deref().unwrap_or_default();

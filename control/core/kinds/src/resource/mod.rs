@@ -1,5 +1,5 @@
-//! resource.k8s.io: devices, and who may use them. Kept and checked as objects; CEL expressions
-//! are kept as they are.
+//! The API group `resource.k8s.io`: devices and claims on them. The objects are stored and
+//! validated, and their CEL expressions are not compiled.
 
 mod device_class;
 mod device_taint_rule;

@@ -1,4 +1,4 @@
-//! ResourceClaim: devices that somebody asks for, and what they got.
+//! ResourceClaim: a request for devices, and its allocation.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use super::devices::{default_claim, validate_claim};
 use crate::common::cells;
 use crate::common::macros::keeps_status_apart;
 
-/// Pods that may share what a claim got.
+/// The maximum number of pods that can share a claim.
 const CONSUMERS_MAX: usize = 256;
 
 /// The rules of ResourceClaims.
@@ -77,7 +77,7 @@ impl Strategy for ResourceClaimStrategy {
         if new.allocation.is_none() && !consumers.is_empty() {
             errors.forbidden(here, "may not be specified when `allocated` is not set");
         }
-        // What was given may be taken back, and not exchanged under a pod's feet.
+        // An allocation can be removed but not changed, because pods may be using it.
         if old.allocation.is_some() && new.allocation.is_some() {
             let path = path.child("allocation");
             errors.immutable(path, &new.allocation, &old.allocation);

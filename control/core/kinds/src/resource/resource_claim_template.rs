@@ -1,4 +1,4 @@
-//! ResourceClaimTemplate: what each pod of many asks for by itself.
+//! ResourceClaimTemplate: the template for a separate claim per pod.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::metadata;
@@ -76,7 +76,8 @@ impl Strategy for ResourceClaimTemplateStrategy {
     }
 }
 
-/// What is set of a template's metadata besides labels and annotations: that is each claim's own.
+/// The metadata fields that are set in a template but belong to each claim: all except labels and
+/// annotations.
 fn fields_of_claims(meta: &ObjectMeta) -> impl Iterator<Item = &'static str> {
     let text = |value: &Option<String>| value.as_deref().is_some_and(|text| !text.is_empty());
     [

@@ -15,7 +15,7 @@ use crate::common::cells;
 use crate::common::macros::counts_spec_changes;
 use crate::common::pod_spec::{required_name, text};
 
-/// Devices of a slice; fewer if they carry more.
+/// The maximum number of devices in a slice.
 const DEVICES_MAX: usize = 128;
 /// Attributes and capacities of a device together.
 const ATTRIBUTES_MAX: usize = 32;
@@ -118,7 +118,7 @@ fn validate_pool(spec: &ResourceSliceSpec, path: &Path, errors: &mut ErrorList) 
     errors.non_negative(path.child("generation"), pool.generation);
 }
 
-/// Where the devices are: exactly one of the ways to say it.
+/// Checks that exactly one field selects the devices' nodes.
 fn validate_place(spec: &ResourceSliceSpec, path: &Path, errors: &mut ErrorList) {
     let node = text(&spec.node_name);
     let ways = [

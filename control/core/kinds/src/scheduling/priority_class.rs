@@ -1,4 +1,4 @@
-//! PriorityClass: which pods go first, by name.
+//! PriorityClass: a named pod priority.
 
 use euston_api::field::{ErrorList, Path};
 use euston_model::strategy::{AGE, Column, NAME, Strategy};
@@ -9,10 +9,10 @@ use serde_json::Value;
 use crate::common::cells;
 use crate::common::pod_spec::none_or_one_of;
 
-/// The highest value of a class that is not the system's own.
+/// The highest value of a user-defined class.
 const USER_MAX: i32 = 1_000_000_000;
 const SYSTEM_PREFIX: &str = "system-";
-/// What a pod of a class that does not say otherwise may do.
+/// The default preemption policy.
 pub const PREEMPT: &str = "PreemptLowerPriority";
 const POLICIES: [&str; 2] = [PREEMPT, "Never"];
 
@@ -26,7 +26,7 @@ pub struct SystemClass {
     pub description: &'static str,
 }
 
-/// The classes that every cluster has, and nobody may change or delete.
+/// The built-in classes, which cannot be changed or deleted.
 pub const SYSTEM: [SystemClass; 2] = [
     SystemClass {
         name: "system-node-critical",
@@ -133,7 +133,7 @@ impl Strategy for PriorityClassStrategy {
     }
 }
 
-/// Why a class is not one of the system's own, if it is not.
+/// Why a class does not match a built-in one, if it does not.
 fn not_of_the_system(name: &str, value: i32, is_default: bool) -> Option<String> {
     let Some(known) = SYSTEM.iter().find(|known| known.name == name) else {
         return Some(format!("{name} is not a known system priority class"));

@@ -1,4 +1,4 @@
-//! CSIDriver: what a storage driver can do, and what it wants to know.
+//! CSIDriver: the capabilities and requirements of a storage driver.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ const PERSISTENT: &str = "Persistent";
 const MODES: [&str; 2] = ["Ephemeral", PERSISTENT];
 const TOKEN_SECONDS_MIN: i64 = 600;
 const TOKEN_SECONDS_MAX: i64 = 1 << 32;
-/// How seldom a driver's limits are read again, in seconds.
+/// The shortest interval for refreshing a driver's limits, in seconds.
 const UPDATE_SECONDS_MIN: i64 = 10;
 
 /// The rules of CSIDrivers.
@@ -81,7 +81,7 @@ impl Strategy for CsiDriverStrategy {
         let mut errors = ErrorList::new();
         let path = Path::new("spec");
         let (new, old) = (&new.spec, &old.spec);
-        // Kubernetes spells the path so.
+        // Kubernetes misspells the path this way.
         let here = path.child("attachedRequired");
         errors.immutable(here, &new.attach_required, &old.attach_required);
         errors.immutable(

@@ -45,7 +45,7 @@ impl Strategy for CsiNodeStrategy {
         let mut errors = ErrorList::new();
         for driver in &new.spec.drivers {
             let was = old.spec.drivers.iter().find(|d| d.name == driver.name);
-            // How many volumes fit may be found out later.
+            // The allocatable volume count may change.
             let same = |was: &CSINodeDriver| {
                 was.node_id == driver.node_id && was.topology_keys == driver.topology_keys
             };

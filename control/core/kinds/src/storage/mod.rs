@@ -14,7 +14,7 @@ use euston_model::kind::{Kind, Subresource};
 
 pub use storage_class::is_default as is_default_class;
 
-/// Keys that say how a volume is made, of one class.
+/// The maximum number of parameters in a class.
 const PARAMETERS_MAX: usize = 512;
 const PARAMETER_BYTES_MAX: usize = 256 << 10;
 
@@ -82,7 +82,7 @@ fn validate_parameters(
     }
 }
 
-/// `value` may not change, in the words of this group.
+/// Adds this group's error for a change to an immutable field.
 fn forbid_change<T: PartialEq>(field: &str, new: &T, old: &T, errors: &mut ErrorList) {
     if new != old {
         let rule = format!("updates to {field} are forbidden.");

@@ -15,7 +15,7 @@ use super::{forbid_change, validate_parameters};
 use crate::common::cells;
 use crate::common::pod_spec::{none_or_one_of, one_of};
 
-/// Annotations of the class of claims that name none; the second is what it was called before.
+/// The annotations that mark the default class. The second is the legacy name.
 const IS_DEFAULT: [&str; 2] = [
     "storageclass.kubernetes.io/is-default-class",
     "storageclass.beta.kubernetes.io/is-default-class",
@@ -24,7 +24,7 @@ const DELETE: &str = "Delete";
 const IMMEDIATE: &str = "Immediate";
 const BINDING_MODES: [&str; 2] = [IMMEDIATE, "WaitForFirstConsumer"];
 
-/// True for the class of claims that name none.
+/// Whether this is the default class.
 pub fn is_default(meta: &ObjectMeta) -> bool {
     let annotations = meta.annotations.as_ref();
     let set = |key: &str| {

@@ -1,4 +1,4 @@
-//! VolumeAttachment: a volume that is to be, or is, at a node.
+//! VolumeAttachment: the intended or actual attachment of a volume to a node.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names;

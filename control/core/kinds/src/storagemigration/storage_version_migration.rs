@@ -1,4 +1,4 @@
-//! StorageVersionMigration: the wish that objects of a kind be written anew.
+//! StorageVersionMigration: a request to rewrite all objects of a kind in its storage version.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names;

@@ -1,4 +1,4 @@
-//! The serving side of a SPDY connection: one task that owns it, streams for whoever runs the
+//! The server side of a SPDY connection. One task owns the connection and hands streams to the
 //! session.
 
 use std::collections::HashMap;
@@ -18,8 +18,8 @@ use super::window::Windows;
 use crate::alive::{Activity, IDLE_MAX, LINGER, PING_EVERY};
 use crate::mux::{self, Filler, Inbox, Out, Outbox};
 
-/// Streams that were opened and not yet taken by the session. When it is full the connection is
-/// not read on.
+/// The number of opened streams that the session has not accepted yet. When it is reached, reading
+/// stops.
 const OPENED_MAX: usize = 8;
 /// Bytes that are read at once; more than a control frame can have.
 const READ_BYTES: usize = 32 << 10;
@@ -52,7 +52,7 @@ impl Incoming {
     }
 }
 
-/// Why a connection ended before its time.
+/// Why a connection ended abnormally.
 #[derive(Debug, thiserror::Error)]
 enum End {
     #[error("{0}")]
@@ -74,8 +74,8 @@ struct Shared {
     out: mpsc::WeakSender<Out>,
 }
 
-/// Serves a connection on a task of its own, which ends by itself and cancels `gone` then. Streams
-/// whose headers are not `welcome` are reset.
+/// Serves a connection on its own task, and cancels `gone` when it ends. Streams whose headers fail
+/// `welcome` are reset.
 pub(crate) fn serve(
     io: impl AsyncRead + AsyncWrite + Send + 'static,
     welcome: fn(&Headers) -> bool,
@@ -116,7 +116,7 @@ async fn run(
     let end = tokio::select! {
         end = &mut reading => end,
         end = writing(&mut write, &mut encoder, &shared, queue) => match end {
-            // All was said: what the client still says does not matter, but its close does.
+            // Everything was sent. Ignore further data, but wait for the client to close.
             Ok(()) => match tokio::time::timeout(LINGER, &mut reading).await {
                 Ok(Err(End::Io(_))) | Err(_) => Ok(()),
                 Ok(end) => end,
@@ -125,7 +125,7 @@ async fn run(
         }
     };
     let status = match &end {
-        // There is nobody to tell.
+        // The connection is broken, so GOAWAY cannot be sent.
         Err(End::Io(_)) => return end,
         Err(End::Idle) | Ok(()) => GOAWAY_OK,
         Err(_) => GOAWAY_PROTOCOL_ERROR,
@@ -137,7 +137,7 @@ async fn run(
         write.write_all(&bytes).await?;
         write.shutdown().await
     };
-    // A peer that takes no goodbye gets none.
+    // Give up if the peer does not read the GOAWAY.
     let _ = tokio::time::timeout(LINGER, goodbye).await;
     end
 }
@@ -175,7 +175,7 @@ async fn apply(
 ) -> Result<(), End> {
     match event {
         Event::Open { id, headers } => {
-            // Without a queue, or with nobody who takes streams, the session is ending.
+            // If the send queue or the stream receiver is gone, the session is ending.
             let Some(out) = shared.out.upgrade() else {
                 return Ok(());
             };
@@ -256,7 +256,7 @@ async fn writing(
                 if shared.activity.idle_for_too_long() {
                     return Err(End::Idle);
                 }
-                // The server's are even, and never 0.
+                // Server ping IDs are even and never 0.
                 pings = pings.wrapping_add(2).max(2);
                 encoder.encode(&Frame::Ping(pings), &mut bytes);
             }
@@ -302,7 +302,7 @@ fn encode(out: Out, encoder: &mut Encoder, shared: &Shared, bytes: &mut BytesMut
         // The client has reset the stream meanwhile.
         Out::Data(..) | Out::Fin(_) => return,
         Out::Consumed(id, delta) => {
-            // The connection's window is consumed along.
+            // Update the connection's window too.
             encoder.encode(&Frame::WindowUpdate { id: 0, delta }, bytes);
             Frame::WindowUpdate { id, delta }
         }

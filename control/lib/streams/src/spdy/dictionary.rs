@@ -1,5 +1,5 @@
-//! The preset dictionary of header blocks (SPDY draft 3, section 2.6.10.1), put together from its
-//! parts: words, each after its length in four bytes, and a text.
+//! The preset dictionary of header blocks (SPDY draft 3, section 2.6.10.1). It consists of words
+//! with four-byte length prefixes, followed by a text.
 
 use std::sync::LazyLock;
 

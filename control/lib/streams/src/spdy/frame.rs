@@ -9,12 +9,12 @@ use super::headers::{BlockError, Deflater, Headers, Inflater};
 
 /// The version in control frames: 3 in 3.1 too.
 const VERSION: u16 = 3;
-/// Bytes of a control frame's payload. The largest that we expect is a SYN_STREAM with a few
-/// short headers; one that says it is longer ends the connection.
+/// The maximum payload of a control frame. The largest expected one is a SYN_STREAM with a few
+/// short headers. A longer frame ends the connection.
 const CONTROL_BYTES_MAX: usize = 16 << 10;
-/// Bytes of a piece of data.
+/// The maximum size of a chunk of DATA payload.
 const PIECE_BYTES_MAX: usize = 32 << 10;
-/// Bytes of a frame's head.
+/// The size of a frame header.
 const HEAD_BYTES: usize = 8;
 
 const SYN_STREAM: u16 = 1;
@@ -32,7 +32,7 @@ const FLAG_UNIDIRECTIONAL: u8 = 2;
 /// Why a stream was reset (section 2.6.3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u32)]
-#[allow(missing_docs)] // the draft's own words
+#[allow(missing_docs)] // the names are those of the draft
 pub enum Reset {
     ProtocolError = 1,
     InvalidStream = 2,
@@ -44,7 +44,7 @@ pub enum Reset {
 
 /// A frame, or a piece of a DATA frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[allow(missing_docs)] // the draft's own words
+#[allow(missing_docs)] // the names are those of the draft
 pub enum Frame {
     SynStream {
         id: u32,
@@ -84,13 +84,13 @@ pub enum Frame {
     },
     Data {
         id: u32,
-        /// Of the last piece: the sender sends nothing more on the stream.
+        /// Set on the last chunk if the sender has finished the stream.
         fin: bool,
         bytes: Bytes,
     },
 }
 
-/// What a peer cannot send without ending its connection.
+/// An invalid frame, which ends the connection.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// Not this protocol, or another version of it.
@@ -107,7 +107,7 @@ pub enum FrameError {
         /// Its payload's length.
         length: usize,
     },
-    /// A frame that must name a stream, and names none.
+    /// A frame that requires a stream ID has ID 0.
     #[error("a frame of type {0} for stream 0")]
     NoStream(u16),
     /// Its headers cannot be read.
@@ -120,7 +120,7 @@ pub struct Decoder {
     inflater: Inflater,
     /// The DATA frame whose payload is arriving: stream, bytes to come, FIN.
     data: Option<(u32, usize, bool)>,
-    /// Bytes to come of a frame that means nothing to us.
+    /// The remaining bytes of a frame that is being skipped.
     skip: usize,
 }
 
@@ -233,7 +233,8 @@ impl Decoder {
                 headers: self.inflater.decompress(&p)?,
             },
             HEADERS => {
-                // Read although nobody wants them: the blocks share one zlib stream.
+                // Decompress the headers although they are unused, because all blocks share one
+                // zlib stream.
                 self.inflater.decompress(&p)?;
                 Frame::Headers { id, fin }
             }
@@ -348,7 +349,7 @@ impl Encoder {
 fn control(out: &mut BytesMut, kind: u16, flags: u8, length: usize) {
     out.put_u16(0x8000 | VERSION);
     out.put_u16(kind);
-    // Control frames of ours are short.
+    // The control frames sent here are short, so the length fits.
     out.put_u32(u32::from(flags) << 24 | length as u32);
 }
 

@@ -1,4 +1,4 @@
-//! Fuzz target: frames of SPDY, and what they mean.
+//! Fuzz target for SPDY frames and the stream state machine.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,8 @@ use bytes::BytesMut;
 use super::frame::{Decoder, Encoder, Frame, FrameError};
 use super::machine::{Event, Machine};
 
-/// Everything that comes of bytes which arrive `step` at a time. Data that belongs together is one frame, however it came.
+/// Decodes bytes that arrive `step` at a time. Consecutive pieces of DATA are joined into one
+/// frame.
 fn frames(bytes: &[u8], step: usize) -> (Vec<Frame>, Option<FrameError>) {
     let (mut decoder, mut input) = (Decoder::default(), BytesMut::new());
     let mut all: Vec<Frame> = Vec::new();
@@ -38,11 +39,12 @@ fn frames(bytes: &[u8], step: usize) -> (Vec<Frame>, Option<FrameError>) {
     (all, None)
 }
 
-/// Bytes from a client: they mean the same however they arrive, frames are written as what is read as the same, and data
-/// comes for open streams alone.
+/// Checks that decoding does not depend on how bytes are split, that frames survive a round trip,
+/// and that data is delivered only for open streams.
 ///
 /// # Panics
-/// Where it is not so.
+///
+/// If a check fails.
 pub fn spdy_frames(data: &[u8]) {
     let Some((&step, bytes)) = data.split_first() else {
         return;
@@ -55,7 +57,7 @@ pub fn spdy_frames(data: &[u8]) {
         encoder.encode(frame, &mut written);
     }
     match frames(&written, written.len()) {
-        // Headers that cannot be compressed may grow beyond what is taken.
+        // Incompressible headers may grow beyond the frame limit.
         (_, Some(FrameError::TooLong(_))) => {}
         again => assert_eq!(again, (all.clone(), None)),
     }

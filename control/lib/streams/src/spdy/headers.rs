@@ -5,10 +5,10 @@ use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, 
 
 use super::dictionary::DICTIONARY;
 
-/// Bytes of one block, decompressed. Kubernetes' streams have three or four short headers; a block
-/// that grows beyond this is a bomb, and ends the connection before it is held.
+/// The maximum size of a decompressed block. Kubernetes' streams have three or four short headers.
+/// A larger block is treated as a decompression bomb and ends the connection.
 pub(super) const BLOCK_BYTES_MAX: usize = 16 << 10;
-/// Headers of one block.
+/// The maximum number of headers in a block.
 const HEADERS_MAX: u32 = 64;
 
 /// Names and values of a stream, in order; names are in lower case.
@@ -38,7 +38,7 @@ pub enum BlockError {
     /// No zlib stream, a damaged one, or one with another dictionary.
     #[error("a header block cannot be decompressed: {0}")]
     Zlib(String),
-    /// It would not end.
+    /// The decompressed block exceeds the size limit.
     #[error("a header block has more than {BLOCK_BYTES_MAX} bytes")]
     TooLong,
     /// Its inner lengths do not fit it.
@@ -58,7 +58,7 @@ pub(super) struct Deflater(Compress);
 impl Deflater {
     pub(super) fn new() -> Self {
         let mut zlib = Compress::new(Compression::fast(), true);
-        // Only refused once data was compressed.
+        // This fails only after data has been compressed.
         let known = zlib.set_dictionary(&DICTIONARY);
         debug_assert!(known.is_ok());
         Self(zlib)
@@ -67,7 +67,7 @@ impl Deflater {
     pub(super) fn compress(&mut self, headers: &Headers) -> Vec<u8> {
         let mut plain = Vec::new();
         let number = |n: usize, plain: &mut Vec<u8>| {
-            // What we send is a few short headers.
+            // Only a few short headers are sent, so the lengths fit.
             plain.extend_from_slice(&u32::try_from(n).unwrap_or(u32::MAX).to_be_bytes());
         };
         number(headers.0.len(), &mut plain);
@@ -87,7 +87,7 @@ impl Deflater {
                 .0
                 .compress_vec(&plain[done..], &mut out, FlushCompress::Sync);
             let all_in = self.0.total_in() - begin == plain.len() as u64;
-            // A sync flush is complete when it leaves room.
+            // A sync flush is complete once it leaves room in the output buffer.
             if result.is_err() || (all_in && out.len() < out.capacity()) || out.len() == before {
                 return out;
             }
@@ -209,7 +209,7 @@ mod tests {
         }
     }
 
-    /// Made by another implementation: zlib's own, with the dictionary, of two headers.
+    /// A block with two headers, compressed by the reference zlib with the dictionary.
     #[test]
     fn a_block_of_another_implementation_is_read() {
         let block = b"\x78\xbb\xe3\xc6\xa7\xc2\x02\xe5\x0e\x70\x3a\x2b\x29\x4a\x4d\xcc\x45\x2a\x4a\x12\x21\xa5\x72\x11\x28\x05\x33\x59\x18\x00\x00\x00\x00\xff\xff";
@@ -309,7 +309,7 @@ mod tests {
         fn no_bytes_make_it_panic(block in prop::collection::vec(any::<u8>(), 0..400), at in 0usize..60) {
             let _ = Inflater::new().decompress(&block);
             let _ = parse(&block);
-            // A good beginning reaches deeper.
+            // A valid prefix gets further into the decoder.
             let good = Deflater::new().compress(&Headers::from([("streamtype", "stdin")]));
             let mut block = [&good[..at.min(good.len())], &block[..]].concat();
             let mut inflater = Inflater::new();

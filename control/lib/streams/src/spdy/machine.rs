@@ -1,5 +1,5 @@
-//! What frames mean: which streams there are, which of their halves are open, what is answered.
-//! Pure, for the serving side, to which only the peer opens streams.
+//! The server's stream state machine: the open streams, their open halves, and the responses to
+//! frames. It does no I/O. Only the peer opens streams.
 
 use std::collections::HashMap;
 
@@ -8,11 +8,11 @@ use bytes::Bytes;
 use super::frame::{Frame, Reset};
 use super::headers::Headers;
 
-/// Streams of one connection that are open at a time, each of which may hold 128 KiB that nobody has
-/// read. An exec has five; a port-forward two for each connection, of which load generators open
-/// hundreds. More are refused, which clients report.
+/// The maximum number of open streams per connection. Each may buffer 128 KiB of unread data. An
+/// exec uses five, and a port-forward two per connection, of which load generators open hundreds.
+/// Further streams are refused, which clients report.
 const STREAMS_MAX: usize = 1024;
-/// The id of the setting for the window that streams begin with.
+/// The ID of the setting for the initial window size.
 const SETTING_INITIAL_WINDOW: u32 = 7;
 
 /// What the connection is to do.
@@ -24,11 +24,11 @@ pub(super) enum Event {
     Data { id: u32, bytes: Bytes },
     /// The peer sends nothing more on it.
     End { id: u32 },
-    /// The stream is over at once.
+    /// The stream was reset.
     Lost { id: u32 },
-    /// The peer has read.
+    /// The peer grew a window.
     Window { id: u32, delta: u32 },
-    /// Streams begin with another window.
+    /// The peer changed the initial window size.
     InitialWindow(u32),
     /// Tell the peer that a stream is refused.
     Refuse { id: u32, why: Reset },
@@ -36,7 +36,7 @@ pub(super) enum Event {
     Pong(u32),
 }
 
-/// What ends a connection.
+/// A protocol violation, which ends the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Violation {
     #[error("the client opened stream {0}, which is not odd and larger than those before")]
@@ -63,10 +63,11 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// Takes a frame.
+    /// Processes a frame.
     ///
     /// # Errors
-    /// What ends the connection.
+    ///
+    /// A violation that ends the connection.
     pub(super) fn take(&mut self, frame: Frame) -> Result<Vec<Event>, Violation> {
         Ok(match frame {
             Frame::SynStream {
@@ -90,7 +91,7 @@ impl Machine {
                 .filter(|(id, _)| *id == SETTING_INITIAL_WINDOW)
                 .map(|(_, value)| Event::InitialWindow(value))
                 .collect(),
-            // Odd pings are the peer's own, even ones the answers to ours.
+            // Odd pings come from the peer. Even ones are its responses to ours.
             Frame::Ping(id) if id % 2 == 1 => vec![Event::Pong(id)],
             Frame::Ping(_) => Vec::new(),
             Frame::GoAway { .. } => {
@@ -142,7 +143,7 @@ impl Machine {
                 let why = Reset::StreamAlreadyClosed;
                 vec![Event::Lost { id }, Event::Refuse { id, why }]
             }
-            // Sent before the peer heard that the stream is over.
+            // The peer sent this before it learned that the stream had ended.
             None if id <= self.last && id % 2 == 1 => Vec::new(),
             None => {
                 let why = Reset::InvalidStream;
@@ -166,7 +167,7 @@ impl Machine {
         self.streams.get(&id).is_some_and(|halves| halves.ours)
     }
 
-    /// We sent the last of a stream; `false` if that was so already.
+    /// Closes our half of a stream. Returns `false` if it was already closed.
     pub(super) fn finish(&mut self, id: u32) -> bool {
         let Some(halves) = self.streams.get_mut(&id).filter(|halves| halves.ours) else {
             return false;
@@ -210,7 +211,7 @@ mod tests {
         }
     }
 
-    /// Takes frames, and says what came of them: `open 1`, `data 1`, ...
+    /// Processes frames and checks the resulting events: `open 1`, `data 1`, ...
     fn check(frames: &[Frame], expect: &[&str]) -> Machine {
         let mut machine = Machine::default();
         let mut got = Vec::new();

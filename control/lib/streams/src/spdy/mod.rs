@@ -1,8 +1,9 @@
-//! SPDY/3.1, as far as Kubernetes' streams use it: the serving side of a connection.
+//! The server side of SPDY/3.1, as far as Kubernetes' streams use it.
 //!
-//! Follows the SPDY draft 3.1 (<https://www.chromium.org/spdy/spdy-protocol/spdy-protocol-draft3-1/>).
-//! `frame` and `headers` are the wire, `machine` decides what a frame means, `window` what may be
-//! sent, and `connection` moves the bytes.
+//! Follows the SPDY draft 3.1
+//! (<https://www.chromium.org/spdy/spdy-protocol/spdy-protocol-draft3-1/>). `frame` and `headers`
+//! are the wire format, `machine` tracks stream states, `window` implements flow control, and
+//! `connection` does the I/O.
 
 pub(crate) mod connection;
 mod dictionary;

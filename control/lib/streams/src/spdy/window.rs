@@ -1,10 +1,10 @@
-//! How much may be sent (SPDY draft 3.1, sections 2.6.8 and 2.8): a window for each stream and one
-//! for the connection.
+//! Flow control (SPDY draft 3.1, sections 2.6.8 and 2.8), with one window per stream and one for
+//! the connection.
 //!
-//! The peers that matter, Go's `spdystream` in kubectl and in every client made from client-go,
-//! neither keep windows nor send updates; they rely on TCP. Holding them to the draft's 64 KiB
-//! would stop every longer output for ever. So windows count from the first byte, but bind only
-//! after the peer has shown, by an update or a setting, that it keeps them.
+//! Go's `spdystream`, which kubectl and all client-go clients use, sends no window updates and
+//! relies on TCP. Enforcing the draft's 64 KiB would block any longer output forever. Windows are
+//! therefore tracked from the first byte, but enforced only after the peer has sent an update or a
+//! setting.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The window that a peer has before it says otherwise.
+/// The default window size.
 const INITIAL: i64 = 64 << 10;
 /// No window may grow beyond this.
 const WINDOW_MAX: i64 = 0x7fff_ffff;
@@ -21,10 +21,10 @@ const WINDOW_MAX: i64 = 0x7fff_ffff;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Overflow;
 
-/// The decisions.
+/// The window sizes.
 #[derive(Debug)]
 struct Ledger {
-    /// The peer keeps windows.
+    /// Whether the peer uses flow control, so that windows are enforced.
     binding: bool,
     initial: i64,
     connection: i64,
@@ -41,7 +41,7 @@ impl Ledger {
         }
     }
 
-    /// How many of `want` bytes may be sent on a stream now; those are taken.
+    /// Reserves up to `want` bytes on a stream. `None` if the window is empty.
     fn take(&mut self, id: u32, want: usize) -> Option<usize> {
         let window = self.streams.entry(id).or_insert(self.initial);
         let want = i64::try_from(want).unwrap_or(i64::MAX);
@@ -62,7 +62,7 @@ impl Ledger {
         self.binding = true;
         let window = match id {
             0 => &mut self.connection,
-            // An update for a stream that is over means nothing.
+            // Ignore an update for a closed stream.
             id => match self.streams.get_mut(&id) {
                 Some(window) => window,
                 None => return Ok(()),
@@ -108,15 +108,15 @@ impl Windows {
         }
     }
 
-    /// A stream begins, with the window that streams have now.
+    /// Opens a stream with the current initial window.
     pub(crate) fn begin(&self, id: u32) {
         let mut ledger = self.ledger.lock();
         let initial = ledger.initial;
         ledger.streams.insert(id, initial);
     }
 
-    /// Takes room for some of `want` bytes, and waits until there is any. Whoever waits ends with
-    /// its stream or connection.
+    /// Reserves up to `want` bytes, waiting until the window has room. The caller must stop waiting
+    /// when its stream or connection ends.
     pub(crate) async fn take(&self, id: u32, want: usize) -> usize {
         loop {
             let wider = self.wider.notified();
@@ -133,17 +133,19 @@ impl Windows {
         self.ledger.lock().streams.remove(&id);
     }
 
-    /// The peer has read.
+    /// Applies a window update.
     ///
     /// # Errors
-    /// When the window would be wider than the draft allows.
+    ///
+    /// If the window would exceed the draft's maximum.
     pub(crate) fn grant(&self, id: u32, delta: u32) -> Result<(), Overflow> {
         self.change(|ledger| ledger.grant(id, delta))
     }
 
-    /// The peer wants streams to begin with another window; running ones change by the difference.
+    /// Sets the initial window size. Open streams change by the difference.
     ///
     /// # Errors
+    ///
     /// As for [`Windows::grant`].
     pub(crate) fn set_initial(&self, initial: u32) -> Result<(), Overflow> {
         self.change(|ledger| ledger.set_initial(initial))

@@ -16,7 +16,7 @@ pub(crate) enum Form {
     Binary,
     /// The channel as a digit, then base64, as text.
     Base64,
-    /// There is one channel, which is not named: bytes as they are.
+    /// A single channel without a number, as raw bytes.
     Plain,
     /// The same as base64, as text.
     PlainBase64,
@@ -29,34 +29,35 @@ impl Form {
     }
 }
 
-/// What a client said.
+/// A decoded client message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Said {
     /// Bytes for a channel.
     Data(u8, Bytes),
-    /// Nothing more comes on a channel (v5).
+    /// The end of a channel (v5).
     Close(u8),
-    /// Nothing: an empty message, which clients send to keep connections open.
+    /// An empty message, which clients send as a keep-alive.
     Nothing,
 }
 
-/// A message that is none of the protocol's.
+/// A message that violates the protocol.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadMessage {
-    /// A base64 message begins with the channel's digit.
+    /// A base64 message does not begin with a channel's digit.
     #[error("a message begins with {0:?}, not with the digit of its channel")]
     Channel(char),
     /// It is not base64.
     #[error("a message is not base64: {0}")]
     Base64(String),
-    /// v5's close names one channel.
+    /// A v5 close message does not name exactly one channel.
     #[error("a close message of {0} bytes, not 2")]
     Close(usize),
 }
 
-/// Reads a message. `closes` where the protocol knows messages that close a channel.
+/// Decodes a message. `closes` says whether the protocol has close messages for channels.
 ///
 /// # Errors
+///
 /// See [`BadMessage`].
 pub(crate) fn decode(form: Form, closes: bool, mut message: Bytes) -> Result<Said, BadMessage> {
     let Some(&first) = message.first() else {
@@ -77,7 +78,7 @@ pub(crate) fn decode(form: Form, closes: bool, mut message: Bytes) -> Result<Sai
                 .map_err(|error| BadMessage::Base64(error.to_string()))?;
             Ok(Said::Data(first - b'0', bytes.into()))
         }
-        // Only the server has something to say.
+        // These forms are one-way, so client messages are ignored.
         Form::Plain | Form::PlainBase64 => Ok(Said::Nothing),
     }
 }

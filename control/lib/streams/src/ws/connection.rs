@@ -1,4 +1,4 @@
-//! The serving side of a connection with channels: one task that owns it, streams for whoever runs
+//! The server side of a WebSocket with channels. One task owns the connection and hands streams to
 //! the session.
 
 use bytes::Bytes;
@@ -14,18 +14,19 @@ use super::channel::{self, BadMessage, Form, Said};
 use crate::alive::{Activity, IDLE_MAX, LINGER, PING_EVERY};
 use crate::mux::{self, Filler, Inbox, Out, Outbox};
 
-/// Bytes of one message from a client that has nothing to say, and of the buffer for it. There may be thousands of them.
+/// The message size limit and read buffer for clients that only receive. It is small because there
+/// may be thousands of them.
 const ASIDE_BYTES_MAX: usize = 1 << 10;
 
 /// How the channels are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Dialect {
     pub(crate) form: Form,
-    /// Messages that close a channel (v5).
+    /// Whether close messages for channels are supported (v5).
     pub(crate) closes: bool,
 }
 
-/// Why a connection ended before its time.
+/// Why a connection ended abnormally.
 #[derive(Debug, thiserror::Error)]
 enum End {
     #[error("{0}")]
@@ -36,8 +37,8 @@ enum End {
     Idle,
 }
 
-/// Serves a connection with `count` channels on a task of its own, which ends by itself and cancels
-/// `gone` then. What comes for other channels is ignored, as Kubernetes does.
+/// Serves a connection with `count` channels on its own task, and cancels `gone` when it ends. As
+/// in Kubernetes, data for other channels is ignored.
 pub(crate) fn serve(
     io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     dialect: Dialect,
@@ -62,8 +63,9 @@ pub(crate) fn serve(
     streams
 }
 
-/// Sends events on an upgraded connection ([`negotiate_events`](crate::negotiate_events)), each as a message, until there are
-/// no more or the client is gone. One is asked for when the client has taken the one before. What the client says is ignored.
+/// Sends each event as one message on an upgraded connection
+/// ([`negotiate_events`](crate::negotiate_events)), until the events end or the client is gone. The
+/// next event is polled only after the previous one was written. Client messages are ignored.
 pub async fn send_events(
     io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     text: bool,
@@ -83,8 +85,8 @@ pub async fn send_events(
     }
 }
 
-/// The frames of a message, none for an empty one. Each is copied when it is sent, so a large event, which others share, is not
-/// held once more for every client that reads slowly.
+/// Splits a message into frames; an empty one has none. Each frame is copied when it is sent, so a
+/// large shared event is not copied whole for every slow client.
 fn frames(mut event: Bytes, text: bool) -> impl Iterator<Item = Message> {
     let mut next = if text { Data::Text } else { Data::Binary };
     std::iter::from_fn(move || {
@@ -97,12 +99,13 @@ fn frames(mut event: Bytes, text: bool) -> impl Iterator<Item = Message> {
     })
 }
 
-/// What is sent on a channel. The server has no way to say that one channel is at its end.
+/// The message for a queue item, if it is data. The server cannot signal the end of a single
+/// channel.
 fn message(dialect: Dialect, out: Out) -> Option<Message> {
     let Out::Data(id, bytes) = out else {
         return None;
     };
-    // Channels have small numbers.
+    // Channel numbers fit in a byte.
     let channel = u8::try_from(id).unwrap_or_default();
     let message = channel::encode(dialect.form, channel, &bytes);
     if dialect.form.is_text() {
@@ -111,7 +114,7 @@ fn message(dialect: Dialect, out: Out) -> Option<Message> {
     Some(Message::Binary(message))
 }
 
-/// Runs a connection to its end. `session` is dropped when that is certain, and the client only has to be told.
+/// Runs a connection to its end. `session` is dropped once only the final drain remains.
 async fn run(
     io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     config: WebSocketConfig,
@@ -129,7 +132,7 @@ async fn run(
         tokio::select! {
             end = &mut reading => end,
             end = writing(&mut sink, messages, &activity) => match end {
-                // All was said: what the client still says does not matter, but its close does.
+                // Everything was sent. Ignore further data, but wait for the client to close.
                 Ok(()) => {
                     said_goodbye = true;
                     goodbye(&mut sink, CloseCode::Normal, "").await;
@@ -151,7 +154,7 @@ async fn run(
             }
             Err(End::Ws(WsError::Utf8(_))) => (CloseCode::Invalid, "not UTF-8".to_owned()),
             Err(End::Ws(WsError::Protocol(error))) => (CloseCode::Protocol, error.to_string()),
-            // There is nobody to tell.
+            // The connection is broken, so no close frame can be sent.
             Err(End::Ws(_)) => return end,
         };
         goodbye(&mut sink, code, &why).await;
@@ -166,18 +169,18 @@ async fn run(
     end
 }
 
-/// Says that nothing more comes, and reads for a while what the client was about to send. A connection that is closed with
-/// bytes unread is reset, and then the client may never see the close that says why.
+/// Shuts down the write side and discards the client's remaining data for a while. Closing with
+/// unread data resets the connection, and the client might then miss the close reason.
 async fn drain(mut io: impl AsyncRead + AsyncWrite + Unpin) {
     let rest = async {
         io.shutdown().await?;
         tokio::io::copy(&mut io, &mut tokio::io::sink()).await
     };
-    // It is lost in any case.
+    // The connection is closing anyway.
     let _ = tokio::time::timeout(LINGER, rest).await;
 }
 
-/// Sends a close; a peer that takes none gets none.
+/// Sends a close frame, and gives up if the peer does not read it.
 async fn goodbye(
     sink: &mut (impl Sink<Message, Error = WsError> + Unpin),
     code: CloseCode,
@@ -204,7 +207,7 @@ async fn reading(
             Message::Binary(bytes) => bytes,
             Message::Text(text) => text.into(),
             Message::Close(_) => return Ok(()),
-            // Answered by the library.
+            // The library handles these.
             Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => continue,
         };
         activity.note();

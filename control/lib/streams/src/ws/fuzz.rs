@@ -7,7 +7,7 @@ use tokio_tungstenite::tungstenite::protocol::{Role, WebSocket};
 use super::channel::{Form, Said, decode, encode};
 use super::{MESSAGE_BYTES_MAX, config};
 
-/// What a client sent, and nobody who reads.
+/// A socket that yields the client's bytes and discards writes.
 struct Sent<'a>(Cursor<&'a [u8]>);
 
 impl Read for Sent<'_> {
@@ -26,10 +26,11 @@ impl Write for Sent<'_> {
     }
 }
 
-/// Bytes from a client after the handshake: messages are bounded, and what one says is written as what is read as the same.
+/// Checks that messages decoded from client bytes are bounded and survive a round trip.
 ///
 /// # Panics
-/// Where it is not so.
+///
+/// If a check fails.
 pub fn websocket_frames(data: &[u8]) {
     let Some((&form, bytes)) = data.split_first() else {
         return;

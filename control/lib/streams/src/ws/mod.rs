@@ -10,8 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
-/// Bytes of one message from a client; it is held whole. kubectl sends 32 KiB, but scripts send
-/// what they have at once. Longer ones end the session with code 1009.
+/// The maximum size of a client message, which is buffered whole. kubectl sends 32 KiB, but scripts
+/// may send everything at once. A longer message ends the session with code 1009.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
 /// Bytes that are read, and gathered for writing, at once.
 const BUFFER_BYTES: usize = 32 << 10;

@@ -1,5 +1,5 @@
-//! A byte stream in WebSocket messages: what the one writes the other reads, however it is cut.
-//! kubectl runs SPDY in it (KEP-4006, "tunneling").
+//! A byte stream over WebSocket messages, in which message boundaries have no meaning. kubectl runs
+//! SPDY in it (KEP-4006, "tunneling").
 
 use std::io;
 use std::pin::Pin;

@@ -99,7 +99,7 @@ async fn old_websockets_are_spoken_too() {
         .map(|message| message.to_text().unwrap().to_owned())
         .collect();
     assert_eq!(&texts[..2], ["1", "1YWJj"]);
-    // Before v4 the error channel has a sentence.
+    // Before v4, the error channel carries plain text.
     assert!(texts[2].starts_with('3'), "{texts:?}");
 }
 
@@ -136,7 +136,7 @@ async fn spdy_carries_streams_the_end_of_stdin_and_the_exit_code() {
     within("the session's end", task).await.unwrap();
 }
 
-/// What clients made from client-go do: they never widen a window.
+/// client-go clients never send window updates.
 #[tokio::test]
 async fn long_output_reaches_spdy_clients_that_keep_no_windows() {
     const BYTES: usize = 3 << 20;
@@ -197,7 +197,7 @@ async fn spdy_clients_that_keep_windows_are_sent_what_fits() {
         }
     };
     client.until("the first window", has(300)).await;
-    // A ping's answer comes after whatever else there was to send.
+    // The pong is sent after all other pending data.
     client.send(Frame::Ping(1)).await;
     client
         .until("the pong", |client| client.frames.contains(&Frame::Ping(1)))
@@ -287,8 +287,8 @@ async fn a_session_notices_that_its_client_is_gone() {
     }
 }
 
-/// A guest that does not read holds its client back instead of filling the node's memory. That its client is gone, it hears
-/// with the next ping only.
+/// A guest that does not read applies back-pressure instead of filling the node's memory. The
+/// server then notices a disconnect only with the next ping.
 #[tokio::test(start_paused = true)]
 async fn unread_input_is_bounded() {
     let (started, begun) = tokio::sync::oneshot::channel();
@@ -304,7 +304,7 @@ async fn unread_input_is_bounded() {
     begun.await.unwrap();
     let message = Message::Binary(vec![0; 32 << 10].into());
     let mut taken = 0;
-    // Ends when nothing moves any more: all tasks of this runtime are then waiting.
+    // Stop when sending stalls, which means that all tasks of this runtime are waiting.
     while let std::task::Poll::Ready(sent) = {
         let mut polled = Box::pin(client.ws.send(message.clone()));
         let mut answer = futures::poll!(&mut polled);

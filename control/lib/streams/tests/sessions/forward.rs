@@ -80,7 +80,7 @@ async fn over_spdy<IO: AsyncRead + AsyncWrite + Unpin>(io: IO) {
     assert_eq!(client.text(first_error), "");
     assert_eq!(client.text(failing), "");
     assert_eq!(client.text(failing_error), "nothing listens on port 7");
-    // Clients from before request ids.
+    // Old clients send no request IDs.
     let error = client.open([("streamType", "error"), ("port", "82")]).await;
     let data = client.open([("streamType", "data"), ("port", "82")]).await;
     client.data(data, b"old", true).await;
@@ -89,7 +89,7 @@ async fn over_spdy<IO: AsyncRead + AsyncWrite + Unpin>(io: IO) {
         .await;
     assert_eq!(client.text(data), "82:old");
     assert!(client.reset(error).is_none());
-    // Ports that are none.
+    // Invalid ports.
     for port in ["0", "65536", "x", "-1"] {
         let refused = client.open([("streamType", "data"), ("port", port)]).await;
         client

@@ -1,4 +1,4 @@
-//! Clients that break the protocol: they are told so, and their connection ends.
+//! Clients that violate the protocol get an error, and their connection is closed.
 
 use crate::{spdy, spdy_client, within, ws, ws_client};
 use euston_streams::spdy::Headers;
@@ -71,7 +71,8 @@ async fn websocket_clients_that_break_the_rules_are_told_why() {
         let agreed = ws(Purpose::Command, "v5.channel.k8s.io");
         let session = CommandSession::begin(far, agreed, STDIN).await.unwrap();
         let mut client = ws_client::Client::new(near).await;
-        // The server has closed before all is sent. It takes the rest all the same: clients read when they have written.
+        // The server closes before everything is sent but drains the rest, because clients read
+        // only after writing.
         within("sending", client.ws.send(message)).await.unwrap();
         client.read_to_the_end().await;
         let (code, reason) = client.closed.unwrap();
@@ -79,7 +80,7 @@ async fn websocket_clients_that_break_the_rules_are_told_why() {
         assert!(reason.contains(expect.1), "{reason}");
         within("the session's end", session.gone().cancelled()).await;
     }
-    // Not masked, as RFC 6455 demands of clients.
+    // An unmasked frame. RFC 6455 requires clients to mask.
     let (mut near, far) = tokio::io::duplex(64 << 10);
     let agreed = ws(Purpose::Command, "v5.channel.k8s.io");
     let session = CommandSession::begin(far, agreed, STDIN).await.unwrap();
@@ -99,7 +100,7 @@ async fn websocket_clients_that_break_the_rules_are_told_why() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever comes after a good beginning: no panic, no hang, and the session ends.
+    /// Any bytes after a valid start end the session without a panic or a hang.
     #[test]
     fn any_bytes_end_in_order(noise in prop::collection::vec(any::<u8>(), 0..2000), wire in 0usize..5) {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -148,7 +149,7 @@ proptest! {
             let _ = write.write_all(&noise).await;
             let _ = write.shutdown().await;
             drop(write);
-            // On paused time: hours at most, never for ever.
+            // Time is paused, so a timeout of a day only detects a hang.
             tokio::time::timeout(std::time::Duration::from_secs(86_400), async {
                 task.await.unwrap();
                 drain.await.unwrap();

@@ -1,4 +1,4 @@
-//! Sessions as clients see them, over both wires.
+//! Tests sessions from the client's side, over both transports.
 
 #![allow(clippy::unwrap_used)] // here a failed unwrap is a failed test
 
@@ -13,7 +13,7 @@ use euston_streams::{Agreed, Purpose, negotiate};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::time::Duration;
 
-/// Nothing here takes long; a limit is there so that a hang ends.
+/// A timeout that only ends a hang. No test takes long.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
@@ -22,7 +22,7 @@ async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
         .unwrap_or_else(|_| panic!("{what} took more than {PATIENCE:?}"))
 }
 
-/// What is agreed on with a client that sends these headers.
+/// Negotiates a protocol for a client that sends these headers.
 fn agreed(purpose: Purpose, lines: &[(&str, &str)]) -> Agreed {
     let mut headers = HeaderMap::new();
     for (name, value) in lines {

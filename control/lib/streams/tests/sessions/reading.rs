@@ -21,7 +21,7 @@ async fn a_log_comes_in_messages_and_ends_with_a_close() {
             session.finish().await;
         });
         let mut client = ws_client::Client::new(near).await;
-        // What clients say does not matter.
+        // Client messages are ignored.
         client.send(0, b"ignored").await;
         client.read_to_the_end().await;
         assert_eq!(client.messages, [expect]);
@@ -33,7 +33,7 @@ async fn a_log_comes_in_messages_and_ends_with_a_close() {
 
 #[tokio::test]
 async fn an_event_is_one_message_however_large() {
-    // The odd byte has frames end within characters.
+    // The leading ASCII byte makes frame boundaries fall inside characters.
     let large = format!("a{}", "é".repeat(50_000));
     let events = [Bytes::from_static(b"{}"), Bytes::new(), Bytes::from(large)];
     for text in [true, false] {

@@ -12,9 +12,9 @@ pub struct Client<IO> {
     decoder: Decoder,
     input: BytesMut,
     next: u32,
-    /// What came on each stream, and whether it ended.
+    /// The data received on each stream, and whether it ended.
     pub got: HashMap<u32, (Vec<u8>, bool)>,
-    /// Everything else that came, in order.
+    /// All other received frames, in order.
     pub frames: Vec<Frame>,
 }
 
@@ -81,7 +81,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         }
     }
 
-    /// Reads until something is so.
+    /// Reads until `done` holds.
     pub async fn until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
         crate::within(what, async {
             while !done(self) {
@@ -118,7 +118,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         })
     }
 
-    /// The status with which the server took its leave.
+    /// The status of the server's GOAWAY.
     pub fn went_away(&self) -> Option<u32> {
         self.frames.iter().find_map(|frame| match frame {
             Frame::GoAway { status, .. } => Some(*status),

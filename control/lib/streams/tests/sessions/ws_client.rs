@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 pub struct Client {
     pub ws: WebSocketStream<DuplexStream>,
     pub got: HashMap<u8, Vec<u8>>,
-    /// Messages as they came.
+    /// The received messages.
     pub messages: Vec<Message>,
     /// Code and reason of the server's close.
     pub closed: Option<(u16, String)>,
@@ -123,7 +123,7 @@ impl AsyncWrite for Tunnel {
             Poll::Pending => return Poll::Pending,
             Poll::Ready(ready) => ready.map_err(io::Error::other)?,
         }
-        // In small messages: frames are cut anywhere.
+        // Use tiny messages, so that frames are split at arbitrary points.
         let bytes = &bytes[..bytes.len().min(5)];
         let message = Message::Binary(Bytes::copy_from_slice(bytes));
         self.ws

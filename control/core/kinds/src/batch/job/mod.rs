@@ -1,4 +1,4 @@
-//! Job: pods that run to their end, so many times.
+//! Job: runs pods until a number of them have succeeded.
 
 mod policies;
 mod selector;
@@ -23,7 +23,7 @@ pub(super) use validation::validate_job_spec;
 
 pub(super) const INDEXED: &str = "Indexed";
 pub(super) const NON_INDEXED: &str = "NonIndexed";
-/// How often a pod that fails is replaced.
+/// The default `backoffLimit`.
 const BACKOFF: i32 = 6;
 
 /// The rules of Jobs.
@@ -38,7 +38,7 @@ impl Strategy for JobStrategy {
             spec.completions = Some(1);
         }
         spec.parallelism.get_or_insert(1);
-        // With a limit for each index, that of the whole Job is no bound.
+        // With a per-index limit, the overall limit defaults to unlimited.
         let whole = if spec.backoff_limit_per_index.is_some() {
             i32::MAX
         } else {
@@ -145,7 +145,7 @@ pub(super) fn is_indexed(spec: &JobSpec) -> bool {
     spec.completion_mode.as_deref() == Some(INDEXED)
 }
 
-/// The pods of an Indexed Job have its name and their index as host name.
+/// Checks that `NAME-INDEX`, the host name of an Indexed Job's pods, is valid.
 fn validate_host_name(job: &Job, errors: &mut ErrorList) {
     let Some(spec) = job.spec.as_ref().filter(|s| is_indexed(s)) else {
         return;

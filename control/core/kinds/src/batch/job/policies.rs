@@ -1,6 +1,5 @@
-//! When a Job has failed or succeeded besides what its counts say. Follows
-//! `validatePodFailurePolicy` and `validateSuccessPolicy` of `pkg/apis/batch/validation`,
-//! and KEPs 3329, 3998 and 3939.
+//! Validation of a Job's pod failure policy and success policy. Follows `validatePodFailurePolicy`
+//! and `validateSuccessPolicy` of `pkg/apis/batch/validation`, and KEPs 3329, 3998 and 3939.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +23,7 @@ const ACTIONS: [&str; 4] = ["Count", "FailIndex", "FailJob", "Ignore"];
 const OPERATORS: [&str; 2] = ["In", "NotIn"];
 const STATUSES: [&str; 3] = ["False", "True", "Unknown"];
 
-/// A condition that names no status means that it holds.
+/// A condition pattern's status defaults to `True`.
 pub(super) fn default_failure_policy(policy: Option<&mut PodFailurePolicy>) {
     let rules = policy.into_iter().flat_map(|p| &mut p.rules);
     for pattern in rules.filter_map(|r| r.on_pod_conditions.as_mut()).flatten() {
@@ -145,7 +144,7 @@ fn has_container(spec: &JobSpec, name: &str) -> bool {
     })
 }
 
-/// `completions` of an Indexed Job are there, or their absence is an error by itself.
+/// Validates a success policy. Missing `completions` in an Indexed Job are reported elsewhere.
 pub(super) fn validate_success_policy(
     policy: &SuccessPolicy,
     spec: &JobSpec,
@@ -210,7 +209,7 @@ fn validate_success_rule(
     }
 }
 
-/// How many indexes `1,3-5` names. They rise, and are below `completions`.
+/// Counts the indexes in a list such as `1,3-5`. They must be increasing and below `completions`.
 pub(super) fn count_indexes(text: &str, completions: i32) -> Result<i32, String> {
     if text.is_empty() {
         return Ok(0);
@@ -224,7 +223,7 @@ pub(super) fn count_indexes(text: &str, completions: i32) -> Result<i32, String>
                 "non-increasing order, previous: {last}, current: {from}"
             ));
         }
-        // All are below `completions` and rise, so the sum is at most that.
+        // The indexes are increasing and below `completions`, so the sum cannot overflow.
         total += to - from + 1;
         last = Some(to);
     }

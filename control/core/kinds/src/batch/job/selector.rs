@@ -1,6 +1,6 @@
-//! The labels by which a Job knows its pods: its own by default, made from its uid, so
-//! that no two Jobs ever share a pod. Follows `generateSelector` and
-//! `validateGeneratedSelector` of `pkg/registry/batch/job` and `pkg/apis/batch/validation`.
+//! A Job's selector and pod labels. By default they are generated from its UID, so that two Jobs
+//! never share a pod. Follows `generateSelector` and `validateGeneratedSelector` of
+//! `pkg/registry/batch/job` and `pkg/apis/batch/validation`.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,19 @@ use euston_api::field::{ErrorList, Path};
 use euston_api::selector::{self, LabelSelector};
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
 
-/// The labels that carry the Job's name: the older one is still looked for.
+/// The labels that carry the Job's name. Clients still use the legacy one.
 const NAMES: [&str; 2] = ["job-name", "batch.kubernetes.io/job-name"];
 /// The labels that carry the Job's uid.
 const UIDS: [&str; 2] = ["controller-uid", "batch.kubernetes.io/controller-uid"];
 
-/// True if the client answers for selector and labels.
+/// Whether the client sets the selector and labels itself.
 pub(super) fn is_manual(job: &Job) -> bool {
     job.spec.as_ref().and_then(|s| s.manual_selector) == Some(true)
 }
 
-/// Adds what is missing. What the client has set otherwise stays, and is refused by
-/// [`validate_generated`]. Labels that the Job has from its template it has from then on.
+/// Adds the missing labels and selector. Conflicting values from the client are kept, and
+/// [`validate_generated`] rejects them. A Job that takes its labels from its template gets the
+/// generated ones too.
 pub(super) fn generate(job: &mut Job) {
     let name = job.metadata.name.clone().unwrap_or_default();
     let uid = job.metadata.uid.clone().unwrap_or_default();
@@ -42,7 +43,7 @@ pub(super) fn generate(job: &mut Job) {
     selected.entry(UIDS[1].to_owned()).or_insert(uid);
 }
 
-/// Carries a name that the server has changed into the labels made from it.
+/// Updates the name labels after the server generated a new name.
 pub(super) fn rename(job: &mut Job, before: &str) {
     let name = job.metadata.name.clone().unwrap_or_default();
     let template = job.spec.as_mut().and_then(|s| s.template.metadata.as_mut());
@@ -56,7 +57,7 @@ pub(super) fn rename(job: &mut Job, before: &str) {
     }
 }
 
-/// The selector, and that the Job's pods are among what it selects.
+/// Validates the selector, and checks that it matches the template's labels.
 pub(super) fn validate(spec: &JobSpec, path: &Path, errors: &mut ErrorList) {
     let here = path.child("selector");
     let Some(given) = &spec.selector else {
@@ -79,7 +80,7 @@ pub(super) fn validate(spec: &JobSpec, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// That selector and labels are what [`generate`] makes.
+/// Checks that the selector and labels are those that [`generate`] makes.
 pub(super) fn validate_generated(job: &Job, errors: &mut ErrorList) {
     let Some(spec) = &job.spec else { return };
     let Some(given) = &spec.selector else { return };

@@ -1,7 +1,7 @@
-//! What a Job's controller may say of it. Kubernetes holds controllers to this since
-//! Jobs may be managed by others (KEP-4368); follows `validateJobStatus` and
-//! `ValidateJobStatusUpdate` of `pkg/apis/batch/validation`. What is there already is let
-//! pass; a rule about several fields is looked at when one of them changes.
+//! Validation of a Job's status. Kubernetes checks it because external controllers can manage Jobs
+//! (KEP-4368). Follows `validateJobStatus` and `ValidateJobStatusUpdate` of
+//! `pkg/apis/batch/validation`. Unchanged values are accepted, and a rule about several fields
+//! applies when one of them changes.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +51,7 @@ pub(super) fn validate(new: &Job, old: &Job) -> ErrorList {
         ("failed", is.failed, was.failed),
         ("succeeded", is.succeeded, was.succeeded),
     ] {
-        // An Indexed Job that shrinks forgets what succeeded above its end.
+        // When an Indexed Job shrinks, successes beyond its new size are dropped.
         let counted = field == "failed" || !is_indexed(spec);
         let is = is.unwrap_or_default();
         if counted && is < was.unwrap_or_default() {
@@ -158,7 +158,7 @@ fn validate_times(
     {
         errors.invalid(here, end, "completionTime cannot be set before startTime");
     }
-    // One that is resumed begins anew.
+    // A resumed Job gets a new start time.
     let rests = spec.suspend == Some(true) || is_true(Some(was), "Suspended");
     if was.start_time.is_some() && !rests && is.start_time != was.start_time {
         let (here, time) = (path.child("startTime"), &is.start_time);
@@ -172,7 +172,7 @@ fn validate_times(
     }
 }
 
-/// What a Job that has ended may not have any more.
+/// Validates the status of a finished Job.
 fn validate_end(is: &JobStatus, was: &JobStatus, path: &Path, errors: &mut ErrorList) {
     let ended = is_true(Some(is), COMPLETE) || is_true(Some(is), FAILED);
     if !ended || is == was {

@@ -32,7 +32,8 @@ pub(super) fn validate(new: &Job, old: &Job) -> ErrorList {
     errors
 }
 
-/// An Indexed Job grows and shrinks with its parallelism; others keep their number.
+/// An Indexed Job's `completions` may change together with its parallelism. For other Jobs they are
+/// immutable.
 fn validate_completions(new: &JobSpec, old: &JobSpec, path: &Path, errors: &mut ErrorList) {
     let here = path.child("completions");
     if !is_indexed(new) {
@@ -50,8 +51,8 @@ fn validate_completions(new: &JobSpec, old: &JobSpec, path: &Path, errors: &mut 
     }
 }
 
-/// The old template, with the new one's values where they may change: where the pods are
-/// to run, and with what, while no pod runs.
+/// The old template with the mutable fields of the new one. Scheduling fields and resources can
+/// change while no pod runs.
 fn with_mutable_of(old: &PodTemplateSpec, new: &PodTemplateSpec, job: &Job) -> PodTemplateSpec {
     let mut template = old.clone();
     let suspended = job.spec.as_ref().and_then(|s| s.suspend) == Some(true);
@@ -91,13 +92,13 @@ fn take_directives(spec: &mut PodSpec, new: &PodSpec) {
     }
 }
 
-/// The old affinity to pods, and the new one to nodes.
+/// The old pod affinity with the new node affinity.
 fn with_node_affinity_of(old: Option<Affinity>, new: Option<&Affinity>) -> Option<Affinity> {
     let nodes = new.and_then(|a| a.node_affinity.clone());
     let affinity = Affinity {
         node_affinity: nodes,
         ..old.unwrap_or_default()
     };
-    // Nothing and an empty one are the same; which of them is said is the client's choice.
+    // Absent and empty are equivalent, so keep the form that the client sent.
     (new.is_some() || affinity != Affinity::default()).then_some(affinity)
 }

@@ -1,4 +1,4 @@
-//! What a Job asks for. Follows `validateJobSpec` of `pkg/apis/batch/validation`.
+//! Validation of a Job's spec. Follows `validateJobSpec` of `pkg/apis/batch/validation`.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names;
@@ -7,18 +7,18 @@ use k8s_openapi::api::batch::v1::JobSpec;
 use super::{INDEXED, NON_INDEXED, is_indexed, policies};
 use crate::common::pod_spec;
 
-/// Pods of an Indexed Job that run at a time: their indexes are kept in its status.
+/// The maximum parallelism of an Indexed Job, whose indexes are kept in its status.
 const PARALLEL_INDEXED_MAX: i32 = 100_000;
-/// Indexes of a Job that may fail.
+/// The maximum value of `maxFailedIndexes`.
 const FAILED_INDEXES_MAX: i32 = 100_000;
-/// Past so many completions, the next two bounds hold where indexes may fail.
+/// Above this many completions, the next two limits apply to Jobs with a per-index back-off limit.
 const MANY_COMPLETIONS: i32 = 100_000;
 const PARALLEL_WITH_MANY_MAX: i32 = 10_000;
 const FAILED_WITH_MANY_MAX: i32 = 10_000;
-/// Longest name of another controller, in bytes.
+/// The maximum length of `managedBy`, in bytes.
 const MANAGED_BY_BYTES_MAX: usize = 63;
 
-/// Everything wrong with a Job, its selector apart.
+/// Validates a Job's spec, except for its selector.
 pub(in crate::batch) fn validate_job_spec(spec: &JobSpec, path: &Path, errors: &mut ErrorList) {
     let numbers = [
         ("parallelism", spec.parallelism.map(i64::from)),
@@ -139,8 +139,8 @@ fn validate_indexed(spec: &JobSpec, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// A pod that is always started again never ends. `Always` is also what a template says
-/// that says nothing, which is why it counts as missing.
+/// A pod with `Always` would never finish. It is also the template's default, so it is reported as
+/// a missing value.
 fn validate_restart_policy(spec: &JobSpec, path: Path, errors: &mut ErrorList) {
     let template = spec.template.spec.as_ref();
     let policy = template.and_then(|s| s.restart_policy.as_deref());
@@ -175,7 +175,7 @@ fn validate_prefixed_path(value: &str, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// What a client should know of numbers that are allowed and will not do.
+/// Warnings about sizes that are valid but may not work.
 pub(super) fn warnings(spec: &JobSpec, path: &Path) -> Vec<String> {
     let many = |number: Option<i32>, max: i32| number.is_some_and(|n| n > max);
     if many(spec.completions, MANY_COMPLETIONS)

@@ -1,4 +1,4 @@
-//! Which nodes and neighbours a pod wants.
+//! Validation of node affinity and inter-pod affinity.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::placement::{

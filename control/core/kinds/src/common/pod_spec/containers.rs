@@ -67,7 +67,7 @@ pub(super) fn validate_containers(
     validate_ephemeral(spec, &seen, &path.child("ephemeralContainers"), errors);
 }
 
-/// The images alone: what an update may change.
+/// Validates only the images, which an update may change.
 pub(crate) fn validate_images(containers: &[Container], path: &Path, errors: &mut ErrorList) {
     for (index, container) in containers.iter().enumerate() {
         validate_image(container, &path.index(index), errors);
@@ -175,7 +175,7 @@ fn validate_common(
     }
 }
 
-/// What follows a container's end by its exit code (`validateContainerRestartPolicy`).
+/// Validates a container's restart rules (`validateContainerRestartPolicy`).
 fn validate_restart_rules(container: &Container, path: &Path, errors: &mut ErrorList) {
     let rules = container
         .restart_policy_rules
@@ -243,7 +243,7 @@ fn validate_ports(
         if host != 0 {
             errors.invalid_each(&path.child("hostPort"), host, names::port_number(host));
         }
-        // Pods have theirs filled in; templates may leave it open.
+        // It is defaulted in pods, but may be unset in templates.
         if host_network && host != 0 && host != number {
             errors.invalid(
                 path.child("hostPort"),
@@ -260,8 +260,8 @@ fn validate_ports(
     }
 }
 
-/// A port of the host goes to one container only. Init containers run one after the
-/// other, so only sidecars count among them.
+/// Checks that each host port is used only once. Init containers run one at a time, so among them
+/// only sidecars count.
 fn validate_host_ports(containers: &[Container], init: bool, path: &Path, errors: &mut ErrorList) {
     let mut seen = BTreeSet::new();
     for (index, container) in containers.iter().enumerate() {

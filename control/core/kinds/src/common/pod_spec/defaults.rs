@@ -1,5 +1,4 @@
-//! What a pod's description means where it says nothing. Follows
-//! `pkg/apis/core/v1/defaults.go`.
+//! The defaults of a pod spec. Follows `pkg/apis/core/v1/defaults.go`.
 
 use euston_api::labels::SCHEDULER_DEFAULT;
 use k8s_openapi::api::core::v1::{
@@ -12,7 +11,7 @@ use super::{TCP, pod_resources};
 
 /// Files of a volume are readable by all, writable by their owner.
 const FILE_MODE: i32 = 0o644;
-/// Where a container leaves its last words.
+/// The default `terminationMessagePath`.
 const MESSAGE_PATH: &str = "/dev/termination-log";
 const TOKEN_SECONDS: i64 = 3600;
 const GRACE_SECONDS: i64 = 30;
@@ -25,7 +24,7 @@ pub(crate) fn default_pod_spec(spec: &mut PodSpec) {
     spec.security_context.get_or_insert_default();
     spec.termination_grace_period_seconds
         .get_or_insert(GRACE_SECONDS);
-    // The older name of the same field; whoever sets one means both.
+    // `serviceAccount` is the deprecated name of the same field. Setting either sets both.
     match (
         spec.service_account_name.take(),
         spec.service_account.take(),
@@ -56,8 +55,7 @@ pub(crate) fn default_pod_spec(spec: &mut PodSpec) {
     canonical_amounts(spec.overhead.as_mut());
 }
 
-/// What a real pod asks for where it only says how much it may have. Templates keep
-/// the difference.
+/// Defaults a pod's requests to its limits. This is not done for templates.
 pub(crate) fn default_container_requests(spec: &mut PodSpec) {
     let all = spec
         .init_containers
@@ -72,8 +70,8 @@ pub(crate) fn default_container_requests(spec: &mut PodSpec) {
     pod_resources::default_requests(spec);
 }
 
-/// On the node's network a port is the node's. Templates leave that open, so that what a client applied to them stays as
-/// it is.
+/// With `hostNetwork`, defaults each host port to the container port. This is not done for
+/// templates, so that they stay as the client applied them.
 pub(crate) fn default_host_ports(spec: &mut PodSpec) {
     if spec.host_network != Some(true) {
         return;
@@ -118,7 +116,7 @@ fn pull_policy(image: Option<&str>) -> &'static str {
     }
 }
 
-/// A container that is added to a running pod has few settings.
+/// Defaults the few settings that an ephemeral container has.
 fn default_ephemeral(container: &mut EphemeralContainer) {
     let policy = pull_policy(container.image.as_deref());
     set(&mut container.image_pull_policy, policy);

@@ -1,4 +1,4 @@
-//! Environment variables, and what else refers to a pod's own fields.
+//! Validation of environment variables and of downward API references.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names;
@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{
 use super::required_name;
 use super::volumes::{Volumes, validate_inner_path};
 
-/// Fields of a pod that a variable may take.
+/// The pod fields that an environment variable can refer to.
 pub(super) const ENV_FIELDS: [&str; 9] = [
     "metadata.name",
     "metadata.namespace",
@@ -24,7 +24,7 @@ pub(super) const ENV_FIELDS: [&str; 9] = [
     "status.podIPs",
 ];
 
-/// Fields of a pod that a file may hold.
+/// The pod fields that a downward API file can refer to.
 pub(super) const FILE_FIELDS: [&str; 5] = [
     "metadata.annotations",
     "metadata.labels",
@@ -162,13 +162,13 @@ pub(super) fn validate_field(
     errors.invalid(path, wanted, rule);
 }
 
-/// Takes `metadata.labels['app']` apart.
+/// Splits `metadata.labels['app']` into field and key.
 fn subscript(path: &str) -> Option<(&str, &str)> {
     let (of, rest) = path.split_once('[')?;
     Some((of, rest.strip_prefix('\'')?.strip_suffix("']")?))
 }
 
-/// A reference to how much a container may have. In a volume the container must be named.
+/// Validates a reference to a container's resources. In a volume, the container must be named.
 pub(super) fn validate_resource(
     reference: &ResourceFieldSelector,
     in_volume: bool,

@@ -1,4 +1,4 @@
-//! Probes and life cycle hooks: what the node calls in a container.
+//! Validation of probes and lifecycle hooks.
 
 use euston_api::field::{ErrorList, Path};
 use euston_api::names;
@@ -54,7 +54,7 @@ pub(super) fn validate(container: &Container, grace: i64, path: &Path, errors: &
     }
 }
 
-/// An init container that ends has nothing to probe.
+/// An init container may have probes and hooks only if it is a sidecar.
 pub(super) fn validate_init(
     container: &Container,
     grace: i64,
@@ -168,7 +168,7 @@ fn validate_hook(hook: &LifecycleHandler, grace: i64, path: &Path, errors: &mut 
     handlers.end(errors);
 }
 
-/// Sees to it that there is exactly one handler.
+/// Checks that there is exactly one handler.
 struct Handlers<'a> {
     path: &'a Path,
     found: bool,

@@ -28,10 +28,10 @@ pub(crate) use volumes::{validate_host_path, validate_nfs};
 pub(crate) use warnings::pod_warnings;
 
 pub(crate) const TCP: &str = "TCP";
-/// What ports speak.
+/// The protocols of ports.
 pub(crate) const PROTOCOLS: [&str; 3] = ["SCTP", TCP, "UDP"];
 
-/// Everything wrong with what a pod is to run.
+/// Validates a pod spec.
 pub(crate) fn validate(spec: &PodSpec, path: &Path, errors: &mut ErrorList) {
     let volumes = volumes::validate_volumes(spec, &path.child("volumes"), errors);
     containers::validate_containers(spec, &volumes, path, errors);
@@ -41,7 +41,7 @@ pub(crate) fn validate(spec: &PodSpec, path: &Path, errors: &mut ErrorList) {
     pod_resources::validate(spec, path, errors);
 }
 
-/// Everything wrong with a template of pods.
+/// Validates a pod template.
 pub(crate) fn validate_template(template: &PodTemplateSpec, path: &Path, errors: &mut ErrorList) {
     if let Some(meta) = &template.metadata {
         metadata::validate_labels(meta.labels.as_ref(), &path.child("labels"), errors);
@@ -64,7 +64,7 @@ pub(crate) fn validate_template(template: &PodTemplateSpec, path: &Path, errors:
     }
 }
 
-/// True for an init container that goes on beside the others (a sidecar).
+/// Whether an init container is a sidecar, which keeps running alongside the others.
 pub(crate) fn is_sidecar(container: &Container) -> bool {
     container.restart_policy.as_deref() == Some("Always")
 }
@@ -90,7 +90,7 @@ pub(crate) fn none_or_one_of(
     }
 }
 
-/// A name that must be there and follow a rule.
+/// Validates a required name against a rule.
 pub(crate) fn required_name(
     value: &str,
     rule: impl Fn(&str) -> names::Problems,
@@ -104,7 +104,7 @@ pub(crate) fn required_name(
     }
 }
 
-/// The text, if there is any.
+/// The string, unless it is absent or empty.
 pub(crate) fn text(value: &Option<String>) -> Option<&str> {
     value.as_deref().filter(|v| !v.is_empty())
 }

@@ -10,15 +10,15 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use super::resources::{self, HUGE_PAGES};
 use crate::common::pod_totals::{Side, of_containers, parsed};
 
-/// Resources that a pod may ask for as a whole; huge pages too, which come in sizes.
+/// The resources allowed at the pod level. `hugepages-` is a prefix, followed by the page size.
 const POOLED: [&str; 3] = ["cpu", "hugepages-", "memory"];
 
 fn is_pooled(name: &str) -> bool {
     name == "cpu" || name == "memory" || name.starts_with(HUGE_PAGES)
 }
 
-/// A pod that says something of itself as a whole asks for as much as its containers do together, or for all that it may have
-/// (`setDefaultPodRequests`).
+/// Defaults the requests of a pod with pod-level resources to the sum of its containers' requests,
+/// or else to its limits (`setDefaultPodRequests`).
 pub(crate) fn default_requests(spec: &mut PodSpec) {
     let together = of_containers(spec, Side::Requests);
     let Some(whole) = &mut spec.resources else {
@@ -35,7 +35,7 @@ pub(crate) fn default_requests(spec: &mut PodSpec) {
     let limits = limits.map(|(name, limit)| (name.clone(), limit.clone()));
     let together = together.into_iter().map(|(name, sum)| (name, sum.to_api()));
     for (name, amount) in together.chain(limits) {
-        // Huge pages are asked for by name.
+        // Huge pages must be requested explicitly.
         if name == "cpu" || name == "memory" {
             requests.entry(name).or_insert(amount);
         }
@@ -86,7 +86,7 @@ fn validate_resources(
     if errors.len() > before {
         return;
     }
-    // What containers ask for by themselves comes out of what the pod has.
+    // The containers' requests must fit within the pod's.
     let requests = parsed(whole.requests.as_ref());
     for (name, sum) in of_containers(spec, Side::Requests) {
         if let Some(asked) = requests.get(&name).filter(|&&asked| asked < sum) {
@@ -112,7 +112,7 @@ fn validate_resources(
     }
 }
 
-/// Users of its own go with nothing else of the host's (KEP-127).
+/// A pod with its own user namespace cannot share other host namespaces (KEP-127).
 fn validate_users(spec: &PodSpec, path: &Path, errors: &mut ErrorList) {
     if spec.host_users != Some(false) {
         return;

@@ -1,4 +1,4 @@
-//! Volumes that are put together of several sources.
+//! Validation of projected volumes.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::{one_of, text};
 
 const TOKEN_SECONDS_MIN: i64 = 600;
 const TOKEN_SECONDS_MAX: i64 = 1 << 32;
-/// An hour, and 91 days.
+/// The lifetime of a pod certificate ranges from one hour to 91 days.
 const CERTIFICATE_SECONDS_MIN: i32 = 3_600;
 const CERTIFICATE_SECONDS_MAX: i32 = 7_862_400;
 const KEY_TYPES: [&str; 6] = [
@@ -56,7 +56,7 @@ pub(super) fn validate_projected(
     }
 }
 
-/// The files that a source makes, and what is named where two sources make the same.
+/// The file paths of a source, each with the name to report if two sources conflict.
 fn projected_paths(source: &VolumeProjection) -> Vec<(&str, &str)> {
     let mut paths = Vec::new();
     if let Some(secret) = &source.secret {
@@ -132,7 +132,7 @@ fn validate_projection(source: &VolumeProjection, path: &Path, errors: &mut Erro
     }
 }
 
-/// Certificates to verify others with: one object by its name, or all of a signer.
+/// Validates a trust bundle projection, which names either one bundle or a signer.
 fn validate_trust_bundle(
     bundle: &ClusterTrustBundleProjection,
     path: &Path,

@@ -1,4 +1,4 @@
-//! How much of a node a container asks for and may have.
+//! Validation of a container's resource requests and limits.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +26,8 @@ const ELSEWHERE: [&str; 11] = [
 ];
 pub(super) const HUGE_PAGES: &str = "hugepages-";
 
-/// Writes an amount in its canonical form, as the API always answers it; one that does
-/// not parse stays for validation to refuse.
+/// Rewrites an amount in canonical form, as the API returns it. An invalid one is left for
+/// validation to reject.
 pub(super) fn canonical_quantity(quantity: &mut ApiQuantity) {
     if let Ok(parsed) = Quantity::from_api(quantity) {
         *quantity = parsed.to_api();
@@ -43,8 +43,8 @@ pub(crate) fn canonical_amounts(amounts: Option<&mut BTreeMap<String, ApiQuantit
     }
 }
 
-/// Adds an error for an amount that does not parse, is negative, or is no whole number
-/// where only that makes sense. Returns the amount if it parses.
+/// Adds an error for an amount that is invalid, negative, or fractional where an integer is
+/// required. Returns the amount if it parses.
 pub(crate) fn validate_amount(
     name: &str,
     amount: &ApiQuantity,
@@ -68,7 +68,7 @@ pub(crate) fn validate_amount(
     }
 }
 
-/// True for what comes in pieces: devices, huge pages, pods.
+/// Whether a resource has only integer amounts: devices, huge pages and pods.
 fn is_counted(name: &str) -> bool {
     is_extended(name) || name.starts_with(HUGE_PAGES) || name == "pods"
 }
@@ -140,7 +140,7 @@ fn validate_name(name: &str, path: &Path, errors: &mut ErrorList) {
     if name.contains('/') || STANDARD.contains(&name) || name.starts_with(HUGE_PAGES) {
         return;
     }
-    // Of other kinds of resources, quotas and claims know some.
+    // Some other names are standard resources of quotas and claims.
     if qualified && !ELSEWHERE.contains(&name) {
         let rule = "must be a standard resource type or fully qualified";
         errors.invalid(path.clone(), name, rule);

@@ -27,7 +27,7 @@ pub(super) fn validate(spec: &PodSpec, path: &Path, errors: &mut ErrorList) {
     validate_spread(spread, &path.child("topologySpreadConstraints"), errors);
 }
 
-/// What a taint does to pods that do not tolerate it.
+/// Validates a taint effect.
 pub(crate) fn validate_taint_effect(effect: &str, path: &Path, errors: &mut ErrorList) {
     one_of(Some(effect), &TAINT_EFFECTS, path.clone(), errors);
 }

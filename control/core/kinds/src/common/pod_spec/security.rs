@@ -1,5 +1,5 @@
-//! Security contexts. A sandbox has no users, groups or capabilities, so most of this
-//! changes nothing; what cannot be meant is refused as Kubernetes does.
+//! Validation of security contexts. A sandbox has no users, groups or capabilities, so most of
+//! these fields have no effect, but invalid values are rejected as in Kubernetes.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,8 @@ fn is_sysctl(name: &str) -> bool {
             .all(|part| end(part.first()) && end(part.last()) && part.iter().all(inner))
 }
 
-/// The field by which a pod shares with its node what a kernel parameter is about.
+/// The host namespace field, such as `hostNetwork`, through which this sysctl would affect the
+/// node.
 fn shared_with_host(sysctl: &str, spec: &PodSpec) -> Option<&'static str> {
     const OF_IPC: [&str; 4] = ["kernel.sem", "kernel.shm", "kernel.msg", "fs.mqueue."];
     let name = sysctl.replace('/', ".");
@@ -180,7 +181,7 @@ fn validate_app_armor(profile: &AppArmorProfile, path: &Path, errors: &mut Error
     );
 }
 
-/// `of` is what the profile is for.
+/// `of` names the security mechanism in messages.
 fn validate_local_profile(
     of: &str,
     kind: &str,

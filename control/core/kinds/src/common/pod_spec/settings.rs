@@ -1,4 +1,4 @@
-//! What holds for the whole pod: restarts, names, DNS, deadlines.
+//! Validation of pod-wide settings: restart policy, names, DNS and deadlines.
 
 use std::collections::BTreeSet;
 
@@ -126,7 +126,7 @@ pub(super) fn validate(spec: &PodSpec, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// Which signals there are depends on the system (KEP-4960).
+/// The valid stop signals depend on the operating system (KEP-4960).
 fn validate_stop_signals(spec: &PodSpec, path: &Path, errors: &mut ErrorList) {
     let init = spec.init_containers.as_deref().unwrap_or_default();
     let lists = [
@@ -156,7 +156,7 @@ fn validate_stop_signals(spec: &PodSpec, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// What a pod calls itself, whatever others call it (KEP-4762).
+/// Validates `hostnameOverride`, which changes only the name seen inside the pod (KEP-4762).
 fn validate_hostname_override(spec: &PodSpec, path: &Path, errors: &mut ErrorList) {
     let Some(name) = spec.hostname_override.as_deref() else {
         return;

@@ -1,4 +1,4 @@
-//! Each rule of a pod's spec, seen failing through a Pod's creation.
+//! Tests each validation rule of a pod spec by creating an invalid Pod.
 
 mod containers;
 mod environment;

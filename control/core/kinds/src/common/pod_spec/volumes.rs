@@ -37,7 +37,7 @@ impl Volumes<'_> {
         self.0.contains_key(name)
     }
 
-    /// Whether it stands for a claim on storage.
+    /// Whether the volume is backed by a PersistentVolumeClaim.
     pub(super) fn is_claim(&self, name: &str) -> bool {
         let is = |v: &&Volume| v.persistent_volume_claim.is_some() || v.ephemeral.is_some();
         self.0.get(name).is_some_and(is)
@@ -71,8 +71,8 @@ pub(super) fn validate_volumes<'a>(
     Volumes(volumes)
 }
 
-/// The sources that a volume has, by their names. Kubernetes has many more than these
-/// kinds of storage; a Wasm node knows the first ones, but an object is an object.
+/// The names of the sources that are set in a volume. Wasm nodes support only the first few, but
+/// the API accepts the others too.
 fn sources(volume: &Volume) -> Vec<&'static str> {
     let all = [
         ("emptyDir", volume.empty_dir.is_some()),
@@ -198,7 +198,7 @@ fn validate_plain(volume: &Volume, path: &Path, errors: &mut ErrorList) {
     }
 }
 
-/// A path of the node.
+/// Validates a `hostPath` volume.
 pub(crate) fn validate_host_path(host: &HostPathVolumeSource, path: &Path, errors: &mut ErrorList) {
     if host.path.is_empty() {
         errors.required(path.child("path"), "");
@@ -211,7 +211,7 @@ pub(crate) fn validate_host_path(host: &HostPathVolumeSource, path: &Path, error
     }
 }
 
-/// A path of a server of files.
+/// Validates an NFS volume.
 pub(crate) fn validate_nfs(nfs: &NFSVolumeSource, path: &Path, errors: &mut ErrorList) {
     if nfs.server.is_empty() {
         errors.required(path.child("server"), "");
@@ -296,19 +296,20 @@ pub(super) fn validate_mode(mode: Option<i32>, path: &Path, errors: &mut ErrorLi
     }
 }
 
-/// The path of a file in a volume: relative, inside, and not among the node's own files.
+/// Validates a file's path in a volume. It must be relative, stay inside the volume and avoid the
+/// node's own files.
 pub(super) fn validate_file_path(file: &str, path: &Path, errors: &mut ErrorList) {
     if file.is_empty() {
         return errors.required(path.clone(), "");
     }
     validate_inner_path(file, path, errors);
-    // `..` at the start is how a node marks its versions of a volume.
+    // The node uses names that start with `..` for the versions of a volume.
     if file.starts_with("..") && !file.starts_with("../") {
         errors.invalid(path.clone(), file, "must not start with '..'");
     }
 }
 
-/// A path that stays below where it starts.
+/// Validates a relative path without `..`.
 pub(super) fn validate_inner_path(inner: &str, path: &Path, errors: &mut ErrorList) {
     if inner.starts_with('/') {
         errors.invalid(path.clone(), inner, "must be a relative path");

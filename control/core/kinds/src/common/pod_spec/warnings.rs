@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::text;
 
-/// Sentences for the client, each with the path of the field.
+/// The warnings for a pod spec, each with its field's path.
 pub(crate) fn pod_warnings(spec: &PodSpec, path: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
     for (field, containers) in [
@@ -34,7 +34,7 @@ pub(crate) fn pod_warnings(spec: &PodSpec, path: &Path) -> Vec<String> {
     }
     let mut secrets = BTreeSet::new();
     for (index, secret) in spec.image_pull_secrets.iter().flatten().enumerate() {
-        // Charts write empty ones where nobody names any.
+        // Helm charts often emit an empty name when none is configured.
         let place = path.child("imagePullSecrets").index(index).child("name");
         if secret.name.is_empty() {
             warnings.push(format!("{place}: invalid empty name \"\""));
@@ -56,7 +56,7 @@ pub(crate) fn pod_warnings(spec: &PodSpec, path: &Path) -> Vec<String> {
     warnings
 }
 
-/// Selectors that are left out, which is not the same as selecting everything.
+/// Warns about absent selectors, which match no pod.
 fn selects_nothing(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
     let mut look = |place: &Path, selector: &Option<LabelSelector>| {
         if selector.is_none() {
@@ -138,7 +138,7 @@ fn container_warnings(container: &Container, path: &Path, warnings: &mut Vec<Str
     }
 }
 
-/// Ports that stand twice in a pod, which strategic merges cannot tell apart.
+/// Warns about duplicate ports, which a strategic merge patch cannot tell apart.
 fn duplicates(containers: &[Container], path: &Path, warnings: &mut Vec<String>) {
     let mut seen = std::collections::BTreeMap::new();
     for (index, container) in containers.iter().enumerate() {

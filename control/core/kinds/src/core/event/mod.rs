@@ -29,17 +29,17 @@ const TYPES: [&str; 2] = ["Normal", "Warning"];
 
 /// The rules of Events.
 pub struct EventStrategy {
-    /// The client writes to events.k8s.io.
+    /// Whether the client uses events.k8s.io.
     newer: bool,
 }
 
 impl EventStrategy {
-    /// The rules for those who write to core/v1.
+    /// The rules for core/v1.
     pub fn core() -> Self {
         EventStrategy { newer: false }
     }
 
-    /// The rules for those who write to events.k8s.io.
+    /// The rules for events.k8s.io.
     pub fn newer() -> Self {
         EventStrategy { newer: true }
     }
@@ -210,14 +210,14 @@ impl Strategy for EventStrategy {
     }
 }
 
-/// An event is in its object's namespace.
+/// Checks that an event is in its object's namespace.
 fn validate_namespace(event: &Event, errors: &mut ErrorList) {
     let namespace = event.metadata.namespace.as_deref().unwrap_or_default();
     let of = &event.involved_object.namespace;
     let of = of.as_deref().unwrap_or_default();
     let newer_form = event.event_time.is_some();
     let fits = if of.is_empty() {
-        // What has no namespace has its events in the default one.
+        // Events about cluster-scoped objects belong in the default namespace.
         matches!(namespace, "" | NAMESPACE_DEFAULT) || (newer_form && namespace == NAMESPACE_SYSTEM)
     } else {
         newer_form || namespace == of

@@ -1,4 +1,4 @@
-//! LimitRange: how much a container, a pod or a claim may ask for, and what it gets unasked.
+//! LimitRange: the resource bounds and defaults for containers, pods and claims.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,8 +87,8 @@ impl Strategy for LimitRangeStrategy {
     }
 }
 
-/// What is not said follows from what is: the limit from the maximum, the request from the
-/// limit, or from the minimum.
+/// Derives missing defaults: the limit from the maximum, and the request from the limit or else the
+/// minimum.
 fn default_container(item: &mut LimitRangeItem) {
     let add = |to: &mut Option<Amounts>, from: Option<&Amounts>| {
         for (name, amount) in from.into_iter().flatten() {
@@ -176,7 +176,7 @@ fn validate_order(item: &LimitRangeItem, name: &str, path: &Path, errors: &mut E
     let (min, max) = (of(&item.min), of(&item.max));
     let (default, request) = (of(&item.default), of(&item.default_request));
     let at = |field: &str| path.child(field).key(name);
-    // The lower, the higher, where the error stands, and whether it shows the higher.
+    // Arguments: the lower value, the higher value, and the error's field and value.
     let mut ordered = |low: (Option<Quantity>, &str),
                        high: (Option<Quantity>, &str),
                        field: &str,
@@ -228,7 +228,7 @@ fn validate_order(item: &LimitRangeItem, name: &str, path: &Path, errors: &mut E
             }
         }
     }
-    // What comes in pieces is not lent twice.
+    // Extended resources and huge pages cannot be overcommitted.
     if (name.contains('/') || name.starts_with("hugepages-"))
         && let (Some(default), Some(request)) = (default, request)
         && default != request

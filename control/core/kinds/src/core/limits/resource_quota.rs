@@ -15,7 +15,7 @@ use super::validate_resource_name;
 use crate::common::macros::keeps_status_apart;
 use crate::common::{cells, pod_spec};
 
-/// Quotas on pods that end by themselves.
+/// The scope of pods with an active deadline.
 const TERMINATING: &str = "Terminating";
 const NOT_TERMINATING: &str = "NotTerminating";
 const BEST_EFFORT: &str = "BestEffort";
@@ -32,13 +32,13 @@ const SCOPES: [&str; 7] = [
     CROSS_NAMESPACE,
     VOLUME_ATTRIBUTES,
 ];
-/// Scopes of which no pod can be in both.
+/// Pairs of mutually exclusive scopes.
 const CONFLICTS: [(&str, &str); 2] = [
     (BEST_EFFORT, NOT_BEST_EFFORT),
     (TERMINATING, NOT_TERMINATING),
 ];
 
-/// What a quota may bound and counts in pieces.
+/// The standard object count resources.
 const COUNTS: [&str; 9] = [
     "pods",
     "resourcequotas",
@@ -149,7 +149,7 @@ impl Strategy for ResourceQuotaStrategy {
     }
 }
 
-/// True for what has no domain and may be bounded.
+/// Whether a name without a domain is a valid quota resource.
 fn is_standard(name: &str) -> bool {
     COUNTS.contains(&name)
         || COMPUTE.contains(&name)
@@ -159,7 +159,7 @@ fn is_standard(name: &str) -> bool {
             .any(|prefix| name.starts_with(prefix))
 }
 
-/// True for what only whole numbers of make sense.
+/// Whether a resource has only integer amounts.
 fn is_counted(name: &str) -> bool {
     COUNTS.contains(&name)
         || name.starts_with("count/")
@@ -175,7 +175,8 @@ fn validate_amounts(
         let path = path.key(name);
         let rule = "must be a standard resource for quota";
         validate_resource_name(name, is_standard, rule, &path, errors);
-        // The rules of the counted are this kind's own; those of amounts are a container's.
+        // Reuse the container validation, with `pods` for integer resources and `cpu` for the
+        // others.
         let counted = if is_counted(name) { "pods" } else { "cpu" };
         pod_spec::validate_amount(counted, amount, &path, errors);
     }
@@ -191,7 +192,7 @@ fn applies(scope: &str, resource: &str) -> bool {
     }
 }
 
-/// True if the quota bounds what objects of this scope do not have.
+/// Whether the quota limits a resource that does not apply to this scope.
 fn misapplied(scope: &str, spec: &ResourceQuotaSpec) -> bool {
     let hard = spec.hard.iter().flatten();
     hard.into_iter()

@@ -1,4 +1,4 @@
-//! What a real pod gets at its creation beyond its template's defaults. Follows
+//! The fields that are set when a pod is created, beyond the defaults of templates. Follows
 //! `pkg/registry/core/pod/strategy.go` and the admission plugin ServiceAccount.
 
 use euston_api::labels::SERVICE_ACCOUNT_DEFAULT;

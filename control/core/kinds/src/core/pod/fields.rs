@@ -1,5 +1,5 @@
-//! What pods are selected by. Every agent, and the scheduler, watch pods by their fields: so with every change these are
-//! read out of the stored text, and the rest of it is passed over.
+//! The selectable fields of pods. Every agent and the scheduler watch pods by field, so these are
+//! needed on every change and are decoded without the rest of the object.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub(super) const LABELS: &[&str] = &[
     "status.podIP",
     "status.podIPs",
     "status.nominatedNodeName",
-    // The name that old clients know `spec.nodeName` by.
+    // The legacy name of `spec.nodeName`.
     "spec.host",
 ];
 
@@ -56,7 +56,7 @@ struct Status {
     nominated_node_name: String,
 }
 
-/// Labels and fields of a stored pod; `None` if it is none.
+/// The labels and fields of a stored pod, or `None` if it cannot be decoded.
 pub(super) fn selectable_attrs(json: &[u8]) -> Option<SelectableAttrs> {
     let seen: Seen = serde_json::from_slice(json).ok()?;
     Some((seen.metadata.labels, values(seen.spec, seen.status)))

@@ -29,7 +29,7 @@ impl Strategy for PodStrategy {
     fn default(&self, pod: &mut Pod) {
         let spec = pod.spec.get_or_insert_default();
         pod_spec::default_pod_spec(spec);
-        // These hold for pods and not for templates.
+        // These defaults apply to pods but not to templates.
         pod_spec::default_container_requests(spec);
         pod_spec::default_host_ports(spec);
         spec.enable_service_links.get_or_insert(true);
@@ -81,7 +81,7 @@ impl Strategy for PodStrategy {
         new.metadata
             .owner_references
             .clone_from(&old.metadata.owner_references);
-        // The class follows from the spec; who writes the status need not know it.
+        // The QoS class is derived from the spec, so a status update need not include it.
         let class = old.status.as_ref().and_then(|s| s.qos_class.clone());
         new.status.get_or_insert_default().qos_class = class;
     }
@@ -96,7 +96,7 @@ impl Strategy for PodStrategy {
         let spec = pod.spec.as_ref();
         let mut warnings =
             spec.map_or_else(Vec::new, |s| pod_spec::pod_warnings(s, &Path::new("spec")));
-        // A pod's name is its host name, unless it says otherwise.
+        // A pod's name is its default host name.
         if let Some(name) = &pod.metadata.name
             && !names::dns1123_label(name).is_empty()
             && names::dns1123_subdomain(name).is_empty()
@@ -119,7 +119,7 @@ impl Strategy for PodStrategy {
     }
 
     fn sorted_by(&self) -> Option<&'static str> {
-        // Every node has an agent that wants the pods of that node.
+        // Every agent watches the pods of its own node.
         Some("spec.nodeName")
     }
 
@@ -139,7 +139,7 @@ impl Strategy for PodStrategy {
         let on_a_node = spec
             .and_then(|s| s.node_name.as_ref())
             .is_some_and(|n| !n.is_empty());
-        // Nobody has to stop what no node runs.
+        // A pod that is not running on a node needs no grace period.
         if !on_a_node || is_terminal(pod) {
             return Some(0);
         }
@@ -156,7 +156,7 @@ impl Strategy for PodStrategy {
     }
 }
 
-/// True once all containers have ended for good.
+/// Whether the pod is in a terminal phase.
 pub fn is_terminal(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|s| s.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))

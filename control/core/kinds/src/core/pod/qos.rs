@@ -1,10 +1,10 @@
-//! The quality of service class of a pod: who is stopped first where memory runs short.
+//! A pod's quality of service class, which determines the eviction order under memory pressure.
 
 use euston_api::quantity::Quantity;
 use k8s_openapi::api::core::v1::{PodSpec, ResourceRequirements};
 
-/// `Guaranteed` if every container has limits for processor and memory and asks for all
-/// of them, `BestEffort` if none asks for anything, else `Burstable`.
+/// `Guaranteed` if every container has CPU and memory limits and equal requests, `BestEffort` if
+/// none has requests or limits, and `Burstable` otherwise.
 pub fn class(spec: &PodSpec) -> &'static str {
     let containers = || {
         spec.init_containers

@@ -1,7 +1,6 @@
-//! What may be written through a pod's subresources: containers that are added to a running
-//! pod (KEP-277), and resources that change while it runs (KEP-1287). Follows
-//! `podEphemeralContainersStrategy` and `podResizeStrategy` of `pkg/registry/core/pod`, and
-//! their validation in `pkg/apis/core/validation`.
+//! The pod subresources `ephemeralcontainers` (KEP-277) and `resize` (KEP-1287). Follows
+//! `podEphemeralContainersStrategy` and `podResizeStrategy` of `pkg/registry/core/pod`, and their
+//! validation in `pkg/apis/core/validation`.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +12,11 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use super::qos;
 use crate::common::pod_spec;
 
-/// A pod that its node made from a file of its own.
+/// The annotation of a mirror pod, which represents a static pod of its node.
 const MIRROR: &str = "kubernetes.io/config.mirror";
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];
 
-/// Keeps all of the pod but what the subresource is for.
+/// Discards all changes except those that the subresource allows.
 pub(super) fn prepare(part: Subresource, new: &mut Pod, old: &Pod) {
     new.status.clone_from(&old.status);
     let asked = std::mem::replace(&mut new.spec, old.spec.clone()).unwrap_or_default();
@@ -37,7 +36,7 @@ pub(super) fn prepare(part: Subresource, new: &mut Pod, old: &Pod) {
     }
 }
 
-/// Takes resources, and what happens when they change, by the containers' names.
+/// Copies resources and resize policies, matching containers by name.
 fn take_resources(mine: &mut [Container], asked: &[Container]) {
     for container in mine {
         if let Some(asked) = asked.iter().find(|c| c.name == container.name) {
@@ -47,7 +46,7 @@ fn take_resources(mine: &mut [Container], asked: &[Container]) {
     }
 }
 
-/// Everything wrong with the step from `old` to `new`.
+/// Validates an update through the subresource.
 pub(super) fn validate(part: Subresource, new: &Pod, old: &Pod) -> ErrorList {
     let mut errors = ErrorList::new();
     let none = PodSpec::default();
@@ -68,7 +67,7 @@ pub(super) fn validate(part: Subresource, new: &Pod, old: &Pod) -> ErrorList {
     errors
 }
 
-/// Containers are added; those that are there stay as they are.
+/// Ephemeral containers can be added, but not changed or removed.
 fn validate_added(is: &PodSpec, was: &PodSpec, path: &Path, errors: &mut ErrorList) {
     let path = path.child("ephemeralContainers");
     let named = |name: &str| {
@@ -184,7 +183,7 @@ mod tests {
         merged(&base, &json!({"spec": spec}))
     }
 
-    /// What the pod becomes, and what is wrong with that.
+    /// The pod after the update, and the validation errors.
     fn written(part: Subresource, old: &Value, change: Value) -> (Value, ErrorList) {
         let old: Pod = object(old);
         let new = merged(&serde_json::to_value(&old).unwrap(), &change);

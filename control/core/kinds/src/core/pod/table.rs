@@ -139,7 +139,7 @@ impl Summary {
         summary
     }
 
-    /// The first container that is not well speaks for all.
+    /// The first unhealthy container determines the pod's status.
     fn add_containers(&mut self, status: &PodStatus) {
         let mut some_runs = false;
         for container in status.container_statuses.iter().flatten().rev() {

@@ -46,7 +46,7 @@ impl From<Named> for Container {
     }
 }
 
-/// A pod that has the same row as the stored one; `None` if that is none.
+/// A partial pod with the same table row as the stored one, or `None` if that cannot be decoded.
 pub(super) fn sketch(json: &[u8]) -> Option<Pod> {
     let Seen {
         metadata,

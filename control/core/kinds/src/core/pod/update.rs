@@ -78,7 +78,7 @@ fn with_mutable_of(new: &PodSpec, old: &PodSpec) -> PodSpec {
     {
         spec.termination_grace_period_seconds = old.termination_grace_period_seconds;
     }
-    // A pod that is held back from scheduling may still be told where to go.
+    // A pod with scheduling gates may still change its node selector and affinity.
     if is_gated(old) {
         spec.node_selector.clone_from(&old.node_selector);
         let mut affinity = spec.affinity.take().unwrap_or_default();
@@ -98,7 +98,7 @@ fn node_affinity(spec: &PodSpec) -> Option<&NodeAffinity> {
     spec.affinity.as_ref()?.node_affinity.as_ref()
 }
 
-/// Where a pod may go is only ever narrowed (KEP-3838).
+/// A gated pod's node constraints can only be narrowed (KEP-3838).
 fn validate_narrowed(new: &PodSpec, old: &PodSpec, path: &Path, errors: &mut ErrorList) {
     let has = |key: &String, value: &String| {
         let selector = new.node_selector.as_ref();
@@ -133,8 +133,8 @@ fn validate_narrowed(new: &PodSpec, old: &PodSpec, path: &Path, errors: &mut Err
     }
 }
 
-/// True if a term asks for all that it asked for, and perhaps for more. One without conditions is met by
-/// no node: more of them would let some in.
+/// Whether a term keeps all its old requirements, and at most adds more. An empty term matches no
+/// node, so adding to it would widen the selection.
 fn adds_only(is: &NodeSelectorTerm, was: &NodeSelectorTerm) -> bool {
     let of = |term: &NodeSelectorTerm| {
         [&term.match_expressions, &term.match_fields]
@@ -146,8 +146,8 @@ fn adds_only(is: &NodeSelectorTerm, was: &NodeSelectorTerm) -> bool {
     begins && (!empty || is == was)
 }
 
-/// The names of the top-level fields that differ. Kubernetes prints a difference of Go
-/// structs here, which helps nobody.
+/// The names of the top-level fields that differ. Kubernetes prints a diff of Go structs here,
+/// which is hard to read.
 fn changed_fields(new: &PodSpec, old: &PodSpec) -> Vec<String> {
     if new == old {
         return Vec::new();
@@ -183,7 +183,7 @@ fn validate_deadline(new: &PodSpec, old: &PodSpec, path: &Path, errors: &mut Err
     }
 }
 
-/// Tolerations may be added, and how long they hold may change.
+/// Tolerations may be added, and their `tolerationSeconds` may change.
 fn validate_tolerations(new: &PodSpec, old: &PodSpec, path: &Path, errors: &mut ErrorList) {
     let timeless = |t: &Toleration| Toleration {
         toleration_seconds: None,
@@ -198,7 +198,7 @@ fn validate_tolerations(new: &PodSpec, old: &PodSpec, path: &Path, errors: &mut 
     }
 }
 
-/// Gates may be opened, and no new ones closed.
+/// Scheduling gates can be removed but not added.
 fn validate_gates(new: &PodSpec, old: &PodSpec, path: &Path, errors: &mut ErrorList) {
     let had = old.scheduling_gates.as_deref().unwrap_or_default();
     for (index, gate) in new.scheduling_gates.iter().flatten().enumerate() {

@@ -1,6 +1,6 @@
-//! Which families of addresses a Service has, on a cluster whose Services and pods have IPv4 addresses alone.
+//! The IP families of a Service, in a cluster that has only IPv4 addresses.
 //!
-//! Answers as Kubernetes does where one family is configured: follows `initIPFamilyFields` of
+//! Behaves like a single-stack Kubernetes cluster: follows `initIPFamilyFields` of
 //! `pkg/registry/core/service/storage/alloc.go`.
 
 use euston_api::field::{ErrorList, Path};
@@ -13,13 +13,13 @@ const SIX: &str = "IPv6";
 const SINGLE: &str = "SingleStack";
 const REQUIRE: &str = "RequireDualStack";
 
-/// Whoever writes the endpoints of such a Service decides which addresses they have.
+/// Whether the Service is headless and has no selector. Its endpoints may then be of any family.
 fn is_free(spec: &ServiceSpec) -> bool {
     let selects = spec.selector.as_ref().is_some_and(|s| !s.is_empty());
     is_headless(spec) && !selects
 }
 
-/// Fills in what the client did not say.
+/// Defaults the IP families and their policy.
 pub(super) fn settle(new: &mut ServiceSpec, old: Option<&ServiceSpec>) {
     if !needs_cluster_ip(new) {
         return;
@@ -33,7 +33,7 @@ pub(super) fn settle(new: &mut ServiceSpec, old: Option<&ServiceSpec>) {
     let single = new.ip_family_policy.as_deref() == Some(SINGLE);
     let before = old.and_then(|old| old.ip_families.as_ref());
     let mut families = new.ip_families.take().unwrap_or_default();
-    // Who changes the policy to one family need not take the other away, too.
+    // A client that switches to `SingleStack` need not remove the second family itself.
     if single && before == Some(&families) {
         families.truncate(1);
     }
@@ -48,7 +48,8 @@ pub(super) fn settle(new: &mut ServiceSpec, old: Option<&ServiceSpec>) {
     new.ip_families = Some(families);
 }
 
-/// Refuses what one family cannot give. The families are known ones, and none is there twice.
+/// Rejects what a single-stack cluster cannot provide. The families must already be valid and
+/// distinct.
 pub(super) fn validate(spec: &ServiceSpec, path: &Path, errors: &mut ErrorList) {
     if !needs_cluster_ip(spec) {
         return;

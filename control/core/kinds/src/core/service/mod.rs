@@ -22,15 +22,15 @@ pub(crate) const CLUSTER_IP: &str = "ClusterIP";
 pub(crate) const NODE_PORT: &str = "NodePort";
 pub(crate) const LOAD_BALANCER: &str = "LoadBalancer";
 pub(crate) const EXTERNAL_NAME: &str = "ExternalName";
-/// The cluster IP of a headless Service: its name means its pods' addresses.
+/// The cluster IP of a headless Service, whose name resolves to its pods' addresses.
 pub(crate) const HEADLESS: &str = "None";
 
-/// How long a client sticks to a pod unless told, in seconds.
+/// The default session affinity timeout, in seconds.
 const AFFINITY_SECONDS: i32 = 10_800;
 
-/// The rules of Services. The API server gives out cluster IPs and node ports after
+/// The rules of Services. The API server allocates missing cluster IPs and node ports after
 /// [`prepare_for_create`](Strategy::prepare_for_create) or
-/// [`prepare_for_update`](Strategy::prepare_for_update), where the fields are empty.
+/// [`prepare_for_update`](Strategy::prepare_for_update).
 pub struct ServiceStrategy;
 
 impl Strategy for ServiceStrategy {
@@ -180,7 +180,8 @@ pub(crate) fn needs_node_ports(spec: &ServiceSpec) -> bool {
     }
 }
 
-/// True if only this field may route to pods of the same node, which needs a health check port.
+/// Whether the Service is a load balancer with the `Local` traffic policy, which needs a health
+/// check port.
 pub(crate) fn needs_health_check_port(spec: &ServiceSpec) -> bool {
     type_of(spec) == LOAD_BALANCER && spec.external_traffic_policy.as_deref() == Some("Local")
 }

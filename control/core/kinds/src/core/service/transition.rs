@@ -1,5 +1,5 @@
-//! What an update of a Service keeps of what was given out to it, and what it gives back.
-//! Follows `pkg/registry/core/service/strategy.go` and `storage/alloc.go`.
+//! Decides which allocated addresses and ports a Service update keeps or releases. Follows
+//! `pkg/registry/core/service/strategy.go` and `storage/alloc.go`.
 
 use std::collections::BTreeSet;
 
@@ -81,8 +81,8 @@ fn keep_node_ports(new: &mut ServiceSpec, old: &ServiceSpec) {
     }
 }
 
-/// Clears what the new type has no use for, unless the client set it just now:
-/// then validation says why it cannot stand.
+/// Clears the fields that the new type does not use. Fields that the client just set are kept, so
+/// that validation rejects them.
 pub(super) fn drop_unused(new: &mut ServiceSpec, old: &ServiceSpec) {
     if needs_cluster_ip(old)
         && !needs_cluster_ip(new)

@@ -1,4 +1,4 @@
-//! What a Service may say. Follows `ValidateService` of `pkg/apis/core/validation`.
+//! Validation of Services. Follows `ValidateService` of `pkg/apis/core/validation`.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ use crate::common::pod_spec::{PROTOCOLS, validate_port_reference};
 use crate::discovery::endpoint_slice::validate_reachable;
 
 const TYPES: [&str; 4] = [CLUSTER_IP, EXTERNAL_NAME, LOAD_BALANCER, NODE_PORT];
-/// A client may stick to a pod for a day at most, in seconds.
+/// The longest session affinity timeout: one day, in seconds.
 const AFFINITY_SECONDS_MAX: i32 = 86_400;
 
 pub(super) fn validate(service: &Service) -> ErrorList {

@@ -81,7 +81,7 @@ fn validate_volume_mode(mode: Option<&str>, path: &Path, errors: &mut ErrorList)
     }
 }
 
-/// An amount of storage: there is some.
+/// Validates a storage size, which must be positive.
 fn validate_size(
     amount: &k8s_openapi::apimachinery::pkg::api::resource::Quantity,
     path: &Path,
@@ -93,7 +93,7 @@ fn validate_size(
     }
 }
 
-/// The name of a CSI driver, which is the domain of whoever wrote it.
+/// Validates a CSI driver name, which is a domain name.
 pub(crate) fn validate_driver_name(name: &str, path: &Path, errors: &mut ErrorList) {
     if name.is_empty() {
         errors.required(path.clone(), "");

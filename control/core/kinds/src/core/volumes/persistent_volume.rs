@@ -74,7 +74,7 @@ impl Strategy for PersistentVolumeStrategy {
             return errors;
         };
         let mut source = only_source(new);
-        // Who is asked for when it grows may be said later, once.
+        // `controllerExpandSecretRef` may be set once after creation.
         if let (Some(csi), Some(had)) = (&mut source.csi, &old.csi)
             && had.controller_expand_secret_ref.is_none()
         {
@@ -195,7 +195,7 @@ fn validate_spec(spec: &PersistentVolumeSpec, path: &Path, errors: &mut ErrorLis
     validate_volume_mode(spec.volume_mode.as_deref(), path, errors);
 }
 
-/// The fields that say where the bytes are, and whether each is set.
+/// The volume source fields, and whether each is set.
 fn sources(spec: &PersistentVolumeSpec) -> [(&'static str, bool); 22] {
     [
         ("hostPath", spec.host_path.is_some()),
@@ -229,7 +229,7 @@ fn sources(spec: &PersistentVolumeSpec) -> [(&'static str, bool); 22] {
     ]
 }
 
-/// The spec without all that is not its source.
+/// The spec with only its source fields.
 fn only_source(spec: &PersistentVolumeSpec) -> PersistentVolumeSpec {
     PersistentVolumeSpec {
         access_modes: None,

@@ -23,7 +23,7 @@ const PENDING: &str = "Pending";
 const BOUND: &str = "Bound";
 const CLAIM: &str = "PersistentVolumeClaim";
 
-/// The class that a claim names: by the annotation that came before the field, or by the field.
+/// A claim's class, from the legacy annotation or the field.
 pub fn class_of(claim: &PersistentVolumeClaim) -> Option<&str> {
     Some(claim_class(claim)).filter(|class| !class.is_empty())
 }
@@ -52,7 +52,7 @@ impl Strategy for PersistentVolumeClaimStrategy {
             pod_spec::canonical_amounts(resources.requests.as_mut());
             pod_spec::canonical_amounts(resources.limits.as_mut());
         }
-        // One says the same as the other, for clients that know only one of them.
+        // Keep both fields in sync, for clients that know only one of them.
         if let (Some(source), None) = (&spec.data_source, &spec.data_source_ref) {
             spec.data_source_ref = Some(k8s_openapi::api::core::v1::TypedObjectReference {
                 api_group: source.api_group.clone(),
@@ -158,7 +158,7 @@ impl Strategy for PersistentVolumeClaimStrategy {
     }
 }
 
-/// What a claim wants, also where a pod wants it.
+/// Validates a claim spec, including one embedded in a pod.
 pub fn validate_spec(spec: &PersistentVolumeClaimSpec, path: &Path, errors: &mut ErrorList) {
     let modes = spec.access_modes.as_deref().unwrap_or_default();
     let here = path.child("accessModes");
@@ -238,7 +238,8 @@ fn storage_of(spec: &PersistentVolumeClaimSpec) -> Option<Quantity> {
     Quantity::from_api(requests.get("storage")?).ok()
 }
 
-/// A claim is settled once it is made: it may get its volume and its class, and grow once it is bound.
+/// A claim's spec is immutable, except that it can get a volume and a class, and can grow once it
+/// is bound.
 fn validate_change(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim) -> ErrorList {
     let mut errors = ErrorList::new();
     let path = Path::new("spec");
@@ -246,7 +247,7 @@ fn validate_change(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim) -> 
         return errors;
     };
     let mut allowed = was.clone();
-    // The controllers bind it, and give it the class that became the default later.
+    // Controllers set the volume when they bind it, and the class when a default appears later.
     if text(&was.volume_name).is_none() {
         allowed.volume_name.clone_from(&spec.volume_name);
     }
@@ -280,7 +281,7 @@ fn validate_change(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim) -> 
         let capacity = capacity
             .and_then(|c| c.get("storage"))
             .and_then(|q| Quantity::from_api(q).ok());
-        // What was asked for in vain may be taken back.
+        // A request may be lowered again after a failed expansion.
         match capacity {
             Some(has) if size > has => {}
             Some(_) => errors.forbidden(here, "field can not be less than status.capacity"),

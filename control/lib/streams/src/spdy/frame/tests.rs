@@ -60,7 +60,7 @@ fn frames_come_back_however_their_bytes_arrive() {
         encoder.encode(&frame, &mut bytes);
     }
     assert_eq!(decode_all(&bytes, bytes.len()).unwrap(), samples());
-    // In single bytes, data comes in pieces.
+    // When fed one byte at a time, DATA frames come out in pieces.
     let mut joined: Vec<Frame> = Vec::new();
     for frame in decode_all(&bytes, 1).unwrap() {
         match (joined.last_mut(), frame) {
@@ -172,7 +172,7 @@ proptest! {
         let _ = decode_all(&bytes, step);
     }
 
-    /// One bit of good frames turned over.
+    /// Flips one bit in valid frames.
     #[test]
     fn damaged_frames_do_not_panic(at in any::<prop::sample::Index>(), bit in 0u8..8) {
         let (mut encoder, mut bytes) = (Encoder::default(), BytesMut::new());

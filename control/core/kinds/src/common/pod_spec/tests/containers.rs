@@ -1,4 +1,4 @@
-//! What is wrong with a container, its ports, resources and probes.
+//! Invalid containers, ports, resources and probes.
 
 use super::*;
 

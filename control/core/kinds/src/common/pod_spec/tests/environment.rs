@@ -1,4 +1,4 @@
-//! What is wrong with variables and where they come from.
+//! Invalid environment variables and sources.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What is wrong with wishes about nodes.
+//! Invalid scheduling constraints.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What is wrong with volumes and mounts.
+//! Invalid volumes and mounts.
 
 use super::*;
 
