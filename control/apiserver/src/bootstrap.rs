@@ -39,7 +39,6 @@ pub struct Basics {
 /// Creates the missing objects.
 ///
 /// # Errors
-///
 /// Store errors.
 pub async fn run(registry: &Registry, needed: &Basics) -> Result<()> {
     namespaces(registry).await?;
@@ -54,7 +53,6 @@ pub async fn run(registry: &Registry, needed: &Basics) -> Result<()> {
 /// `kubectl delete services --all`.
 ///
 /// # Errors
-///
 /// Store errors.
 pub async fn keep(registry: &Registry, needed: &Basics) -> Result<()> {
     namespaces(registry).await?;

@@ -77,7 +77,6 @@ impl ApiServer {
     /// Loads the caches, creates the initial objects and starts maintenance.
     ///
     /// # Errors
-    ///
     /// If the store cannot be read or written.
     pub async fn start(config: Config) -> Result<Self> {
         Self::start_with(config, Options::default()).await

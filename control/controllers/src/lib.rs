@@ -102,7 +102,6 @@ const NAMESPACE_RETRY: RateLimit = RateLimit {
 /// Returns after every controller has stopped. Work in flight gets a few seconds to finish.
 ///
 /// # Errors
-///
 /// Fails if `options` are invalid. An unreachable API is retried instead.
 pub async fn run(
     client: Client,

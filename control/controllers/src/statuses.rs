@@ -24,7 +24,6 @@ pub(crate) fn leave_out_zeros<const N: usize>(counts: [&mut Option<i32>; N]) {
 /// Returns the stored object, or `None` if it was deleted.
 ///
 /// # Errors
-///
 /// Any other API error, including a conflict. The conflicting update then reaches the cache and
 /// requeues the key.
 pub(crate) async fn write_status<K>(client: &Client, wanted: &K) -> Result<Option<K>, Error>

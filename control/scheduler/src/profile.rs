@@ -94,7 +94,6 @@ impl Profile {
     /// Parses the profiles of a configuration. Returns the default profile if it has none.
     ///
     /// # Errors
-    ///
     /// Reports all invalid fields together.
     pub fn read(configuration: Value) -> Result<Vec<Self>, ProfileError> {
         let read: Configuration = serde_json::from_value(configuration)?;

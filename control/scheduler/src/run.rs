@@ -81,7 +81,6 @@ pub enum Error {
 /// Schedules pods until `shutdown`. All API calls use `client`. `pods` must be [`all_pods`].
 ///
 /// # Errors
-///
 /// Fails if an informer stops before shutdown.
 ///
 /// [`all_pods`]: euston_client::pods::all_pods

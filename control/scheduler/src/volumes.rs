@@ -182,7 +182,6 @@ impl Demand {
     /// Chooses a volume for each unbound claim, assuming that the pod runs on `node`.
     ///
     /// # Errors
-    ///
     /// Returns the reason if the node is not feasible.
     pub fn choose(&self, node: &NodeFacts) -> Result<Vec<Choice>, Reason> {
         if !self

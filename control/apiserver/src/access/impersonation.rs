@@ -48,7 +48,6 @@ impl Access {
     /// The effective user: the one named in the impersonation headers, or `user` if there are none.
     ///
     /// # Errors
-    ///
     /// 403 if `user` may not impersonate one of the attributes; 400 for invalid headers.
     pub fn impersonate(&self, user: Arc<User>, headers: &HeaderMap) -> Result<Arc<User>> {
         let named = |name: &str| [USER, GROUP, UID].contains(&name) || name.starts_with(EXTRA);

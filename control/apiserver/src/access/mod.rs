@@ -58,7 +58,6 @@ impl Access {
     /// keys are published.
     ///
     /// # Errors
-    ///
     /// Store errors; 500 if a required kind is not registered.
     pub async fn start(
         table: &Table,
@@ -120,7 +119,6 @@ impl Access {
     /// Authorizes a request.
     ///
     /// # Errors
-    ///
     /// 403 with Kubernetes' message.
     pub fn authorize(&self, user: &User, asked: &Asked<'_>) -> Result<()> {
         if self.may(user, asked) {
@@ -148,7 +146,6 @@ impl Access {
     /// otherwise as anonymous.
     ///
     /// # Errors
-    ///
     /// 401 for an invalid token.
     pub async fn authenticate(&self, request: &Parts) -> Result<Arc<User>> {
         // An in-process client carries its identity in the request.

@@ -100,7 +100,6 @@ impl Access {
     /// Rejects a node's token request unless the token is bound to a pod on that node.
     ///
     /// # Errors
-    ///
     /// 403 with the reason.
     pub fn may_have_token(
         &self,

@@ -104,7 +104,6 @@ impl Tokens {
     /// are published.
     ///
     /// # Errors
-    ///
     /// Store errors; 500 for an invalid key.
     pub(super) async fn start(
         table: &Table,
@@ -142,7 +141,6 @@ impl Tokens {
     /// Reloads the signing keys from the store.
     ///
     /// # Errors
-    ///
     /// Store errors; 500 for an invalid key.
     pub async fn look(&self, storage: &Storage) -> Result<()> {
         let keys = keys(storage).await?;
@@ -153,7 +151,6 @@ impl Tokens {
     /// Adds a signing key that takes over after a short delay. Returns its public key.
     ///
     /// # Errors
-    ///
     /// Store errors; 409 if another key was added in the same second.
     pub async fn add_key(&self, storage: &Storage) -> Result<Value> {
         let pkcs8 = SigningKey::generate().map_err(ApiError::internal)?;
@@ -172,7 +169,6 @@ impl Tokens {
     /// Removes a signing key, which invalidates the tokens that it signed.
     ///
     /// # Errors
-    ///
     /// Store errors; 404 for an unknown key; 409 for the only active key.
     pub async fn remove_key(&self, storage: &Storage, id: &str) -> Result<()> {
         self.look(storage).await?;
@@ -195,7 +191,6 @@ impl Tokens {
     /// Authenticates a token for this API server's audience.
     ///
     /// # Errors
-    ///
     /// The reason for rejection, for logs and reviews. The client sees only 401.
     pub fn user(&self, token: &str) -> std::result::Result<Arc<User>, String> {
         self.review(token, None).map(|(user, _)| user)
@@ -205,7 +200,6 @@ impl Tokens {
     /// default audience is this API server.
     ///
     /// # Errors
-    ///
     /// The reason for rejection.
     pub fn review(
         &self,
@@ -289,7 +283,6 @@ impl Tokens {
     /// `spec` must be defaulted.
     ///
     /// # Errors
-    ///
     /// 404 for a missing account or bound object; 409 for a UID mismatch; 400 for a kind that
     /// tokens cannot be bound to.
     pub fn make(

@@ -176,7 +176,6 @@ impl<'a> Scene<'a> {
     /// The CEL variables `object`, `oldObject`, `request` and `namespaceObject`.
     ///
     /// # Errors
-    ///
     /// 500 if an object cannot be encoded as JSON.
     pub(super) fn facts(&self) -> Result<&Facts> {
         if let Some(known) = self.known.get() {
@@ -190,7 +189,6 @@ impl<'a> Scene<'a> {
     /// version that those rules name.
     ///
     /// # Errors
-    ///
     /// 500 if the conversion fails.
     pub(super) async fn seen_by(&self, of: Option<&MatchResources>) -> Result<View<'_>> {
         let known = Cow::Borrowed(self.facts()?);
@@ -289,7 +287,6 @@ pub(super) type Facts = BTreeMap<&'static str, Value>;
 /// An object as the client sees it, in the request's version and through its subresource.
 ///
 /// # Errors
-///
 /// 500 if it cannot be encoded as JSON.
 pub(super) fn shown(
     ask: &AdmissionAttributes<'_>,

@@ -114,7 +114,6 @@ fn rule_matches(rule: &NamedRuleWithOperations, subject: &Subject<'_>, exactly: 
 /// Whether all match conditions hold. A false condition takes precedence over errors in others.
 ///
 /// # Errors
-///
 /// The first evaluation error.
 pub fn are_met(facts: &mut Facts, conditions: &[Expression]) -> Result<bool, String> {
     let mut failed = None;

@@ -137,7 +137,6 @@ pub struct DynamicAdmission {
 /// and `access` is the authorizer.
 ///
 /// # Errors
-///
 /// Those of `cache`.
 pub fn plugins(
     access: &Arc<Access>,
@@ -219,7 +218,6 @@ impl Admission {
     /// Runs the validating policies and webhooks on the final object, and returns the warnings.
     ///
     /// # Errors
-    ///
     /// 422 or the status chosen by the policy or webhook; 500 if a webhook call fails.
     pub async fn validate_dynamic(&self, ask: &AdmissionAttributes<'_>) -> Result<Vec<String>> {
         let mut warnings = Box::pin(self.dynamic.policies.validate_dynamic(ask)).await?;
@@ -233,7 +231,6 @@ impl Admission {
     /// TokenRequest.
     ///
     /// # Errors
-    ///
     /// As [`validate_dynamic`](Self::validate_dynamic).
     pub async fn validate_dynamic_subresource<T>(
         &self,
@@ -271,7 +268,6 @@ impl Admission {
     /// the same request.
     ///
     /// # Errors
-    ///
     /// 403 if the object conflicts with what a plugin must set; errors from policies and webhooks.
     pub async fn mutate(
         &self,
@@ -318,7 +314,6 @@ impl Admission {
     /// ResourceQuota's status. `at` is the object's stored revision, or 0 if it is new.
     ///
     /// # Errors
-    ///
     /// 403 with the reason; 504 if the caches lag for too long.
     pub async fn validate(
         &self,
@@ -348,7 +343,6 @@ impl Admission {
     /// server's own writes are exempt.
     ///
     /// # Errors
-    ///
     /// 403 with the reason.
     pub fn permit(&self, request: &Request<'_>, object: &dyn AnyObject) -> Result<()> {
         let Some(by) = request.resource.by else {
@@ -362,7 +356,6 @@ impl Admission {
     /// Checks whether an object may be deleted.
     ///
     /// # Errors
-    ///
     /// 403 with the reason.
     pub fn delete(&self, resource: Resource<'_>, object: &dyn AnyObject) -> Result<()> {
         namespace::check_deletion(resource, object.meta())?;
@@ -375,7 +368,6 @@ impl Admission {
     /// result until the write is done.
     ///
     /// # Errors
-    ///
     /// 403 if a quota is exceeded; 429 if the namespace has too many concurrent writes; store
     /// errors.
     pub async fn charge(

@@ -13,7 +13,6 @@ use crate::storage::{Entry, ObjectKey};
 /// the policy is evaluated once with null.
 ///
 /// # Errors
-///
 /// Kubernetes' message if they cannot be resolved.
 pub fn params(
     table: &Table,

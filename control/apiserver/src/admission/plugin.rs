@@ -61,7 +61,6 @@ pub trait Plugin: Send + Sync {
     /// Fills in fields that the client omitted. The object is defaulted but not yet validated.
     ///
     /// # Errors
-    ///
     /// 403 if the object conflicts with what the plugin must set.
     fn mutate(&self, _request: &Request<'_>, _object: &mut dyn AnyObject) -> Result<()> {
         Ok(())
@@ -70,7 +69,6 @@ pub trait Plugin: Send + Sync {
     /// Checks an object that passed its kind's validation.
     ///
     /// # Errors
-    ///
     /// 403.
     fn validate(&self, _request: &Request<'_>, _object: &dyn AnyObject) -> Result<()> {
         Ok(())
@@ -80,7 +78,6 @@ pub trait Plugin: Send + Sync {
     /// but not for this server's own writes.
     ///
     /// # Errors
-    ///
     /// 403.
     fn permit(&self, _request: &Request<'_>, _by: &User, _object: &dyn AnyObject) -> Result<()> {
         Ok(())
@@ -89,7 +86,6 @@ pub trait Plugin: Send + Sync {
     /// Checks whether an object may be deleted.
     ///
     /// # Errors
-    ///
     /// 403.
     fn delete(&self, _resource: Resource<'_>, _object: &dyn AnyObject) -> Result<()> {
         Ok(())

@@ -13,7 +13,6 @@ use crate::resources::metadata::carry_over;
 /// request.
 ///
 /// # Errors
-///
 /// 500 if the result is not a valid object of the kind.
 pub(super) async fn put(
     whom: &str,

@@ -119,7 +119,6 @@ impl Aggregated {
     /// Proxies a request and waits for the response headers.
     ///
     /// # Errors
-    ///
     /// A message that describes the failure.
     pub async fn send(
         &self,

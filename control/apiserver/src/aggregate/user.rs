@@ -24,7 +24,6 @@ pub const USER_HEADERS: [(&str, &str); 4] = [
 /// Sets the user headers, replacing any that the client sent.
 ///
 /// # Errors
-///
 /// Fails if the user's attributes are not valid in headers.
 pub fn show_user(headers: &mut HeaderMap, user: &User) -> Result<(), http::Error> {
     let said: Vec<HeaderName> = headers

@@ -37,7 +37,6 @@ const AT_FIRST: [&str; 2] = ["ingressclasses", "storageclasses"];
 /// `has_begun`, only the essential ones are created.
 ///
 /// # Errors
-///
 /// Store errors.
 pub(super) async fn ensure_all(registry: &Registry, has_begun: bool) -> Result<()> {
     let wanted = wanted(registry).into_iter();

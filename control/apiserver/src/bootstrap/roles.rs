@@ -25,7 +25,6 @@ const AT_ONCE: usize = 16;
 /// Reconciles the stored roles and bindings with [`defaults`].
 ///
 /// # Errors
-///
 /// Store errors.
 pub async fn run(registry: &Registry) -> Result<()> {
     stream::iter(defaults::cluster_roles().into_iter().map(Ok))

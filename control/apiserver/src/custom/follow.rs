@@ -77,7 +77,6 @@ impl Follower {
     /// Updates the table from the current definitions.
     ///
     /// # Errors
-    ///
     /// Fails if some definition's objects could not be loaded. The others are still served.
     pub async fn catch_up(&mut self) -> Result<()> {
         let snapshot = self.definitions.cache.snapshot();

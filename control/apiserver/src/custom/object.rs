@@ -21,7 +21,6 @@ impl CustomObject {
     /// Splits off the metadata, and reports unknown fields in it.
     ///
     /// # Errors
-    ///
     /// Fails if the metadata is invalid.
     pub fn decode(mut fields: Map<String, Value>) -> Result<(Self, Findings), String> {
         let given = match fields.remove("metadata") {
@@ -39,7 +38,6 @@ impl CustomObject {
     /// Splits off the metadata of a stored object.
     ///
     /// # Errors
-    ///
     /// Fails if the metadata is invalid.
     pub fn stored(mut fields: Map<String, Value>) -> serde_json::Result<Self> {
         let meta = fields.remove("metadata").unwrap_or_default();
@@ -52,7 +50,6 @@ impl CustomObject {
     /// The object as one value.
     ///
     /// # Errors
-    ///
     /// If JSON encoding fails, which does not happen in practice.
     pub fn whole(&self) -> serde_json::Result<Value> {
         let mut whole = self.fields.clone();

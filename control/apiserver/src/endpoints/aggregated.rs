@@ -21,7 +21,6 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Proxies an authorized request with any method.
 ///
 /// # Errors
-///
 /// 400 if the user cannot be encoded in headers; 503 if the server is unavailable.
 pub async fn pass(
     aggregated: &Aggregated,

@@ -35,7 +35,6 @@ impl<'a> Change<'a> {
     /// Applies the change.
     ///
     /// # Errors
-    ///
     /// As [`Tokens::add_key`] and [`Tokens::remove_key`].
     pub async fn make(self, tokens: &Tokens, storage: &Storage) -> Result<Response> {
         match self {

@@ -66,7 +66,6 @@ impl Query {
     /// Parses a signed integer.
     ///
     /// # Errors
-    ///
     /// 400 for an invalid value.
     pub fn integer(&self, name: &str) -> Result<Option<i64>> {
         let parse = |text: &str| {
@@ -79,7 +78,6 @@ impl Query {
     /// Parses a duration in Go's syntax, such as `32s` or `1m30s`.
     ///
     /// # Errors
-    ///
     /// 400 for an invalid value.
     pub fn duration(&self, name: &str) -> Result<Option<Duration>> {
         let parse = |text: &str| {
@@ -93,7 +91,6 @@ impl Query {
     /// Parses an unsigned integer.
     ///
     /// # Errors
-    ///
     /// 400 for an invalid or negative value.
     pub fn number(&self, name: &str) -> Result<Option<u64>> {
         let Some(text) = self.get(name) else {

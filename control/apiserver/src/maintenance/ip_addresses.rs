@@ -19,7 +19,6 @@ const MANAGER: &str = "euston";
 /// deletes orphaned ones.
 ///
 /// # Errors
-///
 /// Store errors.
 pub async fn repair(registry: &Registry) -> Result<()> {
     let (Some(services), Some(addresses)) = (

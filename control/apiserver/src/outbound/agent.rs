@@ -32,7 +32,6 @@ impl<'a> Agent<'a> {
     /// Looks up the address of a node's agent.
     ///
     /// # Errors
-    ///
     /// 503 with the reason why it cannot be reached.
     pub fn of(table: &Table, client: Option<&'a HttpsClient>, node: &'a str) -> Result<Self> {
         let missing =
@@ -77,7 +76,6 @@ impl<'a> Agent<'a> {
     /// Sends a request whose URI has only a path and query, and waits for the response headers.
     ///
     /// # Errors
-    ///
     /// 503 or 504, with a message that names `what`. An error status in the response is not an
     /// error here.
     pub async fn send(

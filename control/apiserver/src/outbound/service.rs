@@ -48,7 +48,6 @@ pub fn slices(table: &Table, namespace: &str, service: &str) -> Result<Vec<Endpo
 /// The ready endpoints for a port of the Service `name`. `port` is a port number or name.
 ///
 /// # Errors
-///
 /// 503 if the Service has no such port.
 pub fn endpoints(
     service: &Service,

@@ -139,7 +139,6 @@ impl Caller {
     /// Posts a JSON request and reads the response, with `within` as the total timeout.
     ///
     /// # Errors
-    ///
     /// A message in Kubernetes' wording.
     pub async fn post(
         &self,
@@ -169,7 +168,6 @@ impl Caller {
     /// Checks that a Service has an endpoint.
     ///
     /// # Errors
-    ///
     /// The reason and message for the APIService's condition.
     pub fn look(&self, service: &ServiceReference) -> Result<(), Missing> {
         self.way(service).map(drop)
@@ -179,7 +177,6 @@ impl Caller {
     /// name a Service as if cluster DNS were available.
     ///
     /// # Errors
-    ///
     /// A message that describes the failure.
     pub async fn send(
         &self,

@@ -33,7 +33,6 @@ impl Registry {
     /// apply is to a subresource.
     ///
     /// # Errors
-    ///
     /// 400 if the configuration does not match the type; 409 with the conflicting managers and
     /// fields, or if the precondition fails; 403 if the client may not create; those of
     /// [`Registry::update`] and [`Registry::create`].

@@ -19,7 +19,6 @@ impl Registry {
     /// Creates `object` in `namespace`, which is `None` for cluster-scoped kinds.
     ///
     /// # Errors
-    ///
     /// 409 if it exists; 422 with all invalid fields; 403 or 404 for a terminating or missing
     /// namespace; store errors.
     pub async fn create(

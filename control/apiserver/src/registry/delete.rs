@@ -35,7 +35,6 @@ impl Registry {
     /// Deletes the object at `key`, or starts its termination.
     ///
     /// # Errors
-    ///
     /// 404; 409 if a precondition fails; store errors.
     pub async fn delete(
         &self,

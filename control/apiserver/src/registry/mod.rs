@@ -169,7 +169,6 @@ impl Registry {
     /// Reads the latest version of the object at `key`.
     ///
     /// # Errors
-    ///
     /// 404; 504 if the caches lag for too long.
     pub async fn get(&self, resource: Resource<'_>, key: &ObjectKey) -> Result<Arc<Entry>> {
         self.fresh(resource).await?;

@@ -39,7 +39,6 @@ impl Precondition {
     /// Checks the precondition against the stored object.
     ///
     /// # Errors
-    ///
     /// 409 on a mismatch; 400 for an invalid resourceVersion.
     pub fn check(
         &self,
@@ -124,7 +123,6 @@ impl Registry {
     /// called again unless the client set a resourceVersion.
     ///
     /// # Errors
-    ///
     /// 404; 409 if the client's precondition fails; 422 with all invalid fields; the errors of
     /// `change`; store errors.
     pub async fn update(

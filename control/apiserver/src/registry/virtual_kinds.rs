@@ -19,7 +19,6 @@ impl Registry {
     /// returned unchanged.
     ///
     /// # Errors
-    ///
     /// Store errors, for a kind that is computed from stored data.
     pub async fn list_virtual(&self, row: ServedResource) -> Result<ServedResource> {
         if !row.kind.is_from_server() {

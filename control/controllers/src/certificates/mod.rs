@@ -32,7 +32,6 @@ pub trait CertificateSigner: fmt::Debug + Send + Sync {
     /// Reads the subject of a PEM request.
     ///
     /// # Errors
-    ///
     /// Fails if the request cannot be parsed.
     fn subject(&self, request: &str) -> Result<Subject, String>;
 
@@ -40,7 +39,6 @@ pub trait CertificateSigner: fmt::Debug + Send + Sync {
     /// in PEM.
     ///
     /// # Errors
-    ///
     /// Returns the reason if signing fails.
     fn sign(&self, request: &str, serving: bool, lifetime: Duration) -> Result<String, String>;
 }

@@ -87,7 +87,6 @@ impl History {
     /// Returns the revision for the owner's template, and makes it the newest of `known`.
     ///
     /// # Errors
-    ///
     /// [`Error::NotYet`] on a hash collision. The collision count in the owner's status is
     /// incremented, so the next attempt uses another name.
     pub(crate) async fn newest<O: Revisioned>(

@@ -13,7 +13,6 @@ use crate::builtin::MANAGED_BY;
 /// All definitions.
 ///
 /// # Errors
-///
 /// Only if the JSON in this file is invalid, which a test rules out.
 pub(super) fn all() -> Result<Vec<CustomResourceDefinition>, serde_json::Error> {
     let template = json!({"template": template()});

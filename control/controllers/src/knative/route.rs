@@ -45,7 +45,6 @@ pub(super) fn named(route: &Route) -> impl Iterator<Item = &str> {
 /// revision, and `ready` a revision's readiness. Both return `None` if the object does not exist.
 ///
 /// # Errors
-///
 /// Returns the condition of the first unusable target. Traffic then stays unchanged.
 pub(super) fn targets(
     route: &Route,

@@ -223,7 +223,6 @@ pub(super) async fn keep<K: Onto>(
 /// Creates an object. Returns `None` if the name is taken.
 ///
 /// # Errors
-///
 /// Any other API error.
 pub(super) async fn create_missing<K>(client: &Client, wanted: &K) -> Result<Option<K>, Error>
 where
@@ -245,7 +244,6 @@ where
 /// Deletes an object if `owner` controls it.
 ///
 /// # Errors
-///
 /// Fails if the API request fails.
 pub(super) async fn delete<K, O>(client: &Client, owner: &O, object: &K) -> Result<(), Error>
 where

@@ -82,7 +82,6 @@ pub enum Purpose {
 /// cluster.
 ///
 /// # Errors
-///
 /// Why the signer rejects the request.
 pub fn purpose(
     signer_name: &str,

@@ -15,7 +15,6 @@ const COMPARISONS_MAX: usize = 2_000_000;
 /// Checks that `held` covers all of `granted`.
 ///
 /// # Errors
-///
 /// Kubernetes' message, which lists the permissions that `user` lacks.
 pub fn check(user: &User, held: &[&PolicyRule], granted: &[PolicyRule]) -> Result<(), String> {
     let mut comparisons = 0usize;

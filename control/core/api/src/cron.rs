@@ -79,7 +79,6 @@ impl Schedule {
     /// decides whether it is allowed.
     ///
     /// # Errors
-    ///
     /// A message for the first error.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = match text.strip_prefix("CRON_TZ=").or(text.strip_prefix("TZ=")) {
@@ -264,7 +263,6 @@ fn whole(text: &str) -> Result<u64, String> {
 /// [`crate::duration::parse`] with a wider result.
 ///
 /// # Errors
-///
 /// As for that function.
 pub fn duration(text: &str) -> Result<i128, String> {
     crate::duration::parse(text).map(i128::from)

@@ -11,7 +11,6 @@ pub const TARGETS: &[Target] = &[("selectors", selectors), ("durations", duratio
 /// A label or field selector that parses survives a round trip through its text form.
 ///
 /// # Panics
-///
 /// If it does not.
 pub fn selectors(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else {

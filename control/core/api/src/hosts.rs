@@ -35,7 +35,6 @@ pub enum BadHost {
 /// Parses the annotation: hosts separated by commas or white space.
 ///
 /// # Errors
-///
 /// The first invalid entry, or too many entries.
 pub fn read_hosts(text: &str) -> Result<Vec<HostRule>, BadHost> {
     let parts = text.split(|c: char| c == ',' || c.is_whitespace());

@@ -222,7 +222,6 @@ impl Verb {
     /// Checks the call against the limits.
     ///
     /// # Errors
-    ///
     /// A message for the first exceeded limit.
     pub fn check(&self) -> Result<(), String> {
         let sizes = self.sizes();

@@ -35,7 +35,6 @@ pub fn write<'a>(shares: impl IntoIterator<Item = (&'a str, u32)>) -> String {
 /// weight 0 are omitted.
 ///
 /// # Errors
-///
 /// If an entry is invalid, there are too many, or all weights are 0.
 pub fn read(text: &str) -> Result<Vec<(Box<str>, u32)>, BadSplit> {
     let parts = text.split(',').map(str::trim);

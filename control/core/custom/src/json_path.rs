@@ -52,7 +52,6 @@ impl JsonPath {
     /// Parses a path such as `.spec.replicas` or `.status.conditions[?(@.type=="Ready")].status`.
     ///
     /// # Errors
-    ///
     /// Why the path is invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
         if !text.starts_with(['.', '[']) && text != "$" && !text.starts_with('$') {

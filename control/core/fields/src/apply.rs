@@ -51,7 +51,6 @@ pub enum ApplyError {
 /// ([`Managed::same_but_times`]).
 ///
 /// # Errors
-///
 /// See [`ApplyError`]. With `force` there are no conflicts.
 pub fn apply<'a>(
     schema: &dyn Schema,

@@ -46,7 +46,6 @@ impl Beginnings {
     /// [comparison](crate::compare_objects) with no old object.
     ///
     /// # Errors
-    ///
     /// If `new` is not a JSON object.
     pub fn owners(
         &self,

@@ -42,7 +42,6 @@ pub fn compare<'a>(schema: &dyn Schema, old: Option<&Tree<'a>>, new: &Tree<'a>) 
 /// update cheap.
 ///
 /// # Errors
-///
 /// If either is not a JSON object.
 pub fn compare_objects<'a>(
     schema: &dyn Schema,

@@ -29,7 +29,6 @@ impl<'a> Element<'a> {
     /// Parses a `fieldsV1` key, and canonicalizes the JSON of item keys and values.
     ///
     /// # Errors
-    ///
     /// If it is not a valid element.
     pub fn parse(text: Cow<'a, str>) -> Result<Self, MalformedElement> {
         let malformed = || MalformedElement(text.chars().take(128).collect());
@@ -58,7 +57,6 @@ impl<'a> Element<'a> {
     /// canonical.
     ///
     /// # Errors
-    ///
     /// If it is not a valid element.
     pub(crate) fn parse_own(text: Cow<'a, str>) -> Result<Self, MalformedElement> {
         match text.get(..2) {

@@ -144,7 +144,6 @@ impl<'a> Managed<'a> {
     /// Parses `metadata.managedFields` from any client.
     ///
     /// # Errors
-    ///
     /// If it is not a list of entries, or has an invalid path.
     pub fn parse(json: &'a [u8]) -> serde_json::Result<Self> {
         let mut managed = Self::read(json, Set::parse)?;
@@ -155,7 +154,6 @@ impl<'a> Managed<'a> {
     /// Parses what [`Managed::to_json`] wrote.
     ///
     /// # Errors
-    ///
     /// If the JSON has another form.
     pub fn parse_own(json: &'a [u8]) -> serde_json::Result<Self> {
         Self::read(json, Set::parse_own)

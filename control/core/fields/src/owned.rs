@@ -26,7 +26,6 @@ pub struct Misfit {
 /// items. Null and empty values, map keys and list items are also owned themselves.
 ///
 /// # Errors
-///
 /// All mismatches: unknown fields, and list items that are duplicated or cannot be identified.
 pub fn owned<'a>(schema: &dyn Schema, object: &Tree<'a>) -> Result<Set<'a>, Vec<Misfit>> {
     let mut walk = Walk {

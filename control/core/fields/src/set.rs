@@ -48,7 +48,6 @@ impl<'a> Set<'a> {
     /// Parses `fieldsV1` from any client.
     ///
     /// # Errors
-    ///
     /// If it is not JSON, or a key is not a valid element.
     pub fn parse(json: &'a str) -> serde_json::Result<Self> {
         Self::read(json, Element::parse)

@@ -36,7 +36,6 @@ impl<'a> Tree<'a> {
     /// Parses JSON.
     ///
     /// # Errors
-    ///
     /// If it is invalid, or nested deeper than serde_json's limit of 127.
     pub fn parse(json: &'a [u8]) -> serde_json::Result<Self> {
         serde_json::from_slice(json)

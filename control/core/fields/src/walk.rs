@@ -64,7 +64,6 @@ pub(crate) fn stored_field(schema: &dyn Schema, at: Place, name: &str) -> Field 
 /// The identity of an item in a [`Form::Set`] or [`Form::Keyed`] list.
 ///
 /// # Errors
-///
 /// Why the item has none.
 pub(crate) fn item<'a>(
     schema: &dyn Schema,
@@ -118,7 +117,6 @@ type Items<'a, 't> = Vec<(Element<'a>, &'t Tree<'a>)>;
 /// The items of a list in order, each with its identity.
 ///
 /// # Errors
-///
 /// The index of the first item without an identity, and the reason.
 pub(crate) fn items<'t, 'a>(
     schema: &dyn Schema,

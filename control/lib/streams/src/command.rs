@@ -43,7 +43,6 @@ impl Asked {
     /// Validates the requested streams. With a terminal, there is no separate standard error.
     ///
     /// # Errors
-    ///
     /// If no stream is requested.
     pub fn new(stdin: bool, stdout: bool, stderr: bool, tty: bool) -> Result<Self, &'static str> {
         if !stdin && !stdout && !stderr {
@@ -86,7 +85,6 @@ impl CommandSession {
     /// Starts a session on an upgraded connection, served by tasks of the current runtime.
     ///
     /// # Errors
-    ///
     /// If the client does not open the streams that it requested.
     pub async fn begin(
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,

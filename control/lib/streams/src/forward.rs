@@ -55,7 +55,6 @@ pub struct ForwardSession {
 /// parameter.
 ///
 /// # Errors
-///
 /// A message that names the invalid value.
 pub fn ports<'a>(values: impl IntoIterator<Item = &'a str>) -> Result<Vec<u16>, String> {
     let mut ports = Vec::new();
@@ -82,7 +81,6 @@ impl ForwardSession {
     /// come from the request, and only channel protocols need them.
     ///
     /// # Errors
-    ///
     /// If the client is already gone.
     pub async fn begin(
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -194,7 +194,6 @@ impl Outbox {
     /// Sends an empty message, if the transport has messages.
     ///
     /// # Errors
-    ///
     /// When the client is gone.
     pub(crate) async fn greet(&self) -> Result<(), Gone> {
         self.put(Out::Data(self.id, Bytes::new())).await

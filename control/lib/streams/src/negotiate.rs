@@ -192,7 +192,6 @@ fn values<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item =
 /// Chooses a protocol. Returns it with the headers for the 101 response.
 ///
 /// # Errors
-///
 /// If the request asks for no upgrade, or for an unsupported one.
 pub fn negotiate(headers: &HeaderMap, purpose: Purpose) -> Result<(Agreed, HeaderMap), Refusal> {
     let upgrade = wanted_upgrade(headers)
@@ -214,7 +213,6 @@ pub fn negotiate(headers: &HeaderMap, purpose: Purpose) -> Result<(Agreed, Heade
 /// is just one.)
 ///
 /// # Errors
-///
 /// If the handshake is invalid.
 pub fn negotiate_events(headers: &HeaderMap) -> Result<HeaderMap, Refusal> {
     let mut answer = handshake(headers)?;

@@ -22,7 +22,6 @@ impl ReadingSession {
     /// Starts a session on an upgraded connection, served by tasks of the current runtime.
     ///
     /// # Errors
-    ///
     /// If `agreed` was negotiated for another purpose.
     pub fn begin(
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -66,7 +66,6 @@ impl Mutations {
     /// the policies that ask for reinvocation run.
     ///
     /// # Errors
-    ///
     /// 422 if a policy fails and its `failurePolicy` is `Fail`.
     pub async fn change(
         &self,

@@ -75,7 +75,6 @@ impl Policies {
     /// Evaluates the policies for a write, and returns the warnings.
     ///
     /// # Errors
-    ///
     /// 422 or the status chosen by the policy, with Kubernetes' message.
     pub async fn validate_dynamic(&self, ask: &AdmissionAttributes<'_>) -> Result<Vec<String>> {
         if !ask.is_open() {

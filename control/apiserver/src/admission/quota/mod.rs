@@ -72,7 +72,6 @@ impl Quotas {
     /// Computes the quota updates for writing `new`, or for a deletion if it is `None`.
     ///
     /// # Errors
-    ///
     /// 403 if a quota is exceeded; 429 if the lock times out; store errors.
     pub async fn charge(
         &self,
@@ -159,7 +158,6 @@ impl Quotas {
     /// recounts it.
     ///
     /// # Errors
-    ///
     /// 504 if the caches lag for too long.
     pub async fn settle(&self, object: &mut dyn AnyObject, at: u64) -> Result<()> {
         let Some(quota) = object.as_any_mut().downcast_mut::<ResourceQuota>() else {

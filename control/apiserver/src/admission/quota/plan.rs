@@ -40,7 +40,6 @@ fn difference(step: &Step, quota: &ResourceQuota) -> Amounts {
 /// The new usage of each affected quota, by its index in `quotas`.
 ///
 /// # Errors
-///
 /// Kubernetes' message if a quota rejects the write.
 pub(super) fn charge<'a>(
     step: &Step,

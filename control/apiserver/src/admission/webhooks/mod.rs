@@ -75,7 +75,6 @@ impl Webhooks {
     /// Calls all matching validating webhooks concurrently, and returns their warnings.
     ///
     /// # Errors
-    ///
     /// The first denial; 500 if a call fails and its `failurePolicy` is `Fail`.
     pub async fn validate_dynamic(&self, ask: &AdmissionAttributes<'_>) -> Result<Vec<String>> {
         let mut hooks = self.index.now().validating();
@@ -107,7 +106,6 @@ impl Webhooks {
     /// Calls the matching mutating webhooks in order and applies their patches.
     ///
     /// # Errors
-    ///
     /// As [`validate_dynamic`](Self::validate_dynamic); 500 for a patch that cannot be applied.
     pub async fn change(
         &self,
@@ -125,7 +123,6 @@ impl Webhooks {
     /// Calls the webhooks that ask for reinvocation again, if the object changed after their call.
     ///
     /// # Errors
-    ///
     /// As [`change`](Self::change).
     pub async fn change_again(
         &self,

@@ -87,7 +87,6 @@ impl Review {
     /// Builds an AdmissionReview of the given version.
     ///
     /// # Errors
-    ///
     /// 500 if JSON encoding fails, which does not happen in practice.
     pub fn new(known: &Facts, version: &'static str) -> Result<Self> {
         let uid = Uuid::new_v4().to_string();
@@ -112,7 +111,6 @@ impl Review {
     /// Decodes a response. A patch is allowed only if `may_change`.
     ///
     /// # Errors
-    ///
     /// Why the response is invalid.
     pub fn read(&self, answer: &[u8], may_change: bool) -> std::result::Result<Answer, String> {
         let sent: Sent = serde_json::from_slice(answer).map_err(|error| error.to_string())?;

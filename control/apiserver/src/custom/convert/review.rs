@@ -78,7 +78,6 @@ pub fn version_of(json: &[u8]) -> Option<Cow<'_, str>> {
 /// Encodes a request to convert `objects` to the API version `into`.
 ///
 /// # Errors
-///
 /// If JSON encoding fails, which does not happen in practice.
 pub fn question(version: &str, uid: &str, into: &str, objects: &[Object]) -> Result<Bytes, String> {
     let question = Question {
@@ -97,7 +96,6 @@ pub fn question(version: &str, uid: &str, into: &str, objects: &[Object]) -> Res
 /// Decodes the response to the request `uid`.
 ///
 /// # Errors
-///
 /// Why the response is invalid, or the failure that the webhook reports.
 pub fn read(version: &str, uid: &str, answer: &[u8]) -> Result<Vec<Object>, String> {
     let answer: Answer = serde_json::from_slice(answer).map_err(|error| error.to_string())?;
@@ -127,7 +125,6 @@ pub fn read(version: &str, uid: &str, answer: &[u8]) -> Result<Vec<Object>, Stri
 /// may change only labels and annotations.
 ///
 /// # Errors
-///
 /// Names the field that the webhook must not change.
 pub fn settle(before: &Object, mut after: Object, into: &str) -> Result<Object, String> {
     let text = |object: &Object, field: &str| {

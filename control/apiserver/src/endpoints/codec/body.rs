@@ -52,7 +52,6 @@ impl Object {
 /// Reads a whole body.
 ///
 /// # Errors
-///
 /// 413 beyond [`BODY_BYTES_MAX`]; 400 if it is truncated.
 pub async fn read(body: Body) -> Result<Bytes> {
     // Reject an oversized declared length without reading the body.
@@ -73,7 +72,6 @@ pub async fn read(body: Body) -> Result<Bytes> {
 /// Reads a body that holds an object. `expected` is the default group, version and kind.
 ///
 /// # Errors
-///
 /// As [`read`]; 415 for an unsupported media type; 400 for invalid YAML or protobuf.
 pub async fn read_object(
     headers: &HeaderMap,

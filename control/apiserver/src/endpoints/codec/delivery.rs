@@ -44,7 +44,6 @@ impl Budget {
     /// Reserves `bytes`. A request larger than the whole budget takes all of it.
     ///
     /// # Errors
-    ///
     /// 429 if too little is free.
     pub fn hold(&self, bytes: usize) -> Result<Held> {
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);

@@ -66,7 +66,6 @@ pub fn yaml(headers: &HeaderMap, kind: &Kind) -> bool {
 /// The client's preferred format among those supported for a kind.
 ///
 /// # Errors
-///
 /// 406 if there is none, for example if it accepts only protobuf for a custom resource.
 pub fn accepted(headers: &HeaderMap, kind: &Kind) -> Result<Accepted> {
     choose(headers, kind.message().is_some()).ok_or_else(|| ApiError::not_acceptable(SUPPORTED))
@@ -75,7 +74,6 @@ pub fn accepted(headers: &HeaderMap, kind: &Kind) -> Result<Accepted> {
 /// The same for responses that can only be complete objects.
 ///
 /// # Errors
-///
 /// 406 if the client accepts only other forms, such as a Table.
 pub fn accepted_whole(headers: &HeaderMap, kind: &Kind) -> Result<Encoding> {
     let accepted = choose_of(headers, kind.message().is_some(), |a| {

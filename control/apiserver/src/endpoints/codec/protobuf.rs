@@ -36,7 +36,6 @@ fn split(api_version: &str) -> (&str, &str) {
 /// Converts a request body to JSON. `expected` is the default group, version and kind.
 ///
 /// # Errors
-///
 /// 400 with the invalid field; 413 if the JSON would be too large.
 pub fn to_json(body: &[u8], expected: (&str, &str, &str)) -> Result<Bytes> {
     // A DELETE without options may come with the client's usual type, and no body.
@@ -80,7 +79,6 @@ pub fn to_json(body: &[u8], expected: (&str, &str, &str)) -> Result<Bytes> {
 /// Encodes a JSON object or list of a built-in kind as a protobuf body.
 ///
 /// # Errors
-///
 /// 500 if the JSON does not match the kind.
 pub fn body(api_version: &str, kind: &str, json: &[u8]) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(json.len());

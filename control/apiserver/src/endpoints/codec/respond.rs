@@ -41,7 +41,6 @@ pub fn streamed(content_type: &'static str, body: Body) -> Response {
 /// A response with a JSON object or list, converted to `encoding`.
 ///
 /// # Errors
-///
 /// 500 if the conversion fails.
 pub fn encoded(
     status: StatusCode,
@@ -61,7 +60,6 @@ pub fn encoded(
 /// A response with a typed object of a built-in kind.
 ///
 /// # Errors
-///
 /// 500 if encoding fails.
 pub fn serialized<T: Serialize + k8s_openapi::Resource>(
     status: StatusCode,
@@ -75,7 +73,6 @@ pub fn serialized<T: Serialize + k8s_openapi::Resource>(
 /// A response with one object in the form that the client accepts.
 ///
 /// # Errors
-///
 /// 500 if the stored object cannot be converted.
 pub fn object(
     status: StatusCode,

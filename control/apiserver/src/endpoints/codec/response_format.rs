@@ -21,7 +21,6 @@ const YAML_BYTES_MAX: usize = 8 << 20;
 /// Converts a JSON response to YAML.
 ///
 /// # Errors
-///
 /// 406 if it is too large; 429 if too many large responses are in flight.
 pub async fn in_yaml(response: Response, budget: &Budget) -> Result<Response> {
     let content_type = response.headers().get(CONTENT_TYPE);

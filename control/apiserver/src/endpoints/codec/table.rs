@@ -26,7 +26,6 @@ impl IncludeObject {
     /// Parses the query parameter.
     ///
     /// # Errors
-    ///
     /// 400 for an unknown value.
     pub fn parse(query: &Query) -> Result<Self> {
         match query.get("includeObject") {
@@ -44,7 +43,6 @@ impl IncludeObject {
 /// table has `columns`.
 ///
 /// # Errors
-///
 /// 500 if JSON encoding fails.
 pub fn head(
     kind: &Kind,

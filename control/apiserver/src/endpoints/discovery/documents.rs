@@ -44,7 +44,6 @@ pub fn resource_doc(kind: &Kind) -> ResourceDoc {
 /// Serves a path below `/openapi/`.
 ///
 /// # Errors
-///
 /// 404.
 pub async fn respond(
     documents: &Arc<OpenApi>,

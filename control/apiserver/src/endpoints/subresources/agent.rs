@@ -42,7 +42,6 @@ pub fn no_body() -> ClientBody {
 /// The requested container, or the only one.
 ///
 /// # Errors
-///
 /// 400 if it does not exist or the choice is ambiguous.
 pub fn container(pod: &Pod, pod_name: &str, asked: Option<&str>) -> Result<String> {
     let Some(spec) = &pod.spec else {
@@ -99,7 +98,6 @@ impl Pipe {
     /// Checks that the connection can be upgraded, before the backend is contacted.
     ///
     /// # Errors
-    ///
     /// 400 if it cannot.
     pub fn check(&self) -> Result<()> {
         match self.upgrade {
@@ -132,7 +130,6 @@ impl Pipe {
     /// upgraded connection.
     ///
     /// # Errors
-    ///
     /// 400 if the connection cannot be upgraded.
     pub fn run<F>(
         self,

@@ -22,7 +22,6 @@ use crate::storage::ObjectKey;
 /// another UID or resourceVersion.
 ///
 /// # Errors
-///
 /// 400, 404, 409.
 pub async fn bind(
     registry: &Registry,
@@ -43,7 +42,6 @@ pub async fn bind(
 /// POST `bindings`: the same for the pod that has the Binding's name.
 ///
 /// # Errors
-///
 /// As [`bind`].
 pub async fn bind_named(
     registry: &Registry,
@@ -197,7 +195,6 @@ pub async fn finalize(
 /// Downcasts an object to `T`.
 ///
 /// # Errors
-///
 /// 404 for another kind, which does not have this subresource.
 pub fn typed<T: 'static>(object: &mut BoxObject) -> Result<&mut T> {
     object

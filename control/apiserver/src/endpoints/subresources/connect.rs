@@ -50,7 +50,6 @@ pub struct Call<'a> {
 /// Handles a GET or POST with an upgrade.
 ///
 /// # Errors
-///
 /// 400 for an invalid request; 404; 503 if the node is unreachable.
 pub async fn connect(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Response> {
     let Call {

@@ -65,7 +65,6 @@ enum Form {
 /// Handles a request for a bucket's data.
 ///
 /// # Errors
-///
 /// 400 for an invalid request or an exceeded limit; 404 for a missing key; 429 if too many calls
 /// are in flight; those of [`crate::storage::KeyValue::call`].
 pub async fn answer(
@@ -225,7 +224,6 @@ fn done(bucket: &str) -> Result<Response> {
 /// DELETE of one bucket or of all selected buckets. A bucket ceases to exist once it is emptied.
 ///
 /// # Errors
-///
 /// 404 for a missing bucket; store errors.
 pub async fn remove(
     registry: &Registry,

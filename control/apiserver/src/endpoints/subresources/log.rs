@@ -37,7 +37,6 @@ const STREAMS: [&str; 3] = ["All", "Stderr", "Stdout"];
 /// GET.
 ///
 /// # Errors
-///
 /// 422 for invalid options; 400 for an unknown or unspecified container; 404; 503 if the node is
 /// unreachable.
 pub async fn get(
@@ -113,7 +112,6 @@ fn check(query: &Query, pod: &str) -> Result<()> {
 /// Sends the log over a WebSocket.
 ///
 /// # Errors
-///
 /// 400 or 403 if the upgrade is rejected.
 pub fn over_websocket(log: Response, headers: &HeaderMap, pipe: Pipe) -> Result<Response> {
     let (agreed, answer) = negotiate(headers, Purpose::Reading).map_err(refused)?;

@@ -89,7 +89,6 @@ pub struct Call<'a> {
 /// Proxies a request with any method.
 ///
 /// # Errors
-///
 /// 400 for an invalid name; 404; 503 if no backend is reachable.
 pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Response> {
     let Call {

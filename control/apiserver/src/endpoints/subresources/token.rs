@@ -21,7 +21,6 @@ use crate::storage::ObjectKey;
 /// Issues a token.
 ///
 /// # Errors
-///
 /// 400, 403, 404, 409, 422.
 pub async fn create(
     registry: &Registry,

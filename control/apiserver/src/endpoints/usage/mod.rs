@@ -66,7 +66,6 @@ impl Source<'_> {
     /// Lists the selected objects of `resource`, omitting those without metrics.
     ///
     /// # Errors
-    ///
     /// 400 for invalid selectors; store errors.
     pub async fn list(
         &self,
@@ -98,7 +97,6 @@ impl Source<'_> {
     /// Gets one object.
     ///
     /// # Errors
-    ///
     /// 404 if it does not exist or has no metrics.
     pub async fn get(&self, resource: Resource<'_>, key: &ObjectKey) -> Result<Arc<Entry>> {
         if Subject::of(resource) == Subject::Workload {

@@ -118,7 +118,6 @@ impl Summary {
     /// Decodes a node's response.
     ///
     /// # Errors
-    ///
     /// 500 if it has another form.
     pub fn read(json: &[u8]) -> Result<Self> {
         let wire: Wire = serde_json::from_slice(json)

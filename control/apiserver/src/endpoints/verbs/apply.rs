@@ -30,7 +30,6 @@ pub fn is_apply(headers: &HeaderMap) -> bool {
 /// Parses the options of an apply and its `force` flag.
 ///
 /// # Errors
-///
 /// 422 without a `fieldManager`; 400 for unknown values.
 pub fn options(headers: &HeaderMap, query: &Query) -> Result<(WriteOptions, bool)> {
     if query.get("fieldManager").is_none() {
@@ -50,7 +49,6 @@ pub fn options(headers: &HeaderMap, query: &Query) -> Result<(WriteOptions, bool
 /// Reads the configuration as JSON, with a message about duplicate YAML keys if there are any.
 ///
 /// # Errors
-///
 /// 413; 400 for invalid YAML.
 pub async fn read(request: Body) -> Result<(Bytes, Option<String>)> {
     let bytes = body::read(request).await?;
@@ -67,7 +65,6 @@ pub async fn read(request: Body) -> Result<(Bytes, Option<String>)> {
 /// them, so they are always rejected.
 ///
 /// # Errors
-///
 /// 400 for duplicates under strict validation.
 fn repeated(
     validation: FieldValidation,
@@ -89,7 +86,6 @@ fn repeated(
 /// Rejects a configuration that has another version or kind, or that sets `managedFields`.
 ///
 /// # Errors
-///
 /// 400.
 pub fn check(
     config: &[u8],

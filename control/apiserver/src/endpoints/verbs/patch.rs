@@ -82,7 +82,6 @@ impl Patch {
     /// copied without parsing.
     ///
     /// # Errors
-    ///
     /// As [`apply`](Self::apply); 500 if the original is not an object.
     fn apply_to(&self, original: &[u8]) -> Result<Vec<u8>> {
         let (named, others) = match self.named(original) {
@@ -131,7 +130,6 @@ impl Patch {
     /// Applies the patch.
     ///
     /// # Errors
-    ///
     /// 400, 413 or 422 for a patch that is malformed, too large or not applicable.
     pub fn apply(&self, original: Value) -> Result<Value> {
         let patched = match self.kind {
@@ -152,7 +150,6 @@ impl Patch {
 /// Rejects `force`, which only an apply supports.
 ///
 /// # Errors
-///
 /// 422 if it is set.
 pub fn refuse_force(query: &Query) -> Result<()> {
     if query.get("force").is_none() {

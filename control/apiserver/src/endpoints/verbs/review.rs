@@ -15,7 +15,6 @@ use crate::resources::Resource;
 /// Decodes, validates and answers a review.
 ///
 /// # Errors
-///
 /// 400; 415; 422 with all invalid fields.
 pub async fn answer(
     registry: &Registry,

@@ -20,7 +20,6 @@ impl Selection {
     /// Parses `labelSelector` and `fieldSelector`.
     ///
     /// # Errors
-    ///
     /// 400 for an invalid selector or a field that is not selectable.
     pub fn parse(kind: &Kind, namespace: Option<&str>, query: &Query) -> Result<Self> {
         let bad = |what: &str, text: &str, error: &dyn std::fmt::Display| {

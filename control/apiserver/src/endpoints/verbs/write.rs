@@ -35,7 +35,6 @@ const MANAGER_CHARS_MAX: usize = 128;
 /// `CreateOptions`.
 ///
 /// # Errors
-///
 /// 422 for unknown values and for an invalid field manager name.
 pub fn options(headers: &HeaderMap, query: &Query, kind: &str) -> Result<WriteOptions> {
     let mut errors = ErrorList::new();
@@ -77,7 +76,6 @@ fn manager(headers: &HeaderMap, query: &Query, errors: &mut ErrorList) -> String
 /// The response to a write.
 ///
 /// # Errors
-///
 /// 406, 400, 500.
 pub fn saved(
     headers: &HeaderMap,
@@ -233,7 +231,6 @@ pub async fn delete(
 /// DELETE of a collection: all objects that match the selectors, up to `limit`.
 ///
 /// # Errors
-///
 /// The first failed deletion. Objects that are already gone are not errors.
 #[allow(clippy::too_many_arguments)] // the parts of a request, and the response's budget
 pub async fn delete_collection(

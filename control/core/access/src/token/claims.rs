@@ -96,7 +96,6 @@ impl Claims {
     /// Decodes the payload of a token whose signature was verified.
     ///
     /// # Errors
-    ///
     /// If it is malformed or its subject is wrong.
     pub fn read(payload: &[u8]) -> Result<Self, Rejected> {
         let claims: Claims = serde_json::from_slice(payload)
@@ -111,7 +110,6 @@ impl Claims {
     /// Checks the issuer and the validity period. `now` is in Unix seconds.
     ///
     /// # Errors
-    ///
     /// The first failed check.
     pub fn check(&self, issuer: &str, now: i64) -> Result<(), Rejected> {
         if self.issuer != issuer {
@@ -129,7 +127,6 @@ impl Claims {
     /// The audiences in `wanted` that the token has.
     ///
     /// # Errors
-    ///
     /// If there are none.
     pub fn audiences_of(&self, wanted: &[String]) -> Result<Vec<String>, Rejected> {
         let shared: Vec<String> = wanted

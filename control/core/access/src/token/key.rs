@@ -74,7 +74,6 @@ impl SigningKey {
     /// Generates a private key in PKCS #8, for [`open`](Self::open). The result is secret.
     ///
     /// # Errors
-    ///
     /// If the system's random number generator fails.
     pub fn generate() -> Result<Vec<u8>, KeyError> {
         EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new())
@@ -85,7 +84,6 @@ impl SigningKey {
     /// Loads a key from [`generate`](Self::generate).
     ///
     /// # Errors
-    ///
     /// If the key is invalid.
     pub fn open(pkcs8: &[u8]) -> Result<Self, KeyError> {
         let random = SystemRandom::new();
@@ -104,7 +102,6 @@ impl SigningKey {
     /// Signs a JSON object.
     ///
     /// # Errors
-    ///
     /// If the system's random number generator fails.
     pub fn sign(&self, payload: &[u8]) -> Result<String, KeyError> {
         let header = json!({ "alg": ALGORITHM, "kid": self.id }).to_string();
@@ -123,7 +120,6 @@ impl SigningKey {
     /// Verifies a token and returns its payload.
     ///
     /// # Errors
-    ///
     /// If it is malformed or this key did not sign it.
     pub fn verify(&self, token: &str) -> Result<Vec<u8>, Malformed> {
         if token.len() > TOKEN_BYTES_MAX {

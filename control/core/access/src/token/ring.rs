@@ -12,7 +12,6 @@ impl KeyRing {
     /// Creates a ring from `keys` in any order.
     ///
     /// # Errors
-    ///
     /// If `keys` is empty.
     pub fn new(mut keys: Vec<(i64, SigningKey)>) -> Result<Self, KeyError> {
         if keys.is_empty() {
@@ -25,7 +24,6 @@ impl KeyRing {
     /// Signs a JSON object with the newest key that is active at `now`.
     ///
     /// # Errors
-    ///
     /// If the system's random number generator fails.
     pub fn sign(&self, payload: &[u8], now: i64) -> Result<String, KeyError> {
         let ripe = self.0.iter().rfind(|(from, _)| *from <= now);

@@ -29,7 +29,6 @@ impl Expression {
     /// argument of that name lists its fields.
     ///
     /// # Errors
-    ///
     /// cel-go's error message.
     pub fn new(source: &str, names: &[&str], variables: &[&str]) -> Result<Self, String> {
         Self::of(source, names, variables, |_| None)
@@ -38,7 +37,6 @@ impl Expression {
     /// The same for an expression that must evaluate to a bool.
     ///
     /// # Errors
-    ///
     /// As [`new`](Self::new), and if it cannot be a bool.
     pub fn condition(source: &str, names: &[&str], variables: &[&str]) -> Result<Self, String> {
         Self::of(source, names, variables, |checked| {
@@ -49,7 +47,6 @@ impl Expression {
     /// The same for an expression that must evaluate to a string.
     ///
     /// # Errors
-    ///
     /// As [`new`](Self::new), and if it cannot be a string.
     pub fn text(source: &str, names: &[&str], variables: &[&str]) -> Result<Self, String> {
         Self::of(source, names, variables, |checked| {
@@ -136,7 +133,6 @@ impl Facts {
     /// Evaluates an expression to JSON.
     ///
     /// # Errors
-    ///
     /// The evaluation error.
     pub fn value(&mut self, expression: &Expression) -> Result<Json, String> {
         match self.evaluation.value(&expression.expr) {
@@ -165,7 +161,6 @@ impl Facts {
     /// Evaluates a condition.
     ///
     /// # Errors
-    ///
     /// If the evaluation fails or the result is not a bool.
     pub fn is_so(&mut self, expression: &Expression) -> Result<bool, String> {
         match self.evaluation.value(&expression.expr) {

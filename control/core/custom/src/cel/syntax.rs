@@ -71,7 +71,6 @@ pub(super) enum What {
 /// Parses an expression.
 ///
 /// # Errors
-///
 /// The position and cause, as in `ERROR: <input>:1:5: Syntax error: ...`.
 pub(super) fn parse(source: &str) -> Result<Expr, String> {
     if source.len() > SOURCE_BYTES_MAX {

@@ -205,7 +205,6 @@ impl Value {
     /// Converts to JSON.
     ///
     /// # Errors
-    ///
     /// If the value has no JSON form.
     pub(super) fn to_json(&self) -> Result<Json, String> {
         Ok(match self {

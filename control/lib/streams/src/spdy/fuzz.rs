@@ -43,7 +43,6 @@ fn frames(bytes: &[u8], step: usize) -> (Vec<Frame>, Option<FrameError>) {
 /// and that data is delivered only for open streams.
 ///
 /// # Panics
-///
 /// If a check fails.
 pub fn spdy_frames(data: &[u8]) {
     let Some((&step, bytes)) = data.split_first() else {

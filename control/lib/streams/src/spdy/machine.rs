@@ -66,7 +66,6 @@ impl Machine {
     /// Processes a frame.
     ///
     /// # Errors
-    ///
     /// A violation that ends the connection.
     pub(super) fn take(&mut self, frame: Frame) -> Result<Vec<Event>, Violation> {
         Ok(match frame {

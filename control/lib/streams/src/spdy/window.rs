@@ -136,7 +136,6 @@ impl Windows {
     /// Applies a window update.
     ///
     /// # Errors
-    ///
     /// If the window would exceed the draft's maximum.
     pub(crate) fn grant(&self, id: u32, delta: u32) -> Result<(), Overflow> {
         self.change(|ledger| ledger.grant(id, delta))
@@ -145,7 +144,6 @@ impl Windows {
     /// Sets the initial window size. Open streams change by the difference.
     ///
     /// # Errors
-    ///
     /// As for [`Windows::grant`].
     pub(crate) fn set_initial(&self, initial: u32) -> Result<(), Overflow> {
         self.change(|ledger| ledger.set_initial(initial))

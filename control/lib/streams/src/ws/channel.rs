@@ -57,7 +57,6 @@ pub(crate) enum BadMessage {
 /// Decodes a message. `closes` says whether the protocol has close messages for channels.
 ///
 /// # Errors
-///
 /// See [`BadMessage`].
 pub(crate) fn decode(form: Form, closes: bool, mut message: Bytes) -> Result<Said, BadMessage> {
     let Some(&first) = message.first() else {

@@ -29,7 +29,6 @@ impl Write for Sent<'_> {
 /// Checks that messages decoded from client bytes are bounded and survive a round trip.
 ///
 /// # Panics
-///
 /// If a check fails.
 pub fn websocket_frames(data: &[u8]) {
     let Some((&form, bytes)) = data.split_first() else {

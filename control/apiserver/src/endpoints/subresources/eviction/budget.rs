@@ -81,7 +81,6 @@ pub fn several_budgets() -> ApiError {
 /// Takes one disruption from the budget for the pod `name`.
 ///
 /// # Errors
-///
 /// 429 with the cause `DisruptionBudget` if none is left; 403 for an invalid budget status.
 pub fn take_disruption(
     budget: &mut PodDisruptionBudget,

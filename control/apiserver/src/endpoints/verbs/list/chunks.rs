@@ -28,7 +28,6 @@ const PIECE_BYTES: usize = 64 << 10;
 /// Encodes the page in the accepted format.
 ///
 /// # Errors
-///
 /// 500 if a stored object is corrupt; 429 if too many large lists are in flight.
 pub async fn respond(
     resource: Resource<'_>,

@@ -53,7 +53,6 @@ impl Page {
 /// Selects a page.
 ///
 /// # Errors
-///
 /// 410 if the page's revision was compacted, with a token for an inconsistent continuation; 504 if
 /// the revision has not been reached.
 pub async fn page(

@@ -37,7 +37,6 @@ impl ListOptions {
     /// Parses and validates the query.
     ///
     /// # Errors
-    ///
     /// 422 with all conflicting and unknown values; 400 for an invalid number.
     pub fn parse(query: &Query) -> Result<Self> {
         // As in the etcd storage layer, a limit that is not positive means no limit.
@@ -111,7 +110,6 @@ fn contradictions(query: &Query) -> ErrorList {
 /// Turns errors in list or watch options into a response.
 ///
 /// # Errors
-///
 /// 422 if there are any.
 pub fn refuse(errors: &ErrorList) -> Result<()> {
     if errors.is_empty() {

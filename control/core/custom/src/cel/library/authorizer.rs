@@ -18,7 +18,6 @@ pub trait Authorizer: Debug + Send + Sync {
     /// Checks whether the action is allowed.
     ///
     /// # Errors
-    ///
     /// The reason for a denial.
     fn may(&self, question: &Question) -> std::result::Result<(), String>;
 }

@@ -51,8 +51,8 @@ fn validate_completions(new: &JobSpec, old: &JobSpec, path: &Path, errors: &mut 
     }
 }
 
-/// The old template with the mutable fields of the new one. Scheduling fields and resources can
-/// change while no pod runs.
+/// The old template with the mutable fields of the new one. Labels, annotations, scheduling fields
+/// and resources can change while the Job is suspended.
 fn with_mutable_of(old: &PodTemplateSpec, new: &PodTemplateSpec, job: &Job) -> PodTemplateSpec {
     let mut template = old.clone();
     let suspended = job.spec.as_ref().and_then(|s| s.suspend) == Some(true);
