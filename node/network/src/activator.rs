@@ -1,9 +1,10 @@
-//! Services whose pods come and go with their requests: what is asked of them is counted, and a request that finds
-//! nobody there is held until there is somebody.
+//! The activator: counts the requests of Services that scale with them, and holds a request until
+//! the Service has a pod.
 //!
-//! This is the half of scaling to zero that every node has. It neither knows nor decides how many pods there should be:
-//! whoever does reads [`Load`]s, and is told at once when a request begins to be held ([`ServiceTable::held`]). A Service
-//! takes part if it carries the annotation [`SCALED_BY`](euston_api::scaling::SCALED_BY), whatever stands behind it.
+//! This is the part of scaling to zero that runs on every node. It does not decide the number of
+//! pods: the autoscaler reads [`Load`]s, and is notified as soon as a request is held
+//! ([`ServiceTable::held`]). A Service takes part if it has the annotation
+//! [`SCALED_BY`](euston_api::scaling::SCALED_BY), whatever its workload is.
 
 use crate::table::{Endpoint, EndpointSet, InFlight, Service, ServiceTable};
 use crate::traffic::Workload;
@@ -16,32 +17,36 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-/// Requests that one node holds for one Service, some kilobytes each. More are answered with 503 and `Retry-After`.
+/// Requests that one node holds for one Service, a few kilobytes each. Further ones get 503 and
+/// `Retry-After`.
 const HELD_MAX: usize = 5_000;
-/// How long a request is held: a pod that has to fetch its image first is there by then, or something is wrong.
+/// How long a request is held. That is enough for a pod that has to pull its image first.
 const HELD_FOR_MAX: Duration = Duration::from_secs(60);
-/// Requests that a node has under way at a time for each pod of a Service, until their answers begin, where the Service
-/// sets no bound. A container works on twice as many, and turns away who waits there for seconds: most of a burst that
-/// meets the first pod. So the others wait here for their turn.
+/// Requests per pod that a node has in flight, until their responses begin, if the Service sets no
+/// limit. The rest wait here. A container handles twice as many and rejects those that queue for
+/// seconds, which would be most of a burst that reaches the first pod.
 const UNDER_WAY_MAX: usize = 128;
-/// How often who waits for that looks by itself.
+/// How often a waiting request checks for capacity without being notified.
 const TURN_PAUSE: Duration = Duration::from_secs(1);
-/// How long somebody may stand in for pods that do not come, and how long after a request a pod is still wanted for it.
+/// How long a warm standby serves while no pod arrives, and how long after a request a pod is still
+/// requested for it.
 const STAND_IN_MAX: Duration = Duration::from_secs(60);
-/// For so long after its last request a Service is read, so that every reader has its last word.
+/// How long a Service is reported after its last request, so that every reader sees its final
+/// counts.
 const READ_FOR: Duration = Duration::from_secs(10);
 
-/// What a node has seen of the requests for a Service since it started. Readers take differences, so that any number of
-/// them can read.
+/// A node's request counters for a Service since the node started. Readers compute differences, so
+/// any number of them can read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Requests that are not answered to the end, held ones included.
+    /// Requests whose response has not ended, including held ones.
     pub active: usize,
-    /// Those of them that wait for a pod; at least one while somebody stands in for it.
+    /// The active requests that wait for a pod; at least one while a warm standby serves.
     pub held: usize,
-    /// The time that requests took, added up: in a second with three at a time it grows by three seconds.
+    /// The sum of request durations: it grows by three seconds in a second with three concurrent
+    /// requests.
     pub busy: Duration,
-    /// All that came.
+    /// The total number of requests.
     pub requests: u64,
 }
 
@@ -49,29 +54,29 @@ pub struct Load {
 #[derive(Debug, Default)]
 pub struct Demand {
     counts: Mutex<Counts>,
-    /// Told when one more request may be under way.
+    /// Notified when another request may be sent.
     room: Notify,
-    /// Whether its Service is among those that are read.
+    /// Whether the Service is in the set of those that are reported.
     is_read: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct Counts {
     load: Load,
-    /// Up to when `busy` is right.
+    /// When `busy` was last updated.
     at: Option<Instant>,
-    /// Requests that have their turn.
+    /// Requests that hold a [`Turn`].
     under_way: usize,
-    /// The endpoints that there were before there were none.
+    /// The last non-empty set of endpoints.
     last: Option<Arc<EndpointSet>>,
     woken: Option<Woken>,
-    /// The workload that follows the requests.
+    /// The workload that scales with the requests.
     workload: Option<Workload>,
     /// Whether a request has found no pod since the Service lost its last one.
     is_cold: bool,
 }
 
-/// Since when, and when last, requests came that somebody else than a pod answered.
+/// The times of the first and the latest request for a warm standby.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Woken {
     since: Instant,
@@ -92,7 +97,7 @@ impl Woken {
         now.saturating_duration_since(self.last) < STAND_IN_MAX
     }
 
-    /// Whether it is likely that a pod comes.
+    /// Whether a pod is still expected to arrive.
     fn has_hope(&self) -> bool {
         self.last.saturating_duration_since(self.since) < STAND_IN_MAX
     }
@@ -109,7 +114,8 @@ impl Counts {
 }
 
 impl Demand {
-    /// As of now; `has_pods` if the Service has endpoints. The second value is when there was a request last.
+    /// The current load and, if the Service is idle, when its last request ended. `has_pods` is
+    /// whether it has endpoints.
     fn read(&self, has_pods: bool) -> (Load, Option<Instant>) {
         let mut counts = self.counts.lock();
         let before = counts.at;
@@ -127,7 +133,7 @@ impl Demand {
         }
         let is_idle = load.active == 0 && load.held == 0;
         if is_idle && !over {
-            // It stays what it was: when the last request ended.
+            // Keep the time at which the last request ended.
             counts.at = before;
         }
         (load, counts.at.filter(|_| is_idle))
@@ -150,7 +156,7 @@ impl Demand {
         Some(Held(self.clone()))
     }
 
-    /// One more request under way, if fewer than `most` are.
+    /// Admits a request if fewer than `most` are in flight.
     fn turn(self: &Arc<Self>, most: usize) -> Option<Turn> {
         let mut counts = self.counts.lock();
         if counts.under_way >= most {
@@ -158,14 +164,15 @@ impl Demand {
         }
         counts.under_way += 1;
         if counts.under_way < most {
-            // There is room for another: a pod may have come.
+            // Wake the next waiter: a new pod may have added capacity.
             self.room.notify_one();
         }
         Some(Turn(self.clone()))
     }
 
-    /// A request finds no pod, and somebody could answer in its place. Returns whether that is right, and whether it is
-    /// the first. No pod can be created during an `outage`, so that time does not count against the limit.
+    /// Records a request that a warm standby could serve. Returns whether the standby may, and
+    /// whether this is the first such request. No pod can be created during an `outage`, so that
+    /// time does not count against the limit.
     fn wake(&self, outage: bool) -> (bool, bool) {
         let mut counts = self.counts.lock();
         let mut woken = Woken::again(counts.woken, Instant::now());
@@ -203,14 +210,14 @@ impl Demand {
         self.counts.lock().workload.clone()
     }
 
-    /// An endpoint that a port had when it had one last.
+    /// An endpoint of the port from the last non-empty set.
     pub(crate) fn last_at(&self, port: Option<usize>) -> Option<Arc<Endpoint>> {
         let counts = self.counts.lock();
         counts.last.as_ref()?.any(port).cloned()
     }
 }
 
-/// A request that is being worked on.
+/// Counts an active request until it is dropped.
 pub(crate) struct Busy(Arc<Demand>);
 
 impl Drop for Busy {
@@ -230,7 +237,8 @@ impl Drop for Held {
     }
 }
 
-/// A request that is under way to a pod: until its answer begins, or, where pods have a bound, until it has ended.
+/// A request in flight to a pod. Held until the response begins, or until it ends if pods have a
+/// concurrency limit.
 pub(crate) struct Turn(Arc<Demand>);
 
 impl Drop for Turn {
@@ -240,12 +248,12 @@ impl Drop for Turn {
     }
 }
 
-/// A request's stay at a Service that scales with its requests.
+/// The state of one request to a Service that scales with its requests.
 pub(crate) struct Stay {
     busy: Busy,
     held: Option<Held>,
     until: Instant,
-    /// Whether somebody who stands in was asked.
+    /// Whether a warm standby has been tried.
     has_asked: bool,
 }
 
@@ -270,7 +278,7 @@ impl Stay {
     /// Waits until the request may go to one of the pods.
     ///
     /// # Errors
-    /// When too many wait already, and when its turn does not come in time.
+    /// Too many requests are waiting, or the wait times out.
     pub(crate) async fn turn(
         &self,
         table: &ServiceTable,
@@ -295,9 +303,9 @@ impl Stay {
             if left.is_zero() {
                 return Err(overloaded());
             }
-            // A timeout is as good an answer as room: it is looked again either way.
+            // Check again after a timeout too.
             let _ = timeout(left.min(TURN_PAUSE), demand.room.notified()).await;
-            // It may have changed while the request waited.
+            // The Service may have changed while the request waited.
             let now = table.by_name(&def.namespace, &def.name);
             if let Some(turn) = demand.turn(now.as_deref().map_or_else(|| most(service), most)) {
                 return Ok(turn);
@@ -305,10 +313,10 @@ impl Stay {
         }
     }
 
-    /// Counts the request among those that wait for a pod.
+    /// Counts the request as waiting for a pod.
     ///
     /// # Errors
-    /// When too many do already.
+    /// Too many requests are waiting.
     pub(crate) fn hold(
         &mut self,
         service: &Service,
@@ -324,7 +332,7 @@ impl Stay {
         Ok(())
     }
 
-    /// The request has somewhere to go.
+    /// Stops counting the request as held.
     pub(crate) fn go_on(&mut self) {
         self.held = None;
     }
@@ -339,18 +347,19 @@ impl Stay {
         self.until.saturating_duration_since(Instant::now())
     }
 
-    /// Whether somebody who stands in may be asked; nobody is asked twice.
+    /// Whether a warm standby may be tried. Each request tries at most once.
     pub(crate) fn may_ask(&self) -> bool {
         !self.has_asked
     }
 
-    /// Only a pod will do.
+    /// Rules out warm standbys.
     pub(crate) fn for_pods(mut self) -> Self {
         self.has_asked = true;
         self
     }
 
-    /// Somebody is to be asked. Has a pod made for later requests, and returns whether it is likely enough to come.
+    /// Called before trying a warm standby. Requests a pod for later requests, and returns whether
+    /// one is still expected.
     pub(crate) fn ask(&mut self, table: &ServiceTable) -> bool {
         self.has_asked = true;
         let (has_hope, first) = self.busy.0.wake(table.is_outage());
@@ -360,7 +369,7 @@ impl Stay {
         has_hope
     }
 
-    /// The answer, which counts until its last byte. What is given with it is held for as long.
+    /// Counts the request as active, and keeps `until_then`, until the response body ends.
     pub(crate) fn until_sent(
         self,
         answer: Response<Body>,
@@ -383,8 +392,8 @@ impl ServiceTable {
         held.collect()
     }
 
-    /// What is asked of the Services that scale with their requests. Those that had none for a while are left out: they
-    /// are what they were.
+    /// The load of the Services that scale with their requests. Those without recent requests are
+    /// omitted, because their counters have not changed.
     pub fn loads(&self) -> Vec<(Arc<Service>, Load)> {
         let mut loads = Vec::new();
         self.busy().lock().retain(|(namespace, name)| {
@@ -394,7 +403,8 @@ impl ServiceTable {
             let Some(demand) = service.demand() else {
                 return false;
             };
-            // Before looking: a request that comes now finds the mark missing, and has the Service read again.
+            // Cleared before reading, so that a concurrent request adds the Service to the set
+            // again.
             demand.is_read.store(false, Ordering::SeqCst);
             let (load, idle_since) = demand.read(!service.endpoints().is_empty());
             loads.push((service.clone(), load));
@@ -445,7 +455,7 @@ mod tests {
         tokio::time::advance(40 * second).await;
         assert_eq!(demand.wake(false), (true, false));
         tokio::time::advance(40 * second).await;
-        // For a minute none has come: it is not said that one will.
+        // After a minute without a pod, none is expected any more.
         assert_eq!(demand.wake(false), (false, false));
         assert_eq!(demand.read(false).0.active, 1);
         assert_eq!(demand.read(true).0.active, 0);

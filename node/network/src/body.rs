@@ -7,7 +7,7 @@ use http_body_util::{BodyExt, Empty, Full, combinators::UnsyncBoxBody};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// What may go wrong while a body streams.
+/// An error of a streaming body.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A streaming HTTP body with its type erased: the same type that the sandbox uses, so that a
@@ -37,7 +37,7 @@ pub fn plain(status: StatusCode, text: &str) -> Response<Body> {
     response
 }
 
-/// The same body, which holds on to something until it has ended or is dropped.
+/// Wraps a body so that `held` lives until the body is dropped.
 pub(crate) fn holding(body: Body, held: impl Send + Unpin + 'static) -> Body {
     Holding { body, _held: held }.boxed_unsync()
 }

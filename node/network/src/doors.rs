@@ -1,7 +1,7 @@
-//! The ways into pods and out of the cluster, where policies are asked.
+//! Enforces NetworkPolicies on requests that enter a pod or leave the cluster.
 //!
-//! Who sends a request is noted on it where it enters the pod network, and stays with it until it arrives: also when it
-//! is offered to several endpoints, and on the way to another node.
+//! A request is tagged with its sender when it enters the pod network. It keeps the tag across
+//! retries at other endpoints and on the way to another node.
 
 use crate::message::strip_hop_by_hop;
 use crate::netpolicy::{Flow, Peer, Protocol, guarded, unless_revoked};
@@ -13,15 +13,15 @@ use http::{Request, Response, StatusCode};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// Whom a request comes from.
+/// The request extension that identifies the sender.
 #[derive(Debug, Clone)]
 pub(crate) struct Sender(pub(crate) Peer);
 
-/// On an answer that becomes another protocol: what has to stay allowed.
+/// On a response that switches protocols: the flow that must remain allowed.
 #[derive(Debug, Clone)]
 pub(crate) struct Admitted(pub(crate) Arc<Flow>);
 
-/// Notes whom a request comes from. Whoever hands requests to [`PodNet::deliver`] does it first.
+/// Tags a request with its sender. Call it before [`PodNet::deliver`].
 pub fn sent_by(request: &mut Request<Body>, from: Peer) {
     request.extensions_mut().insert(Sender(from));
 }
@@ -32,7 +32,7 @@ pub fn source_address(request: &Request<Body>) -> Option<IpAddr> {
 }
 
 fn sender(request: &Request<Body>) -> Peer {
-    // Somebody who is nobody: only rules that allow everybody allow it.
+    // An unknown sender matches only rules that allow every source.
     let nobody = || Peer::Address(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     let from = request.extensions().get::<Sender>();
     from.map_or_else(nobody, |from| from.0.clone())
@@ -59,7 +59,7 @@ impl PodNet {
         .await
     }
 
-    /// Has a pod of this node answer, as long as policies allow its sender to call it.
+    /// Passes a request to a pod of this node, for as long as policies allow its sender.
     pub(crate) async fn enter<F>(
         &self,
         to: Peer,
@@ -79,7 +79,7 @@ impl PodNet {
         let policies = self.policies();
         let admitted = policies.admit(&flow).await;
         admitted.map_err(Undelivered::Failed)?;
-        // A pod gets requests, and no connection that it could turn into something else.
+        // A pod gets only the request, so it cannot upgrade the connection.
         strip_hop_by_hop(request.headers_mut());
         let inbound = self.inbound(Some(&flow.from), &flow.to, &mut request);
         let outcome = unless_revoked(policies, &flow, answer(request)).await;
@@ -88,7 +88,7 @@ impl PodNet {
         Ok(outcome?.map(|body| guarded(body, policies, &flow)))
     }
 
-    /// Sends a request to a Service's endpoint that is no pod.
+    /// Sends a request to a Service endpoint that is not a pod.
     pub(crate) async fn to_program(
         &self,
         to: SocketAddr,
@@ -155,8 +155,8 @@ impl PodNet {
         if let Peer::Address(_) = by_name.to {
             return Err(denied);
         }
-        // No policy allows the name. Its addresses may be allowed: the request then goes to one that is, and on no
-        // connection that was opened for somebody else.
+        // No policy allows the name, but some of its addresses may be allowed. Pin the request to
+        // one of them, so that it cannot use a pooled connection to another.
         let looked_up = tokio::time::timeout(limits.connect, tokio::net::lookup_host((bare, port)));
         let addresses: Vec<SocketAddr> = match looked_up.await {
             Ok(Ok(addresses)) => addresses.collect(),

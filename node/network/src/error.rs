@@ -1,4 +1,4 @@
-//! Why a request found no answer, in words for the person whose guest sent it.
+//! Errors of sending a request. The messages are written for the guest's developer.
 
 use std::time::Duration;
 
@@ -9,15 +9,15 @@ pub enum SendError {
     /// The request's URI has no host to send it to.
     #[error("the request has no usable authority: {0}")]
     BadRequest(String),
-    /// The name stands for nothing, in the cluster or outside.
+    /// The name does not resolve, in the cluster or outside.
     #[error("no such host: {0}")]
     NoSuchName(String),
-    /// Nobody listens at the address.
+    /// Nothing listens at the address.
     #[error("connection to {to} refused: {why}")]
     Refused {
         /// Address or name, with the port.
         to: String,
-        /// What is missing there.
+        /// The reason.
         why: String,
     },
     /// The Service exists, and no endpoint of it is ready.
@@ -26,13 +26,13 @@ pub enum SendError {
         /// `namespace/name`.
         service: String,
     },
-    /// No pod is there yet, and more requests wait for one than may.
+    /// The Service has no pod yet, and too many requests are waiting for one.
     #[error("too many requests are waiting for the Service {service} to start; retry later")]
     Overloaded {
         /// `namespace/name`.
         service: String,
     },
-    /// Not answered in time.
+    /// A timeout expired.
     #[error("{what} timed out after {} ms", .after.as_millis())]
     Timeout {
         /// What was waited for.
@@ -66,7 +66,7 @@ pub enum SendError {
     },
 }
 
-/// Joins the causes of an error into one line, as `a: b: c`, without repeating what is said.
+/// Joins the causes of an error into one line, as `a: b: c`, without repeating messages.
 pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();

@@ -1,4 +1,4 @@
-//! The two doors of the pod network: into a container of this node, and to another node.
+//! The pod network's two delivery traits: to a container of this node, and to another node.
 
 use crate::sockets::Wire;
 use crate::{Body, SendError};
@@ -7,15 +7,15 @@ use http::{Request, Response};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
-/// A request that was not answered.
+/// Why a request got no response.
 #[derive(Debug)]
 pub enum Undelivered {
-    /// Nothing there took the request, as when a connection is refused: it has not been seen by any
-    /// guest and its body has not been read, so it may be given to another endpoint.
+    /// The request was refused before any guest saw it and before its body was read, so it may be
+    /// retried at another endpoint.
     Refused {
-        /// The request, whole.
+        /// The unconsumed request.
         request: Box<Request<Body>>,
-        /// What is missing there.
+        /// The reason.
         why: &'static str,
     },
     /// It may have been seen; trying again is not safe.
@@ -25,11 +25,11 @@ pub enum Undelivered {
 /// What listens on a port of a pod of this node.
 #[async_trait]
 pub trait HttpHandler: Send + Sync {
-    /// Answers a request. The request's URI is absolute: it has scheme and authority.
+    /// Handles a request, whose URI is absolute.
     ///
     /// # Errors
-    /// [`Undelivered::Refused`] while it is starting or draining; everything that a guest does
-    /// wrong is a response (500, 502, 503 or 504) instead.
+    /// [`Undelivered::Refused`] while the handler is starting or draining. A guest's failure
+    /// becomes a response (500, 502, 503 or 504) instead.
     async fn handle(&self, request: Request<Body>) -> Result<Response<Body>, Undelivered>;
 
     /// The number of requests that it has accepted and that are waiting to run.
@@ -56,10 +56,10 @@ pub trait RemoteTransport: Send + Sync {
     ) -> Result<Response<Body>, Undelivered>;
 
     /// Opens a connection to the agent of the named node, which serves it with
-    /// [`PodNet::serve_link`](crate::PodNet::serve_link). Bounded by the caller.
+    /// [`PodNet::serve_link`](crate::PodNet::serve_link). The caller applies the timeout.
     ///
     /// # Errors
-    /// `HostUnreachable`, or whatever keeps it away.
+    /// `HostUnreachable`, or the error of connecting.
     async fn dial(&self, node: &str) -> io::Result<Box<dyn Wire>> {
         let why = format!("there is no route to the node {node}");
         Err(io::Error::new(ErrorKind::HostUnreachable, why))

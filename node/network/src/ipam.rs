@@ -1,4 +1,4 @@
-//! Pod addresses: which one a new pod of this node gets.
+//! Allocates the addresses of this node's pods.
 
 use crate::Cidr;
 use std::net::IpAddr;
@@ -14,9 +14,8 @@ const TRACKED_MAX: u64 = 1 << 20;
 
 /// The addresses of one node's range.
 ///
-/// It hands out the lowest free address after the one that it gave last, and so gives an address
-/// back only after all others had their turn: a late packet for a pod that is gone reaches nobody
-/// instead of a stranger.
+/// Allocation is round-robin, so a released address is reused as late as possible. A late packet
+/// for a deleted pod is then dropped instead of reaching another pod.
 #[derive(Debug)]
 pub struct IpPool {
     range: Cidr,
@@ -53,7 +52,7 @@ impl IpPool {
         self.range
     }
 
-    /// Gives the lowest free address after the last one given.
+    /// Allocates the next free address after the previous allocation.
     ///
     /// # Errors
     /// When none is free.
@@ -72,8 +71,8 @@ impl IpPool {
         Ok(ip)
     }
 
-    /// Takes this very address, as for a pod that had it before the agent restarted. `false` when
-    /// it is in use or not the pool's to give.
+    /// Reserves a specific address, for example a pod's after the agent restarted. Returns `false`
+    /// if it is in use or not allocatable.
     pub fn reserve(&mut self, ip: IpAddr) -> bool {
         match self.range.offset(ip) {
             Some(offset) if (RESERVED_LOW..self.end).contains(&offset) && !self.is_used(offset) => {
@@ -84,7 +83,7 @@ impl IpPool {
         }
     }
 
-    /// Makes an address free again; of one that was not given, nothing happens.
+    /// Releases an address. Does nothing if it is not allocated.
     pub fn release(&mut self, ip: IpAddr) {
         if let Some(offset) = self.range.offset(ip)
             && (RESERVED_LOW..self.end).contains(&offset)

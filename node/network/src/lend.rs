@@ -1,7 +1,7 @@
-//! A body that is lent to a transport and can be taken back while nobody has read from it.
+//! Lends a body to a transport, so that it can be taken back if it was not read.
 //!
-//! HTTP clients swallow the request that they fail to send. A request between nodes that found
-//! nobody there must still be offered to another endpoint, so its body goes out behind a handle.
+//! HTTP clients consume a request even if they fail to send it. A request that another node refuses
+//! must still be retried at another endpoint, so its body is sent behind a handle.
 
 use crate::{Body, BoxError};
 use bytes::Bytes;

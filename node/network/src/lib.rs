@@ -4,25 +4,27 @@
 //! no kernel interface and no privilege: they are tables in this process.
 //!
 //! - [`ServiceTable`] is the level-driven view of Services and EndpointSlices. One writer applies
-//!   events, each costing only what belongs to that Service; readers take no lock.
-//! - [`names`] turns a host name, as a pod of some namespace writes it, into a place.
+//!   events, each at a cost that depends only on its Service; readers take no lock.
+//! - [`names`] resolves a host name in a pod's namespace.
 //! - [`PodNet`] owns the pods of this node (address, ports, handlers) and routes a request: into a
 //!   pod of this node by a function call, to another node through [`RemoteTransport`], through a
 //!   Service to a ready endpoint, or outside under [`policy`].
-//! - [`netpolicy`] decides who may talk to whom; `doors` asks it on every way into a pod and out.
-//! - `activator` counts what is asked of Services that scale with their requests; `waiting` is how requests wait there.
-//! - `standin` answers in the place of pods that are on their way.
-//! - [`Dns`] tells programs that are no pods what names of the cluster stand for.
+//! - [`netpolicy`] evaluates NetworkPolicies; `doors` enforces them on requests.
+//! - `activator` counts the requests of Services that scale with them; `waiting` holds those
+//!   requests until there is a pod.
+//! - `standin` has the warm standbys, which serve requests while a pod starts.
+//! - [`Dns`] resolves cluster names for programs outside pods.
 //! - [`NodePorts`] serves the node ports of Services on the node's own address.
 //! - [`Gateway`] serves Ingresses, on the node's own address too.
 //! - `wire` is HTTP on connections from outside, for node ports and for forwarded ports of pods.
-//! - `message` has the rules for forwarding a message, and `protocol` selects the HTTP version to a backend.
-//! - [`sockets`] are the connections, datagrams and names of guests that use sockets.
+//! - `message` has the rules for forwarding a message, and `protocol` selects the HTTP version to a
+//!   backend.
+//! - [`sockets`] provides TCP, UDP and name lookup to guests that use sockets.
 //! - [`traffic`] counts and traces requests per workload.
 //! - [`tunnel`] is the wire form of a request that travels between two nodes.
 //!
-//! Nothing here names wasmtime, TLS certificates of the cluster, or the API client: the agent
-//! glues those to the small traits of this crate.
+//! This crate does not depend on wasmtime, the cluster's TLS certificates or the API client. The
+//! agent connects those through its traits.
 
 mod accept;
 mod activator;

@@ -1,9 +1,8 @@
-//! What a host name means to a pod of some namespace.
+//! Resolves a host name for a pod.
 //!
-//! The rules are those of <https://kubernetes.io/docs/concepts/services-networking/dns-pod-service/>
-//! with the search list that Kubernetes gives its pods (`NS.svc.cluster.local`, `svc.cluster.local`,
-//! `cluster.local`) and `ndots:5`: names of the cluster come first, what is none of them is looked
-//! up outside.
+//! Follows <https://kubernetes.io/docs/concepts/services-networking/dns-pod-service/>, with
+//! Kubernetes' search list (`NS.svc.cluster.local`, `svc.cluster.local`, `cluster.local`) and
+//! `ndots:5`: cluster names come first, and other names are resolved outside.
 
 use crate::table::{Endpoint, Service, ServiceTable};
 use std::borrow::Cow;
@@ -13,13 +12,13 @@ use std::sync::Arc;
 /// The domain of the cluster.
 pub const CLUSTER_DOMAIN: &str = "cluster.local";
 
-/// What a name stands for.
+/// What a name resolves to.
 #[derive(Debug, Clone)]
 pub enum Resolved {
     /// A Service, by its name.
     Service(Arc<Service>),
-    /// The pods of a headless Service with one hostname: hardly ever more than one, and never none. The ports of
-    /// their addresses are not set.
+    /// The pods of a headless Service with one hostname: at least one, and rarely more. The ports
+    /// of their addresses are not set.
     Pods(Vec<Arc<Endpoint>>),
     /// An address, written out or encoded in a pod's name.
     Ip(IpAddr),
@@ -27,12 +26,12 @@ pub enum Resolved {
     Loopback,
     /// Not a name of this cluster.
     Outside,
-    /// A name of this cluster that stands for nothing.
+    /// A name in the cluster's domain that does not exist.
     Nothing,
 }
 
 impl Resolved {
-    /// The addresses that lookups give for it. None for what is an alias, or is looked up outside.
+    /// The addresses that a lookup returns. Empty for aliases and external names.
     pub(crate) fn addresses(&self) -> Vec<IpAddr> {
         match self {
             Self::Service(service) if service.def.headless => {
@@ -47,7 +46,7 @@ impl Resolved {
     }
 }
 
-/// The address that a label stands for: `10-128-0-2`, or `fd00--7`.
+/// Parses an address in the form of a DNS label: `10-128-0-2` or `fd00--7`.
 pub(crate) fn dashed(label: &str) -> Option<IpAddr> {
     let four = label.replace('-', ".").parse::<Ipv4Addr>();
     let six = || label.replace('-', ":").parse::<Ipv6Addr>();
@@ -88,8 +87,8 @@ pub fn resolve(table: &ServiceTable, namespace: &str, host: &str) -> Resolved {
     {
         return found;
     }
-    // A single label and the cluster's own suffixes never leave the cluster: outside they would
-    // reach whatever the host's search domain makes of them.
+    // Single labels and cluster suffixes are never resolved outside, where the host's search
+    // domains could map them to anything.
     if !name.contains('.') || name.ends_with(".svc") {
         return Resolved::Nothing;
     }

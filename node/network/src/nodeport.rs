@@ -1,8 +1,8 @@
-//! Node ports: listeners on the node's own address, one per node port of any Service, for connections or datagrams.
+//! Node ports: one TCP or UDP listener on the node's own address for each node port of any Service.
 //!
-//! Listeners follow the service table. To HTTP components a connection is not tied: every request on it
-//! is balanced by itself, so endpoints that leave lose no connection and no request. Guests that listen on
-//! sockets get the connection itself.
+//! Listeners follow the service table. Requests to HTTP components are balanced individually, so
+//! removing an endpoint loses no connection and no request. Guests that listen on sockets get the
+//! connection itself.
 
 use crate::accept::ConnectionLimit;
 use crate::gateway::{Calm, arriving, closing};
@@ -28,10 +28,10 @@ use tokio_util::task::TaskTracker;
 
 /// How soon a port that could not be opened is tried again.
 const REOPEN_AFTER: Duration = Duration::from_secs(5);
-/// How long the connections of a port that closes may go on with what they are doing.
+/// How long open connections may continue after their port closes.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 
-/// Where and how much the node ports serve.
+/// The addresses and limits of the node ports.
 #[derive(Debug, Clone)]
 pub struct NodePortsConfig {
     /// The node's own addresses.
@@ -39,20 +39,20 @@ pub struct NodePortsConfig {
     /// Connections of all node ports together. When they are all in use, new ones wait in the
     /// kernel's backlog until one ends.
     pub connections_max: usize,
-    /// Ports that somebody else serves: the gateway.
+    /// Ports to skip, because the gateway serves them.
     pub not: Vec<u16>,
 }
 
 /// What happened to a listener, for the agent's log and events.
 #[derive(Debug, Clone)]
 pub enum NodePortEvent {
-    /// It serves now.
+    /// The port is open.
     Opened(u16),
     /// It cannot be opened; it is tried again.
     Failed {
         /// The port.
         port: u16,
-        /// What the system said.
+        /// The operating system's error.
         why: String,
     },
     /// No Service has it any more.
@@ -66,8 +66,8 @@ pub struct NodePorts {
 }
 
 impl NodePorts {
-    /// Starts to follow the service table of `net`. Events are sent as long as somebody takes them;
-    /// when the receiver is full they are dropped, since listeners matter more than the news.
+    /// Starts following the service table of `net`. Events are dropped if the channel is full, so
+    /// that they never block the listeners.
     pub fn start(
         config: NodePortsConfig,
         net: Arc<PodNet>,
@@ -88,7 +88,7 @@ impl NodePorts {
         Self { shutdown, task }
     }
 
-    /// Closes every listener and waits until requests in flight are answered, at most this long.
+    /// Closes every listener, and waits up to `at_most` for in-flight requests.
     pub async fn shutdown(self, at_most: Duration) {
         self.shutdown.cancel();
         // A drain that takes longer is left to the runtime; its sockets close with the process.
@@ -255,7 +255,7 @@ async fn serve(
     let client = peer.ip().to_canonical();
     let from = SocketAddr::new(client, peer.port());
     if let Some(guest) = net.behind_node_port(at, from).await {
-        // Who is kept out sees the connection close: nobody knows what it would have understood.
+        // Close denied connections without a response: the protocol is unknown.
         let Ok((guest, _load)) = guest else {
             return;
         };
@@ -265,7 +265,7 @@ async fn serve(
             () = carried.as_mut() => return,
             () = close.cancelled() => {}
         }
-        // What goes on after that is cut off.
+        // The connection is closed after the drain timeout.
         let _ = tokio::time::timeout(DRAIN_MAX, carried).await;
         return;
     }
@@ -276,7 +276,8 @@ async fn serve(
         let net = net.clone();
         let forwarded_for = forwarded_for.clone();
         async move {
-            // As at the gateway, nothing is read behind a request that could have two ends.
+            // As at the gateway, close the connection after a chunked request, against request
+            // smuggling.
             let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
             let response = match wire::inward(request, at.port(), Some(&forwarded_for)) {
                 Ok(request) => {
@@ -294,7 +295,8 @@ async fn serve(
     wire::serve(Calm::new(stream), service, false, close, DRAIN_MAX).await;
 }
 
-/// Tells balancers whether to send anything for a Service to this node, as kube-proxy does.
+/// Serves the health check that tells load balancers whether to send a Service's traffic to this
+/// node, as kube-proxy does.
 async fn serve_health(
     stream: TcpStream,
     at: SocketAddr,
@@ -331,7 +333,7 @@ fn health(service: &Service) -> Response<Body> {
 /// What a client outside sees of a request that found no pod.
 pub(crate) fn failure(error: &SendError) -> Response<Body> {
     if let SendError::Denied { .. } = error {
-        // Which policies there are is nothing for strangers.
+        // Do not reveal the policies to external clients.
         let why = "the cluster's network policies do not allow this";
         return plain(StatusCode::FORBIDDEN, why);
     }

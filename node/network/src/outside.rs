@@ -43,7 +43,7 @@ use trust::NodeRoots;
 const IDLE_PER_HOST_MAX: usize = 32;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the client to the outside is made from.
+/// The configuration of the egress client.
 #[derive(Debug, Clone, Default)]
 pub struct OutsideConfig {
     /// Certificates trusted besides the host's own store, in PEM: the cluster's authority, for the
@@ -74,8 +74,8 @@ impl PodTls {
     }
 }
 
-/// HTTP to places that are not pods. Two pools, so that a connection opened for a Service's
-/// endpoint can never be reused by a guest that asked for the address itself.
+/// The HTTP client for destinations that are not pods. It has two pools, so that a guest that names
+/// an address directly can never reuse a connection opened for a Service's endpoint.
 pub struct OutsideClient {
     roots: Arc<NodeRoots>,
     /// For pods without CAs of their own.
@@ -105,7 +105,7 @@ impl OutsideClient {
         }
     }
 
-    /// What of the node itself guests may connect to.
+    /// The ports of this node that guests may connect to.
     pub(crate) fn gates(&self) -> &Gates {
         &self.gates
     }
@@ -144,7 +144,7 @@ impl OutsideClient {
         limits: Limits,
     ) -> Result<Response<Body>, SendError> {
         let to = display_host(request.uri());
-        // The connector resolves names only; an address in the URI goes past its resolver.
+        // The connector's resolver checks only names, so an address in the URI is checked here.
         if let Some(host) = request.uri().host()
             && let Ok(ip) = host
                 .trim_start_matches('[')
@@ -183,7 +183,7 @@ impl OutsideClient {
     }
 }
 
-/// How long a request outside may take until its response's head is there.
+/// The timeouts of an external request, up to the response head.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) connect: Duration,
@@ -250,8 +250,8 @@ fn display_host(uri: &Uri) -> String {
         .map_or_else(String::new, ToString::to_string)
 }
 
-/// The client decides the version by what the server offers; a version left over from the side that
-/// the request came from would make it refuse.
+/// Resets the HTTP version. The client negotiates it with the server, and could reject the version
+/// of the incoming connection.
 fn plain_version(mut request: Request<Body>) -> Request<Body> {
     *request.version_mut() = Version::HTTP_11;
     // Over HTTP/2, which TLS may negotiate, hyper removes the fields that `Connection` names.
@@ -335,8 +335,7 @@ impl Clients {
 /// Per connection attempt; a guest's own limit covers the whole exchange and may be shorter.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Leaves out addresses that the policy denies, after resolving: a name that someone points to
-/// 127.0.0.1 is caught here.
+/// Removes denied addresses after resolving, which catches a name that points to 127.0.0.1.
 #[derive(Clone)]
 struct PolicedResolver(GaiResolver);
 
@@ -374,7 +373,7 @@ impl Service<Name> for PolicedResolver {
     }
 }
 
-/// Refuses a connection that ended at this very host, unless it is to the gateway.
+/// Rejects connections to this host, except to the gateway.
 #[derive(Clone)]
 struct Policed(HttpConnector<PolicedResolver>, Gates);
 
@@ -423,7 +422,7 @@ impl fmt::Display for UnknownName {
 
 impl std::error::Error for UnknownName {}
 
-/// Keeps the compiler honest about the body that hyper is to send.
+/// Asserts at compile time that hyper can send this body type.
 const _: fn() = || {
     fn sendable<T: http_body::Body<Data = Bytes> + Send + Unpin + 'static>() {}
     sendable::<Body>();

@@ -1,7 +1,7 @@
-//! The pods of this node, and the way of a request to wherever it belongs.
+//! The pods of this node, and the routing of requests.
 //!
-//! Ways that most requests do not take are futures in boxes: otherwise the future of every call has room for the largest of
-//! them, and is copied from function to function.
+//! The futures of rare paths are boxed. Otherwise every call's future would be as large as the
+//! largest of them, and would be copied from function to function.
 
 use crate::activator::Stay;
 use crate::doors::sent_by;
@@ -29,15 +29,15 @@ use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a request that every endpoint refused waits for new endpoints. Refusals happen while
-/// endpoints start or drain, and the table follows within a tenth of that.
+/// How long a request that every endpoint refused waits for new endpoints. Endpoints refuse while
+/// they start or drain, and the table catches up in a tenth of this time.
 const REFUSED_WAIT: Duration = Duration::from_secs(1);
-/// How long it waits at most before it goes round again without news.
+/// The longest pause between retries if the endpoints do not change.
 const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 /// How many aliases (ExternalName) are followed from one to the next.
 const ALIASES_MAX: usize = 4;
 
-/// What the pod network of a node knows of the cluster's shape.
+/// The node's name and the cluster's address ranges.
 #[derive(Debug, Clone)]
 pub struct PodNetConfig {
     /// This node's name.
@@ -59,16 +59,16 @@ pub struct PodNet {
     pods: ArcSwap<Pods>,
     /// Pod ranges of all nodes, by their first address.
     nodes: ArcSwap<imbl::OrdMap<IpAddr, (Cidr, Arc<str>)>>,
-    /// Nodes that the servers do not hear.
+    /// Nodes whose heartbeats do not reach the servers.
     lost: Mutex<AHashSet<Box<str>>>,
-    /// Held by whoever changes `pods` or `nodes`; never by a request.
+    /// Serializes changes to `pods` and `nodes`. Requests never take it.
     writer: Mutex<()>,
     outside: OutsideClient,
     remote: Arc<dyn RemoteTransport>,
     pub(crate) sockets: Sockets,
     policies: Arc<NetPolicies>,
     traffic: Traffic,
-    /// Requests for Services that stand for others.
+    /// Counts requests to Services with a traffic split.
     pub(crate) divided: AtomicU32,
 }
 
@@ -104,7 +104,7 @@ impl PodNet {
         }
     }
 
-    /// Who may talk to whom.
+    /// The NetworkPolicies.
     pub fn policies(&self) -> &Arc<NetPolicies> {
         &self.policies
     }
@@ -145,7 +145,7 @@ impl PodNet {
         &self.table
     }
 
-    /// Makes a handler answer on a port of a pod of this node.
+    /// Registers a handler on a port of a pod of this node.
     ///
     /// # Errors
     /// When the port is taken.
@@ -176,7 +176,7 @@ impl PodNet {
         Ok(())
     }
 
-    /// Ends what listens on a port. Requests that it has already taken go on.
+    /// Removes a port's handler. Accepted requests continue.
     pub fn unlisten(&self, pod: IpAddr, port: u16) {
         let _writer = self.writer.lock();
         let pods = self.pods.load();
@@ -194,7 +194,7 @@ impl PodNet {
         }
     }
 
-    /// Takes note that the named node has this range of pod addresses.
+    /// Records a node's pod address range.
     pub fn set_node(&self, name: &str, range: Cidr) {
         let _writer = self.writer.lock();
         let nodes = self.nodes.load();
@@ -222,7 +222,7 @@ impl PodNet {
         self.nodes.store(Arc::new(nodes));
     }
 
-    /// Takes note of whether the servers hear a node. What it left behind is not asked while they do not.
+    /// Records whether a node is lost. Its warm standbys are not used meanwhile.
     pub fn set_lost(&self, name: &str, is_lost: bool) {
         let mut lost = self.lost.lock();
         if is_lost {
@@ -246,13 +246,13 @@ impl PodNet {
         &self.config.node_name
     }
 
-    /// Whether an address is that of a pod, of whatever node. Nodes may have ranges from elsewhere: those that an earlier
-    /// version gave, or an administrator.
+    /// Whether an address belongs to a pod of any node. A node's range may lie outside the
+    /// cluster's, if an earlier version or an administrator assigned it.
     pub(crate) fn is_pod(&self, ip: IpAddr) -> bool {
         self.config.cluster_cidr.contains(ip) || self.node_of(ip).is_some()
     }
 
-    /// Whether an address is one that Services have.
+    /// Whether an address is in the Service range.
     pub(crate) fn is_service(&self, ip: IpAddr) -> bool {
         self.config.service_cidr.contains(ip)
     }
@@ -261,11 +261,11 @@ impl PodNet {
         self.remote.dial(node).await
     }
 
-    /// Sends a request as a pod of this node: to itself, to another pod, to a Service, or outside,
-    /// as the authority of its URI says.
+    /// Sends a request from a pod of this node to the authority of its URI: the pod itself, another
+    /// pod, a Service, or an external host.
     ///
     /// # Errors
-    /// See [`SendError`]. Responses of any status are no errors.
+    /// See [`SendError`]. A response is never an error, whatever its status.
     pub async fn send(
         &self,
         caller: &Caller,
@@ -392,8 +392,8 @@ impl PodNet {
             .await
     }
 
-    /// Sends a request that an Ingress led to a port of a Service. Like other gateways it goes to the pods themselves,
-    /// so that the Service's traffic policies are not asked.
+    /// Sends a request that an Ingress routed to a port of a Service. As with other gateways, it
+    /// goes directly to the pods, so the Service's traffic policies do not apply.
     ///
     /// # Errors
     /// See [`SendError`].
@@ -478,7 +478,7 @@ impl PodNet {
         if let Some(client) = client.filter(|_| !service.def.split.is_empty()) {
             add_forwarded(&mut request, client);
         }
-        // A headless name stands for the pods, so the port is the pod's own.
+        // A headless name resolves to the pods, so the port is the pod's own.
         let (index, override_port) = match service.def.headless {
             true => (None, Some(port)),
             false => (index, None),
@@ -496,8 +496,8 @@ impl PodNet {
         .await
     }
 
-    /// Offers a request to one endpoint after another until one takes it. A refusal means that no
-    /// guest has seen it, or that it only reads, so nothing is ever done twice.
+    /// Tries one endpoint after another until one accepts the request. A refusal means that no
+    /// guest has seen the request, or that it is read-only, so no effect is repeated.
     #[allow(clippy::too_many_arguments)] // one call site per way in; a struct would only rename them
     async fn balance(
         &self,
@@ -529,8 +529,8 @@ impl PodNet {
         loop {
             let Some(endpoint) = service.pick(port, scope, client, &tried) else {
                 let now = Instant::now();
-                // With nobody there at all the answer is immediate; only a request that somebody
-                // turned away waits for the table to catch up.
+                // Without any endpoints, fail immediately. Only a refused request waits for the
+                // table to catch up.
                 let Some(deadline) = deadline.filter(|deadline| now < *deadline) else {
                     let began = deadline.map_or(now, |deadline| deadline - REFUSED_WAIT);
                     self.count_unserved(service, &request, began.into_std());
@@ -574,7 +574,7 @@ impl PodNet {
                 self.deliver(to, request).await
             }
             Place::Node(node) => self.to_remote(node, to, request).await,
-            // Somebody has written down a pod's address, and not whose it is.
+            // A manually written endpoint has a pod's address without a reference to the pod.
             Place::Outside if self.is_pod(to.ip()) => self.to_pod(to, request).await,
             Place::Outside => Box::pin(self.to_program(to, request, limits(options)))
                 .await
@@ -618,7 +618,7 @@ impl PodNet {
         }
     }
 
-    /// Whether something answers on this port of a pod of this node.
+    /// Whether anything listens on this port of a pod of this node.
     pub fn is_listening(&self, at: SocketAddr) -> bool {
         self.behind(at) != Behind::Nobody
     }
@@ -631,8 +631,8 @@ impl PodNet {
         found.map(|(_, handler)| handler.clone())
     }
 
-    /// Hands a request to a pod of this node: a function call. No policy is asked: this is for probes and for
-    /// connections that were forwarded to the very pod. Everybody else calls [`deliver`](Self::deliver).
+    /// Delivers a request to a pod of this node by a function call, without checking policies. This
+    /// is for probes and port forwarding; other callers use [`deliver`](Self::deliver).
     ///
     /// # Errors
     /// [`Undelivered::Refused`] when nothing listens there.
@@ -643,13 +643,13 @@ impl PodNet {
     ) -> Result<Response<Body>, Undelivered> {
         match self.handler(to) {
             Some(handler) => handler.handle(request).await,
-            // A guest that listens on a socket, or nobody.
+            // Try a guest that listens on a socket.
             None => Box::pin(self.in_flight(to.ip(), self.ask_listener(to, request))).await,
         }
     }
 }
 
-/// Whether a client may ask a Service at an address of nodes.
+/// Checks a client against the Service's `loadBalancerSourceRanges`.
 fn admit(service: &Service, client: IpAddr, at: SocketAddr) -> Result<(), SendError> {
     if service.def.admits(client) {
         return Ok(());
@@ -664,7 +664,8 @@ fn is_tls(request: &Request<Body>) -> bool {
     request.uri().scheme() == Some(&Scheme::HTTPS)
 }
 
-/// HTTP containers get requests, not connections, so there is nobody to end TLS in a pod.
+/// Rejects TLS to a pod: HTTP containers get requests, not connections, so they cannot terminate
+/// it.
 fn deny_tls(tls: bool, to: SocketAddr) -> Result<(), SendError> {
     if !tls {
         return Ok(());

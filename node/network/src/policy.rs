@@ -1,18 +1,17 @@
-//! Where guests may send requests outside of the cluster.
+//! The external addresses that guests may connect to.
 //!
-//! The default allows the world and the networks that the host is in, and denies what is meant for
-//! the host alone: its loopback and every address of its own, link-local ranges, and the addresses
-//! at which clouds hand out a machine's credentials. Those are how a request that a guest was
-//! tricked into sending turns into a theft. Services may point to any address: whoever writes a
-//! Service's endpoints has decided it.
+//! The internet and the host's networks are allowed. Addresses meant only for the host are denied:
+//! loopback, its own addresses, link-local ranges and cloud metadata services. They are the targets
+//! of server-side request forgery. Services may point to any address, because the author of their
+//! endpoints has chosen it.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::{Arc, OnceLock};
 use tokio::net::TcpStream;
 
-/// Addresses outside of the link-local ranges where clouds answer their own machines: Alibaba's
-/// metadata, Azure's wire server, Oracle's agent.
+/// Cloud metadata addresses outside the link-local ranges: Alibaba's metadata, Azure's wire server,
+/// Oracle's agent.
 const CLOUD_V4: [Ipv4Addr; 3] = [
     Ipv4Addr::new(100, 100, 100, 200),
     Ipv4Addr::new(168, 63, 129, 16),
@@ -48,23 +47,23 @@ const LINK_LOCAL: &str = "link-local addresses, including cloud metadata, are bl
 const CLOUD: &str = "it is a cloud's metadata address";
 const GROUP: &str = "multicast and broadcast addresses are blocked";
 
-/// The ports of the node's gateway. They are for everybody, so that a pod may find an application by its public name, also
-/// where that leads back to its own node.
+/// The ports of the node's gateway. Guests may connect to them, so that a pod can reach an
+/// application by its public name even if that resolves to its own node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Gates(Arc<OnceLock<Box<[u16]>>>);
 
 impl Gates {
-    /// Takes note of them, once.
+    /// Records the ports. Only the first call has an effect.
     pub(crate) fn open(&self, ports: &[u16]) {
         // A gateway keeps its ports.
         let _ = self.0.set(ports.into());
     }
 
-    /// Whether a guest may use this connection: a socket whose two ends have one address ended at this very host. That
-    /// covers every address of the host without keeping a list of its interfaces.
+    /// Whether a guest may use this connection. A socket with the same address at both ends is
+    /// connected to this host; that covers all its addresses without listing its interfaces.
     ///
     /// # Errors
-    /// When it is not connected any more.
+    /// The socket is no longer connected.
     pub(crate) fn allow(&self, socket: &TcpStream) -> io::Result<bool> {
         let to = socket.peer_addr()?;
         let gates = self.0.get();

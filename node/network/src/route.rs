@@ -1,4 +1,4 @@
-//! Who sends a request, and how patient the sender is.
+//! The sender of a request, and its timeouts.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ pub struct Caller {
     pub namespace: Arc<str>,
     /// Its address: `localhost` means this pod.
     pub ip: IpAddr,
-    /// Names that stand for an address to this pod alone (`hostAliases`), in lower case.
+    /// The pod's `hostAliases`, in lower case.
     pub hosts: Arc<[(String, IpAddr)]>,
 }
 
 impl Caller {
-    /// The address that the pod's own names give to a host.
+    /// Looks a host up in the pod's `hostAliases`.
     pub(crate) fn address_of(&self, host: &str) -> Option<IpAddr> {
         let known = |(name, _): &&(String, IpAddr)| name.eq_ignore_ascii_case(host);
         self.hosts.iter().find(known).map(|(_, ip)| *ip)

@@ -1,4 +1,5 @@
-//! Services that stand for others: each request goes to one of them, by shares (`euston_api::split`).
+//! Traffic splits: a Service sends each request to one of several others, by weight
+//! (`euston_api::split`).
 
 use crate::PodNet;
 use crate::table::Service;
@@ -7,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl PodNet {
-    /// The Service, and the number of its port, that a request for `service` is really for; `None` if it is for `service`
-    /// itself. The port is the one of the same number, or the first.
+    /// Chooses the target Service and its port; `None` if `service` has no split. The port is the
+    /// one with the same number, or else the first.
     pub(crate) fn divided(
         &self,
         service: &Service,

@@ -1,11 +1,12 @@
-//! Who answers for a workload that sleeps, until it has a pod again.
+//! Warm standbys, which serve a workload that is scaled to zero until it has a pod again.
 //!
-//! A pod takes several writes to the disks of the servers before it runs, which is tens of milliseconds. An HTTP component
-//! that nobody asks holds no sandbox, though: so the node that had the last pod can keep what that was made from, and
-//! answer at once. Whoever makes pods is told as ever, and the next pod gets the requests as soon as it is there.
+//! Starting a pod takes several disk writes on the servers, which is tens of milliseconds. An idle
+//! HTTP component holds no sandbox, so the node of the last pod can keep its handler and respond
+//! immediately. The autoscaler is notified as usual, and the new pod takes over as soon as it is
+//! ready.
 //!
-//! Stand-ins belong to a ReplicaSet, as pods do. Services name the one that answers for them
-//! ([`ANSWERED_BY`](euston_api::scaling::ANSWERED_BY)); what no Service names is forgotten.
+//! Like pods, standbys belong to a ReplicaSet. A Service names its ReplicaSet in
+//! [`ANSWERED_BY`](euston_api::scaling::ANSWERED_BY); a standby that no Service names is dropped.
 
 use crate::handler::{HttpHandler, Undelivered};
 use crate::netpolicy::{Peer, PodIdentity};
@@ -21,9 +22,9 @@ use std::sync::Arc;
 /// Namespace and name of a ReplicaSet.
 pub type SetKey = (Arc<str>, Arc<str>);
 
-/// What a pod has left behind to answer in the place of its successor.
+/// A warm standby: the handler of a terminated pod, which serves until there is a new pod.
 pub struct StandIn {
-    /// Answers as the pod did.
+    /// The pod's handler.
     pub handler: Arc<dyn HttpHandler>,
     /// The pod, for policies.
     pub pod: Arc<PodIdentity>,
@@ -31,7 +32,7 @@ pub struct StandIn {
     pub port: u16,
 }
 
-/// On a request that is for the stand-in of a ReplicaSet, and not for the pod that had the address.
+/// Marks a request for a ReplicaSet's standby, rather than for the pod at the address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct InPlaceOf(pub(crate) SetKey);
 
@@ -64,7 +65,7 @@ impl StandIns {
         drop(revoked);
     }
 
-    /// One Service less does.
+    /// One Service fewer names this ReplicaSet.
     pub(crate) fn unname(&self, key: &SetKey) {
         let mut slots = self.0.lock();
         let Some(slot) = slots.get_mut(key) else {
@@ -76,7 +77,7 @@ impl StandIns {
         } else {
             None
         };
-        // What it is made of may take a moment to end.
+        // Dropping a standby may take a moment, so release the lock first.
         drop(slots);
         drop(gone);
     }
@@ -86,7 +87,7 @@ impl StandIns {
         self.0.lock().contains_key(key)
     }
 
-    /// Takes a stand-in, in the place of an earlier one; drops it if no Service names its ReplicaSet.
+    /// Adds or replaces a standby. Drops it if no Service names its ReplicaSet.
     pub fn put(&self, key: &SetKey, stand_in: StandIn) {
         self.insert(key, stand_in, None);
     }
@@ -110,7 +111,7 @@ impl StandIns {
         drop(old);
     }
 
-    /// Drops all of them: the node needs what they hold.
+    /// Drops all standbys, to free their resources.
     pub fn clear(&self) {
         let mut slots = self.0.lock();
         let all: Vec<_> = slots
@@ -143,7 +144,7 @@ impl StandIns {
     }
 }
 
-/// Where somebody stands in.
+/// The location of a standby.
 pub(crate) enum Substitute {
     /// On this node, for requests to this port.
     Here(Arc<StandIn>, u16),
@@ -152,7 +153,7 @@ pub(crate) enum Substitute {
 }
 
 impl PodNet {
-    /// Who may answer for a Service that has no pod.
+    /// The standby that may serve a Service without pods.
     pub(crate) fn substitute(&self, service: &Service, port: Option<usize>) -> Option<Substitute> {
         let key = service.def.answered_by.clone()?;
         let last = service.demand()?.last_at(port)?;
@@ -165,10 +166,10 @@ impl PodNet {
         is_there.then(|| Substitute::There(key, last))
     }
 
-    /// Has it answer.
+    /// Sends a request to a standby.
     ///
     /// # Errors
-    /// [`Undelivered::Refused`] where nobody does after all.
+    /// [`Undelivered::Refused`] if the standby turns out to be unavailable.
     pub(crate) async fn ask_substitute(
         &self,
         who: &Substitute,
@@ -184,7 +185,7 @@ impl PodNet {
         request.extensions_mut().insert(InPlaceOf(key.clone()));
         match self.to_remote(node, last.addr, request).await {
             Err(Undelivered::Refused { mut request, why }) => {
-                // From now on it is for whoever has the address that it is sent to.
+                // Remove the mark, so that a retry reaches the pod at its address.
                 request.extensions_mut().remove::<InPlaceOf>();
                 Err(Undelivered::Refused { request, why })
             }
@@ -219,7 +220,7 @@ impl PodNet {
         let answer = self
             .enter(to, port, request, |request| handler.handle(request))
             .await?;
-        // It ends with whoever holds it last, and may be dropped for another while it still answers.
+        // Keep the standby alive until the body ends, even if it is replaced meanwhile.
         Ok(answer.map(|body| body::holding(body, Arc::clone(stand_in))))
     }
 }

@@ -1,5 +1,5 @@
-//! A request between two nodes: the pod it is for, and its true method and URI, ride in headers of
-//! an HTTP/2 request between the agents; bodies and trailers stream as they are.
+//! Tunnels a request between two nodes. Its destination pod, method and URI travel in the headers
+//! of an HTTP/2 request between the agents; bodies and trailers stream unchanged.
 
 use crate::doors::Sender;
 use crate::error::chain;
@@ -27,9 +27,10 @@ pub const PATH: &str = "/tunnel/http";
 const REPLAY_BYTES_MAX: u64 = 64 * 1024;
 
 static TO: HeaderName = HeaderName::from_static("euston-tunnel-to");
-/// Who sends it, as the sending node knows it: policies are asked by the pod's node.
+/// The sender's identity, which the destination node checks against policies.
 static FROM: HeaderName = HeaderName::from_static("euston-tunnel-from");
-/// `NAMESPACE/NAME` of a ReplicaSet whose stand-in is meant, and not the pod at the address.
+/// `NAMESPACE/NAME` of a ReplicaSet, if the request is for its warm standby instead of the pod at
+/// the address.
 static IN_PLACE_OF: HeaderName = HeaderName::from_static("euston-tunnel-in-place-of");
 static METHOD: HeaderName = HeaderName::from_static("euston-tunnel-method");
 static URI: HeaderName = HeaderName::from_static("euston-tunnel-uri");
@@ -39,7 +40,7 @@ static TLS: HeaderName = HeaderName::from_static("euston-tunnel-tls");
 static PROTOCOL: HeaderName = HeaderName::from_static("euston-tunnel-protocol");
 /// On a response without content: the pod's `Content-Length`, or empty. HTTP/2 would compare it with the tunnel's content.
 static LENGTH: HeaderName = HeaderName::from_static("euston-tunnel-length");
-/// On a response: the pod did not answer, for this reason. Pods cannot set it.
+/// On a response: why the pod did not respond. Pods cannot set it.
 static OUTCOME: HeaderName = HeaderName::from_static("euston-tunnel-outcome");
 
 const REFUSED: HeaderValue = HeaderValue::from_static("refused");
@@ -58,8 +59,8 @@ pub enum WireError {
 /// Sends a request to a pod of another node. `send` carries a request to that node's agent.
 ///
 /// # Errors
-/// [`Undelivered::Refused`] with the whole request, when no guest has seen it, or it only reads and may be asked
-/// twice (RFC 9110, 9.2.1), and its body is still at hand.
+/// [`Undelivered::Refused`] with the whole request if it can be retried: its body is still
+/// available, and either no guest has seen it or its method is safe (RFC 9110, 9.2.1).
 pub async fn exchange<F>(
     to: SocketAddr,
     request: Request<Body>,
@@ -305,7 +306,7 @@ where
     response.map(|_| empty())
 }
 
-/// The response to send back for what a pod of this node did with a request.
+/// Encodes a local pod's result as the tunnel's response.
 pub fn answer(outcome: Result<Response<Body>, Undelivered>) -> Response<Body> {
     let (value, text) = match outcome {
         Ok(mut response) => {

@@ -1,5 +1,5 @@
-//! The way of a request to a Service that scales with its requests: it waits for its turn, and for a pod where there is
-//! none.
+//! Sends a request to a Service that scales with its requests, waiting for capacity or for a pod if
+//! necessary.
 
 use crate::activator::Stay;
 use crate::standin::Substitute;
@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Pods that are there and refuse are just starting or ending; they are asked again after this.
+/// The pause before retrying pods that refused, which are starting or terminating.
 const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 
 impl PodNet {
-    /// Offers a request to one endpoint after another until one takes it, and holds it while there is none. `port` is a
-    /// position in the Service's ports, `client` who may have to stay with an endpoint.
+    /// Tries one endpoint after another until one accepts the request, and holds it while there is
+    /// none. `port` is an index into the Service's ports; `client` is for session affinity.
     pub(crate) async fn to_scaled(
         &self,
         service: &Service,
@@ -70,7 +70,7 @@ impl PodNet {
             let sent = self.to_endpoint(&endpoint, endpoint.addr, request, options);
             match sent.await {
                 Ok(answer) => {
-                    // A pod with a bound has a place again when the whole answer is there.
+                    // With a concurrency limit, the request counts until its response has ended.
                     let bounded = service.def.at_once.is_some();
                     return Ok(stay.until_sent(answer, bounded.then_some((turn, in_flight))));
                 }
@@ -83,7 +83,7 @@ impl PodNet {
         }
     }
 
-    /// Who is to be asked in the place of a pod, once for each request.
+    /// The warm standby to try, at most once per request.
     fn may_stand_in(
         &self,
         service: &Service,

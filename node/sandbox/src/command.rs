@@ -17,13 +17,13 @@ use wasmtime::Store;
 use wasmtime::component::Accessor;
 use wasmtime_wasi::p3::bindings::CommandPre;
 
-/// Room in the pools, held for as long as the command runs.
+/// Pool slots, held while the command runs.
 pub(crate) struct Permits {
     _share: OwnedSemaphorePermit,
     _room: Room,
 }
 
-/// Takes room for a command, or says that there is none: whoever asked tries again later.
+/// Reserves pool slots for a command. Fails if none are free; the caller retries later.
 pub(crate) fn permits(host: &Host, image: &Image) -> Result<Permits, StartError> {
     let full = || {
         host.reclaim.notify_one();
@@ -32,7 +32,7 @@ pub(crate) fn permits(host: &Host, image: &Image) -> Result<Permits, StartError>
         }
     };
     let share = Arc::clone(&host.command_slots).try_acquire_many_owned(image.slots());
-    // It needs room once, and has none yet: that is given as long as there is some.
+    // A new holder has no slots yet, so it gets them as long as any are free.
     let room = host.pool.try_take(&Holder::new(), image.slots());
     Ok(Permits {
         _share: share.map_err(|_| full())?,
@@ -40,7 +40,7 @@ pub(crate) fn permits(host: &Host, image: &Image) -> Result<Permits, StartError>
     })
 }
 
-/// Starts the command; its end is told through [`Shared::conclude`].
+/// Starts the command. Its exit is reported through [`Shared::conclude`].
 pub(crate) fn spawn(shared: &Arc<Shared>, permits: Permits) {
     let token = shared.guests.token();
     let task = {
@@ -70,12 +70,12 @@ pub(crate) fn spawn(shared: &Arc<Shared>, permits: Permits) {
             shared.conclude(exit);
         }
     };
-    // Its end is told by `conclude`.
+    // `conclude` reports its exit.
     drop(threads::spawn(Arc::clone(&shared.cpu), task));
 }
 
-/// Tells the end of a command whose task panics, which is a fault of the host: nobody else would, and the command would be
-/// taken for running for ever.
+/// Reports the exit of a command whose task panics, which is a bug in the host. The command would
+/// otherwise appear to run forever.
 struct Told(Arc<Shared>);
 
 impl Drop for Told {
@@ -113,7 +113,7 @@ async fn run(shared: Arc<Shared>) -> Exit {
             }
         }
         Linked::Component { command: None, .. } => {
-            // `start` looked: unreachable, and if not, an honest end.
+            // Unreachable, because `start` checks the entry. Fail instead of panicking.
             Exit::trapped("the image is not a command".to_owned())
         }
         Linked::Module(pre) => {
@@ -135,8 +135,8 @@ async fn run(shared: Arc<Shared>) -> Exit {
     }
 }
 
-/// Runs a command of WASI 0.3 until it has returned, and until what it began before that is done:
-/// it may still be printing.
+/// Runs a WASI 0.3 command until it has returned and its background tasks, which may still be
+/// printing, have finished.
 async fn run_async(
     pre: &CommandPre<Guest>,
     store: &mut Store<Guest>,

@@ -12,7 +12,8 @@ use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConf
 /// Frames of a trap's backtrace that are kept: enough to get from a language's panic machinery
 /// down to the function that called it.
 const BACKTRACE_FRAMES: NonZeroUsize = NonZeroUsize::MIN.saturating_add(31);
-/// Stack that guest code may use; wasmtime's default, written down because the limit is ours.
+/// Stack that guest code may use. This is wasmtime's default, set explicitly because it is one of
+/// Euston's limits.
 const GUEST_STACK_BYTES: usize = 512 << 10;
 /// Stack of a sandbox with the host functions it calls. Pages that are not touched cost nothing.
 const STACK_BYTES: usize = 2 << 20;
@@ -30,8 +31,8 @@ const TABLE_KEPT_BYTES: usize = 16 << 10;
 /// module finds its pages mapped. More apps than this, called in turn, remap at every call.
 const WARM_SLOTS: u32 = 128;
 
-/// Makes the engine by `plan`; where the host refuses the address space, by a smaller plan, and at
-/// last without pools. The plan that came true is returned with it.
+/// Builds the engine for `plan`. If the host refuses the address space, tries smaller plans and
+/// finally one without pools. Also returns the plan that was used.
 pub(crate) fn build(mut plan: PoolPlan) -> Result<(Engine, PoolPlan), SandboxError> {
     loop {
         match Engine::new(&config(&plan)) {
@@ -107,15 +108,16 @@ fn config(plan: &PoolPlan) -> Config {
     config
 }
 
-/// All that compiled code depends on. How sandboxes are made is not part of it.
+/// The settings that compiled code depends on. Sandbox allocation is not among them.
 fn code() -> Config {
     let mut config = Config::new();
     config
         .epoch_interruption(true)
         .wasm_component_model(true)
-        // What WASI 0.3 is made of.
+        // Required by WASI 0.3.
         .wasm_component_model_async(true)
-        // Shared memories escape the memory limit and the pools: refused when an image is made.
+        // Shared memories bypass the memory limit and the pools, so images that use them are
+        // rejected.
         .wasm_threads(false)
         .parallel_compilation(true)
         .memory_init_cow(true)

@@ -1,4 +1,4 @@
-//! What can go wrong, said so that the sentence can stand in `kubectl describe` as it is.
+//! Errors. Their messages are written to appear unchanged in `kubectl describe`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,21 +10,21 @@ pub enum SandboxError {
     /// The directory for compiled code, or the key in it, cannot be used.
     #[error("cannot use the code cache {}: {source}; specify a directory that this user can write to", path.display())]
     Cache {
-        /// What was touched.
+        /// The path that failed.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// wasmtime refuses the machine or the configuration.
     #[error("cannot start the Wasm engine: {reason}")]
     Engine {
-        /// wasmtime's words.
+        /// wasmtime's error message.
         reason: String,
     },
     /// A thread could not be started.
     #[error("cannot start the threads that guests run on: {source}")]
     Threads {
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
 }
@@ -33,7 +33,7 @@ pub enum SandboxError {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ImageError {
-    /// The bytes are something else.
+    /// The file is not Wasm.
     #[error("this is not a Wasm module or component but {what}{advice}")]
     NotWasm {
         /// What the bytes look like, with its article.
@@ -41,13 +41,13 @@ pub enum ImageError {
         /// What to do about it: empty, or starting with "; ".
         advice: &'static str,
     },
-    /// The file begins like Wasm and then breaks the format.
+    /// The file has a Wasm header but is malformed.
     #[error("this is not valid Wasm: {reason}")]
     Malformed {
-        /// Where and what.
+        /// The parser's error message, with the position.
         reason: String,
     },
-    /// The guest needs from its host what this node does not have.
+    /// The guest has imports that this node does not provide.
     #[error("{}", crate::advice::missing_imports(imports))]
     UnknownImports {
         /// The imports, in the file's order, never empty: `ns:pkg/interface@version` for a
@@ -57,13 +57,13 @@ pub enum ImageError {
     /// An interface that the node provides is imported with other types than the standard gives it.
     #[error("the imports do not match the interfaces of this node: {reason}")]
     IncompatibleImports {
-        /// wasmtime's words.
+        /// wasmtime's error message.
         reason: String,
     },
     /// Valid Wasm, but a library: nothing in it can be started.
     #[error("there is nothing to run: {reason}")]
     NothingToRun {
-        /// What it exports, and what it would have to.
+        /// The exports that it has and those that it needs.
         reason: String,
     },
     /// A core module cannot be turned into a component, or a component cannot be composed with its dependencies.
@@ -72,22 +72,22 @@ pub enum ImageError {
         /// What was attempted and why it failed.
         reason: String,
     },
-    /// The compiler gave up.
+    /// Compilation failed.
     #[error("cannot compile this image: {reason}")]
     Compile {
-        /// The compiler's words.
+        /// The compiler's error message.
         reason: String,
     },
     /// Valid, but larger than a sandbox of this node may be.
     #[error("this image does not fit a sandbox of this node: {reason}")]
     TooLarge {
-        /// Which bound, and by how much.
+        /// The limit that is exceeded, and by how much.
         reason: String,
     },
     /// The disk or a worker thread failed.
     #[error("cannot prepare this image: {reason}")]
     Io {
-        /// What was attempted and what the system said.
+        /// The operation and its error.
         reason: String,
     },
 }
@@ -101,7 +101,7 @@ pub enum StartError {
     NoSuchEntry {
         /// "an HTTP server" or "a command".
         wanted: &'static str,
-        /// What it is.
+        /// The entries that the image has.
         offered: &'static str,
     },
     /// A directory of the host cannot be opened for the guest.
@@ -109,18 +109,18 @@ pub enum StartError {
     Mount {
         /// The directory.
         host: PathBuf,
-        /// Where the guest was to see it.
+        /// The mount path in the guest.
         guest: String,
-        /// What the system said.
+        /// The I/O error.
         reason: String,
     },
     /// Every sandbox that commands may use is in use.
     #[error("all {limit} sandboxes for long-running commands of this node are in use; retrying")]
     Full {
-        /// How many there are.
+        /// The number of sandboxes for commands.
         limit: usize,
     },
-    /// The spec itself makes no sense.
+    /// The spec is invalid.
     #[error("cannot start the container: {reason}")]
     Invalid {
         /// Which field, and its bound.
@@ -134,17 +134,17 @@ pub enum StartError {
     "the container holds {used_bytes} bytes of memory, more than the new limit of {limit_bytes}"
 )]
 pub struct ResizeError {
-    /// What it holds.
+    /// The memory in use.
     pub used_bytes: u64,
-    /// What it was to be limited to.
+    /// The requested limit.
     pub limit_bytes: u64,
 }
 
-/// A request was not answered by the guest.
+/// Why a request got no response from the guest.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum HandleError {
-    /// More requests wait than may wait; answer 503 with `Retry-After`.
+    /// The request queue is full; respond with 503 and `Retry-After`.
     #[error("the container is busy and its queue is full; try again in {} s", retry_after.as_secs().max(1))]
     Busy {
         /// When to try again.
@@ -159,16 +159,16 @@ pub enum HandleError {
     /// The container is stopping or has ended, or is not an HTTP container.
     #[error("the container is not running")]
     Stopped,
-    /// The guest trapped before it answered.
+    /// The guest trapped before it responded.
     #[error("{0}")]
     Trap(String),
-    /// The guest did not answer within the container's time per request.
+    /// The guest did not respond within the container's request timeout.
     #[error("the guest did not respond within {} ms", .0.as_millis())]
     Timeout(Duration),
-    /// The guest wanted more memory than it may have.
+    /// The guest exceeded its memory limit.
     #[error("{0}")]
     OutOfMemory(String),
-    /// The guest ended without an answer, or answered with an error instead of a response.
+    /// The guest finished without a response, or returned an error.
     #[error("{0}")]
     BadResponse(String),
     /// A sandbox for it could not be made.
@@ -179,17 +179,17 @@ pub enum HandleError {
     BadRequest(String),
 }
 
-/// Why a request that a guest sent out was not answered.
+/// Why a guest's outgoing request failed.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum OutboundError {
-    /// The name stands for nothing.
+    /// The host name does not resolve.
     #[error("no such host: {0}")]
     Dns(String),
-    /// Nobody listens there, or no endpoint is ready.
+    /// Nothing listens at the address, or no endpoint is ready.
     #[error("connection refused")]
     ConnectionRefused,
-    /// No connection, or no answer, in time.
+    /// Connecting or waiting for the response timed out.
     #[error("timed out")]
     Timeout,
     /// The server's certificate was rejected.

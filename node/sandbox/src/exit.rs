@@ -1,11 +1,11 @@
-//! How a container ended, in the terms of a Unix process, which is what people know how to read.
+//! How a container terminated, expressed like the exit status of a Unix process.
 
 use crate::StartError;
 use std::fmt;
 
-/// Exit code of a container that was ended from outside at once (128 + SIGKILL).
+/// Exit code of a container that was killed (128 + SIGKILL).
 pub(crate) const CODE_KILLED: i32 = 137;
-/// Exit code of a command that somebody ended at its terminal (128 + SIGINT).
+/// Exit code of a command that was interrupted at its terminal (128 + SIGINT).
 pub(crate) const CODE_INTERRUPTED: i32 = 130;
 /// Exit code of a command that was asked to stop (128 + SIGTERM).
 pub(crate) const CODE_TERMINATED: i32 = 143;
@@ -21,30 +21,30 @@ pub enum ExitReason {
     Completed,
     /// It ended by itself with a code other than 0.
     Error,
-    /// It wanted more memory than it may have.
+    /// It exceeded its memory limit.
     OomKilled,
-    /// The sandbox ended it: the trap in plain words.
+    /// It trapped. Holds a description of the trap.
     Trap(String),
     /// It was stopped or killed from outside.
     Stopped,
 }
 
-/// The end of a container.
+/// How a container terminated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exit {
     /// The exit code as a shell would show it: 0 to 255.
     pub code: i32,
     /// Why it ended.
     pub reason: ExitReason,
-    /// A sentence for people; empty if there is nothing to add to the code.
+    /// A human-readable explanation; empty if the code says everything.
     pub message: String,
 }
 
 impl Exit {
     /// The guest ended by itself with this code.
     pub(crate) fn code(code: i32) -> Self {
-        // WASI 0.1 passes any u32; a process shows the low eight bits. A guest that meant to fail
-        // must not turn into a success by that.
+        // WASI 0.1 passes any u32, but a process status has eight bits. Truncation must not turn a
+        // failure into success.
         let shown = match code & 0xff {
             0 if code != 0 => 255,
             low => low,

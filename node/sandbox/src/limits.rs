@@ -19,11 +19,11 @@ pub(crate) const TABLE_ELEMENTS_MAX: usize = 500_000;
 /// The address space of a 32-bit guest.
 const ADDRESS_SPACE: u64 = 1 << 32;
 
-/// Bytes held against a bound, by a container or by the whole node.
+/// The memory usage and limit of a container or of the whole node.
 #[derive(Debug)]
 pub(crate) struct MemoryAccount {
     used: AtomicU64,
-    /// The most since [`MemoryAccount::mark`].
+    /// The peak since [`MemoryAccount::mark`].
     high: AtomicU64,
     limit: AtomicU64,
 }
@@ -37,8 +37,8 @@ impl MemoryAccount {
         }
     }
 
-    /// Changes the limit, or says how much is held if that is more. What grows in the same moment
-    /// may end a little above a lowered limit; nothing grows after that.
+    /// Changes the limit, or fails with the usage if that is higher. A concurrent growth may leave
+    /// usage slightly above a lowered limit; nothing grows after that.
     pub(crate) fn resize(&self, limit: Option<u64>) -> Result<(), u64> {
         let limit = limit.unwrap_or(u64::MAX);
         let used = self.used();
@@ -57,12 +57,12 @@ impl MemoryAccount {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// The most that was held at once since the last mark.
+    /// The peak usage since the last mark.
     pub(crate) fn high(&self) -> u64 {
         self.high.load(Ordering::Relaxed)
     }
 
-    /// Begins to look for the highest anew, and returns what it was.
+    /// Resets the peak and returns its previous value.
     pub(crate) fn mark(&self) -> u64 {
         let high = self.high.swap(0, Ordering::Relaxed);
         self.high.fetch_max(self.used(), Ordering::Relaxed);
@@ -73,7 +73,7 @@ impl MemoryAccount {
         self.limit().saturating_sub(self.used())
     }
 
-    /// Whether more than half is taken: too much to keep something for later.
+    /// Whether more than half is used, in which case idle sandboxes are not kept.
     pub(crate) fn is_filling(&self) -> bool {
         self.used() > self.limit() / 2
     }
@@ -166,7 +166,7 @@ pub(crate) struct Memory {
     pub(crate) free_share: u64,
 }
 
-/// The limiter of one sandbox. What it holds goes back when it is dropped.
+/// The limiter of one sandbox. Its memory is released on drop.
 #[derive(Debug)]
 pub(crate) struct Limits {
     accounts: MemoryAccounts,
@@ -177,15 +177,15 @@ pub(crate) struct Limits {
     /// A growth was refused by WebAssembly's own rules (its declared maximum, 4 GiB): most guests
     /// abort upon that, and the abort is then an out-of-memory.
     refused: bool,
-    /// What was asked for beyond a limit. Kept, as wasmtime's collector swallows our error and
-    /// reports one of its own.
+    /// The allocation that exceeded a limit. Kept because wasmtime's garbage collector replaces our
+    /// error with its own.
     denied: Option<OutOfMemory>,
-    /// Why it was ended for what it holds beside memory.
+    /// Why it was terminated for exceeding a limit other than memory.
     ended: Option<String>,
 }
 
-/// The guest asked for more memory than it may have. As with a cgroup, that ends it; handing the
-/// refusal to the guest would end it too, in an `unreachable` that tells nobody why.
+/// The guest exceeded its memory limit, which terminates it, as with a cgroup. Returning the
+/// failure to the guest would only make it trap with an unexplained `unreachable`.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct OutOfMemory(String);
@@ -209,17 +209,17 @@ impl Limits {
         self.refused
     }
 
-    /// The limit that the guest ran into, if it did: whatever it died of then, it died of that.
+    /// The limit that the guest exceeded, if any. It is the real cause of any later failure.
     pub(crate) fn denied(&self) -> Option<&OutOfMemory> {
         self.denied.as_ref()
     }
 
-    /// Takes note of why the guest is about to end.
+    /// Records why the guest is about to be terminated.
     pub(crate) fn end(&mut self, why: String) {
         self.ended.get_or_insert(why);
     }
 
-    /// What [`Limits::end`] was told, if anything.
+    /// The reason passed to [`Limits::end`], if any.
     pub(crate) fn ended(&self) -> Option<&str> {
         self.ended.as_deref()
     }
@@ -357,7 +357,7 @@ impl ResourceLimiterAsync for Limits {
     }
 }
 
-/// Bytes for people: whole mebibytes where they are, else kibibytes.
+/// Formats a size in MiB if it is a whole number of them or at least 10, otherwise in KiB.
 fn mib(bytes: u64) -> String {
     if bytes.is_multiple_of(1 << 20) {
         format!("{} MiB", bytes >> 20)

@@ -16,8 +16,7 @@ pub(crate) struct Machine {
     pub(crate) cpus: usize,
 }
 
-/// How the pools of sandboxes were sized, and why. Print it: it is the answer to "how many pods
-/// fit here".
+/// How the sandbox pools were sized, and why. This determines how many pods fit on the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PoolPlan {
     /// Sandboxes that can be alive at once.
@@ -51,16 +50,17 @@ const MEMORY_PER_SLOT: u64 = MIB;
 const MAPS_PER_SLOT: u64 = 6;
 /// Mappings left to the rest of the process: compiled code (two to four per image), threads, heap.
 const MAPS_RESERVED: u64 = 16_384;
-/// Fewer slots than this are no node.
+/// The fewest slots that make a useful node.
 const SLOTS_MIN: u64 = 64;
-/// Idle HTTP containers hold no slot, so this bounds commands and requests under way; more would
-/// leave too little kept memory for each, and cost mappings when the engine starts.
+/// Idle HTTP containers hold no slot, so this bounds running commands and in-flight requests. More
+/// slots would leave each too little resident memory, and cost mappings when the engine starts.
 const SLOTS_MAX: u64 = 4_096;
 /// Guests of Rust and C put 1 MiB of stack first and their data behind it. Keeping all that they
 /// touch about doubles the requests per second, as handing pages back interrupts every other
 /// thread of the process.
 const KEPT_MAX: u64 = 1_280 << 10;
-/// The part of the memory budget that kept pages may come to, had every slot been used at once.
+/// The share of the memory budget, as a divisor, that resident pages may take if every slot has
+/// been used.
 const KEPT_SHARE: u64 = 4;
 
 impl PoolPlan {
@@ -127,7 +127,7 @@ fn command_share(slots: u32) -> u32 {
     slots - slots / 4
 }
 
-/// Whole pages, as the kernel counts.
+/// Resident bytes per slot, rounded down to whole pages.
 fn kept(budget: u64, slots: u32) -> u64 {
     let bytes = (budget / KEPT_SHARE / u64::from(slots.max(1))).min(KEPT_MAX);
     bytes / 4096 * 4096

@@ -1,9 +1,11 @@
-//! The node's slots for sandboxes, and who gets the next one.
+//! Allocates the node's sandbox slots among containers.
 //!
-//! A few containers with requests that never end could hold all slots, and nobody else would be answered. So a container
-//! may hold [`FAVOUR`] times as many as are free, and no more: the fuller the pool, the less each may have, and whoever
-//! has none finds some. This is how switches share their memory between ports (Choudhury and Hahne, "Dynamic queue length
-//! thresholds for shared-memory packet switches", 1998). Those who have to wait are served by who holds least.
+//! A few containers with endless requests could otherwise hold all slots and starve the rest. So a
+//! container may hold at most [`FAVOUR`] times as many as are free: the fuller the pool, the
+//! smaller each share, and a container without slots can still get some. Switches share memory
+//! between ports in this way (Choudhury and Hahne, "Dynamic queue length thresholds for
+//! shared-memory packet switches", 1998). Among waiting containers, the one with the fewest slots
+//! is served first.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -11,23 +13,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use tokio::sync::oneshot;
 
-/// How many slots a container may hold for each that is free. A container alone gets two thirds of the pool; beside ten
-/// that take all they can, a 21st part is left for whoever comes next.
+/// How many slots a container may hold for each free one. A single container gets two thirds of the
+/// pool; ten greedy ones leave 1/21 of it free.
 const FAVOUR: u32 = 2;
 
 /// The slots of a runtime.
 #[derive(Debug)]
 pub(crate) struct Pool(Mutex<State>);
 
-/// A container's part in it.
+/// A container's account in the pool.
 #[derive(Debug)]
 pub(crate) struct Holder {
     id: u64,
-    /// Changed under the lock of [`Pool`] alone.
+    /// Changes only under the lock of [`Pool`].
     held: AtomicU32,
 }
 
-/// Room for a sandbox, given back when it is dropped.
+/// The slots of one sandbox; released on drop.
 #[derive(Debug)]
 pub(crate) struct Room {
     pool: Arc<Pool>,
@@ -38,17 +40,17 @@ pub(crate) struct Room {
 #[derive(Debug)]
 struct State {
     free: u32,
-    /// The number of the last wish that had to wait.
+    /// The sequence number of the last queued request.
     last: u64,
     waiting: HashMap<u64, Queue>,
-    /// Containers with wishes that wait, by [`State::rank`].
+    /// Containers with queued requests, ordered by [`State::rank`].
     order: BTreeSet<Rank>,
 }
 
-/// What a container holds, its oldest wish, and its id.
+/// The slots that a container holds, the number of its oldest request, and its ID.
 type Rank = (u32, u64, u64);
 
-/// The wishes of one container, in their order.
+/// One container's queued requests, oldest first.
 #[derive(Debug)]
 struct Queue {
     holder: Arc<Holder>,
@@ -85,7 +87,7 @@ impl Pool {
         })))
     }
 
-    /// Slots that nobody holds.
+    /// The number of free slots.
     pub(crate) fn free(&self) -> u32 {
         self.0.lock().free
     }
@@ -107,7 +109,7 @@ impl Pool {
         })
     }
 
-    /// Takes slots as soon as the container may have them. Dropping the future takes the wish back.
+    /// Takes slots as soon as the container may have them. Dropping the future cancels the request.
     pub(crate) async fn take(self: &Arc<Self>, holder: &Arc<Holder>, slots: u32) -> Room {
         let (grant, granted) = oneshot::channel();
         let number = self.0.lock().wish(holder, Wish { slots, grant });
@@ -116,11 +118,11 @@ impl Pool {
             holder,
             number,
         };
-        // Something may have become free since it was refused.
+        // Slots may have become free since `try_take` failed.
         self.serve();
         match granted.await {
             Ok(room) => room,
-            // Only `_place` takes the wish back, and it is still here.
+            // Unreachable: only `_place` removes the request, and it is still alive.
             Err(_) => std::future::pending().await,
         }
     }
@@ -133,10 +135,10 @@ impl Pool {
         }
     }
 
-    /// Gives what is free to those who wait and may have it.
+    /// Grants free slots to eligible queued requests.
     fn serve(self: &Arc<Self>) {
         loop {
-            // Not while the lock is held: whoever has gone gives the room back at once.
+            // Send without the lock: if the receiver is gone, the slots are released immediately.
             let next = self.0.lock().next();
             let Some((holder, Wish { slots, grant })) = next else {
                 return;
@@ -153,7 +155,7 @@ impl Drop for Room {
     }
 }
 
-/// A wish, as long as somebody waits for it.
+/// Removes a queued request on drop.
 struct Place<'a> {
     pool: &'a Arc<Pool>,
     holder: &'a Arc<Holder>,
@@ -164,13 +166,14 @@ impl Drop for Place<'_> {
     fn drop(&mut self) {
         let wish = self.pool.0.lock().forget(self.holder, self.number);
         if wish.is_some() {
-            // It may have been the one that held up others.
+            // This request may have blocked others.
             self.pool.serve();
         }
     }
 }
 
-/// Whether a container that holds so many slots may have more, where so many are free. Who has none gets the last ones.
+/// Whether a container that holds `held` slots may take `slots` more. One that holds none may take
+/// the last free ones.
 fn may_have(held: u32, slots: u32, free: u32) -> bool {
     match free.checked_sub(slots) {
         None => false,
@@ -184,7 +187,7 @@ impl State {
         Some((holder.held(), *oldest, holder.id))
     }
 
-    /// Changes what a container holds or wishes, and its place in the order with that.
+    /// Changes a container's slots or requests, and updates its rank.
     fn change<T>(&mut self, holder: &Arc<Holder>, change: impl FnOnce(&mut Self) -> T) -> T {
         if let Some(rank) = self.rank(holder) {
             self.order.remove(&rank);
@@ -235,24 +238,24 @@ impl State {
         })
     }
 
-    /// Who comes first, and the slots of his oldest wish.
+    /// The first container in the order, and the number and size of its oldest request.
     fn first(&self) -> Option<(&Arc<Holder>, u64, u32)> {
         let (_, number, id) = self.order.first()?;
         let queue = self.waiting.get(id)?;
         Some((&queue.holder, *number, queue.wishes.get(number)?.slots))
     }
 
-    /// Whether who comes first only waits until enough are free: what is free is kept for him then, or one who needs
-    /// many at once would never get them.
+    /// Whether the first request needs more slots than are free. Free slots are then reserved for
+    /// it, so that large requests do not starve.
     fn somebody_lacks_room(&self) -> bool {
         self.first().is_some_and(|(_, _, slots)| slots > self.free)
     }
 
-    /// The wish that is to be fulfilled now, its slots taken.
+    /// Dequeues the next request that can be granted, and takes its slots.
     fn next(&mut self) -> Option<(Arc<Holder>, Wish)> {
         let (holder, number, slots) = self.first()?;
         if !may_have(holder.held(), slots, self.free) {
-            // Nobody who waits holds less.
+            // No other waiting container holds fewer slots.
             return None;
         }
         let holder = Arc::clone(holder);
@@ -267,7 +270,7 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
-    /// What containers get that take all they can, in turns.
+    /// Lets containers take slots in turns until none gets any more.
     fn grab(pool: &Arc<Pool>, containers: usize) -> Vec<Vec<Room>> {
         let holders: Vec<_> = (0..containers).map(|_| Holder::new()).collect();
         let mut rooms: Vec<Vec<Room>> = holders.iter().map(|_| Vec::new()).collect();
@@ -291,7 +294,7 @@ mod tests {
             (4096, 1, 2730, 1366),
             (4096, 10, 390, 196),
             (4096, 100, 40, 20),
-            // So many that all are poor.
+            // More containers than slots.
             (64, 100, 1, 0),
         ] {
             let pool = Pool::new(slots);

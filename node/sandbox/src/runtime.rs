@@ -41,11 +41,12 @@ pub struct RuntimeConfig {
     pub cache_dir: PathBuf,
     /// Memory that all guests together may hold; four fifths of the machine's if `None`.
     pub memory_budget_bytes: Option<u64>,
-    /// Disk that compiled code may take, 4 GiB by default. When it is more, code that nothing runs is
-    /// removed, what was used longest ago first.
+    /// The size limit of the code cache, 4 GiB by default. Above it, unused code is removed, least
+    /// recently used first.
     pub cache_bytes_max: u64,
-    /// Who compiles what may take long. With `None`, as by default, this process does it all: it then takes as much memory and time as the
-    /// image wants, and nothing can stop it. That is for tests, and for programs that know their images.
+    /// The child process for expensive compilations. With `None`, the default, this process
+    /// compiles everything, without limits or cancellation. That suits only tests and trusted
+    /// images.
     pub compiler: Option<Compiler>,
 }
 
@@ -77,11 +78,11 @@ pub(crate) struct Host {
     pub(crate) node_files: Arc<NodeFiles>,
     /// One slot for each memory that may be alive.
     pub(crate) pool: Arc<Pool>,
-    /// Of them, those that commands may hold.
+    /// The part of the pool that commands may hold.
     pub(crate) command_slots: Arc<Semaphore>,
-    /// Told when somebody needs a slot and there is none: an idle sandbox gives up its own.
+    /// Notified when no slot is free, so that an idle sandbox releases its own.
     pub(crate) reclaim: Notify,
-    /// Sandboxes that answer a single request.
+    /// Sandboxes that handle a single request.
     pub(crate) answering: AtomicUsize,
     plan: PoolPlan,
     linkers: Linkers,
@@ -95,8 +96,8 @@ pub(crate) struct Host {
     pub(crate) threads: Threads,
 }
 
-/// An image while somebody prepares it, and as long as somebody has it. The lock makes those who
-/// want the same image wait for the first.
+/// An image that is being prepared or is in use. The lock makes concurrent callers wait for the
+/// first.
 type Preparing = tokio::sync::Mutex<Weak<Image>>;
 
 impl Runtime {
@@ -156,8 +157,8 @@ impl Runtime {
         &self.inner.plan
     }
 
-    /// The threads on which guests run that need little. For tasks that hardly do anything but ask guests: between one that
-    /// asks and one that answers on the same thread, no other has to be woken.
+    /// The threads that run light guests. Use them for tasks that mostly call guests: a call on the
+    /// same thread needs no cross-thread wake-up.
     pub fn threads(&self) -> &Handle {
         self.inner.threads.handle()
     }
@@ -211,15 +212,15 @@ impl Runtime {
         Ok(made)
     }
 
-    /// Compiles the bytes of a `.wasm` file for whoever will start it, unless there is code of it, or hardly room for more. It gives
-    /// way to whatever else the machine does.
+    /// Compiles the bytes of a `.wasm` file ahead of use, at low priority. Does nothing if the code
+    /// is cached or the cache is at least half full.
     ///
     /// # Errors
     /// As [`prepare`](Self::prepare).
     pub async fn compile_ahead(&self, wasm: Bytes) -> Result<(), ImageError> {
         let (digest, wasm, info) = self.inner.admit(wasm).await?;
         let preparing = self.inner.preparing(digest);
-        // Whoever wants it meanwhile waits for it.
+        // Concurrent calls for this image wait.
         let _image = preparing.lock().await;
         let host = Arc::clone(&self.inner);
         let lacks = move || Ok(host.cache.bytes(&digest) == 0 && host.cache.has_ample_room());
@@ -273,8 +274,8 @@ impl Runtime {
         blake3::Hash::from_hex(digest).map_or(0, |digest| self.inner.cache.bytes(&digest))
     }
 
-    /// Removes the compiled code of a binary from disk, unless somebody has its image. It is compiled
-    /// again when it is next prepared.
+    /// Removes a binary's compiled code from disk, unless its image is in use. It is compiled again
+    /// when it is next prepared.
     pub fn forget(&self, digest: &str) {
         if let Ok(hash) = blake3::Hash::from_hex(digest)
             && !self.inner.in_use(digest)
@@ -283,8 +284,8 @@ impl Runtime {
         }
     }
 
-    /// Starts a container. Returns when its sandbox is on its way: [`Container::wait`] tells how a
-    /// command ended, be it at once.
+    /// Starts a container. Returns once its sandbox is spawned; [`Container::wait`] reports a
+    /// command's exit, even an immediate one.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -318,7 +319,7 @@ impl Runtime {
 }
 
 impl Host {
-    /// Runs what belongs to guests on their threads.
+    /// Spawns a task on the threads that run guests.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.threads.handle().spawn(task);
     }
@@ -331,7 +332,7 @@ impl Host {
         self.ticker.pulse()
     }
 
-    /// Runs what takes long away from all async threads.
+    /// Runs blocking work outside the async threads.
     async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, ImageError> + Send + 'static,
@@ -422,7 +423,7 @@ impl Host {
         compiled
     }
 
-    /// Whether somebody has the image of a binary, or prepares it.
+    /// Whether a binary's image is in use or being prepared.
     fn in_use(&self, digest: &str) -> bool {
         let Ok(digest) = blake3::Hash::from_hex(digest) else {
             return false;
@@ -437,8 +438,8 @@ impl Host {
 
     fn preparing(&self, digest: blake3::Hash) -> Arc<Preparing> {
         let mut images = self.images.lock();
-        // Forget images that nobody has and nobody prepares. Each call may add one entry, so the
-        // map stays as small as the set of images in use.
+        // Remove unused entries. Each call adds at most one, so the map stays as small as the set
+        // of images in use.
         images.retain(|_, entry| {
             Arc::strong_count(entry) > 1
                 || entry

@@ -1,4 +1,4 @@
-//! What a container is made from, and the two doors it has to the world outside.
+//! A container's spec, and the traits that connect it to the outside.
 
 use crate::host::sockets::Sockets;
 use crate::{Body, Image, KeyValue, Mount, OutboundError};
@@ -21,19 +21,19 @@ pub enum Entry {
     Command,
 }
 
-/// How far a sandbox that serves `wasi:http/handler@0.3` is used again. Its handlers are `async` and
-/// may run beside one another, and what one leaves in memory is there for the next. For WASI 0.2, see
+/// Limits the reuse of a sandbox that serves `wasi:http/handler@0.3`. Its handlers are `async`, may
+/// run concurrently, and share its memory. For WASI 0.2, see
 /// [`Extensions::reuse_p2`](crate::Extensions::reuse_p2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reuse {
     /// Requests that one sandbox is given in its life; 1 isolates each from all others.
     pub requests: usize,
-    /// Of them, how many at a time.
+    /// Concurrent requests per sandbox.
     pub at_once: usize,
 }
 
 impl Default for Reuse {
-    /// What `wasmtime serve` does, so that a component behaves as where it was tried first.
+    /// The defaults of `wasmtime serve`, so that a component behaves as it did in development.
     fn default() -> Self {
         Self {
             requests: 128,
@@ -42,16 +42,17 @@ impl Default for Reuse {
     }
 }
 
-/// Variables that many containers have alike, in groups; the guest does not see their keys. Copies share what they have in
-/// common, so that containers which differ in one group of thousands keep only that for themselves.
+/// Environment variables that many containers share, in groups whose keys the guest does not see.
+/// Copies share structure, so a container that differs in one of thousands of groups stores only
+/// that group.
 pub type SharedEnv = imbl::OrdMap<Arc<str>, Arc<[(String, String)]>>;
 
-/// How requests wait that find the container full.
+/// The queue for requests beyond the container's concurrency limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Queue {
-    /// How many may; the next one is turned away.
+    /// The maximum length; further requests are rejected.
     pub length: usize,
-    /// For how long at most.
+    /// The maximum wait.
     pub patience: Duration,
 }
 
@@ -60,42 +61,42 @@ pub struct Queue {
 pub struct ContainerSpec {
     /// The code, ready to run.
     pub image: Arc<Image>,
-    /// What of it to run.
+    /// The entry to run.
     pub entry: Entry,
     /// The arguments; the first is the program's name.
     pub args: Vec<String>,
     /// The environment; nothing is inherited from the node.
     pub env: Vec<(String, String)>,
-    /// Variables that others have as well. Those in `env` win.
+    /// Variables shared with other containers. `env` takes precedence.
     pub shared_env: SharedEnv,
-    /// The directory in which it begins; its root unless given. Guests of WASI 0.1 go by the variable `PWD`, if at all.
+    /// The working directory; `/` by default. WASI 0.1 guests use the variable `PWD` instead, if
+    /// anything.
     pub work_dir: Option<String>,
     /// The directories it may see; none by default.
     pub mounts: Arc<[Mount]>,
     /// Bytes of linear memory and tables that all its sandboxes may hold together.
     pub memory_limit_bytes: Option<u64>,
-    /// Thousandths of one CPU that it was promised: its weight where there is less CPU than guests
-    /// want.
+    /// The CPU request in millicores, which is its weight under CPU contention.
     pub cpu_request_millis: Option<u32>,
     /// Thousandths of one CPU that its guest code may use, over periods of 100 ms.
     pub cpu_limit_millis: Option<u32>,
     /// How many requests may be in sandboxes at once.
     pub max_concurrent_requests: usize,
-    /// How others wait for that. Unless given, four times as many wait, for 5 seconds.
+    /// The queue for further requests. By default, four times as many may wait, for 5 seconds.
     pub queue: Option<Queue>,
-    /// How far sandboxes are used again, where the guest is made for it.
+    /// Limits sandbox reuse, for guests that support it.
     pub reuse: Reuse,
     /// The time from a request's arrival until its sandbox has finished; `Duration::MAX` for none.
     pub request_timeout: Duration,
-    /// Bytes that the body of one response may have; beyond them it breaks off.
+    /// The size limit of a response body. A longer body is aborted.
     pub response_bytes_max: u64,
     /// Standard input of a command; an HTTP container has none.
     pub input: Input,
     /// Where its stdout and stderr go.
     pub output: Arc<dyn Output>,
-    /// Who carries the requests that it sends.
+    /// Sends its outgoing HTTP requests.
     pub network: Arc<dyn OutboundHttp>,
-    /// What its sockets stand on.
+    /// The network behind its sockets.
     pub sockets: Arc<dyn Sockets>,
     /// What it reads through `wasi:config`.
     pub settings: Arc<dyn Settings>,
@@ -105,8 +106,8 @@ pub struct ContainerSpec {
     pub permission: Option<Arc<dyn Permission>>,
 }
 
-/// Asked before each slice of a guest, which is a millisecond. While it is not given, guests stand still, and go on where
-/// they were when it is. So it has to be cheap.
+/// Checked before each slice of a guest, about every millisecond, so it must be cheap. Guests are
+/// suspended while it is not given, and resume afterwards.
 pub trait Permission: Send + Sync + fmt::Debug {
     /// Whether they may run now.
     fn is_given(&self) -> bool;
@@ -134,7 +135,7 @@ pub struct Input {
 }
 
 impl Input {
-    /// What `reader` has to say, until its end.
+    /// Reads from `reader` until its end.
     pub fn new(reader: impl AsyncRead + Send + Sync + Unpin + 'static) -> Self {
         Self {
             reader: Some(Arc::new(Mutex::new(Some(Box::new(reader))))),
@@ -142,7 +143,7 @@ impl Input {
         }
     }
 
-    /// The same from somebody at a terminal, which is all that the guest is told about it.
+    /// The same for input from a terminal. The guest learns only that it is one.
     pub fn terminal(reader: impl AsyncRead + Send + Sync + Unpin + 'static) -> Self {
         Self {
             terminal: true,
@@ -177,15 +178,15 @@ pub enum StdStream {
     Stderr,
 }
 
-/// How much a logged message matters, in the words of `wasi:logging`.
+/// The levels of `wasi:logging`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum LogLevel {
-    /// Every step.
+    /// Detailed tracing.
     Trace,
-    /// For who looks for a fault.
+    /// Debugging information.
     Debug,
-    /// What happens in the usual course.
+    /// Normal operation.
     Info,
     /// Something may go wrong.
     Warn,
@@ -208,14 +209,14 @@ impl fmt::Display for LogLevel {
     }
 }
 
-/// What `wasi:config/store` reads. Asked whenever a guest asks, so that a guest that runs for long
-/// sees what has changed.
+/// The backend of `wasi:config/store`. It is called for every read, so that a long-running guest
+/// sees changes.
 #[async_trait]
 pub trait Settings: Send + Sync {
     /// The value of a key, or `None` if there is no such key.
     ///
     /// # Errors
-    /// A sentence for the guest: nothing can be read at all.
+    /// A message for the guest, if the settings cannot be read.
     async fn get(&self, key: &str) -> Result<Option<String>, String>;
 
     /// All keys with their values.
@@ -243,7 +244,7 @@ pub trait Output: Send + Sync {
     /// guests: it must not block, and decides itself what to drop when it cannot keep up.
     fn write(&self, stream: StdStream, bytes: &[u8]);
 
-    /// Whether somebody looks at it on a terminal: guests then print each line at once.
+    /// Whether the output is a terminal. Guests then flush each line.
     fn is_terminal(&self) -> bool {
         false
     }
@@ -259,8 +260,8 @@ pub trait Output: Send + Sync {
         self.write(StdStream::Stderr, line.as_bytes());
     }
 
-    /// How many bytes it takes now. Where that is 0, the guest waits for [`Output::ready`] before
-    /// it writes on; by default it never has to.
+    /// How many bytes it accepts now; unlimited by default. At 0, the guest waits for
+    /// [`Output::ready`] before it writes again.
     fn room(&self) -> usize {
         usize::MAX
     }

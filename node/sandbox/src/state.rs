@@ -34,8 +34,8 @@ const HANDLES_MAX: usize = 4_096;
 const COMPONENT_HANDLES_MAX: usize = 10_000;
 /// Random bytes that a guest may ask for in one call; more ends it. Keys and nonces take tens.
 const RANDOM_BYTES_MAX: u64 = 1 << 20;
-/// Bytes that a guest may hand over in one call, as they are on the host: lists of strings may all point to the same
-/// memory of the guest. The most that anybody needs are some MiB, written to a file at once.
+/// Bytes that a guest may pass in one call, measured on the host, because the strings of a list may
+/// all point to the same guest memory. The largest real need is a file write of a few MiB.
 const CALL_BYTES_MAX: usize = 16 << 20;
 
 /// What the sandboxes of a container are charged to.
@@ -46,8 +46,8 @@ pub(crate) struct Accounts {
     pub(crate) files: FileAccounts,
 }
 
-/// From which the sandboxes of a container are made. Everything is behind an `Arc` or as cheap, as
-/// an HTTP container makes one for every request.
+/// The template for a container's sandboxes. Everything is cheap to clone, because an HTTP
+/// container creates a sandbox for every request.
 #[derive(Clone)]
 pub(crate) struct Template {
     program: Arc<Program>,
@@ -59,7 +59,7 @@ pub(crate) struct Template {
 }
 
 impl Template {
-    /// Tries the mounts.
+    /// Also checks that the mounts can be opened.
     ///
     /// # Errors
     /// [`StartError::Mount`] for the first that cannot be opened.
@@ -98,7 +98,7 @@ impl Template {
         }
     }
 
-    /// The same for a server that goes on after its container, with files of its own.
+    /// A copy for a server that outlives its container, with its own files.
     pub(crate) fn again(&self, output: Arc<dyn Output>, files: Files) -> Self {
         Self {
             files,
@@ -124,7 +124,7 @@ impl Template {
         builder
     }
 
-    /// Has directories filled that somebody fills when they are needed. The container's log says what is missing.
+    /// Populates lazily filled directories, and writes failures to the container's log.
     async fn fill_files(&self) {
         for missing in self.files.filled().await {
             let line = format!("{missing}\n");
@@ -225,7 +225,7 @@ fn store<T: Limited>(engine: &Engine, data: T) -> Store<T> {
     store
 }
 
-/// Data with limits in it.
+/// Store data that has a limiter.
 pub(crate) trait Limited: Send + 'static {
     fn limits(&mut self) -> &mut Limits;
 }

@@ -1,26 +1,26 @@
-//! What a runtime counts, for those who watch a node.
+//! A runtime's counters, for node metrics.
 
 use crate::error::HandleError;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How a request to an HTTP container ended, as far as its head.
+/// The outcome of a request to an HTTP container, up to the response head.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// The guest answered.
+    /// The guest responded.
     Answered,
-    /// There was no room in time: 503 with `Retry-After`.
+    /// The container was overloaded: 503 with `Retry-After`.
     Busy,
     /// The container was stopping.
     Stopped,
     /// A trap.
     Trapped,
-    /// It took longer than a request may.
+    /// It exceeded the request timeout.
     TimedOut,
-    /// It asked for more memory than it may have.
+    /// It exceeded the memory limit.
     OutOfMemory,
     /// The guest, or the caller, broke the rules of HTTP.
     Bad,
-    /// The node could not make a sandbox, for its volumes could not be opened.
+    /// The node could not create a sandbox, because its volumes could not be opened.
     Unprepared,
 }
 
@@ -37,7 +37,7 @@ impl Outcome {
         Self::Unprepared,
     ];
 
-    /// In one word, for labels.
+    /// The value of the metric label.
     pub fn name(self) -> &'static str {
         match self {
             Self::Answered => "answered",

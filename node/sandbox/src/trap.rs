@@ -6,7 +6,7 @@ use wasmtime::component::ResourceTableError;
 use wasmtime::{Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
-/// Innermost functions that a message names; more makes it a wall.
+/// How many of the innermost functions a message names.
 const FUNCTIONS_MAX: usize = 4;
 
 /// How a guest ended.
@@ -21,7 +21,7 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// Reads the error that guest code ended with.
+    /// Classifies the error that guest code ended with.
     pub(crate) fn of(error: &wasmtime::Error, limits: &Limits) -> Self {
         if let Some(I32Exit(code)) = error.downcast_ref() {
             return Self::Exit(*code);
@@ -50,7 +50,7 @@ impl Failure {
         }
     }
 
-    /// The end of a command that failed like this.
+    /// The exit status of a command with this failure.
     pub(crate) fn into_exit(self) -> Exit {
         match self {
             Self::Exit(code) => Exit::code(code),

@@ -1,19 +1,19 @@
-//! What a container used lately: the figures that people and autoscalers look at.
+//! A container's recent resource usage, for metrics and autoscalers.
 //!
-//! Somebody marks the time at regular intervals. What is read is the stretch from the mark before
-//! the last one until now, so that it is never shorter than an interval, and never stale.
+//! The caller sets a mark at regular intervals. A reading covers the time from the second-to-last
+//! mark until now, so it is current and spans at least one interval.
 
 use std::time::{Duration, Instant};
 
 /// What a container used over the last seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Recent {
-    /// How long the seconds were.
+    /// The length of the window.
     pub window: Duration,
-    /// CPU time of its sandboxes in them.
+    /// Its sandboxes' CPU time in the window.
     pub cpu_time: Duration,
-    /// The most memory that its sandboxes held at once in them. Requests come and go in less than a
-    /// millisecond, so that what they hold in one moment says little.
+    /// Its sandboxes' peak memory in the window. Requests can take less than a millisecond, so a
+    /// single sample would say little.
     pub memory_bytes: u64,
 }
 
@@ -26,13 +26,13 @@ impl Recent {
     }
 }
 
-/// The two last marks of something that uses CPU time and memory.
+/// The last two marks of CPU and memory usage.
 #[derive(Debug)]
 pub struct Window {
     began: Instant,
     from: Mark,
     last: Mark,
-    /// The highest memory between the two, and before them.
+    /// Peak memory between the two marks. `peak` covers the time before them.
     high: u64,
     peak: u64,
 }

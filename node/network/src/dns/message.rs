@@ -1,6 +1,7 @@
-//! DNS as it travels: what a message asks, and how an answer is written.
+//! Parses DNS queries and encodes responses.
 //!
-//! Whatever comes gets an answer or none, as RFC 1035 and its successors have it; nothing here waits or keeps anything.
+//! Every message gets a response or is ignored, as RFC 1035 and its successors specify. This module
+//! has no state and never blocks.
 
 use super::zone::{SERVER, Says};
 use crate::names::CLUSTER_DOMAIN;
@@ -11,27 +12,29 @@ use simple_dns::{
 };
 use std::net::IpAddr;
 
-/// Bytes of an answer in one datagram: larger ones are cut up on their way, and then mostly lost.
+/// The size limit of a UDP response. Larger datagrams are fragmented, and then often lost.
 const DATAGRAM_BYTES_MAX: u16 = 1232;
-/// The same for clients that do not say how much they take (RFC 1035, 4.2.1).
+/// The limit for clients that advertise no size (RFC 1035, 4.2.1).
 const PLAIN_BYTES_MAX: u16 = 512;
-/// A message's head.
+/// The size of a message header.
 const HEAD_BYTES: usize = 12;
-/// The smallest record: two bytes that point to a name, ten for type, class, time and length, and an IPv4 address.
+/// The smallest record: a two-byte name pointer, ten bytes for type, class, TTL and length, and an
+/// IPv4 address.
 const RECORD_BYTES_MIN: usize = 16;
-/// Records besides the question: what a client says of itself, and a signature.
+/// Additional records that a query may have, such as EDNS options and a signature.
 const EXTRAS_MAX: u16 = 4;
-/// Seconds for which an answer may be kept, as CoreDNS has it: endpoints come and go.
+/// The TTL in seconds, as in CoreDNS. It is short because endpoints change.
 const TTL: u32 = 5;
 
 static AUTHORITY: Says = Says::Authority;
 
-/// What came.
+/// A received message.
 pub(super) enum Message<'a> {
     Question(Question<'a>),
-    /// Nothing that can be answered, and what its sender is told.
+    /// An invalid query, with the error response to send.
     Bad(Vec<u8>),
-    /// Not a question. Who answered such would talk to others of its kind for ever.
+    /// Not a query. It is ignored, because two servers that replied to such messages would loop
+    /// forever.
     Noise,
 }
 
@@ -44,18 +47,18 @@ pub(super) struct Question<'a> {
     id: u16,
 }
 
-/// What a question is answered with.
+/// The content of a response.
 #[derive(Debug, Default)]
 pub(super) struct Answer {
-    /// Each with its name, unless that is the one that was asked for.
+    /// The answer records, each with its owner name unless that is the queried name.
     pub(super) records: Vec<(Option<String>, Says)>,
-    /// Addresses of hosts that they name.
+    /// The additional section: addresses of the hosts that the records name.
     pub(super) more: Vec<(String, IpAddr)>,
     /// There is no such name.
     pub(super) nobody: bool,
 }
 
-/// Reads what came.
+/// Parses a message.
 pub(super) fn read(bytes: &[u8]) -> Message<'_> {
     let Some(head) = bytes.first_chunk::<HEAD_BYTES>() else {
         return Message::Noise;
@@ -68,7 +71,7 @@ pub(super) fn read(bytes: &[u8]) -> Message<'_> {
         return bad(RCODE::NotImplemented);
     }
     let count = |at: usize| u16::from_be_bytes([head[at], head[at + 1]]);
-    // Counted first, so that nobody can make this server read thousands of names.
+    // Check the counts first, so that a client cannot make the server parse thousands of names.
     if (count(4), count(6), count(8)) != (1, 0, 0) || count(10) > EXTRAS_MAX {
         return bad(RCODE::FormatError);
     }
@@ -85,7 +88,7 @@ pub(super) fn read(bytes: &[u8]) -> Message<'_> {
     };
     let kind = question.qtype;
     let is_internet = matches!(question.qclass, QCLASS::CLASS(CLASS::IN) | QCLASS::ANY);
-    // Nobody gets all names of the cluster at once.
+    // Zone transfers are refused.
     if !is_internet || matches!(kind, QTYPE::AXFR | QTYPE::IXFR) {
         return bad(RCODE::Refused);
     }
@@ -97,7 +100,7 @@ pub(super) fn read(bytes: &[u8]) -> Message<'_> {
     })
 }
 
-/// An answer that is a head and nothing else.
+/// An error response that has only a header.
 fn complaint(head: &[u8; HEAD_BYTES], code: RCODE) -> Vec<u8> {
     let mut answer = vec![0; HEAD_BYTES];
     answer[..2].copy_from_slice(&head[..2]);
@@ -107,7 +110,7 @@ fn complaint(head: &[u8; HEAD_BYTES], code: RCODE) -> Vec<u8> {
 }
 
 impl Question<'_> {
-    /// Whether it asks for such a record. An alias answers for all.
+    /// Whether the record matches the query's type. A CNAME matches every type.
     pub(super) fn wants(&self, says: &Says) -> bool {
         let kind = match says {
             Says::Alias(_) => return true,
@@ -128,12 +131,12 @@ impl Question<'_> {
         known.contains(&self.kind)
     }
 
-    /// Says that somebody else has to be asked.
+    /// A REFUSED response, which sends the client to another server.
     pub(super) fn refuse(&self) -> Vec<u8> {
         self.only(RCODE::Refused)
     }
 
-    /// Says that it could not be answered now.
+    /// A SERVFAIL response.
     pub(super) fn fail(&self) -> Vec<u8> {
         self.only(RCODE::ServerFailure)
     }
@@ -144,8 +147,8 @@ impl Question<'_> {
         finish(&packet)
     }
 
-    /// Writes an answer for a datagram, or for a connection. What does not fit is left out, and the answer says so: clients
-    /// then ask again over a connection.
+    /// Encodes a response for UDP or TCP. Records that do not fit are omitted and the response is
+    /// marked as truncated, so that clients retry over TCP.
     pub(super) fn write(&self, answer: &Answer, datagram: bool) -> Vec<u8> {
         let max = match self.packet.opt() {
             _ if !datagram => u16::MAX,
@@ -165,7 +168,7 @@ impl Question<'_> {
             if bytes.len() <= max || records + more == 0 {
                 return bytes;
             }
-            // By how much it is too long tells about how many are too many.
+            // Estimate how many records fit from the excess size.
             let fewer = |count: usize| (count * max / bytes.len()).min(count.saturating_sub(1));
             match more {
                 0 => records = fewer(records),
@@ -197,7 +200,7 @@ impl Question<'_> {
             packet.additional_records.push(record);
         }
         if answer.records.is_empty() {
-            // How long that there is nothing may be kept (RFC 2308).
+            // The SOA record tells how long a negative response may be cached (RFC 2308).
             let zone = Name::new(zone_of(&self.name))?;
             packet.name_servers.push(record(zone, &AUTHORITY)?);
         }
@@ -227,11 +230,11 @@ impl Question<'_> {
 }
 
 fn finish(packet: &Packet<'_>) -> Vec<u8> {
-    // Only a writer that is full fails, and a vector never is.
+    // Cannot fail: a vector is never full.
     packet.build_bytes_vec_compressed().unwrap_or_default()
 }
 
-/// The zone that a name is in. Of addresses, each network of 256 counts for one.
+/// The zone of a name. For reverse lookups, each network of 256 addresses is a zone.
 fn zone_of(name: &str) -> &str {
     match name.ends_with(CLUSTER_DOMAIN) {
         true => CLUSTER_DOMAIN,
@@ -262,7 +265,7 @@ fn record<'a>(name: Name<'a>, says: &'a Says) -> Result<ResourceRecord<'a>> {
         Says::Authority => RData::SOA(SOA {
             mname: Name::new(SERVER)?,
             rname: Name::new("hostmaster.cluster.local")?,
-            // Nobody copies the zone, so that its versions need no numbers.
+            // There are no zone transfers, so the serial need not change.
             serial: 1,
             refresh: 7200,
             retry: 1800,
@@ -372,7 +375,7 @@ mod tests {
             let answer = Packet::parse(&bytes).unwrap();
             let case = (records, answer.answers.len());
             assert_eq!(answer.has_flags(PacketFlag::TRUNCATION), cut, "{case:?}");
-            // Clients that cannot ask again have use for a part.
+            // A partial response helps clients that cannot retry over TCP.
             assert!(answer.answers.len() > 20 || !cut, "{case:?}");
         }
     }

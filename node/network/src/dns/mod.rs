@@ -1,12 +1,13 @@
-//! Names of the cluster for programs that are no pods: a DNS server on the node's own address.
+//! An optional DNS server on the node's address, which resolves cluster names for programs outside
+//! pods.
 //!
-//! Guests look names up by a host call, from the same tables. This port is for everybody else, and only there if asked for.
+//! Guests do not use it: they resolve names through a host call, from the same tables.
 //!
-//! - [`zone`] knows what there is of a name, whatever was asked.
-//! - [`message`] reads questions and writes answers; [`serve`] carries them.
+//! - [`zone`] finds all records of a name, whatever the query's type.
+//! - [`message`] parses queries and encodes responses; [`serve`] transports them.
 //!
-//! Names that are not the cluster's are refused, and resolvers then ask the next server that they know. Nothing is
-//! forwarded: the host's own resolver does that better, and may well ask here.
+//! Queries for other names are refused, so resolvers try their next server. They are not forwarded:
+//! the host's resolver does that better, and may itself query this server.
 
 mod message;
 mod serve;

@@ -1,4 +1,4 @@
-//! The DNS port: datagrams and connections.
+//! Serves DNS over UDP and TCP.
 
 use super::message::{self, Answer, Message, Question};
 use super::zone::{self, Found, Says};
@@ -16,22 +16,22 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// Bytes of a datagram that are read. Questions have some hundred at most.
+/// The read buffer for a datagram. Queries have a few hundred bytes at most.
 const QUESTION_BYTES_MAX: usize = 4096;
-/// Datagrams that are being answered at one time; others are dropped, and asked again. Nearly all take microseconds, and
-/// those that wait for the host's resolver have a bound of their own.
+/// UDP queries that are handled concurrently; others are dropped, and clients retry. Nearly all
+/// take microseconds, and those that wait for the host's resolver have their own limit.
 const ANSWERS_MAX: usize = 1024;
 /// Connections at one time; more wait in the kernel's backlog.
 const CONNECTIONS_MAX: usize = 256;
-/// How long a client may take for a question, and to read its answer.
+/// How long a client may take to send a query, and to read the response.
 const CLIENT_WAIT: Duration = Duration::from_secs(10);
-/// Names outside, of Services that stand for one, that are looked up at one time. Each takes a thread of the host.
+/// Concurrent lookups of the targets of ExternalName Services. Each takes a thread of the host.
 const OUTSIDE_MAX: usize = 32;
-/// How long that may take: clients ask again after five seconds.
+/// The timeout of such a lookup. Clients retry after five seconds.
 const OUTSIDE_WAIT: Duration = Duration::from_secs(4);
 /// How many aliases are followed from one to the next.
 const ALIASES_MAX: usize = 4;
-/// How long a port rests after an error such as "too many open files", instead of spinning.
+/// The pause after an error such as "too many open files", which avoids a busy loop.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A DNS server for the names of the cluster.
@@ -41,7 +41,7 @@ pub struct Dns {
     names: Arc<Names>,
 }
 
-/// What answers are made from.
+/// The state for resolving queries.
 struct Names {
     net: Arc<PodNet>,
     address: IpAddr,
@@ -49,16 +49,16 @@ struct Names {
 }
 
 impl Dns {
-    /// Takes the port, for datagrams and connections.
+    /// Binds the port for UDP and TCP.
     ///
     /// # Errors
-    /// When it cannot be had, with its address.
+    /// Binding fails. The message names the address.
     pub async fn open(at: SocketAddr, net: Arc<PodNet>) -> io::Result<Self> {
         let failed = |error: io::Error| {
             io::Error::new(error.kind(), format!("cannot serve DNS on {at}: {error}"))
         };
         let tcp = TcpListener::bind(at).await.map_err(failed)?;
-        // The same port, also where any would do.
+        // UDP uses the same port as TCP, also if port 0 was requested.
         let at = tcp.local_addr().map_err(failed)?;
         let udp = UdpSocket::bind(at).await.map_err(failed)?;
         Ok(Self {
@@ -72,15 +72,15 @@ impl Dns {
         })
     }
 
-    /// Where it listens.
+    /// The bound address.
     ///
     /// # Errors
-    /// What the system says.
+    /// The operating system's error.
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.tcp.local_addr()
     }
 
-    /// Answers until it is told to stop.
+    /// Serves until `stop` is cancelled.
     pub async fn serve(self, stop: CancellationToken) {
         let both = async {
             tokio::join!(
@@ -114,7 +114,7 @@ async fn datagrams(socket: Arc<UdpSocket>, names: Arc<Names>) {
         let bytes = buffer[..length].to_vec();
         answers.spawn(async move {
             if let Some(answer) = names.answer(&bytes, true).await {
-                // Lost, as on any network.
+                // A failed send is a lost datagram.
                 let _ = socket.send_to(&answer, client).await;
             }
         });
@@ -137,7 +137,7 @@ async fn connections(listener: TcpListener, names: Arc<Names>) {
 }
 
 impl Names {
-    /// Answers one question after another (RFC 7766).
+    /// Serves queries on a TCP connection, one after another (RFC 7766).
     async fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
         let _ = stream.set_nodelay(true);
         loop {
@@ -161,7 +161,7 @@ impl Names {
         }
     }
 
-    /// The answer to a message, if it gets one.
+    /// The response to a message, if it gets one.
     async fn answer(&self, bytes: &[u8], datagram: bool) -> Option<Vec<u8>> {
         let question = match message::read(bytes) {
             Message::Question(question) => question,
@@ -172,7 +172,7 @@ impl Names {
             Found::Known(records, more) => {
                 let mut records: Vec<_> = records.into_iter().map(|says| (None, says)).collect();
                 records.retain(|(_, says)| question.wants(says));
-                // Clients take the first.
+                // Shuffled, because clients use the first address.
                 records.shuffle(&mut rand::rng());
                 Answer {
                     more: more.into_iter().filter(|_| !records.is_empty()).collect(),
@@ -197,7 +197,7 @@ impl Names {
         zone::look(self.net.table(), self.address, ours, name)
     }
 
-    /// Adds what an alias stands for: resolvers of programs do not look for it themselves.
+    /// Follows CNAME records, because stub resolvers do not.
     async fn follow(&self, question: &Question<'_>, answer: &mut Answer) -> io::Result<()> {
         for _ in 0..ALIASES_MAX {
             let Some((_, Says::Alias(alias))) = answer.records.last() else {
@@ -206,7 +206,7 @@ impl Names {
             let alias = alias.clone();
             let mut owners = answer.records.iter().map(|(name, _)| name.as_ref());
             if alias == question.name || owners.any(|name| name == Some(&alias)) {
-                // It leads back to where it came from. All of it has been said.
+                // A CNAME loop; all its records are already in the response.
                 return Ok(());
             }
             let says = match self.look(&alias) {
@@ -232,12 +232,12 @@ impl Names {
         Ok(())
     }
 
-    /// What the host's resolver knows of a name; none where that has no address.
+    /// Resolves a name with the host's resolver. Empty if the name has no address.
     async fn outside(&self, name: &str) -> io::Result<Vec<IpAddr>> {
         let place = self.outside.clone().try_acquire_owned();
         let place = place.map_err(|_| io::Error::from(io::ErrorKind::QuotaExceeded))?;
         let name = name.to_owned();
-        // The host's resolver cannot be told to stop, so the place is taken until it answers.
+        // The lookup cannot be cancelled, so it holds the permit until it returns.
         let asking = tokio::spawn(async move {
             let found = tokio::net::lookup_host((name, 0)).await;
             drop(place);

@@ -1,4 +1,4 @@
-//! What there is of a name.
+//! The DNS records of a name.
 //!
 //! The records are those of Kubernetes' specification, version 1.1.0:
 //! <https://github.com/kubernetes/dns/blob/master/docs/specification.md>.
@@ -9,36 +9,36 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The version of the specification, which clients can ask for.
 const VERSION: &str = "1.1.0";
-/// The name of whoever answers.
+/// The name server's own name.
 pub(super) const SERVER: &str = "ns.dns.cluster.local";
 
-/// What a record says.
+/// The data of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Says {
     Address(IpAddr),
-    /// The name stands for another one.
+    /// A CNAME record.
     Alias(String),
     Port {
         port: u16,
         host: String,
     },
-    /// The name that an address has.
+    /// A PTR record.
     Name(String),
     Text(&'static str),
-    /// Who answers for the zone, and how long answers last.
+    /// The zone's SOA record.
     Authority,
     Server,
 }
 
-/// What came of looking for a name.
+/// The result of a lookup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Found {
-    /// Somebody has it: all records of it, of whatever type, and perhaps none. Besides, the addresses of hosts that they
-    /// name.
+    /// The name exists. Holds its records of all types, possibly none, and the addresses of the
+    /// hosts that they name.
     Known(Vec<Says>, Vec<(String, IpAddr)>),
-    /// It belongs to the cluster, and nobody has it.
+    /// The name is in the cluster's zone and does not exist.
     Nobody,
-    /// Somebody else has to be asked.
+    /// The name is outside the cluster's zones.
     Elsewhere,
 }
 
@@ -47,7 +47,7 @@ impl Found {
         Self::Known(Vec::new(), Vec::new())
     }
 
-    /// Records of something that is there only if it has some.
+    /// The result for a name that exists only if it has records.
     fn some(records: Vec<Says>, more: Vec<(String, IpAddr)>) -> Self {
         match records.is_empty() {
             true => Self::Nobody,
@@ -75,7 +75,7 @@ pub(super) fn look(
         return Found::Elsewhere;
     };
     match owners(table, ip) {
-        // Others may know it: whoever writes endpoints by hand names addresses of any network.
+        // Another server may know it: manually written endpoints can have addresses of any network.
         names if names.is_empty() && !ours(ip) => Found::Elsewhere,
         names => Found::some(names, Vec::new()),
     }
@@ -86,7 +86,7 @@ fn inside(table: &ServiceTable, me: IpAddr, name: &str, inner: &str) -> Found {
     match *labels.as_slice() {
         ["dns-version"] => Found::Known(vec![Says::Text(VERSION)], Vec::new()),
         ["ns", "dns"] => Found::Known(vec![Says::Address(me)], Vec::new()),
-        // Nothing has these names, but there are others below them.
+        // Empty non-terminals: these names have no records, but names below them do.
         ["dns" | "svc" | "pod"] | [_, "pod"] => Found::nothing(),
         [namespace, "svc"] => match table.has_namespace(namespace) {
             true => Found::nothing(),
@@ -191,7 +191,7 @@ fn owners(table: &ServiceTable, ip: IpAddr) -> Vec<Says> {
     names
 }
 
-/// The address that a name such as `2.0.128.10.in-addr.arpa` is about.
+/// Parses a reverse lookup name such as `2.0.128.10.in-addr.arpa`.
 fn reversed(name: &str) -> Option<IpAddr> {
     if let Some(digits) = name.strip_suffix(".ip6.arpa") {
         let mut ip = 0_u128;
@@ -248,7 +248,7 @@ mod tests {
         table
     }
 
-    /// All of what is found, as a zone file would have it, in order.
+    /// The records of a name, in order, as in a zone file.
     fn found(name: &str) -> String {
         let me = [127, 0, 0, 1].into();
         let ours = |ip: IpAddr| ip.to_string().starts_with("10.");

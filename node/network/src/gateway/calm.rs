@@ -1,4 +1,4 @@
-//! Clients that stall: who takes no bytes, or sends none of the body that it began, is let go.
+//! Disconnects clients that stop reading a response or sending a request body.
 
 use crate::{Body, BoxError};
 use bytes::Bytes;
@@ -11,11 +11,11 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-/// How long a client may take to accept or to send anything at all, while it is its turn. Mobile networks pause for
-/// some seconds; whoever pauses for longer holds memory and a connection for nothing.
+/// How long a client may make no progress in reading or sending. Mobile networks pause for a few
+/// seconds; a longer stall only wastes memory and a connection.
 pub(super) const STALL_MAX: Duration = Duration::from_secs(60);
 
-/// A timer that is made when somebody first waits.
+/// A timer that starts at the first wait.
 #[derive(Default)]
 struct Patience(Option<Pin<Box<Sleep>>>);
 
@@ -30,15 +30,15 @@ impl Patience {
     }
 }
 
-/// Bytes by which HTTP/1 and HTTP/2 are told apart (RFC 9113, 3.4). Hyper waits for them without a limit; no request that
-/// is answered by a pod is shorter.
+/// The length of the preface that distinguishes HTTP/2 from HTTP/1 (RFC 9113, 3.4). Hyper waits for
+/// it without a timeout. No request that reaches a pod is shorter.
 const OPENING_BYTES: usize = 24;
 
-/// A connection that has to begin soon, and whose writes may not stall.
+/// A connection with timeouts for its first bytes and for writes.
 pub(crate) struct Calm<T> {
     io: T,
     patience: Patience,
-    /// For the first bytes, and how many of them are missing.
+    /// The timer for the first bytes, and how many are still missing.
     opening: (Patience, usize),
 }
 
@@ -125,7 +125,7 @@ struct Arriving {
     patience: Patience,
 }
 
-/// A request's body, of which something must come now and then.
+/// Wraps a request body so that it fails when it stalls.
 pub(crate) fn arriving(body: Body) -> Body {
     use http_body::Body as _;
     if body.is_end_stream() {

@@ -19,23 +19,23 @@ pub enum BadCertificate {
     /// `tls.key`
     #[error("tls.key holds no private key that can be used: {0}")]
     Key(String),
-    /// Both are good, and strangers.
+    /// The certificate and the key are valid, but do not match.
     #[error("tls.key does not belong to tls.crt: {0}")]
     Mismatch(String),
 }
 
-/// Who says that a host has a certificate: the Ingress's namespace and name.
+/// The namespace and name of the Ingress that provides a certificate.
 type Owner = (String, String);
-/// Hosts, and what they show.
+/// Hosts and their certificate.
 type Shown = (Vec<String>, Arc<CertifiedKey>);
 
 /// The certificates of all hosts.
 pub struct Certificates {
-    /// By host in lower case; `*.example.org` stands for one label before the rest. Of several Ingresses that name one
-    /// host, the first by namespace and name has it.
+    /// By lower-case host; `*.example.org` matches one label. If several Ingresses name a host, the
+    /// first by namespace and name wins.
     hosts: ArcSwap<HashMap<String, Arc<CertifiedKey>>>,
     owners: Mutex<BTreeMap<Owner, Vec<Shown>>>,
-    /// For names that have none, and for clients that name none.
+    /// For hosts without a certificate, and for clients without SNI.
     fallback: Arc<CertifiedKey>,
 }
 
@@ -66,10 +66,10 @@ pub(super) fn read(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, BadCer
 }
 
 impl Certificates {
-    /// None yet but the one that is shown where no other fits, in PEM.
+    /// An empty set with this fallback certificate and key, in PEM.
     ///
     /// # Errors
-    /// When that one cannot be used.
+    /// The fallback cannot be used.
     pub fn new(chain: &str, key: &str) -> Result<Self, BadCertificate> {
         Ok(Self {
             hosts: ArcSwap::default(),
@@ -78,8 +78,9 @@ impl Certificates {
         })
     }
 
-    /// Takes the certificates of an Ingress: hosts, chain and key in PEM. Those that were there before go; a pair that
-    /// cannot be read is left out. An entry without hosts is for the names in the certificate's Ingress rules.
+    /// Replaces the certificates of an Ingress: hosts, chain and key in PEM. Invalid pairs are
+    /// skipped and returned as errors. An entry without hosts applies to the hosts of the Ingress's
+    /// rules.
     pub fn set(
         &self,
         (namespace, name): (&str, &str),

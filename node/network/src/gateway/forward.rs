@@ -1,4 +1,4 @@
-//! From the wire to a pod, and back: what is refused, which headers go on, and connections that become another protocol.
+//! Forwards requests from clients to pods: validation, headers and protocol upgrades.
 
 use super::calm::arriving;
 use super::routes::{Backend, Route, Routes};
@@ -17,7 +17,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// Headers that tell a pod who its client is. What a client says of itself there is not believed.
+/// Headers that identify the client to a pod. Values that the client sent are not trusted.
 static FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
@@ -26,16 +26,16 @@ static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 /// Headers that are added to a request.
 const ADDED: usize = 6;
 
-/// Who a connection comes from, and how that is told to pods.
+/// A client's address, and its forms for headers.
 pub(super) struct Client {
     ip: IpAddr,
     text: HeaderValue,
-    /// As RFC 7239 has it.
+    /// The node identifier of RFC 7239.
     node: Box<str>,
 }
 
 impl Client {
-    /// `None` never happens: addresses are made of visible ASCII.
+    /// Never returns `None`, because addresses are visible ASCII.
     pub(super) fn new(ip: IpAddr) -> Option<Self> {
         let text = ip.to_string();
         let node = match ip {
@@ -58,19 +58,20 @@ pub(super) struct Connection {
     /// Where it was accepted.
     pub(super) local: SocketAddr,
     pub(super) tls: bool,
-    /// Where `https://` is served, for clients that are sent there.
+    /// The HTTPS port, for redirects.
     pub(super) tls_port: Option<u16>,
     /// Cancelled when the gateway closes.
     pub(super) close: CancellationToken,
-    /// Held as long as somebody uses the connection, also after it has become another protocol.
+    /// Counts the connection against the limits while it is in use, including after an upgrade.
     pub(super) places: Arc<dyn Send + Sync>,
 }
 
 impl Connection {
-    /// Answers one request.
+    /// Handles one request.
     pub(super) async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
-        // A length beside chunks is how requests are smuggled past whoever stands before us (RFC 9112, 6.1). Hyper goes
-        // by the chunks, and does not tell of the length. So nothing more is read behind a request in chunks.
+        // `Content-Length` together with chunked encoding can smuggle a request past a proxy in
+        // front (RFC 9112, 6.1). Hyper uses the chunks and hides the length, so the connection is
+        // closed after every chunked request.
         let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
         let answer = self.pass_on(request).await;
         if chunked { closing(answer) } else { answer }
@@ -125,7 +126,7 @@ impl Connection {
         message::normalize_response(answer)
     }
 
-    #[allow(clippy::result_large_err)] // the error is the answer
+    #[allow(clippy::result_large_err)] // the error is the response
     async fn send(
         &self,
         route: Option<Route>,
@@ -152,7 +153,8 @@ impl Connection {
                 let why = format!("the backend of the Ingress {ingress} is not a Service");
                 return Err(plain(StatusCode::SERVICE_UNAVAILABLE, &why));
             }
-            // A Service of type LoadBalancer that has the gateway's port: the one that is really open, or the usual one.
+            // A LoadBalancer Service may have the gateway's port, either the actual or the standard
+            // one.
             None => {
                 let usual = if self.tls { 443 } else { 80 };
                 let table = self.net.table();
@@ -168,7 +170,7 @@ impl Connection {
         sent.map_err(|error| failure(&error))
     }
 
-    /// Sends a client to the same place over TLS; `None` if that is not served.
+    /// Redirects to the same URL over HTTPS; `None` if HTTPS is off.
     fn to_tls(&self, authority: &Authority, uri: &Uri) -> Option<Response<Body>> {
         let port = match self.tls_port? {
             443 => String::new(),
@@ -183,8 +185,8 @@ impl Connection {
         Some(answer)
     }
 
-    /// Makes a request's head into what a pod gets: an absolute URI, no headers of the connection, and who the client
-    /// is.
+    /// Prepares a request for a pod: an absolute URI, no hop-by-hop headers, and the client's
+    /// identity.
     fn dress(&self, head: &mut request::Parts, authority: &Authority) -> Result<(), &'static str> {
         // First, so that a client cannot remove the fields below by naming them in `Connection`.
         message::normalize_request(head, authority.clone())?;
@@ -211,8 +213,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Joins both connections, now that both speak something else. It ends with either of them, with the gateway, and
-    /// when policies no longer allow it.
+    /// Relays an upgraded connection until either side closes, the gateway stops, or policies no
+    /// longer allow it.
     fn switch(
         &self,
         mut answer: Response<Body>,
@@ -231,7 +233,7 @@ impl Connection {
             let joined = async {
                 let (client, server) = tokio::try_join!(client, server)?;
                 let (mut client, mut server) = (TokioIo::new(client), TokioIo::new(server));
-                // Either side may simply go.
+                // An error only means that one side disconnected.
                 let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
                 Ok::<_, hyper::Error>(())
             };
@@ -252,7 +254,7 @@ impl Connection {
     }
 }
 
-/// The last answer on its connection.
+/// Makes this the last response on its connection.
 pub(crate) fn closing(mut answer: Response<Body>) -> Response<Body> {
     let close = HeaderValue::from_static("close");
     answer.headers_mut().insert(header::CONNECTION, close);

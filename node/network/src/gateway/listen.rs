@@ -26,30 +26,32 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// A client that has not finished its TLS handshake by then is not going to.
+/// The timeout of a TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// For the head of a request, and how long a connection may idle between two.
+/// The timeout for a request's head, and for idling between two requests.
 const HEAD_MAX: Duration = Duration::from_secs(60);
-/// Headers of a request.
+/// The most headers that a request may have.
 const HEADERS_MAX: usize = 100;
 /// Requests of one HTTP/2 connection at a time; more wait in the client.
 const STREAMS_MAX: u32 = 250;
-/// Streams that a client opens and takes back before they are served; past this it is attacking (CVE-2023-44487).
+/// Streams that a client may reset before they are served. More are treated as an attack
+/// (CVE-2023-44487).
 const RESETS_MAX: usize = 64;
-/// How long connections may go on with what they are doing when the gateway closes.
+/// How long open connections may finish their requests when the gateway stops.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
-/// Ports that are tried behind the first, for several clusters on one machine.
+/// How many further ports are tried, so that several clusters can share a machine.
 const NEXT_PORTS: u16 = 100;
 
 /// Which port to serve on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum PortWish {
-    /// The usual one (80, 443) if this process may have it; else the first free one from 8080 or 8443 on.
+    /// The standard port (80, 443) if this process can bind it; otherwise the first free one from
+    /// 8080 or 8443.
     #[default]
     Auto,
-    /// This one and no other.
+    /// Exactly this port.
     Fixed(u16),
-    /// None.
+    /// Disabled.
     Off,
 }
 
@@ -89,10 +91,10 @@ impl PortWish {
     }
 }
 
-/// Where and how much a gateway serves.
+/// A gateway's addresses, ports and limits.
 #[derive(Debug, Clone)]
 pub struct GatewayConfig {
-    /// The node's own addresses. On the first of them the ports are chosen, which the others have too.
+    /// The node's addresses. Ports are chosen on the first, and the others use the same ones.
     pub addresses: Vec<IpAddr>,
     /// For HTTP.
     pub http: PortWish,
@@ -122,10 +124,10 @@ struct Shared {
 }
 
 impl Gateway {
-    /// Opens the ports and serves on them.
+    /// Binds the ports and starts serving.
     ///
     /// # Errors
-    /// When a port cannot be had, with its address.
+    /// A port cannot be bound. The message names the address.
     pub async fn start(
         config: GatewayConfig,
         net: Arc<PodNet>,
@@ -189,11 +191,11 @@ impl Gateway {
         self.https
     }
 
-    /// Takes no more connections, and waits until requests in flight are answered, at most this long.
+    /// Stops accepting connections, and waits up to `at_most` for in-flight requests.
     pub async fn shutdown(self, at_most: Duration) {
         self.stop.cancel();
         self.tasks.close();
-        // What takes longer is left to the runtime; its sockets close with the process.
+        // Remaining tasks are abandoned; their sockets close with the process.
         let _ = tokio::time::timeout(at_most, self.tasks.wait()).await;
     }
 }
@@ -244,7 +246,7 @@ impl Shared {
             return serve(stream, connection).await;
         }
         let handshake = tokio::time::timeout(HANDSHAKE_MAX, self.tls.accept(stream));
-        // Whoever fails has been told by an alert, or is gone.
+        // On failure, the client has received a TLS alert or has disconnected.
         if let Ok(Ok(stream)) = handshake.await {
             serve(stream, connection).await;
         }
@@ -280,7 +282,7 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
     let serving = builder.serve_connection_with_upgrades(io, service);
     tokio::pin!(serving);
     tokio::select! {
-        // A client that breaks the protocol or goes away has been told by hyper, or cannot be.
+        // Errors need no handling: hyper has reported them to the client if it could.
         _ = serving.as_mut() => return,
         () = close.cancelled() => serving.as_mut().graceful_shutdown(),
     }
@@ -293,7 +295,7 @@ struct Crowd {
     counts: Mutex<AHashMap<IpAddr, usize>>,
 }
 
-/// One connection's place, given back when dropped.
+/// Counts one connection of a client; released on drop.
 struct Place(Arc<Crowd>, IpAddr);
 
 impl Crowd {

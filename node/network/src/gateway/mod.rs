@@ -1,11 +1,13 @@
-//! The gateway: HTTP from outside to Services, as Ingresses say. Every node has one, and any of them will do.
+//! The gateway: routes HTTP from outside to Services according to Ingresses. Every node runs one,
+//! and all are equivalent.
 //!
-//! - [`routes`] is the pure part: which Ingress path a request belongs to.
-//! - [`certs`] are the certificates, chosen by the name that a client asks for.
-//! - [`forward`] turns what came from the wire into a request for a pod, and back.
-//! - [`listen`] has the ports and the connections; [`calm`] bounds clients that stall.
+//! - [`routes`] matches a request to an Ingress path, without I/O.
+//! - [`certs`] selects certificates by SNI.
+//! - [`forward`] converts requests and responses between clients and pods.
+//! - [`listen`] owns the ports and connections; [`calm`] disconnects stalled clients.
 //!
-//! Rules and certificates are looked up anew for each request and each handshake, so a change closes no connection.
+//! Rules and certificates are looked up for each request and each handshake, so a change closes no
+//! connection.
 
 mod calm;
 mod certs;

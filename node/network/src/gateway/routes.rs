@@ -1,9 +1,10 @@
-//! Which Service a request is for. Follows
+//! Matches a request to a Service. Follows
 //! <https://kubernetes.io/docs/concepts/services-networking/ingress/#path-types>.
 //!
-//! The most specific host comes first: the name itself, then `*.` with the rest of it, then rules without a host. There,
-//! an exact path wins, then the longest prefix. Of two Ingresses that claim the same, the older one has it. What no rule
-//! matches goes to a default backend. `ImplementationSpecific` paths are prefixes here.
+//! Hosts are tried from the most specific: the exact name, a wildcard, then rules without a host.
+//! Within a host, an exact path wins, then the longest prefix. If two Ingresses claim the same
+//! path, the older one wins. Unmatched requests go to a default backend. `ImplementationSpecific`
+//! paths are treated as prefixes.
 
 use ahash::{AHashMap, RandomState};
 use arc_swap::ArcSwap;
@@ -16,7 +17,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Annotation on an Ingress: `true` sends clients that come without TLS to `https://`.
+/// Annotation on an Ingress: `true` redirects plain HTTP requests to `https://`.
 pub const FORCE_TLS: &str = "euston.dev/force-tls";
 
 /// A port of a Service, as an Ingress names it.
@@ -44,7 +45,7 @@ pub enum Backend {
     Service(Arc<str>, PortRef),
     /// To the gateway itself, which responds to an ACME challenge with this key authorization.
     AcmeChallenge(Arc<str>),
-    /// To an object that no gateway of ours knows how to ask.
+    /// To a resource backend, which the gateway does not support.
     Unknown,
 }
 
@@ -78,16 +79,16 @@ pub struct Route {
     pub namespace: Arc<str>,
     /// Its name, for messages.
     pub ingress: Arc<str>,
-    /// Where to.
+    /// The destination.
     pub backend: Backend,
     /// Only over TLS.
     pub force_tls: bool,
 }
 
-/// Who was there first: creation in seconds, namespace, name.
+/// The order of precedence: creation time in seconds, namespace, name.
 type Age = (i64, Arc<str>, Arc<str>);
 
-/// Host (empty: any), path, whether it is exact, where to.
+/// Host (empty for any), path, whether the match is exact, and backend.
 type PathRule = (Box<str>, Box<[u8]>, bool, Backend);
 
 /// The part of an Ingress that routing depends on.
@@ -115,7 +116,7 @@ impl IngressDef {
             for one in rule.http.iter().flat_map(|http| &http.paths) {
                 let exact = one.path_type == "Exact";
                 let path = one.path.as_deref().unwrap_or("/").as_bytes();
-                // A prefix is a number of elements; a slash behind the last one means nothing.
+                // Prefixes match whole path elements, so a trailing slash is ignored.
                 let path = if exact {
                     path
                 } else {
@@ -163,13 +164,13 @@ struct Host {
     exact: AHashMap<Box<[u8]>, Route>,
     /// Without a slash at the end; the root is empty.
     prefix: AHashMap<Box<[u8]>, Route>,
-    /// The longest prefix, in bytes: longer paths are not looked up piece by piece.
+    /// The length of the longest prefix. Lookups skip the longer prefixes of a path.
     longest: usize,
     default: Option<Route>,
 }
 
 impl Host {
-    /// Puts together what Ingresses say of a host, the oldest first.
+    /// Merges the rules for a host from Ingresses, which come oldest first.
     fn of<'a>(name: &str, ingresses: impl Iterator<Item = &'a Arc<IngressDef>>) -> Self {
         let mut host = Self::default();
         for ingress in ingresses {
@@ -197,7 +198,7 @@ impl Host {
         }
         let mut rest = path.strip_suffix(b"/").unwrap_or(path);
         if rest.len() > self.longest {
-            // The first cut that could be short enough: at a slash, or there is none.
+            // Start at the last slash within the longest prefix; without one, nothing matches.
             let end = rest[..=self.longest].iter().rposition(|b| *b == b'/')?;
             rest = &rest[..end];
         }
@@ -228,7 +229,7 @@ struct Writer {
     defaults: BTreeMap<(bool, Age), Arc<IngressDef>>,
 }
 
-/// All Ingresses that the gateway serves. A change costs what belongs to the hosts that it is about.
+/// All Ingresses that the gateway serves. A change rebuilds only the hosts that it affects.
 #[derive(Default)]
 pub struct Routes {
     index: ArcSwap<Index>,
@@ -247,7 +248,7 @@ impl Routes {
         self.loading.load(Ordering::Acquire)
     }
 
-    /// Takes an Ingress as it is now, new or changed.
+    /// Adds or updates an Ingress.
     pub fn apply(&self, ingress: &Ingress) {
         if let Some(def) = IngressDef::from_api(ingress) {
             let key = (def.age.1.clone(), def.age.2.clone());
@@ -255,7 +256,7 @@ impl Routes {
         }
     }
 
-    /// Forgets an Ingress.
+    /// Removes an Ingress.
     pub fn remove(&self, namespace: &str, name: &str) {
         self.replace((namespace.into(), name.into()), None);
     }
@@ -319,7 +320,7 @@ impl Routes {
     pub fn find(&self, host: &str, path: &str) -> Option<Route> {
         let index = self.index.load();
         let host = host.trim_end_matches('.');
-        // Clients mostly write it as Ingresses do.
+        // Most hosts are already in lower case, and need no copy.
         let host = match host.bytes().any(|byte| byte.is_ascii_uppercase()) {
             true => Cow::Owned(host.to_ascii_lowercase()),
             false => Cow::Borrowed(host),

@@ -168,7 +168,7 @@ fn default_backends_take_what_is_left() {
     routes.apply(&ingress("late", 9, &["a.example|^/x|x"], Some("of-a")));
     assert_eq!(service(routes.find("a.example", "/y")), "of-a");
     assert_eq!(service(routes.find("b.example", "/y")), "of-a");
-    // One that has nothing else is meant for everybody.
+    // An Ingress with only a default backend is the global default.
     routes.apply(&ingress("all", 10, &[], Some("global")));
     for (host, path, expect) in [
         ("a.example", "/x", "x"),

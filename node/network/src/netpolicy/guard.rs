@@ -1,6 +1,8 @@
-//! Policies apply to what goes on already: an answer that is being waited for, a body that streams for hours.
+//! Applies policy changes to exchanges in progress, such as a pending response or a body that
+//! streams for hours.
 //!
-//! Most exchanges are over before they ever wait. Those cost a comparison of numbers; only who waits listens for news.
+//! Most exchanges finish without waiting, and only compare a version number. Those that wait also
+//! subscribe to changes.
 
 use super::{Flow, NetPolicies};
 use crate::{Body, BoxError, SendError};
@@ -48,7 +50,7 @@ struct Guarded {
     news: Option<BoxFuture<'static, SendError>>,
 }
 
-/// A body that breaks off when the flow that it belongs to is forbidden.
+/// Wraps a body so that it fails when policies no longer allow its flow.
 pub(crate) fn guarded(body: Body, policies: &Arc<NetPolicies>, flow: &Arc<Flow>) -> Body {
     use http_body::Body as _;
     if body.is_end_stream() {
@@ -56,7 +58,7 @@ pub(crate) fn guarded(body: Body, policies: &Arc<NetPolicies>, flow: &Arc<Flow>)
     }
     let guarded = Guarded {
         body,
-        // Asks once more when it is first read: what changed since the flow was allowed must not be missed.
+        // Forces a check at the first read, to catch changes since the flow was admitted.
         seen: u64::MAX,
         policies: policies.clone(),
         flow: flow.clone(),

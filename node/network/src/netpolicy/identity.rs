@@ -1,4 +1,4 @@
-//! Who somebody is, as policies see it: a pod with its labels, or an address outside of the cluster.
+//! The identities that policies match: a pod with its labels, or an address outside the cluster.
 
 use super::Protocol;
 use crate::traffic::Workload;
@@ -23,7 +23,7 @@ pub struct NamedPort {
     pub port: u16,
 }
 
-/// A pod, as far as policies look at it. It does not change: a pod whose labels change gets another one.
+/// The attributes of a pod that policies match. Immutable: a label change creates a new identity.
 #[derive(Clone)]
 pub struct PodIdentity {
     /// Its namespace.
@@ -32,9 +32,10 @@ pub struct PodIdentity {
     pub name: Arc<str>,
     /// Its address.
     pub ip: IpAddr,
-    /// `key=value,key=value`, sorted by key: one text, since a node has ten thousand of them and looks at few.
+    /// `key=value,key=value`, sorted by key. One string saves memory: a node has ten thousand
+    /// identities and parses few.
     labels: Arc<str>,
-    /// Ports that have a name. Known on the pod's own node only, which is where they are asked for.
+    /// Named ports. Known only on the pod's own node, which is where they are needed.
     ports: Box<[NamedPort]>,
     hash: u64,
     /// For metrics and traces; policies ignore it.
@@ -157,10 +158,10 @@ impl fmt::Debug for PodIdentity {
 pub enum Peer {
     /// A pod.
     Pod(Arc<PodIdentity>),
-    /// Somebody outside of the pod network: a client of a node port, a server on the internet.
+    /// A peer outside the pod network, such as a client of a node port or a server on the internet.
     Address(IpAddr),
-    /// A server outside, by the name that the pod asked for, in lower case. Allowed if a policy allows the name; ask
-    /// again with its addresses otherwise.
+    /// An external server, by the lower-case name that the pod used. If no policy allows the name,
+    /// check its addresses next.
     Host(Arc<str>),
 }
 
@@ -189,7 +190,7 @@ impl Peer {
                 if let Some([_, kind, name]) = pod.workload().map(Workload::parts) {
                     text.extend([WORKLOAD_LABEL, kind, "/", name]);
                 }
-                // A header has no space at its end.
+                // A header value must not end with a space.
                 text.trim_end().to_owned()
             }
             Self::Address(ip) => ip.to_string(),

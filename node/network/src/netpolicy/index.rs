@@ -1,4 +1,4 @@
-//! The decision.
+//! Decides whether policies allow a flow.
 
 use super::Protocol;
 use super::identity::{Peer, PodIdentity};
@@ -10,20 +10,20 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Pairs whose decision is remembered, some 200 bytes each. When there are more, all are forgotten and worked out
-/// again as they are asked for: a client that comes from ever new addresses costs time, not memory.
+/// Cached decisions for pairs of peers, about 200 bytes each. A full cache is cleared, so a client
+/// with ever-changing addresses costs time, not memory.
 const REMEMBERED_MAX: usize = 16_384;
 
-/// What is to be decided.
+/// A connection or request to check against policies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Flow {
-    /// Who calls.
+    /// The source.
     pub from: Peer,
-    /// Who is called: the pod itself, not the Service that stands for it.
+    /// The destination: the pod itself, not its Service.
     pub to: Peer,
-    /// The port of who is called.
+    /// The destination port.
     pub port: u16,
-    /// How it is called.
+    /// The transport protocol.
     pub protocol: Protocol,
 }
 
@@ -55,11 +55,11 @@ pub struct PolicyIndex {
     /// By namespace, then name.
     policies: Map<Arc<str>, Policies>,
     namespaces: Map<Arc<str>, Arc<BTreeMap<String, String>>>,
-    /// What was worked out before. It changes no answer.
+    /// A cache of earlier results.
     remembered: RwLock<AHashMap<(Peer, Peer), Arc<Reach>>>,
 }
 
-/// The ports that one may reach at another.
+/// The ports that one peer may reach on another.
 #[derive(Debug)]
 struct Reach {
     out: Side,
@@ -69,10 +69,10 @@ struct Reach {
 /// What the policies of one pod allow.
 #[derive(Debug)]
 enum Side {
-    /// None applies to it.
+    /// No policy applies.
     Free,
     Limited {
-        /// Ranges that are allowed: few, whatever the number of policies, since they are merged.
+        /// The allowed ranges. They are merged, so there are few however many policies apply.
         ports: Vec<(Protocol, u16, u16)>,
         by: Arc<str>,
     },
@@ -93,17 +93,17 @@ impl Side {
 }
 
 impl PolicyIndex {
-    /// Whether the flow is allowed. It costs a look into a table, however many policies there are; the first flow
-    /// of a pair costs the policies of its two namespaces.
+    /// Checks a flow. The first flow between two peers evaluates the policies of their namespaces;
+    /// later ones take one table lookup.
     ///
     /// # Errors
-    /// Which side forbids it.
+    /// The side that forbids it.
     pub fn decide(&self, flow: &Flow) -> Result<(), Denial> {
         if !self.concerns_any(flow) {
             return Ok(());
         }
         let Flow { from, to, .. } = flow;
-        // A pod reaches itself, whatever its policies say.
+        // A pod can always reach itself.
         if from.ip().is_some() && from.ip() == to.ip() {
             return Ok(());
         }
@@ -127,12 +127,12 @@ impl PolicyIndex {
         self.of(pod).any(|policy| policy.limits_egress())
     }
 
-    /// Whether there is any policy where one of the two lives, whatever labels it has.
+    /// Whether the namespace of either peer has any policy, regardless of labels.
     pub(super) fn concerns_any(&self, flow: &Flow) -> bool {
         !self.policies.is_empty() && (self.concerns(&flow.from) || self.concerns(&flow.to))
     }
 
-    /// Whether there is any policy where it lives.
+    /// Whether the peer's namespace has any policy.
     fn concerns(&self, peer: &Peer) -> bool {
         matches!(peer, Peer::Pod(pod) if self.policies.contains_key(&pod.namespace))
     }
@@ -173,7 +173,8 @@ impl PolicyIndex {
         reach
     }
 
-    /// The labels of a namespace. One that is not known yet has the label that all have.
+    /// The labels of a namespace. An unknown one gets only the name label, which every namespace
+    /// has.
     pub(super) fn labels_of(&self, namespace: &str) -> Arc<BTreeMap<String, String>> {
         let known = self.namespaces.get(namespace).cloned();
         known.unwrap_or_else(|| {
@@ -182,7 +183,7 @@ impl PolicyIndex {
         })
     }
 
-    /// The same with a policy in the place of the one that had its name; `None` if it is in there already.
+    /// A copy with this policy added or replaced; `None` if nothing changes.
     pub(super) fn with_policy(&self, policy: Policy) -> Option<Self> {
         let mut policies = self.policies.clone();
         let there = policies.entry(policy.namespace.clone()).or_default();
@@ -193,7 +194,7 @@ impl PolicyIndex {
         Some(self.changed(policies, self.namespaces.clone()))
     }
 
-    /// The same without a policy.
+    /// A copy without this policy.
     pub(super) fn without_policy(&self, namespace: &str, name: &str) -> Option<Self> {
         let mut policies = self.policies.clone();
         let there = policies.get_mut(namespace)?;
@@ -204,7 +205,7 @@ impl PolicyIndex {
         Some(self.changed(policies, self.namespaces.clone()))
     }
 
-    /// The same with other labels of a namespace; `None` if it has them already.
+    /// A copy with new labels for a namespace; `None` if nothing changes.
     pub(super) fn with_namespace(
         &self,
         name: &str,
@@ -232,7 +233,7 @@ impl PolicyIndex {
     }
 }
 
-/// Puts together what some policies of a pod allow: each adds to the others.
+/// The union of what a pod's policies allow.
 fn side<'a>(
     policies: impl Iterator<Item = &'a Policy>,
     lets: impl Fn(&Policy, &mut dyn FnMut(Protocol, u16, u16)),
@@ -255,7 +256,7 @@ fn side<'a>(
     }
 }
 
-/// The same ports in as few ranges as there can be.
+/// Merges port ranges into as few as possible.
 fn merged(mut ports: Vec<(Protocol, u16, u16)>) -> Vec<(Protocol, u16, u16)> {
     ports.sort_unstable_by_key(|(protocol, first, _)| (*protocol as u8, *first));
     let mut merged: Vec<(Protocol, u16, u16)> = Vec::new();

@@ -1,4 +1,4 @@
-//! The policies and pods of a node as they change.
+//! A node's current policies and pod identities.
 
 use super::identity::{Peer, PodIdentity};
 use super::index::{Denial, Flow, PolicyIndex};
@@ -14,21 +14,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How long a request waits for a node that has just started to know its policies.
+/// How long a request waits for a starting node to load its policies.
 const KNOWN_WITHIN: Duration = Duration::from_secs(10);
 
 type Pods =
     imbl::GenericHashMap<IpAddr, Arc<PodIdentity>, RandomState, imbl::shared_ptr::DefaultSharedPtr>;
 
-/// What a node knows of policies, and who its own pods are. Readers take no lock.
+/// A node's policies and the identities of its pods. Readers take no lock.
 pub struct NetPolicies {
     index: ArcSwap<PolicyIndex>,
     pods: ArcSwap<Pods>,
-    /// Held by whoever changes one of them.
+    /// Serializes writers.
     writer: Mutex<()>,
     /// Counts changes that may forbid what was allowed.
     version: watch::Sender<u64>,
-    /// Whether everything that there was at the start is known.
+    /// Whether the initial list of policies has been loaded.
     known: watch::Sender<bool>,
 }
 
@@ -46,15 +46,15 @@ impl Default for NetPolicies {
 }
 
 impl NetPolicies {
-    /// Says whether all policies are known. Until they are, whoever asks waits.
+    /// Sets whether all policies are loaded. Admission waits until they are.
     pub fn set_known(&self, known: bool) {
         self.known.send_replace(known);
     }
 
-    /// Takes a policy as it is now, new or changed.
+    /// Adds or updates a policy.
     ///
     /// # Errors
-    /// When it cannot be read; what it said before stays in force.
+    /// The policy is invalid. Its previous version stays in force.
     pub fn apply(&self, policy: &NetworkPolicy) -> Result<(), BadPolicy> {
         if let Some(policy) = Policy::from_api(policy)? {
             self.change(|index| index.with_policy(policy));
@@ -62,12 +62,12 @@ impl NetPolicies {
         Ok(())
     }
 
-    /// Forgets a policy.
+    /// Removes a policy.
     pub fn remove(&self, namespace: &str, name: &str) {
         self.change(|index| index.without_policy(namespace, name));
     }
 
-    /// Takes the labels of a namespace; `None` when it is gone.
+    /// Sets the labels of a namespace; `None` if it was deleted.
     pub fn set_namespace(&self, name: &str, labels: Option<BTreeMap<String, String>>) {
         self.change(|index| index.with_namespace(name, labels));
     }
@@ -80,7 +80,7 @@ impl NetPolicies {
         }
     }
 
-    /// Takes note of a pod of this node, before it can call anybody.
+    /// Registers a pod of this node. Call it before the pod can send anything.
     pub fn enter(&self, pod: PodIdentity) {
         let _writer = self.writer.lock();
         let mut pods = Pods::clone(&self.pods.load());
@@ -97,7 +97,7 @@ impl NetPolicies {
         }
     }
 
-    /// Gives the pod at this address other labels, if it still is the one of that name.
+    /// Updates the labels of the pod at this address, if it still has this name.
     pub fn relabel(
         &self,
         (namespace, name): (&str, &str),
@@ -116,7 +116,7 @@ impl NetPolicies {
         self.version.send_modify(|version| *version += 1);
     }
 
-    /// Who has this address: a pod of this node, or somebody of whom only the address is known.
+    /// The peer at an address: a pod of this node, or else just the address.
     pub fn peer(&self, ip: IpAddr) -> Peer {
         match self.pods.load().get(&ip) {
             Some(pod) => Peer::Pod(pod.clone()),
@@ -129,7 +129,7 @@ impl NetPolicies {
         self.index.load()
     }
 
-    /// Whether a flow is allowed; waits, within bounds, for a node that has just started to know its policies.
+    /// Checks a flow. On a starting node, first waits a limited time for the policies.
     ///
     /// # Errors
     /// [`SendError::Denied`] with the policies that forbid it.
@@ -150,7 +150,7 @@ impl NetPolicies {
             .map_err(|denial| denied(flow, &denial))
     }
 
-    /// Waits until a flow that was allowed no longer is. For whoever has a connection open.
+    /// Resolves when a flow is no longer allowed. For open connections.
     pub async fn revoked(&self, flow: &Flow) -> SendError {
         let mut changes = self.version.subscribe();
         loop {
@@ -165,12 +165,12 @@ impl NetPolicies {
         }
     }
 
-    /// Whether a flow is allowed, and already known to be.
+    /// Whether the policies are loaded and allow the flow.
     pub(crate) fn allows_now(&self, flow: &Flow) -> bool {
         *self.known.borrow() && self.index.load().decide(flow).is_ok()
     }
 
-    /// Tells of changes that may forbid what was allowed.
+    /// Subscribes to changes that may forbid an allowed flow.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
     }

@@ -1,15 +1,16 @@
-//! NetworkPolicies: who may talk to whom, as <https://kubernetes.io/docs/concepts/services-networking/network-policies/>
-//! has it.
+//! NetworkPolicies, as <https://kubernetes.io/docs/concepts/services-networking/network-policies/>
+//! specifies them.
 //!
-//! One pure function decides, [`PolicyIndex::decide`], over a [`Flow`]: from whom, to whom, port and protocol. Every way
-//! into a pod and out of it asks it, whatever is spoken there. Where both ends are known is the node of the pod that is
-//! called: a request between nodes carries its sender's [`PodIdentity`], so no node has to know the pods of others.
-//! What leaves the cluster is decided where it leaves.
+//! One pure function, [`PolicyIndex::decide`], checks a [`Flow`]: source, destination, port and
+//! protocol. Every path into and out of a pod calls it, for any protocol. The check runs on the
+//! destination pod's node: a request between nodes carries its sender's [`PodIdentity`], so no node
+//! needs to know the pods of others. Traffic that leaves the cluster is checked on the node where
+//! it leaves.
 //!
-//! - [`identity`] is who somebody is; [`model`] a policy as it is read;
-//! - [`index`] decides, and remembers what it has worked out for a pair;
-//! - [`live`] is the one changing object of a node: it takes news, and tells whoever has a connection open.
-//! - [`guard`] ends what goes on after it was forbidden.
+//! - [`identity`] describes peers, and [`model`] parses policies;
+//! - [`index`] decides, and caches the result for each pair of peers;
+//! - [`live`] holds a node's mutable state, and notifies open connections of changes;
+//! - [`guard`] aborts exchanges that a change forbids.
 
 mod guard;
 mod identity;
@@ -25,14 +26,14 @@ pub use index::{Denial, Flow, PolicyIndex};
 pub use live::NetPolicies;
 pub use model::{BadPolicy, Policy};
 
-/// What is spoken above IP.
+/// A transport protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Protocol {
     /// TCP, and HTTP with it.
     Tcp,
     /// UDP.
     Udp,
-    /// SCTP: in policies, though no pod speaks it.
+    /// SCTP. Policies may name it, but pods cannot use it.
     Sctp,
 }
 

@@ -1,4 +1,4 @@
-//! A policy as it is read: selectors parsed, ranges checked, defaults filled in.
+//! A parsed NetworkPolicy, with validated selectors and ranges, and with defaults applied.
 
 use super::identity::{Peer, PodIdentity};
 use super::{PolicyIndex, Protocol};
@@ -16,7 +16,7 @@ enum Ports {
     Named(Protocol, Box<str>),
 }
 
-/// Whom a rule allows.
+/// The peers that a rule allows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Who {
     Pods {
@@ -30,7 +30,7 @@ enum Who {
     },
 }
 
-/// One rule: whom, and on which ports. An empty list allows all.
+/// One rule: peers and ports. An empty list allows all.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Rule {
     who: Vec<Who>,
@@ -45,14 +45,14 @@ pub struct Policy {
     /// Its name.
     pub name: Arc<str>,
     selector: LabelSelector,
-    /// `None` if it says nothing of what comes in.
+    /// `None` if the policy does not restrict ingress.
     ingress: Option<Vec<Rule>>,
-    /// `None` if it says nothing of what goes out.
+    /// `None` if the policy does not restrict egress.
     egress: Option<Vec<Rule>>,
     hosts: Vec<HostRule>,
 }
 
-/// Why a policy cannot be applied. The API server lets none of these in.
+/// Why a policy cannot be applied. The API server rejects all of these.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum BadPolicy {
     /// A selector.
@@ -90,7 +90,8 @@ impl Policy {
         let named = annotations.is_some_and(|all| all.contains_key(EGRESS_HOSTS));
         let types = spec.policy_types.unwrap_or_default();
         let egress = spec.egress.unwrap_or_default();
-        // The API server fills the types in; this is for whoever asks without one.
+        // The API server defaults the policy types; this covers policies that did not pass through
+        // it.
         let says = |what: &str, default: bool| match types.as_slice() {
             [] => default,
             types => types.iter().any(|one| one == what),
@@ -127,7 +128,7 @@ impl Policy {
         self.egress.is_some()
     }
 
-    /// The ports of `to` that it lets `from` reach, by what it says of pods that are called.
+    /// Adds the ports of `to` that the ingress rules let `from` reach.
     pub(super) fn lets_in(
         &self,
         index: &PolicyIndex,
@@ -142,7 +143,7 @@ impl Policy {
         }
     }
 
-    /// The ports of `to` that it lets its own pods reach.
+    /// Adds the ports of `to` that the egress rules let the selected pods reach.
     pub(super) fn lets_out(
         &self,
         index: &PolicyIndex,
@@ -196,7 +197,7 @@ impl Rule {
                         add(*protocol, port, port);
                     }
                 }
-                // Nobody outside gives names to ports.
+                // External peers have no named ports.
                 (Ports::Named(..), _) => {}
             }
         }
@@ -251,7 +252,8 @@ impl Who {
                 there && (pods.is_everything() || pods.matches(&pod.labels()))
             }
             (Self::Pods { .. }, _) => false,
-            // Its address is not known yet: it is in a range that has them all.
+            // The host's address is not known yet, so only a block that covers all addresses
+            // matches.
             (Self::Block { cidr, except }, Peer::Host(_)) => {
                 cidr.prefix() == 0 && except.is_empty()
             }

@@ -1,4 +1,4 @@
-//! Policies as tables: who, to whom, on which port, and what becomes of it.
+//! Table-driven tests of policies: source, destination, port and the expected decision.
 
 use super::*;
 use euston_api::hosts::EGRESS_HOSTS;
@@ -86,7 +86,7 @@ fn check(policies: &[(&str, Value)], flows: &[(&str, bool)]) {
             port: port.parse().unwrap(),
             protocol,
         };
-        // Twice: what is remembered must be what was decided.
+        // Twice, so that the cached decision is checked too.
         for _ in 0..2 {
             let decided = live.index().decide(&flow);
             assert_eq!(
@@ -132,7 +132,7 @@ fn default_deny_of_each_side() {
             false,
             false,
         ),
-        // Without types, egress is meant where it has rules.
+        // Without policy types, egress is restricted only if there are egress rules.
         (
             json!({"podSelector": all, "egress": [{"to": [{"ipBlock": {"cidr": "9.9.9.9/32"}}]}]}),
             false,
@@ -211,7 +211,7 @@ fn peers_are_chosen_by_pod_namespace_and_both() {
     let app = |name: &str| json!({"matchLabels": {"app": name}});
     let team = |name: &str| json!({"matchLabels": {"team": name}});
     let named = json!({"matchLabels": {"kubernetes.io/metadata.name": "lab"}});
-    // Who may call shop/db: shop/web, shop/api, lab/web, lab/odd, 1.2.3.4.
+    // Whether each may call shop/db: shop/web, shop/api, lab/web, lab/odd, 1.2.3.4.
     for (from, expect) in [
         (
             json!([{"podSelector": {}}]),
@@ -259,7 +259,7 @@ fn peers_are_chosen_by_pod_namespace_and_both() {
             json!([{"ipBlock": {"cidr": "1.2.0.0/16", "except": ["1.2.4.0/24"]}}]),
             [false, false, false, false, true],
         ),
-        // The address of a pod is an address too.
+        // An IP block also matches pod addresses.
         (
             json!([{"ipBlock": {"cidr": "10.128.0.5/32"}}]),
             [false, false, true, false, false],
@@ -280,7 +280,7 @@ fn peers_are_chosen_by_pod_namespace_and_both() {
                 &[(&format!("{caller} > shop/db:80"), allowed)],
             );
         }
-        // The same peers for what goes out, seen from the other end.
+        // The same peers as egress destinations.
         let spec =
             json!({"podSelector": app("db"), "policyTypes": ["Egress"], "egress": [{"to": from}]});
         for (called, allowed) in callers.iter().zip(expect) {
@@ -340,7 +340,7 @@ fn ports_by_number_range_name_and_protocol() {
                 let flow = format!("lab/web > shop/web:{port}");
                 let policy = std::slice::from_ref(&policy);
                 check(policy, &[(&flow, allowed)]);
-                // Nobody outside has names for ports.
+                // External peers have no named ports.
                 if side == "egress" && !ports.to_string().contains("http") {
                     check(policy, &[(&format!("lab/web > 1.2.3.4:{port}"), allowed)]);
                 }
@@ -487,7 +487,7 @@ async fn changes_reach_who_has_a_connection_open() {
     live.apply(&policy("shop/own", json!({"podSelector": {}})))
         .unwrap();
     assert!(web.await.to_string().contains("not allowed"));
-    // A node that does not know its policies lets nobody in.
+    // A node that has not loaded its policies denies everything.
     live.remove("shop", "own");
     live.set_known(false);
     let late = live.admit(&flow("lab/odd")).await.unwrap_err();

@@ -1,7 +1,7 @@
-//! Requests to one address of a name: for pods that may reach some of a name's addresses and not others.
+//! Requests pinned to one address of a name, for pods that may reach only some of its addresses.
 //!
-//! A pool keeps connections by the authority of their URI. Here that carries the address too, so that no request
-//! travels on a connection to another address than the one that was allowed for it.
+//! A pool keys connections by the URI's authority. The address is encoded into the authority here,
+//! so that a request never uses a connection to an address that was not allowed for it.
 
 use super::proxy::{self, Proxies};
 use super::{CONNECT_TIMEOUT, Forbidden, Limits, OutsideClient, exchange, plain_version, redirect};
@@ -89,14 +89,14 @@ impl Service<Uri> for Pinned {
             if !gates.allow(&stream)? {
                 return Err(Forbidden(policy::OWN_ADDRESS).into());
             }
-            // Only slower without.
+            // A failure only costs latency.
             let _ = stream.set_nodelay(true);
             Ok(TokioIo::new(stream))
         })
     }
 }
 
-/// The certificate is for the host, not for what its authority was made into.
+/// Verifies the certificate against the original host, not the encoded authority.
 struct ByHost;
 
 impl ResolveServerName for ByHost {
@@ -106,7 +106,8 @@ impl ResolveServerName for ByHost {
     }
 }
 
-/// HTTP/1.1 only: there the host stands in a header of its own, and not in the authority.
+/// HTTP/1.1 only, because it sends the host in a header that is independent of the encoded
+/// authority.
 pub(super) fn client(
     tls: &rustls::ClientConfig,
     gates: &Gates,

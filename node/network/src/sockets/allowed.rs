@@ -1,8 +1,9 @@
-//! Where policies are asked about connections and datagrams.
+//! Enforces NetworkPolicies on connections and datagrams.
 //!
-//! Both ends of a connection are known on the node of the pod that is called, which is where it is decided; what leaves
-//! the cluster is decided where it leaves. Nobody is asked about what a pod says to itself, nor about probes and
-//! `kubectl port-forward`, which are the node's own. Policies hold for connections that are open, too.
+//! A connection is checked on the destination pod's node, which knows both ends. Traffic that
+//! leaves the cluster is checked where it leaves. Traffic within a pod is not checked, nor are
+//! probes and `kubectl port-forward`, which come from the node. Policy changes also apply to open
+//! connections.
 
 use super::Stream;
 use super::pipe::Pipe;
@@ -15,16 +16,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-/// Addresses of names that pods have looked up, on one node. They are kept for pods whose policies limit what they may
-/// call, since those may name hosts. When there are more, all are forgotten, and pods look up again as they connect.
+/// The most lookup results that a node remembers. They are kept for pods with egress policies,
+/// which may name hosts. A full map is cleared; pods resolve names again when they connect.
 const NAMES_MAX: usize = 16_384;
 
-/// The connections of a node that policies were asked about.
+/// A node's open connections that are subject to policies.
 #[derive(Default)]
 pub(super) struct OpenFlows {
     open: Mutex<(u64, AHashMap<u64, Asked>)>,
     watched: AtomicBool,
-    /// By pod and address: the name that the pod knows it by.
+    /// By pod and address: the name that the pod resolved.
     names: Mutex<AHashMap<(IpAddr, IpAddr), Arc<str>>>,
 }
 
@@ -33,7 +34,7 @@ struct Asked {
     pipes: [Weak<Pipe>; 2],
 }
 
-/// Keeps a connection among them until it is dropped.
+/// Keeps a connection in [`OpenFlows`] until it is dropped.
 pub(super) struct Listed {
     id: u64,
     flows: Weak<OpenFlows>,
@@ -60,7 +61,7 @@ impl OpenFlows {
         }
     }
 
-    /// Breaks off what is no longer allowed.
+    /// Resets the connections that are no longer allowed.
     fn look(&self, policies: &NetPolicies) {
         let forbidden: Vec<_> = {
             let open = self.open.lock();
@@ -75,7 +76,7 @@ impl OpenFlows {
         }
     }
 
-    /// Notes by which name a pod knows addresses.
+    /// Records the name that a pod resolved to these addresses.
     pub(super) fn name(&self, pod: IpAddr, name: &str, ips: &[IpAddr]) {
         let name: Arc<str> = name.trim_end_matches('.').to_ascii_lowercase().into();
         let mut names = self.names.lock();
@@ -96,7 +97,7 @@ fn flow(from: &Peer, to: Peer, port: u16, protocol: Protocol) -> Flow {
 }
 
 impl PodNet {
-    /// Asks whether somebody may connect to a pod of this node.
+    /// Checks a connection to a pod of this node.
     ///
     /// # Errors
     /// `PermissionDenied` with the policies that forbid it.
@@ -107,7 +108,7 @@ impl PodNet {
         Ok(flow)
     }
 
-    /// Asks whether somebody may connect to a place outside: to its address, or to the name that led there.
+    /// Checks a connection to an external host, by its address or by the name that resolved to it.
     ///
     /// # Errors
     /// As [`PodNet::may_enter`].
@@ -128,8 +129,8 @@ impl PodNet {
         Some(flow(from, Peer::Host(name), to.port(), protocol))
     }
 
-    /// Whether a datagram may go to a pod of this node, or to a place outside. Datagrams do not wait: one that comes
-    /// before the node knows its policies is lost.
+    /// Whether a datagram may go to a pod of this node or to an external host. One that arrives
+    /// before the node has loaded its policies is dropped.
     pub(super) fn may_pass(&self, from: &Peer, to: SocketAddr) -> bool {
         let policies = self.policies();
         let pod = policies.peer(to.ip());
@@ -140,14 +141,14 @@ impl PodNet {
                 .is_some_and(|flow| policies.allows_now(&flow))
     }
 
-    /// Breaks a connection off when it is no longer allowed.
+    /// Registers a connection, so that it is reset when policies no longer allow it.
     ///
     /// # Errors
-    /// `PermissionDenied` when that has come before the connection.
+    /// `PermissionDenied` if they already forbid it.
     pub(super) fn keep_asking(&self, stream: Stream, flow: Flow) -> io::Result<Stream> {
         let (flows, policies) = (&self.sockets.flows, self.policies());
         if !flows.watched.load(Ordering::Acquire) {
-            // Before anybody can find it watched: from then on no change is missed.
+            // Subscribe before setting `watched`, so that no change is missed.
             let mut changes = policies.changes();
             if !flows.watched.swap(true, Ordering::AcqRel) {
                 let (watching, policies) = (Arc::downgrade(flows), policies.clone());
@@ -162,7 +163,7 @@ impl PodNet {
             }
         }
         let listed = flows.list(flow.clone(), stream.pipes());
-        // What changed before it was listed is seen here.
+        // Catches changes from before the connection was registered.
         policies.still(&flow).map_err(denied)?;
         Ok(stream.listed(listed))
     }

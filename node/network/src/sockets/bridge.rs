@@ -6,11 +6,11 @@ use std::future::poll_fn;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Bytes that are moved at once, and that an idle connection keeps ready.
+/// The size of one copy, and of an idle connection's buffer.
 const PIECE_BYTES: usize = 8 << 10;
 
-/// Joins one end of a connection with a stream of the host, until both sides have said all, or the pod's side
-/// has closed, or one broke.
+/// Relays between a pod connection and a host stream until both directions have ended, the pod
+/// closes its side, or one fails.
 pub(crate) async fn carry(stream: Stream, io: impl AsyncRead + AsyncWrite + Unpin) {
     let (mut from_host, mut to_host) = tokio::io::split(io);
     let outward = async {
@@ -25,7 +25,7 @@ pub(crate) async fn carry(stream: Stream, io: impl AsyncRead + AsyncWrite + Unpi
     let inward = async {
         loop {
             poll_fn(|cx| stream.poll_writable(cx)).await;
-            // A pod that reads no more still says what it has to say.
+            // A pod that has stopped reading may still write.
             let Ok(room) = stream.room() else {
                 return Ok::<_, io::Error>(());
             };
@@ -38,7 +38,7 @@ pub(crate) async fn carry(stream: Stream, io: impl AsyncRead + AsyncWrite + Unpi
                 stream.finish();
                 return Ok(());
             }
-            // If it has stopped just now, the next round sees it.
+            // If the reader has just stopped, the next iteration notices.
             let _ = stream.write(piece.freeze());
         }
     };

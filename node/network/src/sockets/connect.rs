@@ -1,4 +1,4 @@
-//! Where a connection goes, and how it gets there.
+//! Routes TCP connections.
 
 use super::bindings::source;
 use super::ports::{Door, Kind, refused};
@@ -16,17 +16,17 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-/// How long a connection outside may take to begin.
+/// The connect timeout for external hosts.
 const OUTSIDE_WAIT: Duration = Duration::from_secs(10);
 /// How long a connection that every endpoint refused waits for new ones, as requests do.
 const REFUSED_WAIT: Duration = Duration::from_secs(1);
-/// How long it may take to find out who is behind a node port. Where that is not known then, it is asked for as
-/// HTTP, which says what is wrong.
+/// The timeout for finding out what is behind a node port. After it, the connection is served as
+/// HTTP, which can report the error.
 const NODE_PORT_WAIT: Duration = Duration::from_secs(5);
-/// How long it waits at most before it goes round again without news.
+/// The longest pause between retries if the endpoints do not change.
 const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 
-/// Who stands behind a port.
+/// What listens on a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Behind {
     /// An HTTP component: it takes requests.
@@ -36,17 +36,18 @@ pub(crate) enum Behind {
     Nobody,
 }
 
-/// Who begins a connection.
+/// The initiator of a connection.
 pub(super) struct Client<'a> {
     pub(super) from: SocketAddr,
-    /// The same, as policies see it.
+    /// Its identity for policies.
     pub(super) who: Peer,
-    /// The pod of this node that it is. What waits for others is counted to who answers them.
+    /// Its pod, if that is on this node. Buffers of other clients count against the server's
+    /// budget.
     pub(super) pod: Option<&'a Arc<PodPorts>>,
 }
 
 impl Client<'_> {
-    /// A client that is no pod of this node.
+    /// A client that is not a pod of this node.
     pub(super) fn elsewhere(from: SocketAddr, who: Peer) -> Self {
         Self {
             from,
@@ -61,18 +62,18 @@ impl Client<'_> {
         Self::elsewhere(from, Peer::Address(from.ip()))
     }
 
-    /// Both ends of its connection to somebody who has no budget.
+    /// Creates both ends of a connection to a peer that has no budget of its own.
     pub(super) fn pair(&self, to: SocketAddr) -> (Stream, Stream) {
         let budget = self.pod.map(|pod| pod.budget.clone()).unwrap_or_default();
         Stream::pair((self.from, &budget), (to, &budget))
     }
 
-    /// Counts what it begins to its pod.
+    /// Counts a resource against the limits of the client's pod.
     pub(super) fn place(&self, kind: Kind) -> io::Result<Option<Place>> {
         self.pod.map(|pod| pod.place(kind)).transpose()
     }
 
-    /// Its connection to a guest that listens; this is the client's end.
+    /// Connects to a listening guest, and returns the client's end.
     pub(super) async fn enter(
         &self,
         door: &Door,
@@ -84,7 +85,7 @@ impl Client<'_> {
     }
 }
 
-/// What a connection is to those who choose endpoints, and to those who scale a Service. It ends with it.
+/// Counts a connection for load balancing and scaling until it is dropped.
 pub(crate) struct Burden {
     _endpoint: InFlight,
     _service: Option<Stay>,
@@ -99,7 +100,7 @@ impl PodNet {
         self.sockets.enter(pod).place(Kind::Sockets)
     }
 
-    /// Counts one more socket of the host that a pod of this node needs for a request to a place outside.
+    /// Counts a host socket that a pod of this node needs for an external request.
     ///
     /// # Errors
     /// When there are too many.
@@ -121,12 +122,12 @@ impl PodNet {
         self.sockets.enter(pod).bind_tcp(at, taken)
     }
 
-    /// Connects as a pod of this node: to itself, to another pod, to a Service's address, or outside.
-    /// `from` is the port that its socket is bound to, if it is.
+    /// Connects from a pod of this node to itself, another pod, a Service's address or an external
+    /// host. `from` is the socket's bound address, if any.
     ///
     /// # Errors
-    /// `ConnectionRefused`, `TimedOut`, `HostUnreachable`, `PermissionDenied`, or what the system says
-    /// of a place outside.
+    /// `ConnectionRefused`, `TimedOut`, `HostUnreachable`, `PermissionDenied`, or the operating
+    /// system's error for an external host.
     pub async fn connect(
         self: &Arc<Self>,
         caller: &Caller,
@@ -171,7 +172,7 @@ impl PodNet {
         self.to_outside(&client, to, false).await
     }
 
-    /// Inside of a pod nobody is asked whether it may be.
+    /// Connects within a pod, without checking policies.
     async fn to_own(
         self: &Arc<Self>,
         ports: &Arc<PodPorts>,
@@ -185,9 +186,9 @@ impl PodNet {
         self.to_handler(client, at, to)
     }
 
-    /// Connects to a port of a pod of this node, whoever is behind it. For the node itself (probes,
-    /// forwarded ports), which is not asked whether it may, and reaches what listens on the pod's loopback
-    /// too; and for what has been asked.
+    /// Connects to a port of a pod of this node without checking policies. For connections that
+    /// were already admitted, and for the node's own (probes, forwarded ports), which also reach
+    /// the pod's loopback.
     pub(super) async fn to_local(
         self: &Arc<Self>,
         client: &Client<'_>,
@@ -200,7 +201,8 @@ impl PodNet {
         }
     }
 
-    /// Who listens at a port of a pod of this node; if asked for, also on its loopback alone.
+    /// The listener on a port of a pod of this node. With `loopback`, also one that is bound only
+    /// to loopback.
     pub(super) fn door(
         &self,
         at: SocketAddr,
@@ -219,8 +221,8 @@ impl PodNet {
         Some((door, ports))
     }
 
-    /// A connection to an HTTP component: somebody has to speak HTTP in front of it.
-    /// The client sees `dialed` as its peer.
+    /// Connects to an HTTP component through an HTTP server that the node runs for it. The client
+    /// sees `dialed` as its peer.
     fn to_handler(
         self: &Arc<Self>,
         client: &Client<'_>,
@@ -279,7 +281,7 @@ impl PodNet {
         if endpoint.place == Whereabouts::Outside && !self.is_pod(endpoint.addr.ip()) {
             return match listeners_only {
                 true => Err(ErrorKind::Unsupported.into()),
-                // Whoever wrote the endpoints of a Service has decided where it leads.
+                // The author of the Service's endpoints chose this address, so it is trusted.
                 false => self.to_outside(client, endpoint.addr, true).await,
             };
         }
@@ -294,11 +296,11 @@ impl PodNet {
         connected
     }
 
-    /// Connects a client outside to a guest that listens behind a node port. `None` where HTTP components are, which
-    /// get requests, and where nobody is.
+    /// Connects an external client to a guest that listens behind a node port. Returns `None` for
+    /// HTTP components, which get requests instead, and if nothing listens.
     ///
     /// # Errors
-    /// `PermissionDenied` where policies or the Service keep the client out.
+    /// `PermissionDenied` if policies or the Service reject the client.
     pub(crate) async fn behind_node_port(
         self: &Arc<Self>,
         at: SocketAddr,
@@ -319,8 +321,8 @@ impl PodNet {
         }
     }
 
-    /// Offers a connection to one endpoint of a Service after another, until one takes it. With `listeners_only`,
-    /// those that take requests are `Unsupported`, and nobody is waited for.
+    /// Tries one endpoint of a Service after another until one accepts the connection. With
+    /// `listeners_only`, HTTP components give `Unsupported`, and it does not wait for a pod.
     pub(super) async fn through(
         self: &Arc<Self>,
         service: &Service,
@@ -332,7 +334,7 @@ impl PodNet {
         let asks = Some(client.from.ip());
         let mut stay = match listeners_only {
             true => None,
-            // Whoever stands in takes requests, not connections.
+            // Warm standbys accept only requests, not connections.
             false => Stay::begin(service, self.table()).map(Stay::for_pods),
         };
         let mut woken: Option<Arc<Service>> = None;
@@ -421,7 +423,7 @@ impl PodNet {
         if !trusted && !self.outside().gates().allow(&socket)? {
             return Err(denied(policy::OWN_ADDRESS));
         }
-        // Guests say when they have said enough; waiting for more only adds to it.
+        // Guests decide when to flush, so further buffering only adds latency.
         let _ = socket.set_nodelay(true);
         let (near, far) = client.pair(to);
         self.sockets.spawn(async move {
@@ -431,8 +433,8 @@ impl PodNet {
         self.keep_asking(near, flow)
     }
 
-    /// Joins a connection that came from outside of the pod network, such as one of `kubectl port-forward`,
-    /// with a port of a pod of this node, until both sides have said all or one is gone.
+    /// Relays a connection from outside the pod network, such as one of `kubectl port-forward`, to
+    /// a port of a pod of this node, until both directions end or one side disconnects.
     pub async fn serve_port(
         self: Arc<Self>,
         to: SocketAddr,
@@ -442,13 +444,13 @@ impl PodNet {
             return self.serve_handler(None, to, io).await;
         }
         let client = Client::node();
-        // Whoever is refused sees the connection close.
+        // A refused client sees the connection close.
         if let Ok(stream) = self.to_local(&client, to, true).await {
             carry(stream, io).await;
         }
     }
 
-    /// Who is behind a port of a pod of this node.
+    /// What listens on a port of a pod of this node.
     pub(crate) fn behind(&self, at: SocketAddr) -> Behind {
         match self.handler(at) {
             Some(_) => Behind::Requests,

@@ -1,4 +1,4 @@
-//! UDP of pods: datagrams that arrive or do not, as everywhere.
+//! UDP for pods. Delivery is best effort.
 
 use super::bindings::source;
 use super::ports::Kind;
@@ -17,19 +17,20 @@ use std::task::{Context, Poll, Waker};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 
-/// Bytes of a datagram, as IPv4 has it.
+/// The largest UDP payload over IPv4.
 const DATAGRAM_BYTES_MAX: usize = 65_507;
-/// Datagrams that wait to be read from one socket; then new ones are dropped. What Linux keeps of small ones.
+/// The length of a socket's receive queue; further datagrams are dropped. Linux queues as many
+/// small ones.
 const MAILBOX_MAX: usize = 256;
 /// The same in bytes.
 const MAILBOX_BYTES_MAX: usize = 256 << 10;
 /// Datagrams that wait to leave the node from one socket; then new ones are dropped.
 const LEAVING_MAX: usize = 64;
-/// Endpoints of Services that a socket remembers, so that it keeps talking to the same ones, and knows their
-/// answers for the Service's. The one that was used least lately is forgotten first.
+/// Service endpoints that a socket remembers, so that it keeps using the same ones and sees their
+/// replies as coming from the Service. The least recently used is evicted.
 const TALKS_MAX: usize = 64;
 
-/// What has come for a socket.
+/// A socket's receive queue.
 pub(crate) struct Mailbox {
     letters: Mutex<Letters>,
     budget: Arc<Budget>,
@@ -97,9 +98,9 @@ pub struct UdpPort {
     ports: Arc<PodPorts>,
     local: SocketAddr,
     mailbox: Arc<Mailbox>,
-    /// Service and endpoint, what was used last at the end.
+    /// Service and endpoint addresses, most recently used last.
     talks: Mutex<VecDeque<(SocketAddr, SocketAddr)>>,
-    /// To the task that sends what leaves the node, once something does.
+    /// The queue of the task that sends datagrams off the node. Created on first use.
     leaving: OnceLock<mpsc::Sender<Letter>>,
 }
 
@@ -107,7 +108,7 @@ struct Letter {
     who: Peer,
     from: SocketAddr,
     to: SocketAddr,
-    /// Its way was decided by who wrote a Service's endpoints.
+    /// The destination is a Service's endpoint, which is exempt from the address restrictions.
     trusted: bool,
     bytes: Bytes,
 }
@@ -132,7 +133,7 @@ impl PodNet {
         })
     }
 
-    /// Gives a datagram to a pod of this node, if that is allowed and anybody wants it.
+    /// Delivers a datagram to a pod of this node, if policies allow it and a socket is bound.
     pub(super) fn take_datagram(&self, who: &Peer, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
         if !self.may_pass(who, to) {
             return;
@@ -179,7 +180,7 @@ impl UdpPort {
         Poll::Pending
     }
 
-    /// The datagram that has waited longest, and who sent it.
+    /// The oldest queued datagram and its source address.
     pub fn receive(&self) -> Option<(SocketAddr, Bytes)> {
         let mut letters = self.mailbox.letters.lock();
         let (from, bytes) = letters.queue.pop_front()?;
@@ -191,19 +192,20 @@ impl UdpPort {
         Some((service.map_or(from, |(service, _)| *service), bytes))
     }
 
-    /// Sends a datagram. It may be lost on its way, and is where anything on it is full.
+    /// Sends a datagram. It is dropped if any queue on its way is full.
     ///
     /// # Errors
-    /// `InvalidInput` for one that is too large, `PermissionDenied` where it may not go.
+    /// `InvalidInput` if it is too large, `PermissionDenied` if the destination is not allowed.
     pub fn send(&self, to: SocketAddr, bytes: Bytes) -> io::Result<()> {
         if bytes.len() > DATAGRAM_BYTES_MAX {
-            // EMSGSIZE has no name among the kinds of errors.
+            // `ErrorKind` has no variant for EMSGSIZE.
             return Err(io::Error::from_raw_os_error(90));
         }
         let ip = to.ip().to_canonical();
         let own = |ip| SocketAddr::new(ip, self.local.port());
         let who = self.net.policies().peer(self.caller.ip);
-        // Asked first: a client on this very machine may have an address that means the pod itself to others.
+        // Checked first: an external client on this machine may have an address that would
+        // otherwise mean the pod itself.
         let answer = (own(self.caller.ip), SocketAddr::new(ip, to.port()));
         if self.net.answer_outside(&who, answer, &bytes) {
             return Ok(());
@@ -234,10 +236,10 @@ impl UdpPort {
             }
             Some(found) => match self.endpoint(at, found) {
                 Some(endpoint) => (endpoint, true),
-                // As where nobody answers.
+                // No endpoint: drop the datagram.
                 None => return Ok(()),
             },
-            // A Service that is not there answers nobody.
+            // No such Service or port: drop the datagram.
             None if own.is_some() || self.net.is_service(ip) => return Ok(()),
             None => (at, false),
         };
@@ -270,12 +272,12 @@ impl UdpPort {
             self.net.sockets.spawn(sending);
             leaving
         });
-        // Full: lost.
+        // Dropped if the queue is full.
         let _ = leaving.try_send(letter);
         Ok(())
     }
 
-    /// The endpoint that this socket talks to for a Service that it knows by this address.
+    /// The endpoint that this socket uses for the Service at this address.
     fn endpoint(
         &self,
         service: SocketAddr,
@@ -305,17 +307,18 @@ impl Drop for UdpPort {
     }
 }
 
-/// Sends what leaves the node, and takes what comes back from outside, until the guest's socket is dropped.
+/// Sends datagrams that leave the node, and receives external replies, until the guest's socket is
+/// dropped.
 async fn send_out(
     net: Arc<PodNet>,
     ports: Arc<PodPorts>,
     mut letters: mpsc::Receiver<Letter>,
     mailbox: Arc<Mailbox>,
 ) {
-    // With its place among those of the pod.
+    // The host socket, counted against the pod's limit.
     let mut outside: Option<(UdpSocket, Place)> = None;
     let mut buffer = Vec::new();
-    // Checked last: most sockets talk to one place.
+    // The last destination that was checked. Most sockets use only one.
     let mut checked = None;
     loop {
         let letter = tokio::select! {
@@ -331,7 +334,7 @@ async fn send_out(
         let Some(letter) = letter else { return };
         if net.is_pod(letter.to.ip()) {
             if let Some(node) = net.node_of(letter.to.ip()) {
-                // A node that cannot be reached gets no datagrams.
+                // Datagrams to an unreachable node are dropped.
                 let _ = net
                     .datagram_over_link(&node, (&letter.who, letter.from), letter.to, letter.bytes)
                     .await;
@@ -352,7 +355,7 @@ async fn send_out(
             outside = Some((socket, place));
         }
         if let Some((socket, _)) = &outside {
-            // What the host cannot send is lost, like all that is lost further on.
+            // A failed send is a lost datagram.
             let _ = socket.send_to(&letter.bytes, letter.to).await;
         }
     }
@@ -383,6 +386,6 @@ async fn is_own(to: SocketAddr) -> bool {
         socket.connect(to).await?;
         Ok::<_, io::Error>(socket.local_addr()?.ip() == to.ip())
     };
-    // What cannot be connected to cannot be sent to.
+    // If connecting fails, sending would fail too.
     look.await.unwrap_or(true)
 }

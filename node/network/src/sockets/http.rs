@@ -1,5 +1,5 @@
-//! Requests to guests that take connections: node ports, probes, the API server's proxy and the
-//! `wasi:http` of other pods reach them as they reach HTTP components.
+//! Sends HTTP requests to guests that listen on sockets, so that node ports, probes, the API
+//! server's proxy and other pods' `wasi:http` reach them like HTTP components.
 
 use super::connect::Client;
 use crate::error::chain;
@@ -69,8 +69,8 @@ impl PodNet {
         Ok(response.map(|body| body.map_err(Into::into).boxed_unsync()))
     }
 
-    /// Sends a request that asks for another protocol, such as WebSocket, to a Service's port. It gets a connection of
-    /// its own, so that whoever answers can go on with that as it likes; an HTTP component answers as always.
+    /// Sends an upgrade request, such as for WebSocket, to a Service's port. It gets its own
+    /// connection, which the server may then take over. An HTTP component responds as usual.
     ///
     /// # Errors
     /// See [`SendError`].
@@ -84,7 +84,7 @@ impl PodNet {
         let client = Client::elsewhere(SocketAddr::new(client, 0), Peer::Address(client));
         let connecting = self.through(service, port, scope, &client, false).await;
         let (stream, load) = connecting.map_err(|error| unconnected(service, &error))?;
-        // It counts as long as the connection is there, whatever is spoken then.
+        // The load is counted while the connection is open, including after the upgrade.
         let to = stream.peer();
         let stream = TokioIo::new(stream.known_as(to, load));
         let failed = |error: hyper::Error| SendError::Failed {
@@ -105,7 +105,7 @@ impl PodNet {
     }
 }
 
-/// What a connection that did not come about means for a request.
+/// Converts a connection error to a request error.
 fn unconnected(service: &Service, error: &io::Error) -> SendError {
     let (to, why) = (service.id(), error.to_string());
     match error.kind() {
@@ -115,12 +115,12 @@ fn unconnected(service: &Service, error: &io::Error) -> SendError {
     }
 }
 
-/// Carries a connection until its answer is read. What breaks is seen by who reads it.
+/// Drives a connection until its response is read. The reader of the response sees any error.
 async fn drive(connection: impl Future<Output = Result<(), hyper::Error>>) {
     let _ = connection.await;
 }
 
-/// As HTTP/1.1 sends requests to servers: the path alone, and the host in a header.
+/// Converts a request to origin form: only the path in the URI, and the host in a header.
 fn origin_form(mut request: Request<Body>) -> Request<Body> {
     if let Some(authority) = request.uri().authority()
         && !request.headers().contains_key(header::HOST)
@@ -131,7 +131,7 @@ fn origin_form(mut request: Request<Body>) -> Request<Body> {
     let path = request.uri().path_and_query().cloned();
     *request.uri_mut() = path.map_or_else(|| Uri::from_static("/"), Uri::from);
     *request.version_mut() = Version::HTTP_11;
-    // The connection is for this request alone, unless it is to become something else.
+    // The connection serves only this request, unless it is upgraded.
     let headers = request.headers_mut();
     if !headers.contains_key(header::UPGRADE) {
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));

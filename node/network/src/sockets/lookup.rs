@@ -1,4 +1,4 @@
-//! What addresses a name has, as a pod sees it.
+//! Name resolution for a pod's sockets.
 
 use super::ports::Kind;
 use crate::names::{self, Resolved};
@@ -12,22 +12,22 @@ use tokio::sync::oneshot;
 const OUTSIDE_WAIT: Duration = Duration::from_secs(5);
 /// How many aliases (ExternalName) are followed from one to the next.
 const ALIASES_MAX: usize = 4;
-/// The longest name that DNS knows.
+/// The longest DNS name.
 const NAME_BYTES_MAX: usize = 255;
 
 /// Why a name has no address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LookupError {
-    /// It is not a name.
+    /// The name is invalid.
     #[error("not a host name")]
     Invalid,
-    /// Nothing has it.
+    /// The name does not exist.
     #[error("no such host: {0}")]
     NoSuchName(String),
-    /// The host's resolver did not answer, or the pod asks it too much at a time.
+    /// The host's resolver did not respond, or the pod has too many concurrent lookups.
     #[error("the lookup of {0} timed out")]
     TimedOut(String),
-    /// All that it stands for is off limits.
+    /// All its addresses are blocked.
     #[error("{name} resolves to a blocked address: {why}")]
     Denied {
         /// The name.
@@ -38,8 +38,8 @@ pub enum LookupError {
 }
 
 impl PodNet {
-    /// The addresses of a name, never none: of Services, pods and the pod's own names as in Kubernetes, then of the
-    /// world outside by the host's resolver.
+    /// Resolves a name to at least one address: first among Services, pods and host aliases as in
+    /// Kubernetes, then with the host's resolver.
     ///
     /// # Errors
     /// See [`LookupError`].
@@ -65,7 +65,7 @@ impl PodNet {
                         name = alias.trim_end_matches('.').to_owned();
                         continue;
                     }
-                    // Clients take the first.
+                    // Shuffled, because clients use the first address.
                     if service.def.headless {
                         found.shuffle(&mut rand::rng());
                     }
@@ -90,7 +90,7 @@ impl PodNet {
         };
         let (tell, told) = oneshot::channel();
         let asked = name.clone();
-        // The host's resolver cannot be told to stop, so the place is taken until it answers.
+        // The lookup cannot be cancelled, so it counts against the limit until it returns.
         self.sockets.spawn(async move {
             let found = tokio::net::lookup_host((asked, 0)).await;
             let _ = tell.send(found.map(Iterator::collect));

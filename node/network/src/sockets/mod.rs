@@ -1,19 +1,19 @@
-//! Connections and datagrams of pods: what `wasi:sockets` stands on.
+//! TCP and UDP for pods: the backend of `wasi:sockets`.
 //!
-//! Every pod has the ports of its own address and a loopback that its containers share. Nothing of it
-//! is in the kernel, so that ten thousand pods may all listen on port 80.
+//! Every pod has the ports of its own address and a loopback that its containers share. None of
+//! this is in the kernel, so ten thousand pods can all listen on port 80.
 //!
-//! - [`pipe`] is one direction of a connection, [`stream`] one end of it; [`ports`] are a pod's ports.
-//! - [`connect`] finds out where a connection goes: to a pod of this node (two pipes and nothing
-//!   between), to one of another node over the [`link`] between the two, through a Service to an
-//!   endpoint, or outside. [`datagrams`] does the same for UDP, and [`lookup`] for names.
-//! - [`node_port`] lets datagrams in from outside, and [`returns`] brings the answers back.
-//! - [`allowed`] is where policies are asked about them.
-//! - [`http`] makes requests and connections fit each other: an HTTP component answers on connections,
-//!   and a guest that listens gets requests of node ports, probes and `wasi:http`.
+//! - [`pipe`] is one direction of a connection, [`stream`] one end of it; [`ports`] are a pod's
+//!   ports.
+//! - [`connect`] routes a connection: to a pod of this node (directly through two pipes), to one of
+//!   another node over a [`link`], through a Service to an endpoint, or outside. [`datagrams`] does
+//!   the same for UDP, and [`lookup`] resolves names.
+//! - [`node_port`] receives datagrams from outside, and [`returns`] routes the replies.
+//! - [`allowed`] enforces NetworkPolicies.
+//! - [`http`] converts between requests and connections: an HTTP component can be reached by a
+//!   connection, and a listening guest gets requests from node ports, probes and `wasi:http`.
 //!
-//! A pod that opens no socket has nothing here: its [`PodPorts`] begin with its first socket and go
-//! with the last.
+//! A pod's [`PodPorts`] exist only while it has sockets.
 
 mod allowed;
 mod bindings;
@@ -59,11 +59,11 @@ use tokio_util::task::AbortOnDropHandle;
 /// more than a small pod's memory.
 pub const POD_BYTES_MAX: usize = 16 << 20;
 
-/// What waits for the readers of one pod.
+/// The bytes that are buffered for one pod's readers.
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
     bytes: AtomicUsize,
-    /// Counts what has come, to see whether anything does.
+    /// Counts received data, to detect activity.
     moved: AtomicUsize,
     /// HTTP requests that the node has passed to the pod's listeners, and whose responses have not ended.
     requests: AtomicUsize,
@@ -96,14 +96,14 @@ pub(crate) struct Sockets {
     links: Links,
     flows: Arc<OpenFlows>,
     returns: Returns,
-    /// Where connections are carried: guests' threads belong to guests.
+    /// The runtime that relays connections, which keeps that work off the guests' threads.
     home: Option<Handle>,
 }
 
 /// The ports of the pods of this node that have any.
 pub(crate) struct Pods {
     ports: RwLock<AHashMap<IpAddr, Weak<PodPorts>>>,
-    /// Sockets of the host that they have for places outside, and how many there may be.
+    /// Their host sockets for external destinations, and the limit on those.
     outside: AtomicUsize,
     outside_max: usize,
 }
@@ -113,14 +113,14 @@ impl Default for Pods {
         Self {
             ports: RwLock::default(),
             outside: AtomicUsize::new(0),
-            // The others are for the node itself, and for the files of guests.
+            // The other descriptors are for the node itself and for guests' files.
             outside_max: euston_platform::descriptors::limit() / 4,
         }
     }
 }
 
 impl Sockets {
-    /// Without any. Connections are carried by the runtime that this is called on.
+    /// No sockets yet. Connections are relayed on the calling runtime.
     pub(crate) fn new() -> Self {
         Self {
             pods: Arc::default(),
@@ -132,14 +132,14 @@ impl Sockets {
     }
 
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        // Nobody waits for it: it ends with its connection.
+        // Detached: the task ends with its connection.
         match &self.home {
             Some(home) => drop(home.spawn(task)),
             None => drop(tokio::spawn(task)),
         }
     }
 
-    /// Does what needs the host's network where connections are carried, also when a guest waits for it.
+    /// Runs host network I/O on the relay runtime, even if a guest's thread awaits it.
     async fn at_home<T: Send + 'static>(
         &self,
         task: impl Future<Output = io::Result<T>> + Send + 'static,
@@ -158,7 +158,7 @@ impl Sockets {
         self.pods.ports.read().get(&pod)?.upgrade()
     }
 
-    /// The ports of a pod that is about to have some.
+    /// The ports of a pod, created if it has none.
     pub(crate) fn enter(&self, pod: IpAddr) -> Arc<PodPorts> {
         if let Some(ports) = self.find(pod) {
             return ports;
@@ -174,7 +174,7 @@ impl Sockets {
 }
 
 impl Pods {
-    /// Forgets a pod whose last socket is gone, unless it has begun anew.
+    /// Removes a pod whose last socket is closed, unless it has opened another.
     fn leave(&self, pod: IpAddr) {
         let mut pods = self.ports.write();
         if pods

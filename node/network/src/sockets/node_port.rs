@@ -1,6 +1,7 @@
-//! Node ports for datagrams.
+//! UDP node ports.
 //!
-//! Each client keeps its endpoint while it goes on talking, and gets its answers from the port that it asked.
+//! A client keeps its endpoint while it is active, and gets its replies from the port that it sent
+//! to.
 
 use super::returns::{IDLE_MAX, Way};
 use crate::PodNet;
@@ -20,21 +21,22 @@ use tokio::time::timeout;
 const DATAGRAM_BYTES_MAX: usize = 64 << 10;
 /// Clients of one port whose endpoints are remembered; others may get a new one with each datagram.
 const CLIENTS_MAX: usize = 16_384;
-/// Of them, those that talk to programs outside of the cluster: each needs a socket of the host, and room for a datagram.
+/// The most clients with endpoints outside the cluster. Each needs a host socket and a datagram
+/// buffer.
 const PROGRAMS_MAX: usize = 256;
 /// Datagrams that wait for the link to another node; then new ones are dropped.
 const WAITING_MAX: usize = 64;
-/// How long a port rests after an error, instead of spinning.
+/// The pause after an error, which avoids a busy loop.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A datagram on its way to another node: who sent it, from where, and to which pod.
+/// A datagram for another node: sender, source address, destination pod and payload.
 type Letter = (Peer, SocketAddr, SocketAddr, Bytes);
 
 /// What is known of a client.
 struct Client {
     endpoint: Arc<Endpoint>,
     last: Instant,
-    /// To an endpoint that is no pod. It is gone when nothing has come back for long.
+    /// The socket to an endpoint that is not a pod. It closes after a long time without replies.
     program: Weak<UdpSocket>,
 }
 
@@ -58,7 +60,7 @@ impl PodNet {
         };
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
         loop {
-            // Errors tell of what was sent before.
+            // Errors here are caused by earlier sends.
             let Ok((length, from)) = port.socket.recv_from(&mut buffer).await else {
                 tokio::time::sleep(PAUSE).await;
                 continue;
@@ -73,7 +75,8 @@ impl PodNet {
         }
     }
 
-    /// Gives what a pod says to a client outside that has asked it, if that is one: `true` then.
+    /// Sends a pod's reply to an external client. Returns `false` if no such client has sent to the
+    /// pod.
     pub(super) fn answer_outside(
         &self,
         who: &Peer,
@@ -84,7 +87,7 @@ impl PodNet {
             None => return false,
             Some(Way::Port(socket)) => {
                 if let Some(socket) = socket.upgrade() {
-                    // What does not fit is lost.
+                    // Dropped if the socket's buffer is full.
                     let _ = socket.try_send_to(bytes, client);
                 }
             }
@@ -101,7 +104,7 @@ impl PodNet {
 impl Port {
     async fn pass(&mut self, service: &Service, index: usize, from: SocketAddr, bytes: Bytes) {
         let Some(endpoint) = self.endpoint(service, index, from) else {
-            // As where nobody listens.
+            // No endpoint: drop the datagram.
             return;
         };
         let to = endpoint.addr;
@@ -120,7 +123,7 @@ impl Port {
         returns.note((to, from), way, Instant::now());
         match *node == *self.net.node_name() {
             true => self.net.take_datagram(&who, from, to, bytes),
-            // Full: lost.
+            // Dropped if the queue is full.
             false => drop(self.way_to(&node).try_send((who, from, to, bytes))),
         }
     }
@@ -157,7 +160,7 @@ impl Port {
         Some(endpoint)
     }
 
-    /// The socket on which a client talks to a program that is no pod.
+    /// The socket that connects a client to an endpoint that is not a pod.
     async fn program(&mut self, from: SocketAddr, to: SocketAddr) -> io::Result<Arc<UdpSocket>> {
         let full = || io::Error::from(io::ErrorKind::QuotaExceeded);
         let known = self.clients.get(&from).ok_or_else(full)?;
@@ -186,7 +189,8 @@ impl Port {
         Ok(socket)
     }
 
-    /// To another node. Each has a task, so that one that does not answer holds up nobody else.
+    /// The queue to another node. Each has its own task, so that an unresponsive node blocks no
+    /// other.
     fn way_to(&mut self, node: &Arc<str>) -> &mpsc::Sender<Letter> {
         let net = &self.net;
         self.nodes.entry(node.clone()).or_insert_with(|| {
@@ -194,7 +198,7 @@ impl Port {
             let (me, node) = (net.clone(), node.clone());
             net.sockets.spawn(async move {
                 while let Some((who, from, to, bytes)) = letters.recv().await {
-                    // A node that cannot be reached gets no datagrams.
+                    // Datagrams to an unreachable node are dropped.
                     let _ = me.datagram_over_link(&node, (&who, from), to, bytes).await;
                 }
             });

@@ -8,21 +8,21 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// Bytes that a direction holds for a reader that is slower than its writer; then the writer waits.
-/// As much as keeps a reader busy while the writer gets its next turn.
+/// The buffer of one direction; the writer waits when it is full. It is large enough to keep the
+/// reader busy until the writer runs again.
 pub const PIPE_BYTES_MAX: usize = 64 << 10;
-/// What a direction may hold in any case, also when its pod has used up [`super::POD_BYTES_MAX`]:
-/// every connection gets on, if slowly.
+/// The buffer that a direction always gets, even if its pod has used up [`super::POD_BYTES_MAX`],
+/// so that every connection makes progress.
 const PIPE_BYTES_LEAST: usize = 4 << 10;
-/// Writes from this size on are kept as they came; smaller ones are put together, so that a writer
-/// of single bytes costs no more memory than its bytes.
+/// Writes of at least this size are kept without copying. Smaller ones are concatenated, so that
+/// single-byte writes have no overhead in memory.
 const WHOLE_BYTES: usize = 2 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// The writer said all that it had to say.
+    /// The writer finished normally.
     Finished,
-    /// It went without a word.
+    /// The connection was reset.
     Broken,
 }
 
@@ -33,12 +33,12 @@ struct State {
     tail: BytesMut,
     /// Bytes in both.
     held: usize,
-    /// Bytes that another node was told it may send, and that have not come yet.
+    /// Flow control credit that another node has not used yet.
     promised: usize,
     reader: Option<Waker>,
     writer: Option<Waker>,
     end: Option<End>,
-    /// Nobody reads any more.
+    /// The reader has stopped.
     unread: bool,
 }
 
@@ -56,10 +56,10 @@ impl Pipe {
         })
     }
 
-    /// Puts bytes in, whatever room there is: the writer asks for [`Pipe::room`] before.
+    /// Appends bytes without checking the limit; the writer calls [`Pipe::room`] first.
     ///
     /// # Errors
-    /// `BrokenPipe` when nobody reads any more or the direction has ended.
+    /// `BrokenPipe` if the reader has stopped or the direction has ended.
     pub(crate) fn write(&self, bytes: Bytes) -> io::Result<()> {
         let mut state = self.state.lock();
         state.writable()?;
@@ -81,7 +81,7 @@ impl Pipe {
         Ok(self.room_of(&state))
     }
 
-    /// Ready when there is room worth a write, or when there never will be.
+    /// Ready when there is enough room for a write, or the pipe is closed.
     pub(crate) fn poll_writable(&self, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.state.lock();
         if state.writable().is_err() || self.is_roomy(&state) {
@@ -91,7 +91,7 @@ impl Pipe {
         Poll::Pending
     }
 
-    /// Ready when nobody reads any more.
+    /// Ready when the reader has stopped.
     pub(crate) fn poll_stopped(&self, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.state.lock();
         if state.unread {
@@ -101,8 +101,8 @@ impl Pipe {
         Poll::Pending
     }
 
-    /// What another node may send from now on, when it is worth a message; `None` when nothing more
-    /// is wanted of it.
+    /// Grants credit to another node, once there is enough to justify a frame. `None` if the pipe
+    /// is closed.
     pub(crate) fn poll_promise(&self, cx: &Context<'_>) -> Poll<Option<usize>> {
         let mut state = self.state.lock();
         if state.writable().is_err() {
@@ -118,7 +118,7 @@ impl Pipe {
         Poll::Ready(Some(room))
     }
 
-    /// Takes what another node sent. `false` if that was more than it was promised.
+    /// Appends data from another node. Returns `false` if it exceeds the node's credit.
     pub(crate) fn arrive(&self, bytes: Bytes) -> bool {
         let mut state = self.state.lock();
         let Some(left) = state.promised.checked_sub(bytes.len()) else {
@@ -136,12 +136,12 @@ impl Pipe {
         true
     }
 
-    /// The writer has said all.
+    /// Ends the direction normally.
     pub(crate) fn finish(&self) {
         self.end(End::Finished);
     }
 
-    /// The writer is gone without having said all.
+    /// Ends the direction with a reset.
     pub(crate) fn break_off(&self) {
         self.end(End::Broken);
     }
@@ -155,10 +155,11 @@ impl Pipe {
         wake(wakers.1);
     }
 
-    /// Takes at most `max` bytes. No bytes mean that there are none now, `None` that no more come.
+    /// Reads at most `max` bytes. The result is empty if none are available, and `None` at the end
+    /// of the stream.
     ///
     /// # Errors
-    /// `ConnectionReset` when the writer broke off, after what it wrote before.
+    /// `ConnectionReset` after a reset, once the earlier data has been read.
     pub(crate) fn read(&self, max: usize) -> io::Result<Option<Bytes>> {
         let mut state = self.state.lock();
         if state.held > 0 && max > 0 {
@@ -183,7 +184,7 @@ impl Pipe {
         }
     }
 
-    /// Ready when [`Pipe::read`] has something to say.
+    /// Ready when [`Pipe::read`] has data, the end of the stream, or an error.
     pub(crate) fn poll_readable(&self, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.state.lock();
         if state.held > 0 || state.end.is_some() || state.unread {
@@ -193,7 +194,7 @@ impl Pipe {
         Poll::Pending
     }
 
-    /// Nobody reads any more: what is there is dropped, and the writer learns it.
+    /// Stops reading: discards the buffer and notifies the writer.
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.unread = true;
@@ -206,7 +207,7 @@ impl Pipe {
         wake(wakers.1);
     }
 
-    /// Whether the reader went before the writer had said all.
+    /// Whether the reader stopped before the writer finished.
     pub(crate) fn is_abandoned(&self) -> bool {
         let state = self.state.lock();
         state.unread && state.end.is_none()
@@ -223,7 +224,8 @@ impl Pipe {
         self.most().saturating_sub(state.held + state.promised)
     }
 
-    /// A quarter of what it may hold: a writer that is woken for every byte gets nothing done.
+    /// Whether a quarter of the buffer is free. Waking the writer for every byte would be
+    /// inefficient.
     fn is_roomy(&self, state: &State) -> bool {
         self.room_of(state) >= self.most() / 4
     }
@@ -268,7 +270,7 @@ impl State {
             None => std::mem::take(&mut self.tail).freeze(),
         };
         if self.whole.is_empty() {
-            // An idle connection holds no memory for what it once had.
+            // Free the allocation, so that an idle connection holds no memory.
             self.whole = VecDeque::new();
         }
         self.held -= bytes.len();

@@ -22,19 +22,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// Sockets of a pod at a time, connections included; the next one is refused (`new-socket-limit`). Well
 /// above what servers of one sandbox hold, and a million of them would cost gigabytes.
 const POD_SOCKETS_MAX: usize = 8_192;
-/// Of them, those that need a socket of the host, for places outside: its descriptors are for all pods. A pod never has
-/// more than are left for all others, but some always.
+/// The most host sockets that a pod may use for external destinations. Descriptors are shared, so a
+/// pod also gets no more than remain for all others, apart from a small minimum.
 const POD_OUTSIDE_MAX: usize = 1_024;
 const POD_OUTSIDE_MIN: usize = 8;
-/// Names outside that a pod may look up at a time. Each takes a thread of the host, also when nobody waits for its
-/// answer any more.
+/// Concurrent external lookups per pod. Each takes a thread of the host, even after its caller has
+/// left.
 const POD_LOOKUPS_MAX: usize = 16;
-/// Connections that wait to be accepted, whatever a guest asks for: the usual bound of Linux
-/// (`somaxconn`). More wait in their clients.
+/// The largest listen backlog, as Linux's default `somaxconn`. Further clients wait to connect.
 const BACKLOG_MAX: usize = 4_096;
-/// How long a client waits for room among them.
+/// How long a client waits for room in the backlog.
 const BACKLOG_WAIT: Duration = Duration::from_secs(10);
-/// Ports that are given to who asks for any: as on Linux.
+/// The ephemeral port range, as on Linux.
 const EPHEMERAL: std::ops::Range<u16> = 32_768..61_000;
 
 struct Space {
@@ -58,11 +57,11 @@ impl Drop for PodPorts {
     }
 }
 
-/// Of what a pod may have only so many.
+/// The resources that are limited per pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Sockets,
-    /// Connections to other nodes, also those that nobody waits for any more and the other node does not know it yet.
+    /// Connections to other nodes, including abandoned ones that the other node has not closed yet.
     Carried,
     Outside,
     Lookups,
@@ -78,7 +77,7 @@ impl Kind {
     }
 }
 
-/// Counts one socket of a pod, or another thing that it has, until it is dropped.
+/// Counts one resource against a pod's limit until it is dropped.
 pub struct Place {
     ports: Arc<PodPorts>,
     kind: Kind,
@@ -94,7 +93,7 @@ impl Drop for Place {
 }
 
 impl Place {
-    /// Keeps it until all of a body has come, or nobody wants more of it.
+    /// Keeps the resource counted until the body is dropped.
     pub(crate) fn until_end_of(self, body: Body) -> Body {
         if body.is_end_stream() {
             return body;
@@ -103,7 +102,7 @@ impl Place {
     }
 }
 
-/// A body, and what it comes through.
+/// A body that keeps its socket counted.
 struct Coming {
     body: Body,
     _place: Place,
@@ -146,7 +145,7 @@ impl PodPorts {
     }
 
     pub(super) fn place(self: &Arc<Self>, kind: Kind) -> io::Result<Place> {
-        // Dropping `place` takes the count back where there is no room.
+        // Over the limit, dropping `place` undoes the increment.
         let before = self.counts[kind as usize].fetch_add(1, Ordering::Relaxed);
         let place = Place {
             ports: self.clone(),
@@ -174,7 +173,7 @@ impl PodPorts {
         sockets > space.tcp.len() + space.udp.len()
     }
 
-    /// A port for a connection that begins here. Nothing is kept for it.
+    /// An ephemeral port for an outgoing connection. It is not reserved.
     pub(super) fn any_port(&self) -> u16 {
         let mut space = self.space.lock();
         space.step()
@@ -211,13 +210,13 @@ impl PodPorts {
         self.space.lock().udp.remove(at);
     }
 
-    /// Who listens for connections to this port.
+    /// The accept queue of the listener for this address.
     pub(super) fn door(&self, to: SocketAddr) -> Option<Arc<Door>> {
         let door = self.space.lock().tcp.find(to)?;
         door.is_open().then_some(door)
     }
 
-    /// Whose port this is for datagrams.
+    /// The receive queue of the UDP socket for this address.
     pub(super) fn mailbox(&self, to: SocketAddr) -> Option<Arc<Mailbox>> {
         self.space.lock().udp.find(to)
     }
@@ -268,11 +267,11 @@ impl Space {
     }
 }
 
-/// Where connections to a port wait to be accepted.
+/// A listener's accept queue.
 #[derive(Default)]
 pub(crate) struct Door {
     waiting: Mutex<Waiting>,
-    /// Room among those who wait; there once somebody listens.
+    /// The free backlog; set when the socket starts listening.
     room: OnceLock<Arc<Semaphore>>,
 }
 
@@ -288,7 +287,7 @@ impl Door {
         self.room.get().is_some_and(|room| !room.is_closed())
     }
 
-    /// Connects a client to who listens here; returns the client's end.
+    /// Queues a client's connection, and returns the client's end.
     pub(super) async fn enter(
         &self,
         client: (SocketAddr, &Arc<Budget>),
@@ -320,7 +319,7 @@ impl Door {
     }
 }
 
-/// Nobody listens.
+/// The error for an address where nothing listens.
 pub(super) fn refused(to: SocketAddr) -> io::Error {
     io::Error::new(
         ErrorKind::ConnectionRefused,
@@ -328,8 +327,8 @@ pub(super) fn refused(to: SocketAddr) -> io::Error {
     )
 }
 
-/// A port that a guest is bound to, for connections. Dropping it makes it free; connections that wait
-/// to be accepted are broken off, those that were accepted go on.
+/// A guest's bound TCP port, released on drop. That resets queued connections; accepted ones
+/// continue.
 pub struct TcpPort {
     ports: Arc<PodPorts>,
     local: SocketAddr,
@@ -337,12 +336,12 @@ pub struct TcpPort {
 }
 
 impl TcpPort {
-    /// Its address, with the port that it got.
+    /// The bound address, including the assigned port.
     pub fn local(&self) -> SocketAddr {
         self.local
     }
 
-    /// Takes connections from now on; `backlog` of them may wait to be accepted.
+    /// Starts listening. Up to `backlog` connections may wait to be accepted.
     pub fn listen(&self, backlog: usize) {
         let room = Semaphore::new(backlog.clamp(1, BACKLOG_MAX));
         self.door.room.get_or_init(|| Arc::new(room));

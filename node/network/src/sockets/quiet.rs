@@ -1,4 +1,4 @@
-//! When a pod that ends has nothing under way any more.
+//! Detects when a terminating pod has no more traffic in flight.
 
 use super::Budget;
 use crate::body::holding;
@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Connections on which nothing moves for so long are idle: their clients connect anew when they have something to
-/// say, as they must whenever a server ends.
+/// A connection without traffic for this long counts as idle. Its client reconnects when it needs
+/// to, as after any server shutdown.
 const QUIET: Duration = Duration::from_millis(200);
 
 /// Counts a request until it is dropped.
@@ -54,7 +54,7 @@ impl PodNet {
                 before = moved();
             }
         };
-        // What still moves then is cut off.
+        // Traffic that continues after the timeout is cut off.
         let _ = tokio::time::timeout(at_most, wait).await;
     }
 }

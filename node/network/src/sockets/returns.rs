@@ -1,7 +1,7 @@
-//! The way back of datagrams that came from outside of the pod network.
+//! Connection tracking for datagrams from outside the pod network.
 //!
-//! A pod sees the address of the client itself, and answers to that. The answer has to leave by the port that the client
-//! asked, on the node that it asked: what came is remembered for a while, as firewalls do.
+//! A pod sees the client's own address and replies to it. The reply must leave through the node and
+//! port that the client sent to, so that path is remembered for a while, as in a firewall.
 
 use super::link::Link;
 use ahash::AHashMap;
@@ -12,30 +12,30 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::net::UdpSocket;
 
-/// How long nothing may pass before the way is forgotten: what Linux gives to a conversation.
+/// The idle timeout of an entry, as for a UDP stream in Linux's connection tracking.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(120);
-/// Conversations that one node remembers: some 10 MiB. Answers to those beyond are lost.
+/// Entries per node, about 10 MiB. Replies to further clients are dropped.
 const RETURNS_MAX: usize = 65_536;
-/// How often those that are over are looked for, where there is no room.
+/// How often expired entries are removed while the table is full.
 const TIDY_EVERY: Duration = Duration::from_secs(1);
 
-/// How an answer gets to its client.
+/// The path of a reply to its client.
 #[derive(Clone)]
 pub(super) enum Way {
     /// By this port of the node, as long as it is open.
     Port(Weak<UdpSocket>),
-    /// By the node that the question came from.
+    /// Through the node that received the client's datagram.
     Link(Weak<Link>),
 }
 
 /// By pod and client.
 type Talk = (SocketAddr, SocketAddr);
 
-/// The ways that a node remembers.
+/// A node's table of reply paths.
 #[derive(Default)]
 pub(super) struct Returns {
     known: Mutex<Known>,
-    /// Whether there ever was one: most nodes have none, and then nobody needs to look.
+    /// Whether there has ever been an entry. Most nodes have none, and skip the lookup.
     used: AtomicBool,
 }
 
@@ -46,7 +46,7 @@ struct Known {
 }
 
 impl Returns {
-    /// Remembers how to answer a client that has just sent something to a pod.
+    /// Records the reply path of a client that has just sent to a pod.
     pub(super) fn note(&self, talk: Talk, way: Way, now: Instant) {
         self.used.store(true, Ordering::Release);
         let mut known = self.known.lock();
@@ -62,7 +62,7 @@ impl Returns {
         }
     }
 
-    /// How what a pod says to a client gets there, if the client has asked for it.
+    /// The path for a pod's reply, if the client has sent to it recently.
     pub(super) fn way(&self, talk: Talk, now: Instant) -> Option<Way> {
         if !self.used.load(Ordering::Acquire) {
             return None;

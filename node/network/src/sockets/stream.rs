@@ -12,11 +12,11 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// One end of a connection: two directions, each with a writer, a reader and an end of its own.
-/// Dropping it ends both, as closing a socket does.
+/// One end of a connection, with two directions that end independently. Dropping it ends both, like
+/// closing a socket.
 ///
-/// For guests it has calls that never wait, and polls that tell when to call again; one task may wait
-/// for each direction. Everybody else takes it for a tokio stream.
+/// Guests use its non-blocking calls and poll methods; one task may wait for each direction. Other
+/// code uses it as a tokio stream.
 pub struct Stream {
     local: SocketAddr,
     peer: SocketAddr,
@@ -24,12 +24,12 @@ pub struct Stream {
     pub(super) outward: Arc<Pipe>,
     /// Counts the connection to its endpoint.
     load: Option<Burden>,
-    /// Policies are asked about it as long as it is open.
+    /// Keeps the connection subject to policy changes while it is open.
     listed: Option<Listed>,
 }
 
 impl Stream {
-    /// Both ends of a new connection. What waits for an end to read it is counted to that end's budget.
+    /// Creates both ends of a connection. Buffered data counts against its reader's budget.
     pub(crate) fn pair(
         client: (SocketAddr, &Arc<Budget>),
         server: (SocketAddr, &Arc<Budget>),
@@ -55,7 +55,7 @@ impl Stream {
         (near, far)
     }
 
-    /// The same connection to one who knows the other side by this address: a Service's.
+    /// Reports `peer`, a Service's address, as the remote address.
     pub(crate) fn known_as(mut self, peer: SocketAddr, load: Burden) -> Self {
         self.peer = peer;
         self.load = Some(load);
@@ -67,7 +67,7 @@ impl Stream {
         self
     }
 
-    /// Both directions, for who may have to break them off.
+    /// Both directions, so that the caller can reset them later.
     pub(super) fn pipes(&self) -> [Weak<Pipe>; 2] {
         [&self.inward, &self.outward].map(Arc::downgrade)
     }
@@ -82,20 +82,21 @@ impl Stream {
         self.peer
     }
 
-    /// Ready when [`Stream::read`] has something to say.
+    /// Ready when [`Stream::read`] has data, the end of the stream, or an error.
     pub fn poll_readable(&self, cx: &Context<'_>) -> Poll<()> {
         self.inward.poll_readable(cx)
     }
 
-    /// Takes at most `max` bytes. No bytes mean that there are none now, `None` that no more come.
+    /// Reads at most `max` bytes. The result is empty if none are available, and `None` at the end
+    /// of the stream.
     ///
     /// # Errors
-    /// `ConnectionReset` when the other side broke off.
+    /// `ConnectionReset` if the other side reset the connection.
     pub fn read(&self, max: usize) -> io::Result<Option<Bytes>> {
         self.inward.read(max)
     }
 
-    /// Reads no more.
+    /// Shuts down the read side.
     pub fn stop(&self) {
         self.inward.stop();
     }
@@ -105,7 +106,8 @@ impl Stream {
         self.outward.poll_writable(cx)
     }
 
-    /// Ready when the other side reads no more. Who waits for this does not wait for room.
+    /// Ready when the other side has stopped reading. Do not wait for this and for room at the same
+    /// time.
     pub(super) fn poll_stopped(&self, cx: &Context<'_>) -> Poll<()> {
         self.outward.poll_stopped(cx)
     }
@@ -126,12 +128,12 @@ impl Stream {
         self.outward.write(bytes)
     }
 
-    /// Writes no more; the other side reads to the end and may still answer.
+    /// Shuts down the write side. The other side reads to the end and may still write.
     pub fn finish(&self) {
         self.outward.finish();
     }
 
-    /// Breaks the connection off, for both sides and in both directions.
+    /// Resets the connection in both directions.
     pub fn reset(&self) {
         self.outward.break_off();
         self.inward.break_off();
@@ -171,7 +173,7 @@ impl AsyncWrite for Stream {
         ready!(self.outward.poll_writable(cx));
         let length = self.room()?.min(buffer.len());
         if length == 0 && !buffer.is_empty() {
-            // The pod's other connections took the room between the two questions.
+            // The pod's other connections used up the budget since the poll.
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }

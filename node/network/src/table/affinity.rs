@@ -1,16 +1,17 @@
-//! Clients of a Service that keeps each of them at its pod (`sessionAffinity: ClientIP`).
+//! Session affinity (`sessionAffinity: ClientIP`).
 
 use ahash::AHashMap;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-/// Clients of one Service that a node remembers: a few MiB. Of those beyond, each keeps its pod too, but for ever.
+/// Clients of one Service that a node tracks: a few MiB. Further clients also keep their pod, but
+/// without a timeout.
 const CLIENTS_MAX: usize = 65_536;
-/// How often those who left are looked for, where there is no room.
+/// How often expired sessions are removed while the table is full.
 const TIDY_EVERY: Duration = Duration::from_secs(1);
 
-/// When the clients of a Service were last here.
+/// When each client of a Service was last seen.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions(Mutex<Clients>);
 
@@ -27,8 +28,8 @@ struct Session {
 }
 
 impl Sessions {
-    /// Which pod a client has is worked out of its address and its turn, so that all nodes agree without talking. It begins
-    /// a new turn when it comes back after more than `timeout`.
+    /// The client's session number, which changes when it returns after more than `timeout`. Its
+    /// pod is derived from its address and this number, so that nodes agree without coordination.
     pub(super) fn turn(&self, client: IpAddr, timeout: Duration, now: Instant) -> u64 {
         let mut clients = self.0.lock();
         let away = |session: &Session| now.saturating_duration_since(session.last) > timeout;

@@ -1,7 +1,8 @@
-//! Pods of this node that are ready before the API knows: requests that wait for one go to it at once.
+//! Early endpoints: held requests go to a ready pod of this node before the API lists it.
 //!
-//! A pod's readiness comes back to its node as an endpoint after two writes and two watches. A Service whose requests are
-//! held for want of a pod need not wait for that where the pod is next door. What the API then says of it counts.
+//! A pod's readiness returns to its node as an endpoint only after two writes and two watches.
+//! Requests on the same node need not wait for that. The API's state takes precedence once it
+//! arrives.
 
 use super::{Backend, Hints, Key, Service, ServiceTable, SliceDef};
 use crate::standin::SetKey;
@@ -9,8 +10,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 impl ServiceTable {
-    /// Says that a pod of a ReplicaSet is ready on this node. Returns the Services that had none and take it: to be given
-    /// to [`forget_early`](Self::forget_early) when the API should have told.
+    /// Adds a ready pod of this node to the Services of its ReplicaSet that have no endpoints.
+    /// Returns those Services; pass them to [`forget_early`](Self::forget_early) once the API
+    /// should have listed the pod.
     pub fn ready_early(&self, set: &SetKey, ip: IpAddr) -> Vec<(Arc<str>, Arc<str>)> {
         let asked: Vec<Key> = self.busy().lock().iter().cloned().collect();
         let mut taking = Vec::new();
@@ -31,7 +33,7 @@ impl ServiceTable {
         taking
     }
 
-    /// Goes by what the API says of a pod from now on.
+    /// Removes a pod's early endpoints, leaving those from the API.
     pub fn forget_early(&self, services: &[(Arc<str>, Arc<str>)], ip: IpAddr) {
         for key in services {
             self.edit_slices(&mut self.writer.lock(), key.clone(), |slices| {
@@ -42,7 +44,8 @@ impl ServiceTable {
     }
 }
 
-/// The pod as an endpoint. It listens where those before it did; `None` if there were none.
+/// A slice for the pod, with the ports of the Service's previous endpoints; `None` if there were
+/// none.
 fn slice(service: &Service, node: Arc<str>, ip: IpAddr) -> Option<SliceDef> {
     let demand = service.demand()?;
     let ports = service.def.ports.iter().enumerate();
@@ -71,7 +74,7 @@ fn slice(service: &Service, node: Arc<str>, ip: IpAddr) -> Option<SliceDef> {
 }
 
 impl SliceDef {
-    /// Whether it is this node's own word about a pod.
+    /// Whether this is the early slice of the pod at `ip`.
     pub(super) fn is_early_for(&self, ip: IpAddr) -> bool {
         self.is_early && self.backends.iter().any(|backend| backend.ip == ip)
     }

@@ -1,4 +1,4 @@
-//! From a Service and its slices to the endpoints that may get a request, and which one gets it.
+//! Computes a Service's usable endpoints from its slices, and picks one for a request.
 
 use super::model::{Backend, ServiceDef, SliceDef};
 use crate::names;
@@ -23,12 +23,13 @@ pub enum Place {
 pub struct Endpoint {
     /// Where it listens.
     pub addr: SocketAddr,
-    /// Who can reach it.
+    /// Its location relative to this node.
     pub place: Place,
     /// The pod's hostname, if it has a DNS name of its own.
     pub hostname: Option<Box<str>>,
     in_flight: AtomicUsize,
-    /// Learnt from its node: an HTTP component, which takes requests and no connections.
+    /// Set once its node has reported that it is an HTTP component, which takes requests instead of
+    /// connections.
     pub(crate) takes_requests: AtomicBool,
 }
 
@@ -53,7 +54,7 @@ impl Drop for InFlight {
     }
 }
 
-/// Where a node is.
+/// This node's name and zone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Here {
     pub(crate) node: Arc<str>,
@@ -61,20 +62,21 @@ pub(crate) struct Here {
     pub(crate) zone: Option<Box<str>>,
 }
 
-/// Which endpoints are near.
+/// Which endpoints topology hints prefer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Near {
-    /// Those that are meant for this node.
+    /// Those with a hint for this node.
     Node,
-    /// Those that are meant for its zone.
+    /// Those with a hint for its zone.
     Zone,
-    /// None more than others.
+    /// No preference.
     All,
 }
 
 impl Near {
-    /// Hints count if every ready endpoint has one and some are meant for who asks: otherwise calls could go nowhere, or
-    /// all to one. As kube-proxy has it (`pkg/proxy/topology.go`).
+    /// Hints apply only if every ready endpoint has one and some are for this node or zone.
+    /// Otherwise traffic could go nowhere, or all to one endpoint. Follows kube-proxy
+    /// (`pkg/proxy/topology.go`).
     fn of<'a>(here: &Here, ready: impl Iterator<Item = &'a Backend> + Clone) -> Self {
         for near in [Self::Node, Self::Zone] {
             let complete = ready.clone().all(|backend| match near {
@@ -105,7 +107,7 @@ impl Near {
 #[derive(Debug, Default)]
 struct PortEndpoints {
     all: Vec<Arc<Endpoint>>,
-    /// Those that hints prefer; none where they prefer nobody.
+    /// Those that hints prefer; empty if hints do not apply.
     near: Vec<Arc<Endpoint>>,
     /// Those on this node.
     local: Vec<Arc<Endpoint>>,
@@ -119,7 +121,7 @@ pub struct EndpointSet {
     ports: Vec<PortEndpoints>,
     /// One per pod, whatever the port; used by headless names. The port in it is 0.
     hosts: PortEndpoints,
-    /// Addresses that get new requests: ready ones, or those leaving where none is ready.
+    /// Addresses that get new requests: ready ones, or terminating ones if none is ready.
     addresses: AHashSet<IpAddr>,
     /// Whether each of them has a name of its own.
     headless: bool,
@@ -135,7 +137,7 @@ impl Tried {
         self.0.push(addr);
     }
 
-    /// Forgets all, to go round again.
+    /// Clears the list for another round.
     pub fn clear(&mut self) {
         self.0.clear();
     }
@@ -163,8 +165,8 @@ impl EndpointSet {
         for port in before.ports.iter().chain([&before.hosts]) {
             known.extend(port.all.iter().map(|endpoint| (endpoint.addr, endpoint)));
         }
-        // Where nothing is ready, those that still serve while they leave are better than none:
-        // kube-proxy does the same (KEP-1669).
+        // If none is ready, use terminating endpoints that still serve, as kube-proxy does
+        // (KEP-1669).
         let any_ready = slices
             .clone()
             .flat_map(|slice| &slice.backends)
@@ -178,7 +180,7 @@ impl EndpointSet {
         };
         let ready = slices.clone().flat_map(|slice| &slice.backends);
         let near = Near::of(here, ready.filter(|backend| backend.ready));
-        // The same for each node by itself, where requests may not leave it.
+        // The same rule for this node alone, for local traffic policies.
         let node = &*here.node;
         let is_here = |backend: &&Backend| place(node, backend) == Place::ThisNode;
         let any_ready_here = slices
@@ -225,8 +227,7 @@ impl EndpointSet {
                     }
                 }
             }
-            // Every node starts its round elsewhere; without this they would all begin with the
-            // same endpoint and go round in step.
+            // Start at a random position, or all nodes would pick the same endpoints in step.
             port.next = AtomicUsize::new(rand::random_range(0..=port.all.len()));
             port
         };
@@ -244,7 +245,7 @@ impl EndpointSet {
             })
             .collect();
         let mut hosts = collect(&|_: &SliceDef| Some(0));
-        // A headless name stands for all of them.
+        // A headless name covers all pods, regardless of hints.
         hosts.near.clear();
         let addresses = hosts.all.iter().map(|e| e.addr.ip()).collect();
         Self {
@@ -255,9 +256,9 @@ impl EndpointSet {
         }
     }
 
-    /// Chooses among the endpoints of a port: in turn, and of two neighbours in the round the one
-    /// with fewer requests in flight; with affinity, the one that this client hashes to in its turn. Where pods work on
-    /// `at_once` requests at most, it is one that has a place, if there is any.
+    /// Picks an endpoint of a port. Of the next two in round-robin order, takes the one with fewer
+    /// requests in flight. With affinity, takes the one that the client's session hashes to. With a
+    /// limit of `at_once` requests per pod, prefers one that is below it.
     pub(crate) fn pick(
         &self,
         port: Option<usize>,
@@ -274,7 +275,7 @@ impl EndpointSet {
         if local_only {
             return pick(&port.local);
         }
-        // Those further away are better than nobody.
+        // Fall back to endpoints that hints do not prefer.
         pick(&port.near).or_else(|| pick(&port.all))
     }
 
@@ -286,7 +287,8 @@ impl EndpointSet {
         }
     }
 
-    /// Whether an endpoint of a port is known for an HTTP component. Those of one Service are alike.
+    /// Whether any endpoint of a port is known to be an HTTP component. A Service's endpoints are
+    /// assumed to be alike.
     pub(crate) fn takes_requests(&self, port: usize) -> bool {
         let endpoints = self.ports.get(port).map(|port| &port.all);
         endpoints.is_some_and(|all| all.iter().any(|e| e.takes_requests.load(Ordering::Relaxed)))

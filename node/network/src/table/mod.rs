@@ -1,7 +1,7 @@
-//! The service table: what every Service of the cluster currently stands for.
+//! The service table: every Service of the cluster and its endpoints.
 //!
-//! One writer applies the informer's events; an event costs what its own Service costs, however
-//! large the cluster is. Readers load two pointers and take no lock.
+//! One writer applies the informer's events. The cost of an event depends only on its Service, not
+//! on the size of the cluster. Readers load two pointers and take no lock.
 
 mod affinity;
 mod early;
@@ -56,13 +56,13 @@ pub enum Scope {
 /// endpoints change in place.
 #[derive(Debug)]
 pub struct Service {
-    /// What the Service says.
+    /// The Service's spec.
     pub def: Arc<ServiceDef>,
     set: ArcSwap<EndpointSet>,
     changed: Notify,
-    /// Of one that scales with its requests.
+    /// Request counters, if it scales with its requests.
     demand: Option<Arc<Demand>>,
-    /// Of one that keeps clients at their pods.
+    /// Client sessions, if it has session affinity.
     sessions: Arc<Sessions>,
 }
 
@@ -77,7 +77,7 @@ impl Service {
         self.def.ports.iter().position(|p| p.port == port && !p.udp)
     }
 
-    /// The same of a port for datagrams.
+    /// The same for a UDP port.
     pub(crate) fn udp_port_index(&self, port: u16) -> Option<usize> {
         self.def.ports.iter().position(|p| p.port == port && p.udp)
     }
@@ -116,7 +116,7 @@ impl Service {
         self.set.load().by_hostname(hostname)
     }
 
-    /// What is asked of it, if it scales with that.
+    /// Its request counters, if it scales with its requests.
     pub fn demand(&self) -> Option<&Arc<Demand>> {
         self.demand.as_ref()
     }
@@ -133,7 +133,7 @@ impl Service {
 
     /// Waits until the endpoints change, at most this long.
     pub(crate) async fn changed(&self, at_most: Duration) {
-        // A timeout is as good an answer as a change: the caller looks again either way.
+        // The caller checks again after a timeout too.
         let _ = tokio::time::timeout(at_most, self.changed.notified()).await;
     }
 }
@@ -166,7 +166,7 @@ struct Writer {
     taken: AHashMap<IpAddr, usize>,
     /// The headless Services that give an address a name.
     named: AHashMap<IpAddr, Vec<Key>>,
-    /// Who wants a port of every node: its first claim has it.
+    /// The claims on each node port. The first in order wins.
     claims: AHashMap<NodePort, BTreeMap<Claim, (Arc<Service>, usize)>>,
 }
 
@@ -179,7 +179,7 @@ pub struct ServiceTable {
     writer: Mutex<Writer>,
     /// Counts changes of the set of node ports.
     node_ports: watch::Sender<u64>,
-    /// Told after every change of endpoints.
+    /// Notified after every change of endpoints.
     endpoints_changed: Notify,
     /// Counts requests that began to be held.
     held: watch::Sender<u64>,
@@ -213,7 +213,7 @@ impl ServiceTable {
         }
     }
 
-    /// Takes the zone that this node is in, as its labels say: endpoints that are meant for it are preferred.
+    /// Sets this node's zone, from its labels. Endpoints with a hint for that zone are preferred.
     pub fn set_zone(&self, zone: Option<&str>) {
         let mut writer = self.writer.lock();
         let here = self.here.load_full();
@@ -232,7 +232,7 @@ impl ServiceTable {
         self.endpoints_changed.notify_waiters();
     }
 
-    /// Who answers in the place of pods that are not there.
+    /// This node's warm standbys.
     pub fn stand_ins(&self) -> &StandIns {
         &self.stand_ins
     }
@@ -241,7 +241,7 @@ impl ServiceTable {
         &self.busy
     }
 
-    /// Takes a Service as it is now, new or changed.
+    /// Adds or updates a Service.
     pub fn apply_service(&self, service: &ApiService) {
         if let Some(def) = ServiceDef::from_api(service) {
             let (namespace, name) = (def.namespace.clone(), def.name.clone());
@@ -256,7 +256,7 @@ impl ServiceTable {
         }
     }
 
-    /// Forgets a Service. Its slices are kept until they go too.
+    /// Removes a Service. Its slices are kept until they are deleted too.
     pub fn remove_service(&self, namespace: &str, name: &str) {
         let mut writer = self.writer.lock();
         let key: Key = (namespace.into(), name.into());
@@ -279,7 +279,7 @@ impl ServiceTable {
         let mut writer = self.writer.lock();
         let key: Key = (def.namespace.clone(), def.name.clone());
         let slot = writer.slots.entry(key.clone()).or_default();
-        // Status and metadata of a Service change too; they mean nothing here.
+        // Ignore changes that affect only status or metadata.
         if slot.service.as_ref().is_some_and(|old| *old.def == def) {
             return;
         }
@@ -302,18 +302,18 @@ impl ServiceTable {
         writer.count(&key, before, &service.set.load());
         self.publish(&mut writer, old.as_deref(), Some(&service));
         drop(writer);
-        // Whoever waits on the old one looks at the new one.
+        // Wake the waiters of the old Service, so that they look up the new one.
         if let Some(old) = old {
             old.changed.notify_waiters();
         }
         self.endpoints_changed.notify_waiters();
     }
 
-    /// Takes an EndpointSlice as it is now, new or changed.
+    /// Adds or updates an EndpointSlice.
     pub fn apply_slice(&self, slice: &ApiSlice) {
         match SliceDef::from_api(slice) {
             Some(def) => self.put_slice(def),
-            // It may have lost the label that made it ours.
+            // It may have lost its Service label.
             None => {
                 if let (Some(namespace), Some(name)) =
                     (&slice.metadata.namespace, &slice.metadata.name)
@@ -337,7 +337,7 @@ impl ServiceTable {
             });
         }
         self.edit_slices(&mut writer, key, |slices| {
-            // What the API says of a pod counts.
+            // The API's endpoint replaces an early one.
             slices.retain(|slice| !def.backends.iter().any(|one| slice.is_early_for(one.ip)));
             match slices.iter_mut().find(|slice| slice.name == def.name) {
                 Some(slice) => *slice = def,
@@ -348,7 +348,7 @@ impl ServiceTable {
         self.endpoints_changed.notify_waiters();
     }
 
-    /// Forgets an EndpointSlice.
+    /// Removes an EndpointSlice.
     pub fn remove_slice(&self, namespace: &str, name: &str) {
         let mut writer = self.writer.lock();
         let Some(owner) = writer.owner.remove(&(namespace.into(), name.into())) else {
@@ -382,7 +382,7 @@ impl ServiceTable {
         service.changed.notify_waiters();
     }
 
-    /// Puts one Service in the place of another in every index. Called under the writer's lock.
+    /// Replaces a Service in every index. Called under the writer's lock.
     fn publish(&self, writer: &mut Writer, old: Option<&Service>, new: Option<&Arc<Service>>) {
         let mut index = Index::clone(&self.index.load());
         let is = |entry: Option<&Arc<Service>>| {
@@ -458,7 +458,7 @@ impl ServiceTable {
             .collect()
     }
 
-    /// Tells when a request begins to be held, since there is no pod for it.
+    /// Notifies when a request starts waiting for a pod.
     pub fn held(&self) -> watch::Receiver<u64> {
         self.held.subscribe()
     }
@@ -482,8 +482,8 @@ impl ServiceTable {
         self.writer.lock().taken.contains_key(&ip)
     }
 
-    /// Waits until no Service sends new requests to this address, at most this long. `true` when it
-    /// is so.
+    /// Waits up to `at_most` until no Service sends new requests to this address. Returns `false`
+    /// on timeout.
     pub async fn withdrawn(&self, ip: IpAddr, at_most: Duration) -> bool {
         let wait = async {
             loop {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The label of a slice that names its Service.
 const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
-/// How long a client may be away from its pod, unless the Service says so: the default of the API.
+/// The API's default timeout of session affinity.
 const AFFINITY_SECONDS: u64 = 10_800;
 
 /// A port of a Service.
@@ -42,37 +42,37 @@ pub struct ServiceDef {
     pub namespace: Arc<str>,
     /// Its name.
     pub name: Arc<str>,
-    /// When it was created, in seconds of Unix time. Of two that want one port of the nodes, the older one has it.
+    /// The creation time in Unix seconds. If two Services claim a node port, the older one wins.
     pub created: i64,
     /// Its virtual addresses; none when headless or of type ExternalName.
     pub cluster_ips: Vec<IpAddr>,
-    /// Addresses from elsewhere that lead to it (`externalIPs`): on the nodes that have them, and for every pod.
+    /// Its `externalIPs`. They are served on the nodes that have them, and for every pod.
     pub external_ips: Vec<IpAddr>,
-    /// The clients outside that may ask it (`loadBalancerSourceRanges`), where not all may.
+    /// The allowed external clients (`loadBalancerSourceRanges`); `None` allows all.
     pub sources: Option<Box<[Cidr]>>,
-    /// `clusterIP: None`: its name stands for the pods themselves.
+    /// `clusterIP: None`: its name resolves to the pods.
     pub headless: bool,
     /// The name it is an alias of, for the type ExternalName.
     pub external_name: Option<Box<str>>,
     /// Its ports for TCP and UDP.
     pub ports: Vec<PortDef>,
-    /// Where balancers ask whether a node has pods of it (`healthCheckNodePort`).
+    /// The port on which load balancers check whether a node has its pods (`healthCheckNodePort`).
     pub health_port: Option<u16>,
     /// `internalTrafficPolicy: Local`: calls from pods stay on their node.
     pub internal_local: bool,
     /// `externalTrafficPolicy: Local`: calls to a node port stay on that node.
     pub external_local: bool,
-    /// Its pods come and go with its requests, which are therefore counted and held.
+    /// It scales with its requests, which are therefore counted and held.
     pub scales: bool,
-    /// The ReplicaSet whose pods answer for it, where somebody may stand in for them.
+    /// The ReplicaSet whose warm standby may serve it.
     pub answered_by: Option<SetKey>,
     /// The addresses of the stand-ins that have a grant.
     pub standbys: Box<[IpAddr]>,
-    /// Requests that one of its pods works on at a time, where there is a bound.
+    /// The limit on concurrent requests per pod, if any.
     pub at_once: Option<usize>,
     /// The Services that its requests go to, and their shares; none for one that has pods of its own.
     pub split: Vec<(Box<str>, u32)>,
-    /// `sessionAffinity: ClientIP`: a client keeps its endpoint until it has asked for nothing for so long.
+    /// The idle timeout of `sessionAffinity: ClientIP`.
     pub affinity: Option<Duration>,
 }
 
@@ -113,7 +113,7 @@ impl ServiceDef {
         let annotations = service.metadata.annotations.as_ref();
         let annotation = |name: &str| annotations?.get(name).map(String::as_str);
         let exposes_nodes = matches!(kind, "NodePort" | "LoadBalancer");
-        // A class means that somebody else balances.
+        // A class selects another load balancer implementation.
         let balances = kind == "LoadBalancer" && spec.load_balancer_class.is_none();
         let created = service.metadata.creation_timestamp.as_ref();
         let namespace: Arc<str> = service.metadata.namespace.as_deref()?.into();
@@ -160,9 +160,10 @@ impl ServiceDef {
             sources: spec
                 .load_balancer_source_ranges
                 .as_ref()
-                // Who else balances has them from the Service too, and may come with an address of its own.
+                // Another load balancer enforces the ranges itself, and may connect from its own
+                // address.
                 .filter(|all| balances && !all.is_empty())
-                // One that cannot be read lets nobody in.
+                // An invalid range matches no client.
                 .map(|all| {
                     all.iter()
                         .filter_map(|one| one.trim().parse().ok())
@@ -183,7 +184,7 @@ impl ServiceDef {
             internal_local: spec.internal_traffic_policy.as_deref() == Some("Local"),
             external_local: spec.external_traffic_policy.as_deref() == Some("Local"),
             scales: annotation(SCALED_BY).is_some(),
-            // One that cannot be read stands for nothing: then there are no endpoints either.
+            // An invalid split is treated as empty, which leaves the Service without endpoints.
             split: annotation(SPLIT)
                 .and_then(|text| split::read(text).ok())
                 .unwrap_or_default(),
@@ -201,7 +202,7 @@ impl ServiceDef {
             .protocol
     }
 
-    /// Whether a client outside of the cluster may ask it.
+    /// Whether a client outside the cluster is allowed.
     pub(crate) fn admits(&self, client: IpAddr) -> bool {
         let among = |all: &[Cidr]| all.iter().any(|range| range.contains(client));
         self.sources.as_deref().is_none_or(among)
@@ -240,17 +241,17 @@ pub struct Backend {
     pub node: Option<Arc<str>>,
     /// The pod's hostname, if it has a DNS name of its own.
     pub hostname: Option<Box<str>>,
-    /// Whether a pod stands behind it, and not a program of some host.
+    /// Whether it is a pod, rather than a program on some host.
     pub is_pod: bool,
     /// Wants new requests.
     pub ready: bool,
-    /// Still answers, though it is going away.
+    /// Terminating, but still serving.
     pub leaving: bool,
-    /// Whose calls it is meant for.
+    /// Its topology hints.
     pub hints: Hints,
 }
 
-/// The nodes and zones whose calls an endpoint is meant for (`hints`).
+/// The nodes and zones that should use an endpoint (`hints`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Hints {
     /// Names of nodes.
@@ -286,7 +287,7 @@ pub struct SliceDef {
     pub ports: Vec<(Box<str>, u16)>,
     /// Its backends.
     pub backends: Vec<Backend>,
-    /// It is not from the API, but this node's own word about one of its pods.
+    /// This node created it for one of its pods, ahead of the API.
     pub is_early: bool,
 }
 

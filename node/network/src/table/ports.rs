@@ -1,4 +1,4 @@
-//! The ports of nodes: which Service has which, and which of them lead to a pod that asks for it (`hostPort`).
+//! Assigns the ports of nodes to Services and to pods with a `hostPort`.
 
 use super::{Backend, Hints, PortDef, Service, ServiceDef, ServiceTable, SliceDef, Writer};
 use std::net::{IpAddr, SocketAddr};
@@ -10,7 +10,7 @@ use tokio::sync::watch;
 pub(crate) enum Use {
     Connections,
     Datagrams,
-    /// Balancers in front of the nodes ask there whether a node has pods of the Service.
+    /// A health check port, on which load balancers check whether a node has the Service's pods.
     Health,
 }
 
@@ -23,24 +23,24 @@ impl Use {
     }
 }
 
-/// A port of nodes: at one address, on whichever node that is, or at all that every node has.
+/// A node port: on one specific address, or on all addresses of every node.
 pub(crate) type NodePort = (Option<IpAddr>, u16, Use);
 
-/// What a node serves at.
+/// This node's addresses and gateway ports.
 #[derive(Debug)]
 pub(super) struct Own {
     addresses: Box<[IpAddr]>,
     gates: Box<[u16]>,
 }
 
-/// The order in which Services get a port that several want: node ports, which are nobody else's, before ports of load
-/// balancers, then the oldest.
+/// The precedence of Services that claim the same port: node ports, which are unique, before load
+/// balancer ports, then the oldest.
 pub(super) type Claim = (bool, i64, Arc<str>, Arc<str>);
 
-/// A port of this node that a pod of it asks for.
+/// A pod's `hostPort`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPort {
-    /// The node's address that it is for (`hostIP`); all unless given.
+    /// The node address to serve on (`hostIP`); all by default.
     pub at: Option<IpAddr>,
     /// The port of the node.
     pub port: u16,
@@ -72,7 +72,7 @@ fn claims(service: &Service) -> Vec<(NodePort, usize, Claim)> {
 }
 
 impl Writer {
-    /// Puts the claims of one Service in the place of another's; the ports that they are about.
+    /// Replaces a Service's claims, and returns the affected ports.
     pub(super) fn claim(
         &mut self,
         old: Option<&Service>,
@@ -107,12 +107,12 @@ impl ServiceTable {
         self.behind(&(None, port, Use::Connections))
     }
 
-    /// The same of a port at one address, or for something else.
+    /// The same for any address and use.
     pub(crate) fn behind(&self, port: &NodePort) -> Option<(Arc<Service>, usize)> {
         self.index.load().by_node_port.get(port).cloned()
     }
 
-    /// Who is behind a port at an address of this node.
+    /// The Service behind a port at an address of this node.
     pub(crate) fn at(&self, at: SocketAddr, purpose: Use) -> Option<(Arc<Service>, usize)> {
         let index = self.index.load();
         let ports = &index.by_node_port;
@@ -121,12 +121,12 @@ impl ServiceTable {
             .cloned()
     }
 
-    /// Who is behind an address that is neither a pod's nor a Service's own, as a pod of this node sees it: an external
-    /// address of a Service, or a port of this very node. As with kube-proxy, the way there does not leave the node.
+    /// The Service that a pod of this node reaches at an external IP, or at a port of this node. As
+    /// with kube-proxy, the address is resolved without leaving the node.
     pub(crate) fn published(&self, to: SocketAddr, purpose: Use) -> Option<(Arc<Service>, usize)> {
         match self.own.get() {
             Some(own) if own.addresses.contains(&to.ip()) => {
-                // There Ingresses come first.
+                // Ingresses take precedence on the gateway's ports.
                 let is_gate = purpose == Use::Connections && own.gates.contains(&to.port());
                 self.at(to, purpose).filter(|_| !is_gate)
             }
@@ -134,8 +134,8 @@ impl ServiceTable {
         }
     }
 
-    /// Takes note of the node's own addresses, and of the gateway's ports there. Once: a node keeps them until it starts
-    /// again.
+    /// Records the node's addresses and gateway ports. They are fixed until a restart, so only the
+    /// first call has an effect.
     pub(crate) fn set_own(&self, addresses: &[IpAddr], gates: &[u16]) {
         let _ = self.own.set(Own {
             addresses: addresses.into(),
@@ -156,12 +156,12 @@ impl ServiceTable {
         self.index.load().by_node_port.keys().copied().collect()
     }
 
-    /// Tells when the set of node ports has changed.
+    /// Notifies when the set of node ports changes.
     pub fn watch_node_ports(&self) -> watch::Receiver<u64> {
         self.node_ports.subscribe()
     }
 
-    /// Has ports of this node lead to a pod of it, which was created at `created` (seconds of Unix time).
+    /// Routes ports of this node to one of its pods, which was created at `created` (Unix seconds).
     pub fn open_host_ports(&self, pod: IpAddr, created: i64, ports: &[HostPort]) {
         if ports.is_empty() {
             return;
@@ -179,7 +179,7 @@ impl ServiceTable {
                 node: Some(self.here.load().node.clone()),
                 hostname: None,
                 is_pod: true,
-                // Whoever asks for the port gets the pod, ready or not.
+                // A host port reaches the pod even if it is not ready.
                 ready: true,
                 leaving: false,
                 hints: Hints::default(),
@@ -202,7 +202,7 @@ impl ServiceTable {
         });
     }
 
-    /// Takes these ports back.
+    /// Removes a pod's host ports.
     pub fn close_host_ports(&self, pod: IpAddr) {
         let (namespace, name) = host_name(pod);
         if self.by_name(namespace, &name).is_some() {
@@ -212,7 +212,8 @@ impl ServiceTable {
     }
 }
 
-/// Where the table keeps what leads to a pod's host ports: beside the namespaces that there are, so that no name leads there.
+/// The key of the synthetic Service for a pod's host ports. Its namespace is empty, so no name
+/// resolves to it.
 fn host_name(pod: IpAddr) -> (&'static str, String) {
     ("", format!("the host ports of {pod}"))
 }

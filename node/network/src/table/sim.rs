@@ -1,4 +1,5 @@
-//! The table under a seed: whatever comes in whatever order, it ends as if it had heard only how things are now.
+//! A seeded simulation: after any sequence of events, the table equals one built from the final
+//! state.
 
 use super::{Scope, ServiceTable, Tried};
 use rand::rngs::StdRng;
@@ -101,7 +102,7 @@ impl Objects {
         }
     }
 
-    /// A table that has heard of each object once.
+    /// A table built from the current objects alone.
     fn fresh(&self) -> ServiceTable {
         let table = ServiceTable::new("n1");
         table.set_zone(self.zone);
@@ -115,7 +116,7 @@ impl Objects {
     }
 }
 
-/// All that a table says.
+/// The table's observable state, as text.
 fn shown(table: &ServiceTable) -> Vec<String> {
     let mut lines = Vec::new();
     let mut say = |what: String, mut all: Vec<String>| {
@@ -130,7 +131,7 @@ fn shown(table: &ServiceTable) -> Vec<String> {
         };
         for port in (0..service.def.ports.len()).map(Some).chain([None]) {
             for scope in [Scope::Internal, Scope::External] {
-                // Everybody has had a turn by then.
+                // Enough picks to reach every endpoint.
                 let picked =
                     (0..12).filter_map(|_| service.pick(port, scope, None, &Tried::default()));
                 let picked =

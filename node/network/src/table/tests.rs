@@ -297,7 +297,7 @@ fn balancers_share_the_nodes_ports_by_age() {
     balancer("young", "2026-02-01T00:00:00Z", 5433);
     balancer("young", "2026-02-01T00:00:00Z", 5432);
     assert_eq!((owner(5432).as_deref(), owner(5433)), (Some("old"), None));
-    // Node ports are given out by the API server, and no balancer takes them.
+    // The API server allocates node ports, so a load balancer port cannot take one over.
     service(
         &table,
         "plain",
@@ -353,7 +353,7 @@ fn hints_are_heeded_if_they_lead_somewhere() {
             &[("10.128.0.2", "r2e"), ("10.128.0.3", "r2w")][..],
             &["10.128.0.2:8080"][..],
         ),
-        // One without a hint: nobody knows who is to serve whom.
+        // One endpoint has no hint, so hints are ignored.
         (
             &[("10.128.0.2", "r2e"), ("10.128.0.3", "r2")],
             &["10.128.0.2:8080", "10.128.0.3:8080"],
@@ -373,7 +373,7 @@ fn hints_are_heeded_if_they_lead_somewhere() {
             &[("10.128.0.2", "r2en"), ("10.128.0.3", "r2wn")],
             &["10.128.0.2:8080"],
         ),
-        // Those that are not ready have no say.
+        // Endpoints that are not ready are ignored.
         (
             &[("10.128.0.2", "r2e"), ("10.128.0.3", "s")],
             &["10.128.0.2:8080"],
@@ -488,7 +488,8 @@ fn a_port_may_be_a_services_or_a_pods_at_one_address_alone() {
     ] {
         assert_eq!(leads(at, purpose), expect, "{at} {purpose:?}");
     }
-    // As pods see it: ports of their own node, and external addresses wherever they are; the gateway is asked itself.
+    // Pods reach their own node's ports and all external IPs directly, except on the gateway's
+    // ports.
     table.set_own(&["127.0.0.2".parse().unwrap()], &[80]);
     for (to, expect) in [
         ("192.0.2.7:80", true),

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 /// The period that Kubernetes' CPU limits are counted over (the CFS period of Linux).
 const PERIOD: Duration = Duration::from_millis(100);
 
-/// A bucket with a nanosecond in it is empty; sums of floating-point numbers rarely hit zero.
+/// A balance of one nanosecond or less counts as empty, because floating-point sums rarely reach
+/// zero.
 const EMPTY: f64 = 1e-9;
 
 /// CPU time granted and used.
@@ -25,7 +26,7 @@ pub(crate) struct Budget {
 struct State {
     /// CPU seconds that may be used; negative while in debt.
     balance: f64,
-    /// When `balance` was right.
+    /// When `balance` was last updated.
     at: Instant,
 }
 
@@ -56,7 +57,7 @@ impl Budget {
         if state.balance > EMPTY {
             return None;
         }
-        // To just above that: one microsecond of credit ends the wait.
+        // Waiting for one microsecond of credit brings the balance just above `EMPTY`.
         let seconds = (1e-6 - state.balance) / self.rate;
         Some(Duration::try_from_secs_f64(seconds).unwrap_or(PERIOD))
     }
@@ -73,7 +74,7 @@ impl Budget {
 mod tests {
     use super::*;
 
-    /// Runs slices of `slice` for ten seconds of made-up time and returns the CPU share it got.
+    /// Runs slices of `slice` for ten simulated seconds and returns the resulting CPU share.
     fn share(millis: u32, slice: Duration) -> f64 {
         let start = Instant::now();
         let mut now = start;

@@ -1,31 +1,32 @@
-//! Which containers run at once, and which take turns.
+//! Classifies containers as light or CPU-bound.
 //!
-//! A container that needs little CPU has its guests run as soon as they can: that is nearly every server, nearly always.
-//! One that wants more than a tenth of a CPU for longer than a moment shares what the others leave ([`crate::cpu::scheduler`]), on
-//! threads of lower priority. So whoever spins does not delay those who answer requests.
+//! The guests of a light container, which includes most servers, run as soon as they can. A
+//! container that uses more than a tenth of a CPU beyond a short burst is CPU-bound: it shares the
+//! remaining CPU time ([`crate::cpu::scheduler`]) on threads of lower priority, so that it does not
+//! delay other containers' requests.
 //!
-//! A server with many short requests and no neighbours delays nobody, and stays where its connections are: from thread to thread
-//! each request would take two wake-ups more.
+//! A server with many short requests and no neighbours delays nothing, so it stays on the threads
+//! of its connections. Moving it would cost two more wake-ups per request.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// One CPU second of credit per so many seconds.
+/// Credit accrues at one CPU second per this many seconds.
 const RATE: u32 = 10;
-/// The most credit, and the most debt: a request may take this much CPU time before others count, and a container is
-/// itself again this long, times twice the rate, after it stopped spinning.
+/// The maximum credit and the maximum debt. A request may use this much CPU time before it has to
+/// share. A container is light again after idling for `2 * MOST * RATE`.
 const MOST: Duration = Duration::from_millis(10);
-/// How long somebody counts who ran, or who was in the way.
+/// How long contention is remembered.
 const LATELY: Duration = Duration::from_secs(1);
 
-/// Whether containers have the node's threads to themselves.
+/// Detects whether several containers use the node's threads.
 #[derive(Debug)]
 pub(crate) struct Contention {
     begun: Instant,
     /// The container that ran last.
     last: AtomicU64,
-    /// When that was another one than before, in milliseconds after `begun`.
+    /// When `last` last changed, in milliseconds after `begun`.
     changed: AtomicU64,
 }
 
@@ -38,7 +39,7 @@ impl Contention {
         }
     }
 
-    /// Takes note that a container runs. True if others did lately.
+    /// Records that a container runs. Returns whether another one ran recently.
     pub(crate) fn meets(&self, container: u64, now: Instant) -> bool {
         let now = now.saturating_duration_since(self.begun);
         let millis = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
@@ -51,7 +52,7 @@ impl Contention {
     }
 }
 
-/// How much a container eats. Credit grows with time, and is spent as CPU time.
+/// A container's CPU credit, which accrues with time and is spent as CPU time.
 #[derive(Debug)]
 pub(crate) struct CpuCredit {
     large: AtomicBool,
@@ -60,10 +61,10 @@ pub(crate) struct CpuCredit {
 
 #[derive(Debug)]
 struct State {
-    /// CPU time from full debt up, and when that was right.
+    /// The balance above maximum debt, as of `at`.
     credit: Duration,
     at: Instant,
-    /// When it was last in somebody's way, or could have been.
+    /// When the container last could have delayed another one.
     in_the_way: Option<Instant>,
 }
 
@@ -79,13 +80,13 @@ impl CpuCredit {
         }
     }
 
-    /// Whether it has to take turns.
+    /// Whether the container is CPU-bound and subject to fair scheduling.
     pub(crate) fn is_large(&self) -> bool {
         self.large.load(Ordering::Relaxed)
     }
 
-    /// Takes note of CPU time that it used until `now`, and whether that could be in somebody's way; none to see whether it has
-    /// calmed down.
+    /// Records the CPU time used until `now`, and whether it could have delayed another container.
+    /// Pass zero to check only whether the container is light again.
     pub(crate) fn eat(&self, now: Instant, used: Duration, in_the_way: bool) {
         let state = &mut *self.state.lock();
         let earned = now.saturating_duration_since(state.at) / RATE;
@@ -96,7 +97,8 @@ impl CpuCredit {
         }
         let minds = |since: Instant| now.saturating_duration_since(since) < LATELY;
         let somebody_minds = state.in_the_way.is_some_and(minds);
-        // First what was earned, then what was spent: a pause ends a debt even if this call spends again.
+        // Add credit before spending it, so that a pause clears the debt even if this call spends
+        // again.
         if state.credit == MOST * 2 || !somebody_minds {
             self.large.store(false, Ordering::Relaxed);
         }
@@ -132,7 +134,7 @@ mod tests {
                 appetite.eat(now, used, true);
             }
             assert_eq!(appetite.is_large(), large, "{name}");
-            // However long it was at it, a pause of a fifth of a second is enough.
+            // A pause of a fifth of a second is enough, however long it was busy.
             appetite.eat(now + ms(201), Duration::ZERO, false);
             assert!(!appetite.is_large(), "{name}");
         }
@@ -143,7 +145,7 @@ mod tests {
         let ms = Duration::from_millis;
         let mut now = Instant::now();
         let (appetite, company) = (CpuCredit::new(now), Contention::new(now));
-        // Alone for three seconds; somebody else runs once; alone again.
+        // Alone for three seconds, then another container runs once, then alone again.
         for (step, expect) in [(0, false), (1, true), (2, false)] {
             if step == 1 {
                 assert!(company.meets(2, now));

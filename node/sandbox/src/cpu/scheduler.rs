@@ -1,9 +1,10 @@
-//! Who runs next among guests that want more CPU than there is: fair between containers, by weight.
+//! Weighted fair scheduling of CPU-bound containers.
 //!
-//! Each container has a virtual time: the CPU time that it used, divided by its weight. Whoever is furthest behind gets
-//! the next slice, as in Linux' fair scheduler. It is fair to containers and not to sandboxes: a hundred spinning
-//! requests of one container get as much as one spinning command of another. A container that comes back from a pause
-//! starts with the others and not with what it did not use meanwhile.
+//! Each container has a virtual time: the CPU time that it used, divided by its weight. The
+//! container with the lowest virtual time gets the next slice, as in Linux's fair scheduler.
+//! Fairness applies to containers, not sandboxes: a hundred spinning requests of one container get
+//! as much as one spinning command of another. A container does not accumulate credit while it is
+//! idle.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -12,18 +13,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 
-/// The weight of a container that requests no CPU, in thousandths of one: the kubelet gives it 2 shares of 1024.
+/// The weight, in millicores, of a container without a CPU request. The kubelet gives such a
+/// container 2 shares of 1024.
 const WEIGHT_MIN: u32 = 2;
 /// What a slice is expected to take. It is charged when it begins, so that a container with many sandboxes does not
 /// get all threads at once, and corrected when it has ended.
 const EXPECTED: Duration = Duration::from_millis(1);
 
-/// A container's part in the order.
+/// A container's scheduling state.
 #[derive(Debug)]
 pub(crate) struct Share {
     id: u64,
     weight: AtomicU64,
-    /// Virtual nanoseconds. Changed under the lock of [`FairScheduler`] alone, as is the next.
+    /// Virtual nanoseconds. This field and the next change only under the lock of
+    /// [`FairScheduler`].
     spent: AtomicU64,
     /// Turns in progress.
     running: AtomicU64,
@@ -41,17 +44,17 @@ impl Share {
         }
     }
 
-    /// Which container it is.
+    /// Identifies the container.
     pub(crate) fn id(&self) -> u64 {
         self.id
     }
 
-    /// Counts what it uses from now on by another request.
+    /// Applies a new CPU request to future usage.
     pub(crate) fn resize(&self, request_millis: Option<u32>) {
         self.weight.store(weight(request_millis), Ordering::Relaxed);
     }
 
-    /// Virtual time of real time, for a weight of a whole CPU as fast as the clock.
+    /// Converts CPU time to virtual time. They are equal for a weight of one CPU.
     fn of(&self, time: Duration) -> u64 {
         u64::try_from(time.as_nanos() * 1000 / u128::from(self.weight.load(Ordering::Relaxed)))
             .unwrap_or(u64::MAX)
@@ -66,31 +69,31 @@ fn weight(request_millis: Option<u32>) -> u64 {
 #[derive(Debug)]
 pub(crate) struct Ticket {
     share: Arc<Share>,
-    /// Changed under the lock of [`FairScheduler`] alone.
+    /// Changes only under the lock of [`FairScheduler`].
     state: Mutex<(State, Waker)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Waiting,
-    /// It may run, and holds a place until it says that it did.
+    /// The sandbox may run, and holds a thread until it reports the slice.
     Granted,
-    /// Nobody wants it any more.
+    /// Cancelled.
     Left,
 }
 
-/// The order of all guests of a runtime that have to take turns.
+/// The run queue of a runtime's CPU-bound guests.
 #[derive(Debug)]
 pub(crate) struct FairScheduler(Mutex<Order>);
 
 #[derive(Debug)]
 struct Order {
-    /// Sandboxes that may begin to run now, beside those that do: as many as there are threads in all.
+    /// How many more sandboxes may run now. The total equals the number of threads.
     free: usize,
-    /// Containers with sandboxes that wait, the one that is furthest behind first.
+    /// Containers with waiting sandboxes, lowest virtual time first.
     first: BTreeSet<(u64, u64)>,
     waiting: HashMap<u64, VecDeque<Arc<Ticket>>>,
-    /// The virtual time of whoever was chosen last.
+    /// The virtual time of the container that was chosen last.
     floor: u64,
 }
 
@@ -104,11 +107,12 @@ impl FairScheduler {
         }))
     }
 
-    /// Asks for a turn. `None` if it may run at once; else the waker is called when it may.
+    /// Requests a turn. Returns `None` if the sandbox may run immediately; otherwise the waker is
+    /// called when it may.
     pub(crate) fn ask(&self, share: &Arc<Share>, waker: &Waker) -> Option<Arc<Ticket>> {
         let order = &mut *self.0.lock();
         if share.running.load(Ordering::Relaxed) == 0 && !order.waiting.contains_key(&share.id) {
-            // What it did not use while it wanted nothing is gone.
+            // Idle time earns no credit.
             share.spent.fetch_max(order.floor, Ordering::Relaxed);
         }
         if order.free > 0 {
@@ -127,7 +131,7 @@ impl FairScheduler {
         *state == State::Granted
     }
 
-    /// A turn is over, and took this long. If the guest is not done, it waits for the next one.
+    /// Ends a turn that took `used`. With `again`, queues the guest for another one.
     pub(crate) fn ran(
         &self,
         share: &Arc<Share>,
@@ -138,7 +142,7 @@ impl FairScheduler {
         order.end(share, used);
         let ticket = again.map(|waker| order.queue(share, waker));
         let next = order.release();
-        // One that chose itself wakes itself anyway.
+        // A guest that is next again wakes itself.
         if let Some(next) = next
             && ticket
                 .as_ref()
@@ -149,7 +153,7 @@ impl FairScheduler {
         ticket
     }
 
-    /// Gives back a ticket that is not needed any more, and the turn with it.
+    /// Cancels a ticket, and passes on its turn if it was granted.
     pub(crate) fn leave(&self, ticket: &Ticket) {
         let order = &mut *self.0.lock();
         let before = std::mem::replace(&mut ticket.state.lock().0, State::Left);
@@ -177,13 +181,11 @@ impl Order {
         ticket
     }
 
-    /// A turn begins.
     fn begin(&mut self, share: &Share) {
         share.running.fetch_add(1, Ordering::Relaxed);
         self.charge(share, EXPECTED, Duration::ZERO);
     }
 
-    /// A turn is over.
     fn end(&mut self, share: &Share, used: Duration) {
         share.running.fetch_sub(1, Ordering::Relaxed);
         self.charge(share, used, EXPECTED);
@@ -199,7 +201,7 @@ impl Order {
         }
     }
 
-    /// Gives a place that became free to whoever is next.
+    /// Gives a free thread to the next waiting sandbox.
     fn release(&mut self) -> Option<Arc<Ticket>> {
         while let Some((spent, id)) = self.first.pop_first() {
             let Some(waiting) = self.waiting.get_mut(&id) else {
@@ -234,8 +236,8 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    /// Guests that never stop: how many of which weight, over so many threads. Returns the part of all CPU time that
-    /// each container got, in percent.
+    /// Simulates spinning guests on `threads` threads. Each container is a weight and a number of
+    /// sandboxes. Returns each container's percentage of the CPU time.
     fn spin(threads: usize, containers: &[(u32, usize)]) -> Vec<u64> {
         let turns = FairScheduler::new(threads);
         let waker = Waker::noop();
@@ -244,7 +246,6 @@ mod tests {
             .map(|(weight, _)| Arc::new(Share::new(Some(*weight))))
             .collect();
         let mut used = BTreeMap::new();
-        // Who runs, and who waits.
         let mut running = VecDeque::new();
         let mut tickets = Vec::new();
         for (share, (_, sandboxes)) in shares.iter().zip(containers) {
@@ -275,7 +276,7 @@ mod tests {
         for (threads, containers, expect) in [
             (1, &[(100, 1), (100, 1)][..], &[50, 50][..]),
             (1, &[(300, 1), (100, 1)], &[75, 25]),
-            // However many sandboxes one has.
+            // The number of sandboxes does not matter.
             (1, &[(100, 50), (100, 1)], &[50, 50]),
             (2, &[(100, 50), (100, 2), (200, 2)], &[25, 25, 50]),
             // One sandbox cannot use more than one thread.

@@ -1,5 +1,6 @@
-//! The threads that run guests: one set for containers that need little, which run at once, and one of lower priority
-//! for those that take turns. A guest's task changes sides as its container's appetite does.
+//! The threads that run guests: one set for light containers, which run immediately, and one of
+//! lower priority for CPU-bound containers. A guest's task moves between them when its container's
+//! classification changes.
 
 use crate::cpu::credit::Contention;
 use crate::cpu::meter::CpuAccount;
@@ -23,8 +24,8 @@ const EVENT_INTERVAL: u32 = 5;
 /// Tasks that a worker polls from its own queue before it takes a new one from outside: a request
 /// must not wait behind a row of spinning guests.
 const GLOBAL_QUEUE_INTERVAL: u32 = 3;
-/// How nice the threads of those who take turns are. At 10, everybody else of this process and of the machine counts
-/// nine times as much where the machine is full, and they still get on.
+/// The nice value of the threads for CPU-bound containers. At 10, other threads get nine times the
+/// weight on a saturated machine, and these still make progress.
 const NICENESS: i32 = 10;
 
 thread_local! {
@@ -32,7 +33,7 @@ thread_local! {
     pub(super) static MAY_RUN_INLINE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Where tasks are given to the threads.
+/// Handles for spawning tasks on either set of threads.
 #[derive(Debug)]
 pub(crate) struct Lanes {
     prompt: Handle,
@@ -42,7 +43,7 @@ pub(crate) struct Lanes {
     pub(crate) company: Contention,
 }
 
-/// The threads; they end when this is dropped, which does not wait for them.
+/// Owns the threads. Dropping it stops them without waiting.
 pub(crate) struct Threads {
     lanes: Arc<Lanes>,
     /// `None` only while dropping.
@@ -84,7 +85,7 @@ impl Threads {
         &self.lanes
     }
 
-    /// For what belongs to guests and is none.
+    /// For tasks that support guests but run no guest code.
     pub(crate) fn handle(&self) -> &Handle {
         &self.lanes.prompt
     }
@@ -99,7 +100,8 @@ impl Drop for Threads {
     }
 }
 
-/// The end of a task on one side: it is done, or goes on as another task.
+/// The result of a task on one set of threads: `None` if it finished, or its continuation on the
+/// other set.
 pub(crate) struct Left(Option<JoinHandle<Left>>);
 
 /// Runs the task of a guest whose CPU time `cpu` counts.
@@ -148,7 +150,7 @@ where
     Started::Spawned(enter(Arc::clone(cpu), task))
 }
 
-/// Waits for its end, on whichever side that is.
+/// Waits for the task to finish, on either set of threads.
 ///
 /// # Errors
 /// It panicked, or the threads are gone.
@@ -179,7 +181,7 @@ where
 
 struct Roaming<F> {
     cpu: Arc<CpuAccount>,
-    /// `None` once it went to the other side.
+    /// `None` once the task has moved to the other set of threads.
     task: Option<Pin<Box<F>>>,
     patient: bool,
 }
@@ -194,7 +196,7 @@ where
         if self.cpu.takes_turns() != self.patient
             && let Some(task) = self.task.take()
         {
-            // It is polled over there at once, so that no wake-up is lost.
+            // The other set polls it immediately, so no wake-up is lost.
             return Poll::Ready(Left(Some(enter(Arc::clone(&self.cpu), task))));
         }
         match &mut self.task {

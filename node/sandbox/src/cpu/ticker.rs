@@ -1,8 +1,8 @@
 //! The thread that makes running guests yield.
 //!
 //! Compiled guest code compares the engine's epoch with a deadline at every loop and call; the
-//! ticker moves the epoch. One thread serves all guests, and it sleeps for good while none runs,
-//! so that an idle node costs nothing.
+//! ticker advances the epoch. One thread serves all guests. It is parked while none runs, so that
+//! an idle node uses no CPU.
 
 use crate::SandboxError;
 use parking_lot::{Condvar, Mutex};
@@ -13,12 +13,12 @@ use wasmtime::Engine;
 
 /// How long a guest runs before it yields, while any guest needs short slices. A request may wait this long behind a spinning guest.
 const TICK: Duration = Duration::from_millis(1);
-/// The same otherwise. A yield can move a guest to another CPU, so short slices cost throughput.
+/// The tick at other times. A yield can move a guest to another CPU, so short slices cost
+/// throughput.
 const LONG_TICK: Duration = Duration::from_millis(4);
-/// Ticks stay short for this many after a guest needed that.
+/// How many ticks stay short after a guest needed short slices.
 const SHORT_TICKS: u32 = 50;
-/// Ticks without a running guest after which the thread goes to sleep; not at once, since waking
-/// it is a system call and requests come in rows.
+/// Idle ticks before the thread parks. Waking it costs a system call, and requests come in bursts.
 const IDLE_TICKS: u32 = 50;
 
 /// Counts the guests that are on a CPU; shared with every guest.
@@ -44,7 +44,7 @@ impl Drop for Running<'_> {
 }
 
 impl Pulse {
-    /// A guest goes on a CPU: from here on the epoch moves.
+    /// Marks a guest as running, which makes the epoch advance.
     pub(crate) fn running(&self, needs_short_slices: bool) -> Running<'_> {
         // Sequentially consistent with the ticker's store to `asleep` and its load of `running`:
         // either we see that it sleeps, or it sees that we run.

@@ -11,7 +11,7 @@ use wasmtime_wasi::p3;
 pub(crate) struct Program {
     pub(crate) args: Vec<String>,
     pub(crate) env: Vec<(String, String)>,
-    /// Of other containers as well. Where it names what `env` has, that counts.
+    /// Variables shared with other containers. `env` takes precedence.
     pub(crate) shared_env: SharedEnv,
     pub(crate) work_dir: Option<String>,
 }
@@ -25,7 +25,7 @@ impl Program {
     }
 }
 
-/// Programs learn from `TERM` what a terminal can do. Container runtimes say `xterm` where nobody says anything else.
+/// Sets `TERM=xterm` for a terminal unless `TERM` is set, as container runtimes do.
 pub(crate) fn at_terminal(
     mut env: Vec<(String, String)>,
     output: &dyn Output,
@@ -67,7 +67,7 @@ impl p3::bindings::cli::environment::Host for ProgramView<'_> {
     }
 }
 
-/// The environment's place in a sandbox, for the linker.
+/// Selects the environment from a sandbox's data, for the linker.
 pub(crate) struct HasProgram;
 
 impl HasData for HasProgram {

@@ -105,8 +105,8 @@ impl Linkers {
 mod tests {
     use super::*;
 
-    /// Whether the linker knows the name: a function is asked for where it has an interface, and
-    /// the refusal tells the two apart.
+    /// Whether the linker defines this interface. Imports it as a function: the error message then
+    /// distinguishes a type mismatch from a missing name.
     fn linked(linkers: &Linkers, engine: &Engine, import: &str) -> bool {
         let text = format!("(component (import \"{import}\" (func)))");
         let wasm = wat::parse_str(text).expect("a component");

@@ -33,19 +33,20 @@ impl Mount {
     }
 }
 
-/// Makes a directory, or finds it made.
+/// Creates a directory unless it exists.
 type Make = dyn Fn(&Path) -> io::Result<()> + Send + Sync;
 
-/// Somebody who fills a directory no sooner than a sandbox is about to look into it: most servers start long before their
+/// Populates a directory just before a sandbox first needs it. Most servers start long before their
 /// first request, and many never get one.
 pub trait Filler: Send + Sync {
-    /// Resolves when everything is there, or soon with a sentence about what is not. `None` if it has been there before, or was
-    /// missing a moment ago. Awaited on the threads that run guests.
+    /// Resolves when the directory is complete, or promptly with a message about what is missing.
+    /// Returns `None` if it was already populated, or if that failed a moment ago. Awaited on the
+    /// threads that run guests.
     fn fill(&self) -> Option<BoxFuture<'_, Result<(), String>>>;
 }
 
-/// Where a directory is, and what has to stay for it to be there: an open handle if the path resolves through one,
-/// or whoever removes it in the end. Clones share that.
+/// A host directory and a guard that keeps it valid: an open handle that the path resolves through,
+/// or a value that removes the directory on drop. Clones share the guard.
 #[derive(Clone)]
 pub struct HostDir {
     path: PathBuf,
@@ -55,12 +56,12 @@ pub struct HostDir {
 }
 
 impl HostDir {
-    /// A path that is good for as long as `keep` is not dropped.
+    /// A path that stays valid until `keep` is dropped.
     pub fn kept(path: impl Into<PathBuf>, keep: impl Any + Send + Sync) -> Self {
         Self::from(path).keeping(keep)
     }
 
-    /// The same, which also keeps something for as long as it is there.
+    /// Sets the guard, which is dropped with the last clone.
     #[must_use]
     pub fn keeping(self, keep: impl Any + Send + Sync) -> Self {
         Self {
@@ -69,8 +70,7 @@ impl HostDir {
         }
     }
 
-    /// A directory that is made when somebody is about to look into it. `make` may be called again, and at the same
-    /// time.
+    /// A directory that is created on first use. `make` may be called repeatedly and concurrently.
     pub fn made(
         path: impl Into<PathBuf>,
         make: impl Fn(&Path) -> io::Result<()> + Send + Sync + 'static,
@@ -81,7 +81,7 @@ impl HostDir {
         }
     }
 
-    /// A directory that somebody fills before the first sandbox looks into it.
+    /// A directory that `filler` populates before the first sandbox uses it.
     pub fn filled(path: impl Into<PathBuf>, filler: Arc<dyn Filler>) -> Self {
         Self {
             filler: Some(filler),
@@ -89,10 +89,10 @@ impl HostDir {
         }
     }
 
-    /// Waits until what is in it is there, for who looks into it from outside of a sandbox.
+    /// Waits until the directory is populated. For callers that read it from outside a sandbox.
     ///
     /// # Errors
-    /// A sentence about what could not be written.
+    /// A message about what could not be written.
     pub async fn fill(&self) -> Result<(), String> {
         match self.filler.as_ref().and_then(|filler| filler.fill()) {
             Some(filling) => filling.await,
@@ -100,12 +100,13 @@ impl HostDir {
         }
     }
 
-    /// Whether it is there when its container starts.
+    /// Whether the directory is complete when its container starts.
     fn is_there(&self) -> bool {
         self.make.is_none() && self.filler.is_none()
     }
 
-    /// One that is made like this one in another place; `None` if this one is not made when it is needed.
+    /// A directory at `path` that is created in the same way; `None` unless this one is created on
+    /// first use.
     pub fn made_again(&self, path: impl Into<PathBuf>) -> Option<Self> {
         let make = self.make.clone()?;
         Some(Self {
@@ -114,12 +115,12 @@ impl HostDir {
         })
     }
 
-    /// The path. Of a directory that is made when it is needed, there may be nothing yet.
+    /// The path. A directory that is created on first use may not exist yet.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The path, with the directory there.
+    /// Creates the directory if necessary, and returns its path.
     ///
     /// # Errors
     /// When it cannot be made.
@@ -156,15 +157,15 @@ impl PartialEq for HostDir {
 
 impl Eq for HostDir {}
 
-/// The directories that a container sees: open while it has sandboxes, and for a while after that. Of ten thousand pods
-/// most are idle, and a process may have only so many files open.
+/// A container's mounted directories. They are open only while it has sandboxes and shortly
+/// afterwards: most of ten thousand pods are idle, and file descriptors are limited.
 pub(crate) struct Files {
     mounts: Arc<[Mount]>,
     open: Mutex<Option<WasiFilesystemCtx>>,
 }
 
 impl Files {
-    /// Tries whether all that is there can be opened.
+    /// Checks that the directories which already exist can be opened.
     ///
     /// # Errors
     /// [`StartError::Mount`] for the first that cannot.
@@ -176,8 +177,8 @@ impl Files {
         })
     }
 
-    /// Waits until everything is there that the next sandbox may look at. Returns what is not: it goes without that, since most
-    /// servers never look.
+    /// Populates the directories for the next sandbox, and returns the failures. The sandbox starts
+    /// despite them, because most servers never read those directories.
     pub(crate) async fn filled(&self) -> Vec<StartError> {
         let mut missing = Vec::new();
         for mount in &*self.mounts {
@@ -194,7 +195,7 @@ impl Files {
         missing
     }
 
-    /// For one more sandbox.
+    /// The open directories for a new sandbox.
     ///
     /// # Errors
     /// [`StartError::Mount`] for the first that cannot be opened.
@@ -208,7 +209,7 @@ impl Files {
         Ok(files)
     }
 
-    /// Lets go of them. Sandboxes keep what they have.
+    /// Closes the directories. Running sandboxes keep their handles.
     pub(crate) fn close(&self) {
         *self.open.lock() = None;
     }
@@ -223,8 +224,8 @@ impl Clone for Files {
     }
 }
 
-/// Also returns whether all of them are there: one that is made only now may find the disk full, and one that somebody fills may
-/// not have been. Programs that have no use for it go on, and others fail where they look.
+/// Also returns whether all directories were opened. Creating one may fail on a full disk, and one
+/// may not have been populated. Only programs that use such a directory then fail.
 fn open<'a>(
     mounts: impl IntoIterator<Item = &'a Mount>,
 ) -> Result<(WasiFilesystemCtx, bool), StartError> {
@@ -318,7 +319,7 @@ mod tests {
         assert!(files.get().is_ok() && files.open.lock().is_some());
     }
 
-    /// Makes the directory when asked for the second time.
+    /// Creates the directory on the second call.
     struct Second(PathBuf, std::sync::atomic::AtomicUsize);
 
     impl Filler for Second {

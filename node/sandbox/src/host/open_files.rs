@@ -1,8 +1,8 @@
-//! Files that guests have open.
+//! Limits the files that guests have open.
 //!
-//! Each is one of the node's own process, which the system lets have only so many: without any left, it could neither take
-//! a connection nor write a log. wasmtime opens them, and bounds only what one sandbox has. So they are counted at calls
-//! to the file system: for the container, and for all of the node together.
+//! Each uses a file descriptor of the node's process, which could neither accept a connection nor
+//! write a log without any left. wasmtime opens the files and has only a per-sandbox limit, so they
+//! are counted during file system calls, per container and per node.
 
 use euston_platform::descriptors::{self, Class};
 use std::os::fd::AsRawFd;
@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use wasmtime::component::ResourceTable;
 use wasmtime_wasi::filesystem::Descriptor;
 
-/// What one sandbox may have open however full the node is. Its volumes are among them.
+/// Files that a sandbox may always have open, including its volumes.
 const ALWAYS: usize = 8;
-/// They are counted again after as many calls as a part of what was there, each of which may have opened one.
+/// Files are recounted after `open / PART` calls, each of which may have opened one.
 const PART: usize = 4;
 
-/// Those of a node.
+/// A node's count of open files, and its limit.
 #[derive(Debug, Default)]
 pub(crate) struct NodeFiles {
     open: AtomicUsize,
@@ -31,13 +31,13 @@ impl NodeFiles {
         }
     }
 
-    /// With half of what this process may open.
+    /// Allows half of the process's file descriptor limit.
     pub(crate) fn detect() -> Self {
         Self::new(descriptors::limit() / 2)
     }
 }
 
-/// Those of a container, and of its node.
+/// The counts of a container and of its node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FileAccounts {
     container: Arc<AtomicUsize>,
@@ -45,7 +45,6 @@ pub(crate) struct FileAccounts {
 }
 
 impl FileAccounts {
-    /// Of a new container.
     pub(crate) fn new(node: Arc<NodeFiles>) -> Self {
         Self {
             container: Arc::default(),
@@ -54,7 +53,7 @@ impl FileAccounts {
     }
 }
 
-/// Those of one sandbox.
+/// A sandbox's count of open files.
 #[derive(Debug)]
 pub(crate) struct OpenFiles {
     accounts: FileAccounts,
@@ -71,8 +70,8 @@ impl OpenFiles {
         }
     }
 
-    /// Called before a call to the file system. If the sandbox has more than there is room for, it loses all that it has, so
-    /// that this call ends it; the sentence says why.
+    /// Called before a file system call. If the sandbox is over the limit, closes all its handles
+    /// so that the call traps, and returns the reason.
     pub(crate) fn look(&mut self, table: &mut ResourceTable) -> Option<String> {
         if self.calls_left > 0 {
             self.calls_left -= 1;
@@ -98,7 +97,7 @@ impl OpenFiles {
         Some(why)
     }
 
-    /// Takes note of how many there are. A container may have as many as are free for all others.
+    /// Updates the counts. A container may have as many files open as remain free for all others.
     fn count(&mut self, open: usize) -> Option<String> {
         let (before, node) = (self.held, &self.accounts.node);
         self.held = open;

@@ -25,7 +25,7 @@ use wasmtime_wasi_http::{
 /// the guest can handle.
 const EXCHANGES_MAX: usize = 128;
 
-/// What of a request tells which trace it belongs to (<https://www.w3.org/TR/trace-context/>).
+/// The trace context headers (<https://www.w3.org/TR/trace-context/>).
 static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 static TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 
@@ -36,7 +36,7 @@ pub(crate) struct Hooks {
     network: Arc<dyn OutboundHttp>,
     request_timeout: Duration,
     open: Arc<AtomicUsize>,
-    /// Of the current request.
+    /// The trace headers of the current request.
     trace: Vec<(HeaderName, HeaderValue)>,
     pub(crate) scope: TraceScope,
     pub(crate) hoard: HttpMemoryBudget,
@@ -81,7 +81,7 @@ impl WasiHttpHooks for Hooks {
         self.hoard.one_more_header() || DEFAULT_FORBIDDEN_HEADERS.contains(name)
     }
 
-    /// Asked first for each body.
+    /// wasmtime calls this first for each body.
     fn p2_outgoing_body_buffer_chunks(&mut self) -> usize {
         self.hoard.one_more_body();
         self.hoard.buffer().writes
@@ -166,7 +166,7 @@ async fn send(
 fn error_code(error: OutboundError) -> Error {
     match error {
         OutboundError::Dns(_) => Error::DnsError {
-            // As DNS says it: the name does not exist.
+            // The DNS response code for a name that does not exist.
             rcode: Some("NXDOMAIN".to_owned()),
             info_code: None,
         },
@@ -184,7 +184,7 @@ struct Exchange(Arc<AtomicUsize>);
 impl Exchange {
     fn open(count: &Arc<AtomicUsize>) -> Option<Self> {
         let exchange = Self(Arc::clone(count));
-        // Dropping `exchange` takes the count back where there is no room.
+        // Over the limit, dropping `exchange` undoes the increment.
         (count.fetch_add(1, Ordering::Relaxed) < EXCHANGES_MAX).then_some(exchange)
     }
 }
@@ -259,7 +259,7 @@ mod tests {
         assert_eq!(count.load(Ordering::Relaxed), 0);
     }
 
-    /// Answers with a body that stops after one frame; or, asked for `/never`, not at all.
+    /// Responds with a body that stalls after one frame. Never responds to `/never`.
     struct Stuck;
 
     #[async_trait::async_trait]
@@ -323,7 +323,7 @@ mod tests {
             (
                 "/whole",
                 RequestOptions {
-                    // As good as none; must not overflow.
+                    // Effectively no timeout; must not overflow.
                     between_bytes_timeout: Some(Duration::MAX),
                     first_byte_timeout: Some(Duration::MAX),
                     connect_timeout: Some(Duration::MAX),

@@ -12,8 +12,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use wasmtime_wasi::cli::{AsyncStdinStream, IsTerminal, StdinStream, StdoutStream};
 use wasmtime_wasi::p2::{InputStream, OutputStream, Pollable, StreamResult};
 
-/// Bytes a guest may write in one call: a bound on the copy that the host makes of them, where the
-/// output would take more.
+/// The most bytes that a guest may write in one call. Bounds the host's copy even if the output
+/// would accept more.
 const WRITE_BYTES_MAX: usize = 64 << 10;
 
 /// One output stream of one container.

@@ -9,8 +9,8 @@ pub(crate) const WASI_P1: &str = "wasi_snapshot_preview1";
 
 pub(super) fn link(module: &mut Linker<ModuleGuest>) -> wasmtime::Result<()> {
     wasmtime_wasi::p1::add_to_linker_async(module, ModuleGuest::wasi)?;
-    // wasmtime traps upon codes above 125, which its own command line has no use for. A
-    // container may end with any: 137 and 143 are the most common of all.
+    // wasmtime traps on exit codes above 125. A container may exit with any code; 137 and 143 are
+    // common.
     module.allow_shadowing(true);
     module.func_wrap(WASI_P1, "proc_exit", |code: i32| -> wasmtime::Result<()> {
         Err(I32Exit(code).into())

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Full, combinators::UnsyncBoxBody};
 
-/// What may go wrong while a body streams.
+/// An error of a streaming body.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A streaming HTTP body with its type erased; not `Sync`, since only one task reads it.

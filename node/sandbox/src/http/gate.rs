@@ -12,16 +12,16 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// Requests that may wait, for each that may run: a burst of that size is smoothed, beyond it an
-/// early 503 is worth more to the caller than a late answer.
+/// Queued requests for each one that may run. This absorbs bursts; beyond it, an early 503 is more
+/// useful to the caller than a late response.
 const QUEUE_FACTOR: usize = 4;
-/// The longest that a request waits for a sandbox, unless told otherwise.
+/// The default limit on waiting for a sandbox.
 const QUEUE_WAIT_MAX: Duration = Duration::from_secs(5);
-/// When a caller that was turned away should come back.
+/// The `Retry-After` of a rejected request.
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The longest that a request waits for memory, unless told otherwise. Few sandboxes of an interpreter fit a small limit, so
-/// that a burst takes many rounds.
+/// The default limit on waiting for memory. Few sandboxes of an interpreter fit a small memory
+/// limit, so a burst takes many rounds.
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// Where a request comes from.
@@ -32,7 +32,7 @@ pub(crate) enum Origin {
     Internal,
 }
 
-/// Lets so many requests in, and so many wait.
+/// Limits running and queued requests.
 #[derive(Debug)]
 pub(crate) struct Gate {
     running: Arc<Semaphore>,
@@ -58,7 +58,7 @@ impl Gate {
         }
     }
 
-    /// Another one like it, through which nobody has gone.
+    /// A new, empty gate with the same limits.
     pub(crate) fn again(&self) -> Self {
         Self {
             memory_patience: self.memory_patience,
@@ -70,7 +70,7 @@ impl Gate {
         self.waiting.load(Ordering::Relaxed) + self.waiting_for_memory.load(Ordering::Relaxed)
     }
 
-    /// Lets a request in, after others if need be.
+    /// Admits a request, queueing it if necessary.
     ///
     /// # Errors
     /// [`HandleError::Busy`] if too many wait, or it waited too long.
@@ -142,7 +142,7 @@ impl Gate {
         }
     }
 
-    /// Gives a request that is in room for a sandbox, when the node has some for this container.
+    /// Waits for the pool slots of an admitted request's sandbox.
     ///
     /// # Errors
     /// [`HandleError::Busy`] as above.
@@ -175,7 +175,7 @@ impl Gate {
     }
 }
 
-/// A place among those that a number counts.
+/// Decrements a count of waiting requests on drop.
 pub(super) struct Place<'a>(&'a AtomicUsize);
 
 impl<'a> Place<'a> {

@@ -1,4 +1,4 @@
-//! What a guest has written goes out in few pieces.
+//! Coalesces a guest's body writes into fewer frames.
 
 use crate::http::body::BoxError;
 use bytes::Bytes;
@@ -12,25 +12,25 @@ const ENOUGH: usize = 64 << 10;
 
 type Next = Option<Result<Frame<Bytes>, BoxError>>;
 
-/// A body whose pieces are joined as far as they are there. Nothing waits for what is not. Of one that is whole from the
-/// beginning the length is known, so that a client is told.
+/// A body that joins the frames which are already available, and never waits for more. If it is
+/// complete from the start, it reports its length, which the client then receives.
 pub(crate) struct Gathered<B> {
     body: B,
     /// Joined, and not read yet.
     data: Option<Bytes>,
-    /// What came behind it and cannot be joined: the end, trailers, an error.
+    /// What follows the data and cannot be joined: the end, trailers or an error.
     behind: Option<Next>,
 }
 
 impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Gathered<B> {
-    /// Takes what is there already.
+    /// Collects the frames that are already available.
     pub(crate) fn begin(body: B) -> Self {
         let mut gathered = Self {
             body,
             data: None,
             behind: None,
         };
-        // Whoever reads it asks again, and is woken then.
+        // The reader polls again and registers its own waker.
         let _ = gathered.gather(&mut Context::from_waker(Waker::noop()));
         gathered
     }
@@ -50,7 +50,7 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Gathered<B> {
             }
         }
         self.data = match pieces.len() {
-            // Passed on as it is.
+            // A single piece needs no copy.
             0 | 1 => pieces.pop(),
             _ => Some(pieces.concat().into()),
         };
@@ -75,7 +75,7 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Body for Gathered<B> {
         }
         let next = this.behind.take().flatten();
         if next.is_none() {
-            // Also for those who ask once more.
+            // Later polls also return the end.
             this.behind = Some(None);
         }
         Poll::Ready(next)
@@ -106,7 +106,8 @@ mod tests {
         Some(Ok(Frame::data(vec![b'x'; bytes].into())))
     }
 
-    /// What becomes of pieces that are all there: sizes of data, `trailers`, `error`.
+    /// Checks the frames that result from available pieces. `expect` lists data sizes, `trailers`
+    /// and `error`.
     fn check(pieces: Vec<Next>, length: Option<u64>, expect: &str) {
         let case = format!("{pieces:?}");
         let body = StreamBody::new(stream::iter(pieces.into_iter().flatten()));

@@ -1,8 +1,8 @@
-//! What of the node's own memory a guest can fill through `wasi:http`.
+//! Bounds the host memory that a guest can hold through `wasi:http`.
 //!
-//! wasmtime bounds the headers of one message and what waits to be sent of one body. Both are kept by the host, beside the
-//! memory that counts against the container's limit, and a guest may have thousands of them: so all of a sandbox together are
-//! bounded here.
+//! wasmtime bounds the headers of one message and the send buffer of one body. Neither counts
+//! against the container's memory limit, and a guest may have thousands of them, so this module
+//! bounds their total per sandbox.
 
 use http::HeaderMap;
 use std::any::Any;
@@ -12,16 +12,17 @@ use wasmtime_wasi_http::p2::types::{
 };
 use wasmtime_wasi_http::{FieldMap, p3};
 
-/// Bytes of headers that one sandbox may have at a time: the most that there may be in one message, for each request that it
-/// works on at once by default, and as much again.
+/// Header bytes that one sandbox may hold: twice the limit of one message for each request of the
+/// default concurrency.
 const HEADER_BYTES_MAX: usize = 4 << 20;
-/// Headers that may come before all are counted again: few requests have as many, and so most sandboxes never are.
+/// Headers that may be added between two counts. Few requests have this many, so most sandboxes are
+/// never counted.
 const UNCOUNTED_MAX: usize = 64;
-/// What a header takes beside its letters.
+/// A header's overhead beyond its name and value.
 const HEADER_BYTES: usize = 64;
 
-/// Bodies that are sent with large buffers: servers send one, and a command that makes thousands of requests does not need much
-/// for each.
+/// Bodies that get a large buffer. A server sends one, and a command that makes thousands of
+/// requests needs little for each.
 const LARGE_BODIES: usize = 16;
 const LARGE: Buffer = Buffer {
     writes: 31,
@@ -32,16 +33,16 @@ const SMALL: Buffer = Buffer {
     bytes: 16 << 10,
 };
 
-/// What may wait to be sent of one body. wasmtime counts writes, and keeps one more than it is told. Many guests write 4096
-/// bytes at a time: with room for few writes they would pause after each.
+/// The send buffer of one body. wasmtime counts writes, and buffers one more than configured. Many
+/// guests write 4096 bytes at a time, and would pause after each write if few were allowed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Buffer {
     pub(crate) writes: usize,
-    /// Of each write, at most.
+    /// The maximum size of each write.
     pub(crate) bytes: usize,
 }
 
-/// What one sandbox has.
+/// One sandbox's usage.
 #[derive(Debug, Default)]
 pub(crate) struct HttpMemoryBudget {
     uncounted: usize,
@@ -75,7 +76,7 @@ impl HttpMemoryBudget {
         }
     }
 
-    /// Looks at what there is, if that may have changed by much.
+    /// Recounts the headers if enough were added, or if the limit was reached.
     pub(crate) fn count(&mut self, table: &mut ResourceTable) {
         if self.uncounted < UNCOUNTED_MAX && !self.is_full {
             return;
@@ -91,7 +92,7 @@ impl HttpMemoryBudget {
     }
 }
 
-/// The headers of a thing that a guest has a handle to.
+/// The headers of a resource in the guest's table.
 fn headers(thing: &(dyn Any + Send)) -> Option<&HeaderMap> {
     let fields = thing.downcast_ref::<FieldMap>();
     let fields = fields

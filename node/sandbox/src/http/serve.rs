@@ -40,14 +40,14 @@ pub(crate) fn handle(
     }
 }
 
-/// When a request that comes now has to be over.
+/// The deadline of a request that arrives now.
 pub(crate) fn deadline(shared: &Shared) -> Instant {
     Instant::now()
         .checked_add(shared.request_timeout.min(FOREVER))
         .unwrap_or_else(|| Instant::now() + FOREVER)
 }
 
-/// Why a guest that ended like this did not answer.
+/// Converts a guest's failure to the request's error.
 pub(crate) fn refused(error: &wasmtime::Error, limits: &Limits) -> HandleError {
     match Failure::of(error, limits) {
         Failure::Exit(code) => HandleError::BadResponse(format!(
@@ -64,7 +64,7 @@ pub(crate) fn refused(error: &wasmtime::Error, limits: &Limits) -> HandleError {
     }
 }
 
-/// What the guest reads of a request whose sender went away.
+/// The error that the guest sees when the sender of a request disconnects.
 pub(crate) fn broken_off(error: &BoxError) -> wasmtime_wasi_http::Error {
     wasmtime_wasi_http::Error::InternalError(Some(format!("the request was interrupted: {error}")))
 }
@@ -91,7 +91,7 @@ pub(crate) fn with_authority(
     Ok(request)
 }
 
-/// The same in the form of WASI 0.3, where the authority is the URL's and nothing else.
+/// Builds the absolute URL that WASI 0.3 needs: it takes the authority only from the URL.
 pub(crate) fn with_url(request: http::Request<Body>) -> Result<http::Request<Body>, HandleError> {
     let mut request = with_authority(request)?;
     if request.uri().authority().is_some() && request.uri().scheme().is_some() {
@@ -112,7 +112,7 @@ pub(crate) fn with_url(request: http::Request<Body>) -> Result<http::Request<Bod
     Ok(request)
 }
 
-/// Bytes that may still come of the body of an answer.
+/// The bytes that remain of a response's size limit.
 pub(crate) struct Allowance(u64);
 
 impl Allowance {
@@ -120,10 +120,10 @@ impl Allowance {
         Self(shared.response_bytes_max)
     }
 
-    /// Counts a part of the body.
+    /// Counts a frame of the body.
     ///
     /// # Errors
-    /// When it is too much, which is also told where the guest's output goes.
+    /// The limit is exceeded. This is also written to the container's output.
     pub(crate) fn count(
         &mut self,
         frame: &Frame<Bytes>,

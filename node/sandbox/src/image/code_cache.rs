@@ -1,13 +1,13 @@
 //! Compiled code on disk.
 //!
-//! Loading compiled code means running whatever the file says, so a file is loaded only if it
-//! carries a hash keyed with a secret that this node made. The hash covers the source's digest and
-//! the engine's fingerprint too: code can neither be altered, nor swapped with that of another
-//! image or another engine. A file that fails the check is compiled anew.
+//! Loading compiled code executes the file's contents, so a file is loaded only if it carries a
+//! hash keyed with this node's secret. The hash also covers the source's digest and the engine's
+//! fingerprint, so code can be neither altered nor swapped with that of another image or engine. A
+//! file that fails the check is compiled again.
 //!
-//! Layout: `key` (32 bytes, readable by this user alone), and for each image and engine
-//! `DIGEST-FINGERPRINT.cwasm` with its keyed hash beside it in `.mac`. Files are written whole
-//! under another name and renamed, never changed in place, since they stay mapped.
+//! Layout: `key` (32 bytes, readable only by this user), and for each image and engine
+//! `DIGEST-FINGERPRINT.cwasm` with its keyed hash beside it in `.mac`. Files stay mapped, so they
+//! are written under a temporary name and renamed, never changed in place.
 
 use crate::error::{ImageError, SandboxError};
 use crate::tally::Tally;
@@ -36,8 +36,7 @@ pub(crate) enum Code {
 #[derive(Clone)]
 pub(crate) struct CodeCache {
     dir: PathBuf,
-    /// Disk that compiled code may take. When it is more, the files that were used longest ago go;
-    /// they can be compiled again.
+    /// The size limit. Above it, the least recently used files are removed.
     bytes_max: u64,
     key: [u8; KEY_BYTES],
     /// Hash of everything in the engine that compiled code depends on.
@@ -77,7 +76,7 @@ impl CodeCache {
         }
     }
 
-    /// Where the code of a binary is, if it is there.
+    /// The path of a binary's compiled code, which may not exist.
     fn artifact(&self, digest: &blake3::Hash) -> PathBuf {
         let stem = format!("{}-{}", digest.to_hex(), &self.fingerprint.to_hex()[..16]);
         self.dir.join(format!("{stem}.cwasm"))
@@ -91,12 +90,12 @@ impl CodeCache {
     /// Removes the code of a binary.
     pub(crate) fn forget(&self, digest: &blake3::Hash) {
         let path = self.artifact(digest);
-        // Without the one, the other is never looked at; what stays costs disk only.
+        // Errors only waste disk space: one file is never used without the other.
         let _ = fs::remove_file(&path);
         let _ = fs::remove_file(path.with_extension("mac"));
     }
 
-    /// The code of a binary, if it is on disk and ours; that is counted then. Call it on a thread that may block.
+    /// Loads a binary's code if it is on disk and authentic, and counts the hit. Blocks.
     pub(crate) fn find(
         &self,
         engine: &Engine,
@@ -122,11 +121,11 @@ impl CodeCache {
         }
     }
 
-    /// Stores the code of a binary, and loads it. Takes long where there is much: call it on a thread that may block. `in_use`
-    /// tells by the hexadecimal digest of a binary whether its code is mapped: removing that would free nothing.
+    /// Stores a binary's code and loads it. Blocks. `in_use` tells, by hexadecimal digest, whether
+    /// a binary's code is mapped; removing such code would free nothing.
     ///
     /// # Errors
-    /// The disk or whoever sends the code fails, or the engine refuses good code for its size.
+    /// Reading or writing the code fails, or the engine rejects it as too large.
     pub(crate) fn keep(
         &self,
         engine: &Engine,
@@ -203,7 +202,7 @@ impl CodeCache {
         if hasher.finalize() != blake3::Hash::from_bytes(expected) {
             return Err("its keyed hash does not match: it was modified or truncated".to_owned());
         }
-        // Recently used, for `prune`. Not being able to say so is no reason not to run it.
+        // Marks the file as recently used, for `prune`. A failure does not prevent running it.
         let _ = file.set_modified(SystemTime::now());
         Ok(Some(file))
     }
@@ -232,13 +231,14 @@ impl CodeCache {
         Ok(hashed.hasher.finalize())
     }
 
-    /// Whether it takes less than half of what it may: then code can be added that nobody has asked for, and none goes for it.
+    /// Whether the cache is less than half full, so that code can be added speculatively without
+    /// evicting any.
     pub(crate) fn has_ample_room(&self) -> bool {
         let taken: u64 = self.artifacts().iter().map(|(_, bytes, _)| bytes).sum();
         taken < self.bytes_max / 2
     }
 
-    /// All that there is, also of other engines: when it was used last, its bytes, its file.
+    /// The last use, size and path of every artifact, including those of other engines.
     fn artifacts(&self) -> Vec<(SystemTime, u64, PathBuf)> {
         let entries = fs::read_dir(&self.dir).into_iter().flatten();
         entries
@@ -251,7 +251,7 @@ impl CodeCache {
             .collect()
     }
 
-    /// Keeps the cache within its size; `keep` stays, and what is in use.
+    /// Keeps the cache within its size limit. Never removes `keep` or code that is in use.
     fn prune(&self, keep: &Path, in_use: &dyn Fn(&str) -> bool) {
         let mut artifacts = self.artifacts();
         let mut total: u64 = artifacts.iter().map(|(_, bytes, _)| bytes).sum();
@@ -304,7 +304,7 @@ fn deserialize(engine: &Engine, file: &File, component: bool) -> Result<Code, St
             Module::deserialize_file(engine, &path).map(Code::Module)
         }
     };
-    // The outer messages name the file descriptor, which tells nobody anything.
+    // The outer messages only name the file descriptor.
     code.map_err(|error| error.root_cause().to_string())
 }
 
@@ -325,8 +325,8 @@ pub(crate) fn fingerprint(engine: &Engine) -> blake3::Hash {
     wide.0.finalize()
 }
 
-/// Reads the key; makes a new one if there is none, or if others could have read it. A new key
-/// makes all stored code worthless, which costs a compilation each.
+/// Reads the key. Creates a new one if there is none, or if other users could have read it. A new
+/// key invalidates all stored code.
 fn load_or_create_key(path: &Path) -> io::Result<[u8; KEY_BYTES]> {
     let mut key = [0; KEY_BYTES];
     match File::open(path) {

@@ -1,10 +1,11 @@
-//! Who compiles, and when it is whose turn.
+//! Queues compilations and chooses where they run.
 //!
-//! What takes a moment is done on threads of this process, some for each image, which are gone when it is done. wasmtime would share
-//! one set between all images: there a small one waits until a large one is done, and the work is done beside that of guests who answer
-//! requests, as if it were as urgent.
+//! Cheap images are compiled in this process, each on a temporary thread pool. wasmtime would share
+//! one pool between all images, where a small image waits behind a large one and compilation has
+//! the same priority as requests.
 //!
-//! What may take longer is done by another process ([`Compiler`]), since wasmtime can neither be told how much it may take, nor to stop.
+//! Expensive images are compiled by another process ([`Compiler`]), because wasmtime's compiler can
+//! be neither limited nor cancelled.
 
 use crate::error::{ImageError, wasmtime_chain};
 use crate::image::compiler::Compiler;
@@ -14,23 +15,25 @@ use std::io::{Cursor, Read};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use wasmtime::Engine;
 
-/// Images that are compiled at the same time. What takes a moment never waits for anything else.
+/// Cheap images that are compiled concurrently. They never wait behind expensive ones.
 const LITTLE_ONES: usize = 4;
-/// Of the others, and how many of them may take minutes and gigabytes.
+/// Other images that are compiled concurrently. The next limit is for those among them that may
+/// take minutes and gigabytes.
 const OTHERS: usize = 4;
 const LARGE_ONES: usize = 2;
 /// Images from this size on take long. Smaller ones are done in some seconds of CPU time at most.
 const LONG_BYTES: usize = 4 << 20;
-/// How nice those are who compile what takes long, or might. At 5, everybody else counts three times as much where the machine is full; at
-/// 10 it would be nine times, and an interpreter's image would take half an hour on a machine that is busy with other things.
+/// The nice value of long compilations. At 5, other threads get three times the weight on a
+/// saturated machine. At 10 they would get nine times, and an interpreter's image would take half
+/// an hour on a busy machine.
 pub(crate) const NICENESS: i32 = 5;
 
-/// Who waits for the code.
+/// How urgently the code is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Somebody does.
+    /// A caller is waiting for it.
     Now,
-    /// Nobody yet.
+    /// It is compiled ahead of use.
     Later,
 }
 
@@ -51,7 +54,7 @@ pub(crate) struct Queues {
     large: Semaphore,
 }
 
-/// Leave to compile, until it is dropped.
+/// Permission to compile; released on drop.
 pub(crate) struct Turn<'a> {
     _large: Option<SemaphorePermit<'a>>,
     _one: Option<SemaphorePermit<'a>>,
@@ -70,7 +73,7 @@ impl Default for Queues {
 impl Queues {
     /// Waits for a turn.
     pub(crate) async fn turn(&self, effort: CompileCost) -> Turn<'_> {
-        // Never closed, so that there is always a permit.
+        // The semaphores are never closed, so `acquire` cannot fail.
         let large = match effort {
             CompileCost::Much => self.large.acquire().await.ok(),
             _ => None,
@@ -86,10 +89,10 @@ impl Queues {
     }
 }
 
-/// Compiles, and returns the code when it is there. Takes long: call it on a thread that may block.
+/// Compiles a binary and returns its code. Blocks.
 ///
 /// # Errors
-/// [`ImageError::Io`] if it may work the next time; others are about the image.
+/// [`ImageError::Io`] if a retry may succeed; other errors are caused by the image.
 pub(crate) fn compile(
     engine: &Engine,
     compiler: Option<&Compiler>,
@@ -115,10 +118,10 @@ pub(crate) fn compile(
     Ok(Box::new(Cursor::new(code)))
 }
 
-/// What both processes do.
+/// Compiles in the current process, which may be the parent or the child.
 ///
 /// # Errors
-/// The compiler's words.
+/// The compiler's error message.
 pub(crate) fn precompile(engine: &Engine, wasm: &[u8], component: bool) -> Result<Vec<u8>, String> {
     let compiled = match component {
         true => engine.precompile_component(wasm),
@@ -139,7 +142,7 @@ fn apart<T: Send>(job: &Job<'_>, work: impl FnOnce() -> T + Send) -> T {
         });
     match threads.build() {
         Ok(threads) => threads.install(work),
-        // The machine has no more threads: on those that there are.
+        // No new threads can be started, so use the existing ones.
         Err(_) => work(),
     }
 }

@@ -1,33 +1,37 @@
-//! What it takes to compile a binary: code that is small can take more memory than there is.
+//! Estimates the cost of compiling a binary. Even small code can exhaust memory.
 //!
-//! Where ways through a function meet, the compiler keeps a value of each variable for each way. For loops in loops, and for
-//! thousands of branches to one place, these are as many as the function is long, squared: a program of 100 KB took all memory of
-//! its node. What compilers and people write stays far below.
+//! At each merge point of a function's control flow, the compiler keeps a value per variable and
+//! incoming edge. With nested loops, or thousands of branches to one target, their number is
+//! quadratic in the function's length: 100 KB of code can take all of a node's memory. Ordinary
+//! code stays far below that.
 
 use wasmparser::{BinaryReaderError, FunctionBody, Operator, Parser, Payload};
 
-/// Values at the meeting places of one function; each takes some 20 bytes. Interpreters have the largest functions that there are:
-/// that of JavaScript comes to 230,000, that of Python to 120,000.
+/// The limit on values at one function's merge points; each takes about 20 bytes. Interpreters have
+/// the largest functions: JavaScript's has 230,000, Python's 120,000.
 const VALUES_MAX: u64 = 10_000_000;
-/// Values of all functions that are counted: enough is known then, and counting takes time too.
+/// Counting stops at this total over all functions: the result is known by then, and counting takes
+/// time too.
 const COUNTED_MAX: u64 = 20 * VALUES_MAX;
-/// Binaries that take a moment, whatever is in them: their bytes, those of their longest function, and the values of all functions.
+/// Limits for binaries that always compile quickly: their size, the size of their longest function,
+/// and the values of all functions.
 pub(crate) const LITTLE_BYTES: usize = 512 << 10;
 const LITTLE_FUNCTION_BYTES: usize = 48 << 10;
 const LITTLE_VALUES: u64 = 500_000;
-/// From here on it takes minutes or gigabytes, or might: the bytes of a binary, and the values of a single function. What a function
-/// takes grows much faster than its values do: 2 million are seconds, 10 million are hours.
+/// Thresholds from which compiling may take minutes or gigabytes: the size of a binary, and the
+/// values of one function. The cost grows much faster than the values: 2 million take seconds, 10
+/// million take hours.
 const MUCH_BYTES: usize = 8 << 20;
 const MUCH_VALUES: u64 = 1_000_000;
-/// What a variable of a loop counts: it takes that much more than one of a branch.
+/// The cost of a variable in a loop, relative to one in a branch.
 const LOOP_WEIGHT: u64 = 75;
 /// Variables that a function may have, parameters included; code with more is refused by the compiler.
 const VARIABLES_MAX: usize = 51_000;
 
-/// What compiling a binary takes.
+/// The estimated cost of compiling a binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CompileCost {
-    /// A moment.
+    /// Negligible.
     Little,
     /// Seconds, mostly.
     Some,
@@ -38,8 +42,8 @@ pub(crate) enum CompileCost {
 }
 
 impl CompileCost {
-    /// Looks at the functions of a module or component. Code that is not valid is left to the compiler, which says what is wrong
-    /// with it.
+    /// Estimates the cost of a module or component. Invalid code is left for the compiler to
+    /// report.
     pub(crate) fn of(wasm: &[u8]) -> Self {
         let mut count = Count::default();
         let (mut all, mut most, mut longest) = (0, 0, 0);
@@ -68,28 +72,28 @@ impl CompileCost {
     }
 }
 
-/// A place where ways meet: the end of a block, or the beginning of a loop.
+/// A merge point: the end of a block or the start of a loop.
 struct Place {
     /// The operator that opened it.
     opened: usize,
     is_loop: bool,
-    /// Ways that lead there.
+    /// Incoming edges.
     ways: u64,
     /// Variables that are used since it was opened.
     variables: u64,
 }
 
-/// What is kept from one function to the next, as there may be millions of them.
+/// State that is reused between functions, of which there may be millions.
 #[derive(Default)]
 struct Count {
     /// Operators so far.
     now: usize,
-    /// When the variable of each number was used last, be it by another function.
+    /// For each variable index, the operator that last used it, possibly in another function.
     used: Vec<usize>,
 }
 
 impl Count {
-    /// Counts what has to be kept where ways of a function meet, until it is too much.
+    /// Counts the values at a function's merge points, stopping at the limit.
     fn values(&mut self, body: &FunctionBody<'_>) -> Result<u64, BinaryReaderError> {
         let mut places: Vec<Place> = Vec::new();
         let mut values = 0;
@@ -97,7 +101,7 @@ impl Count {
             self.now += 1;
             let now = self.now;
             let mut branch = |depth: u32| {
-                // Past the outermost is the function's end, where no variable matters any more.
+                // A branch past the outermost block returns, and needs no variables.
                 let place = places.len().checked_sub(1 + depth as usize);
                 if let Some(place) = place.and_then(|index| places.get_mut(index)) {
                     place.ways += 1;
@@ -137,7 +141,7 @@ impl Count {
                         self.used.resize((index + 1).min(VARIABLES_MAX), 0);
                     }
                     if let Some(last) = self.used.get_mut(index) {
-                        // Those that were open at the last use know of it.
+                        // Blocks that were open at the last use have already counted the variable.
                         let new = places
                             .iter_mut()
                             .rev()
@@ -163,7 +167,7 @@ impl Count {
 mod tests {
     use super::*;
 
-    /// A function of so many loops in one another, or of so many branches out of a block, that uses so many variables.
+    /// Checks a function with this many nested loops, branches out of a block, and variables.
     fn check(loops: usize, branches: usize, variables: usize, expect: CompileCost) {
         let uses: String = (0..variables)
             .map(|index| format!("local.get 0 local.set {index} "))

@@ -1,13 +1,13 @@
-//! Images that could not be compiled, though it was tried for long: whoever wants them again soon is told the same at once.
+//! Caches compilation failures, so that a retry fails immediately instead of repeating the work.
 
 use crate::error::ImageError;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// Then it is tried again, as the machine may have been to blame. Pods ask every 5 minutes at the least.
+/// Failures expire, because the machine may have caused them. Pods retry at least every 5 minutes.
 const KEPT: Duration = Duration::from_secs(60 * 60);
-/// When there are more, the oldest is forgotten: it costs another try.
+/// Above this many entries, the oldest is dropped, which only costs another attempt.
 const MOST: usize = 1_024;
 
 #[derive(Default)]
@@ -21,7 +21,7 @@ impl CompileFailureCache {
         (since.elapsed() < KEPT).then(|| error.clone())
     }
 
-    /// Takes note of a reason, unless it may be gone the next time.
+    /// Records a failure, unless it may be transient.
     pub(crate) fn note(&self, digest: blake3::Hash, error: &ImageError) {
         if matches!(error, ImageError::Io { .. }) {
             return;

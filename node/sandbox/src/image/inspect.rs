@@ -1,4 +1,4 @@
-//! What a file is and what it wants, read from the binary itself; no engine needed.
+//! Reads a binary's kind, imports and exports without an engine.
 
 use crate::error::ImageError;
 use std::collections::HashSet;
@@ -16,15 +16,15 @@ pub enum ImageKind {
     Module,
 }
 
-/// What a Wasm binary says of itself.
+/// The description of a Wasm binary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageInfo {
     /// Component or module.
     pub kind: ImageKind,
-    /// What it needs, in the file's order without repeats: `ns:pkg/interface@version` for a
+    /// Its imports, in the file's order without duplicates: `ns:pkg/interface@version` for a
     /// component, `module.name` for a core module.
     pub imports: Vec<String>,
-    /// What it offers, in the file's order.
+    /// Its exports, in the file's order.
     pub exports: Vec<String>,
     /// Its size in bytes.
     pub size_bytes: u64,
@@ -41,8 +41,8 @@ impl ImageInfo {
     }
 }
 
-/// Entries deeper than this are not looked at: only the outermost component's imports and exports
-/// matter, and the parser must not be led down a hole.
+/// Bounds the nesting that the parser follows. Only the outermost component's imports and exports
+/// matter.
 const NESTING_MAX: usize = 100;
 
 /// Reads the imports and exports of a Wasm binary.

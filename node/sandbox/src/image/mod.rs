@@ -113,13 +113,13 @@ pub(crate) enum Linked {
     Module(InstancePre<ModuleGuest>),
 }
 
-/// An HTTP server. One that speaks both versions is taken by the later one.
+/// An HTTP handler. WASI 0.3 is preferred if a component exports both versions.
 pub(crate) enum Http {
     P2(http_p2::bindings::ProxyPre<Guest>),
     P3(http_p3::bindings::ServicePre<Guest>),
 }
 
-/// A command; of both versions the later one too.
+/// A command. WASI 0.3 is preferred here too.
 pub(crate) enum Command {
     P2(p2::bindings::CommandPre<Guest>),
     P3(p3::bindings::CommandPre<Guest>),
@@ -265,7 +265,7 @@ impl Image {
         })
     }
 
-    /// What the binary says of itself.
+    /// The binary's kind, imports and exports.
     pub fn info(&self) -> &ImageInfo {
         &self.info
     }

@@ -135,7 +135,7 @@ async fn commands_end_as_processes_do() {
             r#"(func (export "_start") (call $exit (i32.add (i32.const 20)
                  (i32.eqz (i32.eqz (call $write (i32.const 1) (i32.const 0x7ffffff0)
                      (i32.const 0x0fffffff) (i32.const 0x7ffffff0)))))))"#,
-            // An errno, not a trap: WASI 0.1 answers so.
+            // WASI 0.1 returns an errno instead of trapping.
             21,
             ExitReason::Error,
             "",
@@ -153,7 +153,7 @@ async fn commands_end_as_processes_do() {
         if let ExitReason::Trap(what) = &exit.reason {
             assert_eq!(*what, exit.message, "{name}");
         }
-        // What ended it stands at the end of its log too.
+        // The reason is also in its log.
         assert!(output.stderr().contains(message), "{name}");
     }
 }
@@ -355,7 +355,7 @@ async fn hostile_commands_hurt_themselves_only() {
                 (memory (export "memory") 1)
                 (func (export "_start")
                     (call $exit (call $random (i32.const 0) (i32.const 0x40000000)))))"#,
-            // EFAULT or a trap: it has no gigabyte to put them into.
+            // EFAULT or a trap: its memory is smaller than a gigabyte.
             134,
             "",
         ),
@@ -446,7 +446,7 @@ async fn a_command_reads_its_input_until_the_end() {
     assert_eq!((output.stdout().as_str(), exit.code), ("", 0));
 }
 
-/// Takes so many bytes at a time, and remembers all.
+/// An output that accepts a limited number of bytes at a time, and records them.
 #[derive(Default)]
 struct Narrow {
     taken: Arc<Recorder>,

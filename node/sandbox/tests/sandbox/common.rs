@@ -1,5 +1,4 @@
-//! The harness: one runtime for all tests, specs with defaults, an output that remembers, a
-//! network that is a function.
+//! The test harness: a shared runtime, default specs, a recording output and a mock network.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -24,7 +23,7 @@ pub(crate) fn runtime() -> Runtime {
     RUNTIME.get_or_init(new_runtime).0.clone()
 }
 
-/// A runtime of one's own, with its cache.
+/// A separate runtime with its own cache.
 pub(crate) fn new_runtime() -> (Runtime, TempDir) {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let runtime = runtime_in(dir.path().join("code"));
@@ -56,7 +55,7 @@ pub(crate) async fn example(name: &str) -> Option<Arc<Image>> {
     Some(image.unwrap_or_else(|error| panic!("{name}: {error}")))
 }
 
-/// The same before it is an image.
+/// The bytes of such a guest.
 pub(crate) fn example_bytes(name: &str) -> Option<Bytes> {
     let required = std::env::var_os("EUSTON_EXAMPLES").map(PathBuf::from);
     let dir = required.clone().unwrap_or_else(|| {
@@ -116,7 +115,7 @@ impl Recorder {
     }
 }
 
-/// Answers a guest's requests with a function.
+/// Handles a guest's outgoing requests with a function.
 pub(crate) struct Answer<F>(pub(crate) F);
 
 #[async_trait]
@@ -158,7 +157,7 @@ pub(crate) fn spec(image: &Arc<Image>, entry: Entry, output: &Arc<Recorder>) -> 
         cpu_request_millis: None,
         cpu_limit_millis: None,
         max_concurrent_requests: 64,
-        // Nobody is turned away for being slow on a busy machine.
+        // Long enough that a busy machine causes no rejections.
         queue: Some(Queue {
             length: 256,
             patience: LONG,
@@ -207,7 +206,7 @@ pub(crate) fn get(path: &str) -> http::Request<Body> {
         .expect("a request")
 }
 
-/// Status and body of an answer.
+/// The status and body of a response.
 pub(crate) async fn read(response: http::Response<Body>) -> (u16, String) {
     let status = response.status().as_u16();
     let body = response.into_body().collect().await.expect("a whole body");
@@ -217,7 +216,7 @@ pub(crate) async fn read(response: http::Response<Body>) -> (u16, String) {
     )
 }
 
-/// A runtime with the fewest sandboxes there can be.
+/// A runtime with the minimum number of slots.
 pub(crate) fn small_runtime() -> (Runtime, TempDir) {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let mut config = RuntimeConfig::new(dir.path().join("code"));
@@ -225,7 +224,7 @@ pub(crate) fn small_runtime() -> (Runtime, TempDir) {
     (Runtime::new(config).expect("a runtime"), dir)
 }
 
-/// Waits for something that changes without a signal.
+/// Polls until a condition holds.
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let wait = async {
         while !holds() {

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// How this program is started to be the other process: to run the one test that is none.
+/// Arguments that make this test binary act as the compiler, by running a test that is only an
+/// entry point.
 const AS_COMPILER: [&str; 3] = ["compiler::the_other_process", "--exact", "--nocapture"];
 
 #[test]
@@ -18,7 +19,7 @@ fn the_other_process() {
     }
 }
 
-/// A runtime of one's own that starts this compiler.
+/// A separate runtime with this compiler.
 fn runtime(compiler: Compiler) -> (Runtime, TempDir) {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let mut config = RuntimeConfig::new(dir.path().join("code"));
@@ -27,7 +28,7 @@ fn runtime(compiler: Compiler) -> (Runtime, TempDir) {
     (Runtime::new(config).expect("a runtime"), dir)
 }
 
-/// A compiler that never gets as far as to compile.
+/// A fake compiler that runs a shell script.
 fn shell(script: &str) -> Compiler {
     Compiler {
         program: PathBuf::from("/bin/sh"),
@@ -35,10 +36,10 @@ fn shell(script: &str) -> Compiler {
     }
 }
 
-/// Its data makes an image one that may take long.
+/// This much data makes an image count as expensive.
 const LARGE: usize = 1 << 20;
 
-/// A command with such code and so much data, that is not like others of another number.
+/// A command with this code and data size. `number` makes it unique.
 fn command(number: usize, code: &str, data_bytes: usize) -> Bytes {
     let data = "a".repeat(data_bytes);
     wat(&format!(
@@ -46,7 +47,8 @@ fn command(number: usize, code: &str, data_bytes: usize) -> Bytes {
     ))
 }
 
-/// Loops in loops, each with a way back, around many variables: just below what is refused at sight.
+/// Nested loops with back edges around many variables, just below the cost that is rejected without
+/// compiling.
 fn bomb() -> Bytes {
     const LOOPS: usize = 350;
     let uses: String = (0..LOOPS)
@@ -94,7 +96,7 @@ async fn a_bomb_is_cut_off_while_others_start() {
     let error = cut_off.await.expect("a reason");
     assert!(error.starts_with(expect), "{error}");
     assert!(others > 1, "they waited for it");
-    // Whoever asks again is told the same, and nothing is compiled for it.
+    // A retry gets the same error without compiling.
     let compiled = runtime.usage().code_compiled;
     assert_eq!(refused(&runtime, bomb()).await, error);
     assert_eq!(runtime.usage().code_compiled, compiled);
@@ -121,7 +123,7 @@ async fn what_the_other_process_compiles_runs() {
     assert!(error.contains(expect), "{error}");
 }
 
-/// These are started again and again while somebody writes them.
+/// Developers restart such guests often, so they must compile quickly.
 #[tokio::test]
 async fn usual_guests_need_no_other_process() {
     let (runtime, _dir) = runtime(shell("exit 1"));

@@ -1,4 +1,4 @@
-//! CPU time: counted, limited, and never taken from those who drive the node.
+//! CPU accounting and limits. Guests must not starve the node's own tasks.
 
 use crate::common::{Recorder, ended, image, run, spec, start, until};
 use euston_sandbox::{Entry, Exec, Input, Output, Permission};
@@ -57,7 +57,7 @@ async fn a_cpu_limit_is_kept() {
     assert!(passed >= Duration::from_millis(1_500), "{passed:?}");
 }
 
-/// A permission that is given and taken back.
+/// A permission that can be switched on and off.
 #[derive(Debug, Default)]
 struct Switch(AtomicBool);
 
@@ -76,7 +76,7 @@ async fn a_guest_without_permission_stands_still_and_goes_on_when_it_has_it() {
     let mut held = spec(&image, Entry::Command, &output);
     held.permission = Some(switch.clone());
     let held = start(held).await;
-    // While another one runs on.
+    // Measures time by another container's CPU usage.
     let a_while = || async {
         let then = free.usage().cpu_time + Duration::from_millis(20);
         until("20 ms of CPU time", || free.usage().cpu_time >= then).await;
@@ -175,11 +175,11 @@ async fn cpu_time_is_shared_by_request() {
         containers.push((container, more));
     }
     let used = |at: usize| containers[at].0.usage().cpu_time.as_secs_f64();
-    // All of them have used up what they get at once.
+    // All have used up their burst credit.
     until("everyone takes turns", || (0..3).all(|at| used(at) > 0.05)).await;
     let before = [used(0), used(1), used(2)];
-    // After half a second of CPU time, which a busy machine may not give in a minute; there turns end late, too, and it takes
-    // more of them until that evens out.
+    // Wait for at least half a second of CPU time, which can take over a minute on a busy machine.
+    // Turns also overrun there, so the shares take longer to converge.
     until("a fifth, three fifths and a fifth", || {
         let got = [0, 1, 2].map(|at| used(at) - before[at]);
         let all: f64 = got.iter().sum();
@@ -189,7 +189,7 @@ async fn cpu_time_is_shared_by_request() {
     .await;
 }
 
-/// A container that spins is moved aside, and is itself again when it has calmed down.
+/// Spinning containers move to the low-priority threads, and do not block requests.
 #[tokio::test]
 async fn a_request_is_answered_beside_spinning_requests() {
     let Some(hello) = crate::common::example("hello").await else {

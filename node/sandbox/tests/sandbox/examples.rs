@@ -1,4 +1,4 @@
-//! The guests of wasm-examples, from Rust's own standard library down.
+//! Tests with the guests of wasm-examples, which use Rust's standard library.
 
 use crate::common::{
     Answer, LONG, Recorder, ended, example, get, no_network, read, run, spec, start, until,
@@ -186,7 +186,7 @@ async fn an_answer_that_is_finished_stays_whole() {
     let Some((container, output)) = hello(&[]).await else {
         return;
     };
-    // What the guest does afterwards comes at another moment each time.
+    // Repeated, because the timing of the guest's later panic varies.
     for _ in 0..50 {
         let path = "/bytes?n=10000&then=panic";
         let response = container.handle(get(path)).await.expect("a head");
@@ -256,7 +256,7 @@ async fn many_requests_at_once_are_all_answered() {
     assert_eq!(answered.into_inner(), 500);
 }
 
-/// What the counter says when the bakery answers like this.
+/// The frontend's response when `bakery` handles its requests to the backend.
 async fn counter(bakery: Arc<dyn OutboundHttp>) -> Option<(u16, String)> {
     let image = example("frontend").await?;
     let output = Arc::new(Recorder::default());
@@ -272,7 +272,7 @@ async fn counter(bakery: Arc<dyn OutboundHttp>) -> Option<(u16, String)> {
 
 #[tokio::test]
 async fn the_counter_asks_the_bakery() {
-    // The bakery is the other guest, called without a socket.
+    // The backend is the other guest, called without a socket.
     let Some(image) = example("backend").await else {
         return;
     };

@@ -1,7 +1,8 @@
-//! Host calls with any pointers and sizes, as a fuzz target (docs/fuzzing.md).
+//! A fuzz target for host calls with arbitrary pointers and sizes (docs/fuzzing.md).
 //!
-//! One guest takes its orders from standard input: which calls of WASI 0.1 it makes, with which numbers. Whatever those are, the
-//! host does it or refuses, the guest ends as guests do, and nothing changes outside of its directory.
+//! One guest reads orders from standard input: a WASI 0.1 call and its arguments. For any input,
+//! the host must perform or reject the call, the guest must exit or trap, and nothing outside its
+//! directory may change.
 
 use crate::common::{LONG, Recorder, ended, image, spec, start};
 use euston_sandbox::{Entry, Image, Input, Mount};
@@ -61,13 +62,13 @@ const CALLS: &[(&str, &str)] = &[
     ("sock_shutdown", "ii"),
 ];
 
-/// Numbers that an order has room for, and the bytes of an order: its call comes first.
+/// The most arguments of an order, and its size in bytes. The call's index comes first.
 const PARAMETERS_MAX: usize = 9;
 const ORDER_BYTES: usize = 8 * (1 + PARAMETERS_MAX);
 /// As many orders as fit into the guest's buffer for them.
 const ORDERS_MAX: usize = 50;
 
-/// Numbers at whose edges hosts err; the first ones are places in the guest's memory.
+/// Boundary values. The first ones are addresses in the guest's memory.
 const EDGES: [u64; 12] = [
     0x1000,
     0xfff8,
@@ -83,7 +84,7 @@ const EDGES: [u64; 12] = [
     u64::MAX,
 ];
 
-/// What stands in the guest's memory, for paths and buffers.
+/// The initial contents of the guest's memory: paths and buffers.
 const DATA: &[(usize, &str)] = &[
     (0, "."),
     (8, ".."),
@@ -91,7 +92,7 @@ const DATA: &[(usize, &str)] = &[
     (24, "../secret"),
     (40, "a"),
     (48, "link"),
-    // Buffers: one that is there, and one that is not.
+    // I/O vectors: one valid, one out of bounds.
     (64, "\\00\\10\\00\\00\\40\\00\\00\\00"),
     (72, "\\00\\10\\00\\00\\f0\\ff\\ff\\ff"),
 ];
@@ -151,7 +152,7 @@ fn guest() -> String {
     )
 }
 
-/// Small numbers are handles, flags, lengths, and places of [`DATA`].
+/// Small numbers serve as handles, flags, lengths and addresses of [`DATA`].
 fn number(choices: &mut Choices<'_>) -> u64 {
     match choices.byte() {
         small @ 0..=127 => small.into(),
@@ -196,7 +197,7 @@ async fn obey(data: &[u8]) {
     }]
     .into();
     let container = start(spec).await;
-    // It may sleep for as long as it likes.
+    // The guest may sleep indefinitely.
     if tokio::time::timeout(Duration::from_millis(500), container.wait())
         .await
         .is_err()
@@ -253,7 +254,7 @@ fn seeds() -> Vec<Seed> {
         order("path_create_directory", &[3, 24, 8]),
         order("path_remove_directory", &[3, 8, 2]),
     ];
-    // Each call with each of the edges for all of its numbers, and with handles that are there in front of them.
+    // Each call with each boundary value for all arguments, also with a valid handle as the first.
     let edges = (0..EDGES.len() as u8).flat_map(|edge| {
         let call = move |first: u8| {
             CALLS.iter().map(move |(name, parameters)| {

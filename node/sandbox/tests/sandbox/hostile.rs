@@ -1,5 +1,6 @@
-//! HTTP servers that mean harm: traps in every place, servers that never begin, headers without end, slow bodies. Each fails its
-//! own request with a reason, the next one gets a new sandbox, and nothing is left of either.
+//! Hostile HTTP guests: traps at every stage, servers that never start, endless headers and slow
+//! bodies. Each must fail only its own request, with a reason, and leak nothing. The next request
+//! gets a new sandbox.
 
 use crate::common::{LONG, Recorder, ended, example, get, image, spec, start};
 use bytes::Bytes;
@@ -9,15 +10,15 @@ use http_body_util::{BodyExt, StreamBody};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What of a server is out of the ordinary; the rest does nothing.
+/// The misbehaving parts of a server; the rest does nothing.
 #[derive(Clone, Copy, Default)]
 struct Server {
-    /// Functions and globals beside the others.
+    /// Additional functions and globals.
     more: &'static str,
-    /// The bodies of the handler, and of what is called when it has returned.
+    /// The bodies of the handler and of its post-return function.
     handle: &'static str,
     post_return: &'static str,
-    /// That of the function by which the host asks for memory.
+    /// The body of the function through which the host allocates guest memory.
     realloc: &'static str,
 }
 
@@ -170,7 +171,8 @@ async fn a_trap_in_every_place_fails_one_request() {
 #[tokio::test]
 async fn headers_of_all_messages_together_are_bounded() {
     let hoarder = Server {
-        // Until an `append` fails: its answer is at 131000, 1 for an error. Then it traps with the number of those that worked.
+        // Appends until it fails; the result is at address 131000, 1 for an error. Then traps with
+        // the number of successful appends.
         handle: "(local $made i32) (local $fields i32)
             (memory.fill (i32.const 0) (i32.const 97) (i32.const 130000))
             (loop $next

@@ -131,7 +131,7 @@ async fn beyond_its_queue_a_container_is_busy() {
         Err(HandleError::Busy { retry_after }) => assert_eq!(retry_after, Duration::from_secs(1)),
         other => panic!("{other:?}"),
     }
-    // Killed, all of them get an answer, those in the queue too.
+    // After a kill, every request fails, including queued ones.
     container.kill();
     for request in requests {
         let answer = request.await.expect("a task");
@@ -149,7 +149,7 @@ async fn a_server_can_go_on_after_its_end() {
     for (container, runs) in [(&again, true), (&container, false), (&again, true)] {
         let answer = container.handle(get("/")).await.map(drop);
         let expected = match &answer {
-            // What a guest is told that returns without an answer.
+            // The error for a guest that returns without a response.
             Err(HandleError::BadResponse(_)) => runs,
             Err(HandleError::Stopped) => !runs,
             _ => false,
@@ -198,7 +198,7 @@ async fn containers_that_take_all_they_can_leave_room_for_others() {
         let image = runtime.prepare(wat(&handler("1", body))).await;
         let output = Arc::new(Recorder::default());
         let mut spec = spec(&image.expect("an image"), Entry::Http, &output);
-        // As containers have it that say nothing about it.
+        // Use the default queue.
         spec.queue = None;
         runtime.start(spec).await.expect("a container")
     };
@@ -212,7 +212,7 @@ async fn containers_that_take_all_they_can_leave_room_for_others() {
         }
         greedy.push(container);
     }
-    // Each has twice what is free: together six sevenths.
+    // Each holds twice the free slots, six sevenths of the pool in total.
     crate::common::until("they have what they may", || {
         greedy.iter().map(|c| c.usage().requests).sum::<u64>() >= slots * 6 / 7 - 3
     })
@@ -227,7 +227,7 @@ async fn containers_that_take_all_they_can_leave_room_for_others() {
     }
     greedy.iter().for_each(|container| container.kill());
     while let Some(answer) = requests.join_next().await {
-        // Some had waited too long.
+        // Some timed out in the queue.
         let answer = answer.expect("a task");
         let expected = matches!(answer, Err(HandleError::Stopped | HandleError::Busy { .. }));
         assert!(expected, "{answer:?}");

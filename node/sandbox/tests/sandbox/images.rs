@@ -1,4 +1,4 @@
-//! From bytes to an image: what is refused and in which words, and what the cache does.
+//! Preparing images: rejections, their messages, and the code cache.
 
 use crate::common::{new_runtime, runtime, runtime_in, wat};
 use bytes::Bytes;
@@ -215,7 +215,7 @@ async fn compiled_code_is_kept_and_only_trusted_untouched() {
 async fn code_of_images_that_nobody_has_makes_room() {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let config = RuntimeConfig {
-        // Less than any one takes.
+        // Smaller than any artifact.
         cache_bytes_max: 1,
         ..RuntimeConfig::new(dir.path().join("code"))
     };

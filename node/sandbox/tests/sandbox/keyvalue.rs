@@ -1,4 +1,4 @@
-//! `wasi:keyvalue`, with buckets in memory that do what the test wants.
+//! `wasi:keyvalue`, with an in-memory backend that the test controls.
 
 use crate::common::{Recorder, example, get, read, run, spec, start};
 use async_trait::async_trait;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct Memory {
     values: Mutex<BTreeMap<String, Versioned>>,
-    /// So many swaps find that somebody else has just added 10.
+    /// This many swaps fail because a concurrent writer has just added 10.
     rivals: Mutex<u32>,
 }
 
@@ -124,7 +124,7 @@ async fn buckets_are_read_written_and_swapped() {
         ("/get", 0, 200, "nothing\n"),
         ("/", 0, 200, "1\n"),
         ("/?by=-3", 0, 200, "-2\n"),
-        // Two others come between, and nothing of theirs is lost.
+        // Two concurrent writes intervene, and neither is lost.
         ("/bake?key=swapped", 2, 200, "21\n"),
         ("/bake?key=swapped&times=3", 0, 200, "24\n"),
         ("/fill?key=big&bytes=101", 0, 500, "100 bytes are enough\n"),

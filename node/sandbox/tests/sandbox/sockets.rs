@@ -1,4 +1,4 @@
-//! Sockets of guests, over a network that is no more than a test makes it.
+//! Guests' sockets, over a mock network.
 
 use crate::common::{Recorder, ended, example, run, spec, start};
 use bytes::Bytes;
@@ -34,7 +34,7 @@ async fn without_a_network_every_use_is_an_error_that_the_guest_can_handle() {
     }
 }
 
-/// Connects to somebody who never reads and never writes.
+/// A network whose peers never read or write.
 struct Deaf(Arc<Notify>);
 
 impl Sockets for Deaf {

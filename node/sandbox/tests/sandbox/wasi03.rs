@@ -23,7 +23,7 @@ async fn streams(change: impl FnOnce(&mut ContainerSpec)) -> Option<(Container, 
     Some((start(spec).await, output))
 }
 
-/// The text of an answer, or of the error in its place.
+/// The text of the response, or of the error.
 async fn ask(container: &Container, path: &str) -> String {
     let answer = tokio::time::timeout(LONG, container.handle(get(path))).await;
     match answer.unwrap_or_else(|_| panic!("{path}: no answer in time")) {
@@ -39,8 +39,8 @@ async fn next(body: &mut Body) -> Bytes {
     frame.into_data().expect("data")
 }
 
-/// Asks new containers until the requests to one of them have these numbers in their sandboxes. That takes more than one only on a
-/// busy machine, where a sandbox that does not come round to its next request in time does not get it.
+/// Retries with new containers until the requests get these sequence numbers in their sandboxes.
+/// Only a busy machine needs a retry: there, a sandbox may not pick up its next request in time.
 async fn until_numbered<const N: usize>(expect: [usize; N], numbers: impl AsyncFn() -> [usize; N]) {
     let mut last = [0; N];
     let asked = async {
@@ -53,7 +53,7 @@ async fn until_numbered<const N: usize>(expect: [usize; N], numbers: impl AsyncF
     }
 }
 
-/// The number that stands behind `before` in a text.
+/// The number that follows `before` in a text.
 fn number_after(text: &str, before: &str) -> usize {
     let rest = text.split_once(before).map(|(_, rest)| rest);
     let number = rest.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
@@ -194,7 +194,7 @@ async fn events_come_one_by_one() {
     let Some((container, _)) = streams(|_| {}).await else {
         return;
     };
-    // An hour of them: none could come if the whole was waited for.
+    // The stream is long, so no event would arrive if the whole body were buffered.
     let response = container.handle(get("/events?n=3600&ms=100")).await;
     let response = response.expect("an answer");
     assert_eq!(response.headers()["content-type"], "text/event-stream");
@@ -224,12 +224,12 @@ async fn an_answer_that_is_finished_stays_whole() {
     let Some((container, output)) = streams(|_| {}).await else {
         return;
     };
-    // What the guest does afterwards comes at another moment each time.
+    // Repeated, because the timing of the guest's later panic varies.
     for round in 0..50 {
         let path = "/bytes?n=10000&then=panic";
         let response = container.handle(get(path)).await.expect("a head");
         if round == 0 {
-            // And this time before anybody reads.
+            // In this round, the guest fails before the body is read.
             until("it has failed", || output.stderr().contains("wasm trap")).await;
         }
         let body = response.into_body().collect().await;
@@ -268,7 +268,7 @@ async fn a_request_that_fails_is_told_why_and_the_next_one_works() {
     let change = |spec: &mut ContainerSpec| spec.request_timeout = Duration::from_millis(300);
     let (hasty, output) = streams(change).await.expect("it was there before");
     let expect = "the guest did not respond within 300 ms";
-    // Where there is no more time than this, a busy machine may not answer well at once.
+    // With this short timeout, a healthy request may need retries on a busy machine.
     let is_well = async || while ask(&hasty, "/healthz").await != "ok\n" {};
     for path in ["/spin", "/hang"] {
         let error = ask(&hasty, path).await;
@@ -277,7 +277,7 @@ async fn a_request_that_fails_is_told_why_and_the_next_one_works() {
         let after = tokio::time::timeout(LONG, is_well()).await;
         after.unwrap_or_else(|_| panic!("after {path}"));
     }
-    // A body that outlives its time breaks off.
+    // A body that outlasts the timeout is aborted.
     let begun = async {
         loop {
             if let Ok(response) = hasty.handle(get("/events?n=1000&ms=20")).await {
@@ -308,7 +308,7 @@ async fn a_guest_that_computes_holds_nobody_up() {
     for _ in 0..20 {
         assert_eq!(ask(&container, "/healthz").await, "ok\n");
     }
-    // Its caller leaves, and it ends.
+    // The sandbox terminates when its caller leaves.
     spinning.abort();
     until("it is gone", || container.usage().in_flight == 0).await;
     container.kill();

@@ -1,19 +1,19 @@
-//! A connection on a link, as its frames find it.
+//! The state of one connection on a link.
 
 use super::frame::{Answer, DATA_BYTES_MAX};
 use crate::sockets::Stream;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
 
-/// More room than any node promises; what goes beyond is ignored.
+/// More flow control credit than any node grants; any excess is ignored.
 const ROOM_MAX: usize = 1 << 24;
 
 /// One end of a connection, whose other end is on the other node.
 pub(super) struct Carried {
     pub(super) stream: Arc<Stream>,
-    /// Bytes that the other node has room for.
+    /// Flow control credit: the bytes that the other node can accept.
     pub(super) room: Arc<Semaphore>,
-    /// Who waits to hear what became of it.
+    /// Receives the result of opening the connection.
     answer: Option<oneshot::Sender<Answer>>,
 }
 
@@ -28,7 +28,7 @@ impl Carried {
 
     pub(super) fn answered(&mut self, answer: Answer) {
         if let Some(tell) = self.answer.take() {
-            // Who waited may have given up.
+            // The receiver may have timed out.
             let _ = tell.send(answer);
         }
     }
@@ -52,8 +52,8 @@ impl Carried {
     }
 }
 
-/// Takes as much room as there is for one frame, at least for a byte; `None` when the other side reads no
-/// more. Only one task takes room of a connection.
+/// Takes credit for one frame, at least one byte; `None` if the other side has stopped reading.
+/// Only one task takes a connection's credit.
 pub(super) async fn take_room(room: &Semaphore) -> Option<usize> {
     room.acquire().await.ok()?.forget();
     let more = room.available_permits().min(DATA_BYTES_MAX - 1);

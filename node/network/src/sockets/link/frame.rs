@@ -1,4 +1,4 @@
-//! What travels between two nodes: frames of a kind, the number of a connection, and bytes.
+//! The frames of a link between two nodes: a kind, a connection ID and a payload.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::io::{self, ErrorKind};
@@ -6,34 +6,35 @@ use std::net::{IpAddr, SocketAddr};
 
 /// Kind, connection, length.
 const HEAD_BYTES: usize = 1 + 4 + 4;
-/// Bytes of a frame behind its head: a datagram of the largest size, with its addresses.
+/// The largest payload: a datagram of maximum size with its addresses.
 const BODY_BYTES_MAX: usize = (64 << 10) + 64 + WHO_BYTES_MAX;
-/// The longest text that says who somebody is: a pod with its labels. One with more is only an address.
+/// The longest encoded sender identity: a pod with its labels. A longer one is treated as a bare
+/// address.
 const WHO_BYTES_MAX: usize = 16 << 10;
-/// Bytes of a connection that travel in one frame; then others have their turn.
+/// The most data in one frame, so that connections take turns.
 pub(super) const DATA_BYTES_MAX: usize = 16 << 10;
 
-/// One of them.
+/// A frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Frame {
-    /// Nothing: the node is still there.
+    /// A keep-alive.
     Alive,
-    /// Connect to a pod there. With `requests`, an HTTP component is not taken for somebody who listens: see
-    /// [`Answer::Requests`].
+    /// Opens a connection to a pod. With `listeners_only`, an HTTP component is reported instead of
+    /// connected: see [`Answer::Requests`].
     Open {
         id: u32,
         from: SocketAddr,
         to: SocketAddr,
-        /// Who that is, for policies.
+        /// The client's identity, for policies.
         who: String,
         listeners_only: bool,
     },
-    /// What became of it.
+    /// The result of `Open`.
     Answered {
         id: u32,
         answer: Answer,
     },
-    /// So many more bytes may be sent.
+    /// Grants flow control credit for this many more bytes.
     Promise {
         id: u32,
         bytes: u32,
@@ -42,7 +43,7 @@ pub(super) enum Frame {
         id: u32,
         bytes: Bytes,
     },
-    /// The sender has said all.
+    /// The sender has finished writing.
     Finish {
         id: u32,
     },
@@ -50,7 +51,7 @@ pub(super) enum Frame {
     Stop {
         id: u32,
     },
-    /// The sender has broken the connection off.
+    /// The sender has reset the connection.
     Reset {
         id: u32,
     },
@@ -62,7 +63,7 @@ pub(super) enum Frame {
     },
 }
 
-/// What a node says to a connection that another one wants to begin.
+/// A node's response to `Open`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answer {
     Connected,
@@ -144,14 +145,14 @@ impl Frame {
         let mut head = &mut out[start..start + HEAD_BYTES];
         head.put_u8(kind);
         head.put_u32(id);
-        // No frame is made longer than its reader takes, which is far below this.
+        // Cannot overflow: frames are limited to a far smaller size.
         head.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     }
 
-    /// Takes the first frame out of what has come; `None` while it is not whole.
+    /// Removes the first frame from the buffer; `None` if it is incomplete.
     ///
     /// # Errors
-    /// `InvalidData` for what no node of this version sends.
+    /// `InvalidData` for a frame that no node of this version sends.
     pub(super) fn decode(from: &mut BytesMut) -> io::Result<Option<Self>> {
         let Some(mut head) = from.get(..HEAD_BYTES) else {
             return Ok(None);
@@ -206,7 +207,7 @@ fn bad(why: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why)
 }
 
-/// An IPv4 address stands as the IPv6 address that it is mapped to.
+/// IPv4 addresses are encoded as IPv4-mapped IPv6 addresses.
 fn put_address(out: &mut BytesMut, address: SocketAddr) {
     let ip = match address.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
@@ -229,7 +230,7 @@ fn put_text(out: &mut BytesMut, text: &str) {
         true => text,
         false => "",
     };
-    // Far below what two bytes can say.
+    // The length is far below `u16::MAX`.
     out.put_u16(u16::try_from(text.len()).unwrap_or(0));
     out.put_slice(text.as_bytes());
 }

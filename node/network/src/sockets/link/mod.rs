@@ -1,9 +1,10 @@
-//! Connections between pods of two nodes, all of them over one connection between the agents.
+//! Links multiplex the connections between pods of two nodes over one connection between their
+//! agents.
 //!
-//! It is TLS that both sides showed certificates for, upgraded to [`Frame`]s. Whoever receives says how
-//! much may be sent of each connection ([`Frame::Promise`]), so that a guest that does not read holds up its own
-//! connection and no other. What breaks the link breaks the connections on it, as a network does; the next
-//! connection makes a new one. Each node opens links for the connections that its own pods begin.
+//! A link is a mutual TLS connection, upgraded to [`Frame`]s. The receiver grants credit for each
+//! connection ([`Frame::Promise`]), so a guest that does not read blocks only its own. If a link
+//! fails, its connections are reset, and the next connection opens a new link. Each node opens the
+//! links for the connections that its own pods initiate.
 
 mod carried;
 mod frame;
@@ -38,9 +39,10 @@ pub const LINK_PROTOCOL: &str = "euston-link/1";
 
 /// Frames that wait to be written. With all of them full of data, 2 MiB; then connections wait their turn.
 const FRAMES_MAX: usize = 128;
-/// How often a node that has nothing to say says so.
+/// The keep-alive interval of an idle link.
 const ALIVE_EVERY: Duration = Duration::from_secs(5);
-/// A node that says nothing for so long is gone. Other nodes hear of it no sooner, and TCP much later.
+/// A link fails after this long without a frame. Other nodes learn of a lost node no sooner, and
+/// TCP much later.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// How long another node may take to connect: it may wait 10 s for a guest to accept.
 const OPEN_WAIT: Duration = Duration::from_secs(15);
@@ -54,14 +56,14 @@ pub trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
-/// The links that this node opened, by the node that they lead to. The lock of a node is held while its link is
-/// made, so that those who want the same wait for the first.
+/// The links that this node opened, by destination node. A node's lock is held while its link is
+/// opened, so concurrent callers wait for the first.
 #[derive(Default)]
 pub(super) struct Links(Mutex<AHashMap<Arc<str>, Slot>>);
 
 type Slot = Arc<tokio::sync::Mutex<Option<Arc<Link>>>>;
 
-/// Breaks off what a link carries when it ends, also where its task is dropped.
+/// Resets a link's connections when it ends, even if its task is dropped.
 struct Closing<'a>(&'a Link);
 
 impl Drop for Closing<'_> {
@@ -77,13 +79,13 @@ impl Drop for Closing<'_> {
     }
 }
 
-/// One link, as seen by those who use it. Its connections have the numbers that the node gave them which opened it.
+/// One link. The node that opened it assigns the connection IDs.
 pub(super) struct Link {
     /// This node opened it, and closes it when it is idle.
     ours: bool,
     out: mpsc::Sender<Frame>,
     carried: Mutex<Table>,
-    /// Somebody knows that the other node is lost.
+    /// Cancelled when the other node is known to be lost.
     lost: CancellationToken,
 }
 
@@ -106,7 +108,7 @@ impl Link {
         (Arc::new(link), frames)
     }
 
-    /// Reads and writes until the wire ends, and then breaks off what the link carries.
+    /// Reads and writes frames until the wire closes, and then resets the link's connections.
     async fn run(
         self: Arc<Self>,
         net: Arc<PodNet>,
@@ -194,7 +196,8 @@ impl Link {
         }
     }
 
-    /// Never waits: two nodes that wait for each other to read would do so for ever.
+    /// Handles a frame without blocking. Two nodes that waited for each other to read would
+    /// deadlock.
     fn take(self: &Arc<Self>, net: &Arc<PodNet>, frame: Frame) -> io::Result<()> {
         let mut table = self.carried.lock();
         match frame {
@@ -241,7 +244,7 @@ impl Link {
                 }
             }
             Frame::Data { id, bytes } => {
-                // Of a connection that is gone here, what was under way is dropped.
+                // Data for a connection that is already closed here is dropped.
                 if let Some(carried) = table.by_id.get(&id)
                     && !carried.stream.outward.arrive(bytes)
                 {
@@ -268,7 +271,7 @@ impl Link {
         Ok(())
     }
 
-    /// Takes a connection into the table; `None` for the number gives it the next.
+    /// Registers a connection. Without an `id`, assigns the next one.
     fn keep(
         &self,
         id: Option<u32>,
@@ -309,7 +312,7 @@ impl Link {
     }
 
     fn forget(&self, id: u32) {
-        // Dropped behind the lock's back: its end wakes others.
+        // Dropped outside the lock, because that wakes other tasks.
         let gone = self.carried.lock().by_id.remove(&id);
         drop(gone);
     }
@@ -335,14 +338,14 @@ impl Link {
             who: client.who.to_wire(),
             listeners_only,
         };
-        // A task of its own, so that the other node's end is closed also where nobody waits any more.
+        // A separate task, so that the remote end is closed even if the caller is cancelled.
         net.sockets.spawn(async move {
             let sent = link.out.send(open).await;
             let answer = match sent {
                 Ok(()) => answered.await.ok(),
                 Err(_) => None,
             };
-            // Whoever asked may be gone; then the connection closes as it begins.
+            // If the caller is gone, the connection closes immediately.
             let _ = tell.send(answer);
             if answer == Some(Answer::Connected) {
                 link.carry(id, stream, room).await;
@@ -386,7 +389,7 @@ impl Link {
                 .map_err(|_| Answer::Refused)
         });
         let answer = kept.as_ref().map_or_else(|no| *no, |_| Answer::Connected);
-        // Where the link is gone, so is what it carries.
+        // If the link has failed, so have its connections.
         let sent = self.out.send(Frame::Answered { id, answer }).await;
         if let Ok((id, stream, room)) = kept {
             if sent.is_ok() {
@@ -396,8 +399,8 @@ impl Link {
         }
     }
 
-    /// Sends what this side writes as the other has room for it, and says how much room there is here, until
-    /// both have ended.
+    /// Sends local data as credit allows, and grants credit to the other node, until both
+    /// directions have ended.
     async fn carry(&self, id: u32, stream: Arc<Stream>, room: Arc<Semaphore>) {
         let sending = async {
             loop {
@@ -428,7 +431,7 @@ impl Link {
                 }
             }
             if stream.outward.is_abandoned() {
-                // A link that is gone needs no word.
+                // Fails only if the link is closed.
                 let _ = self.out.send(Frame::Stop { id }).await;
             }
         };
@@ -436,8 +439,8 @@ impl Link {
     }
 }
 
-/// Whom the other node says that something comes from. Where that cannot be read, only the address is known, and
-/// policies take it for a stranger's.
+/// Parses the sender identity from the other node. If it is invalid, policies see only the address,
+/// as for an external client.
 fn peer(from: SocketAddr, who: &str) -> Peer {
     Peer::from_wire(who).unwrap_or(Peer::Address(from.ip()))
 }
@@ -449,10 +452,11 @@ impl PodNet {
         link.run(self, wire, frames).await;
     }
 
-    /// Breaks off the connections to pods of a node that is known to be lost. They would find out by themselves, but later.
+    /// Resets the connections to a node that is known to be lost, without waiting for their
+    /// timeout.
     pub fn cut_off(&self, node: &str) {
         let slot = self.sockets.links.0.lock().get(node).cloned();
-        // Where a link is just being made, there is none.
+        // A locked slot is still opening its link.
         if let Some(slot) = slot
             && let Ok(slot) = slot.try_lock()
             && let Some(link) = &*slot

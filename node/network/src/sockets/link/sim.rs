@@ -1,12 +1,12 @@
-//! Links under a seed: wires that are slow, that stop for a while or break, and nodes that die.
+//! A seeded simulation of links, with wires that are slow, stall or break, and nodes that die.
 //!
-//! Whatever happens to the wires, of each connection holds:
-//! - what arrives is what was sent, from its beginning and in order;
-//! - an end means that all has arrived; where something is missing, the connection is broken off;
-//! - nobody waits for ever, and nothing of a connection is left when it is over;
-//! - when the wires are whole again, new connections come about.
+//! Invariants for each connection:
+//! - the received bytes are a prefix of the sent ones;
+//! - a clean end means that everything arrived; otherwise the connection is reset;
+//! - no task waits forever, and a closed connection leaks nothing;
+//! - new connections succeed once the wires have recovered.
 //!
-//! Time is tokio's own, which jumps to the next moment at which something happens.
+//! Time is tokio's paused clock, which jumps to the next timer.
 
 use super::Wire;
 use crate::sockets::{Stream, TcpPort, UdpPort};
@@ -32,14 +32,14 @@ use tokio::time::{Instant, sleep, timeout};
 const SEEDS: u64 = 24;
 const NODES: usize = 3;
 const TALKS: u64 = 60;
-/// For as long as things go wrong.
+/// How long faults are injected.
 const TROUBLE: Duration = Duration::from_secs(120);
-/// Nothing takes longer than this, with all that can happen to it.
+/// The timeout of any operation, including all faults.
 const LONG: Duration = Duration::from_secs(600);
-/// Bytes that somebody says, at most.
+/// The most bytes that one connection sends.
 const TALK_BYTES_MAX: usize = 200_000;
 
-/// Where the wires lie.
+/// The simulated network.
 struct World {
     /// Whether a node can be reached.
     up: [watch::Sender<bool>; NODES],
@@ -50,7 +50,7 @@ struct World {
 }
 
 impl World {
-    /// What is said in a talk. Each has its own, so that no byte is taken for another's.
+    /// The payload of a connection. Each has a different one, so that mixed-up bytes are detected.
     fn text(&self, talk: u64) -> &[u8] {
         &self.text[talk as usize * 101..][..TALK_BYTES_MAX]
     }
@@ -102,7 +102,7 @@ impl World {
         }
     }
 
-    /// What goes wrong, until it is over. One node dies for good, in every other world.
+    /// Injects faults until `TROUBLE` has passed. With every other seed, one node dies permanently.
     async fn trouble(self: Arc<Self>, seed: u64) -> Option<usize> {
         let until = Instant::now() + TROUBLE;
         let mut dead = None;
@@ -173,7 +173,7 @@ fn client(node: usize, talk: u64) -> Caller {
     }
 }
 
-/// Takes all that comes, and answers how much it was.
+/// A server that reads everything and replies with the byte count.
 async fn listen(world: Arc<World>, port: TcpPort) {
     let mut talks = JoinSet::new();
     loop {
@@ -211,7 +211,7 @@ async fn hear(world: Arc<World>, mut stream: Stream) {
     let _ = stream.write_u64(heard as u64).await;
 }
 
-/// Says something, and hears how much of it has arrived; `false` if the connection broke, or never was.
+/// Sends a payload and checks the count in the reply. Returns `false` if the connection failed.
 async fn say(net: &Arc<PodNet>, me: &Caller, to: SocketAddr, talk: u64, text: &[u8]) -> bool {
     let Ok(mut stream) = net.connect(me, None, to).await else {
         return false;
@@ -271,7 +271,7 @@ fn nets(world: &Arc<World>) -> Vec<Arc<PodNet>> {
     nets
 }
 
-/// Returns how many talks went well.
+/// Returns how many connections succeeded.
 async fn run(seed: u64) -> u64 {
     let mut dice = StdRng::seed_from_u64(seed);
     let mut text = vec![0; TALK_BYTES_MAX + 10_000];
@@ -326,7 +326,7 @@ async fn run(seed: u64) -> u64 {
         let text = &world.text(TALKS)[..10_000];
         let port = nets[from].bind_udp(&me, any(0)).unwrap();
         let whole = async {
-            // A link that broke a moment ago may still be taken for whole.
+            // A link that has just broken may not have been detected yet.
             while !say(&nets[from], &me, server(to), TALKS, text).await {
                 sleep(Duration::from_secs(1)).await;
             }
@@ -335,7 +335,7 @@ async fn run(seed: u64) -> u64 {
         let again = timeout(LONG, whole).await;
         again.unwrap_or_else(|_| panic!("seed {seed}: {to} cannot be reached from {from} again"));
     }
-    // Of whoever has closed its sockets nothing is left, and nothing waits for anybody.
+    // Closed sockets must leave no state and no waiting tasks.
     let left = || {
         let mut left = Vec::new();
         for (node, net) in nets.iter().enumerate() {
@@ -371,7 +371,7 @@ async fn connections_are_whole_or_broken_whatever_happens_to_the_wires() {
     for seed in 0..SEEDS {
         whole += run(seed).await;
     }
-    // Both happen, and often.
+    // Both successes and failures must be common.
     let all = SEEDS * TALKS;
     assert!(
         (all / 4..all - all / 20).contains(&whole),

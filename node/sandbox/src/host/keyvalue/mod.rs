@@ -19,19 +19,22 @@ pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     spin::Imports::add_to_linker::<_, HasGuest>(linker, |guest| guest)
 }
 
-/// Where a container's buckets are. Each call happens as a whole or not at all, and sees all that were answered before it.
+/// The backend of a container's buckets. Each call is atomic, and sees the effects of all calls
+/// that completed before it.
 #[async_trait]
 pub trait KeyValue: Send + Sync {
-    /// Opens a bucket and returns the name that the calls below know it by. Must not wait for anything.
+    /// Opens a bucket and returns the name to pass to the other methods. Must not block.
     ///
     /// # Errors
-    /// [`KeyValueError::NoSuchStore`] for what is no name, [`KeyValueError::AccessDenied`] for what the container may not have.
+    /// [`KeyValueError::NoSuchStore`] for an invalid name, [`KeyValueError::AccessDenied`] if the
+    /// container may not use the bucket.
     fn open(&self, name: &str) -> Result<String, KeyValueError>;
 
-    /// What stands at each of `keys`, in that order; `None` for those that are not there. Without `values` they are empty.
+    /// Returns the entry for each of `keys`, in order; `None` for a missing key. If `values` is
+    /// false, the values are empty.
     ///
     /// # Errors
-    /// A sentence for the guest.
+    /// A message for the guest.
     async fn get(
         &self,
         bucket: &str,
@@ -39,7 +42,7 @@ pub trait KeyValue: Send + Sync {
         values: bool,
     ) -> Result<Vec<Option<Versioned>>, KeyValueError>;
 
-    /// Some of the keys that come after `after`, and whether others follow the last of them.
+    /// Returns a page of the keys after `after`, and whether more follow.
     ///
     /// # Errors
     /// As [`KeyValue::get`].
@@ -55,20 +58,20 @@ pub trait KeyValue: Send + Sync {
     /// As [`KeyValue::get`].
     async fn set(&self, bucket: &str, pairs: Vec<(String, Bytes)>) -> Result<(), KeyValueError>;
 
-    /// Removes keys, as far as they are there.
+    /// Removes keys. Missing keys are ignored.
     ///
     /// # Errors
     /// As [`KeyValue::get`].
     async fn delete(&self, bucket: &str, keys: Vec<String>) -> Result<(), KeyValueError>;
 
-    /// Adds to a number and returns the sum; a key that is not there is 0.
+    /// Adds to a counter and returns the sum. A missing key counts as 0.
     ///
     /// # Errors
     /// As [`KeyValue::get`].
     async fn increment(&self, bucket: &str, key: String, delta: i64) -> Result<i64, KeyValueError>;
 
-    /// Writes a value if the key is still at `version`, 0 for not being there. Otherwise nothing happens, and what is there
-    /// now comes back.
+    /// Writes a value if the key is still at `version`, where 0 means absent. Otherwise changes
+    /// nothing and returns the current entry.
     ///
     /// # Errors
     /// As [`KeyValue::get`].
@@ -81,34 +84,34 @@ pub trait KeyValue: Send + Sync {
     ) -> Result<Swapped, KeyValueError>;
 }
 
-/// A value, and which write it is of.
+/// A value and its version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versioned {
-    /// Never 0, and another one after every write of the key.
+    /// Never 0. Changes with every write of the key.
     pub version: u64,
     /// The value.
     pub value: Bytes,
 }
 
-/// What comes of a [`KeyValue::swap`].
+/// The result of a [`KeyValue::swap`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Swapped {
-    /// It is written.
+    /// The value was written.
     Done,
-    /// Somebody else has written; this is there now.
+    /// The version did not match. Holds the current entry.
     Moved(Option<Versioned>),
 }
 
-/// Why a bucket does not do what a guest asks.
+/// Why a bucket operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyValueError {
-    /// There cannot be a bucket of this name.
+    /// The bucket name is invalid.
     #[error("there is no such bucket")]
     NoSuchStore,
     /// The container may not open it.
     #[error("the container may not open this bucket")]
     AccessDenied,
-    /// Anything else, in a sentence.
+    /// Any other failure, with a message.
     #[error("{0}")]
     Other(String),
 }

@@ -1,11 +1,12 @@
-//! `wasi:sockets`, of WASI 0.2 and 0.3, over the [`Sockets`] that the container was given.
+//! `wasi:sockets` 0.2 and 0.3, over the container's [`Sockets`].
 //!
-//! The interfaces and their types are wasmtime's; what stands behind them is not: its sockets are the
-//! host's, with the host's ports. So ours take their place in the linker. The handles of both lie in one
-//! table, where a number is a number: a `tcp-socket` of the interface is a [`TcpSocket`] of this module.
+//! The bindings are wasmtime's. Its implementation would use the host's sockets and ports, so this
+//! module replaces it in the linker. Handles are plain indices into one table: a `tcp-socket` of
+//! the interface refers to a [`TcpSocket`] of this module.
 //!
-//! - [`net`] is what a socket needs from outside.
-//! - [`tcp`] and [`udp`] are the sockets, whatever the version of WASI; [`p2`] and [`p3`] speak to guests.
+//! - [`net`] defines the network that sockets need.
+//! - [`tcp`] and [`udp`] implement sockets for any version of WASI; [`p2`] and [`p3`] adapt them to
+//!   guests.
 //!
 //! Core modules (WASI 0.1) have no call that opens a socket, so they have none.
 
@@ -30,14 +31,14 @@ use std::sync::Arc;
 use wasmtime::component::{HasData, Linker, Resource, ResourceTable};
 use wasmtime_wasi::{p2 as wasi_p2, p3 as wasi_p3};
 
-/// Handles that a guest has for one connection: the socket, its two streams, and what it waits for each of them
-/// with. For each of its sockets it may hold so many more than others.
+/// Handles that a guest needs for one connection: the socket, its two streams, and a pollable for
+/// each. Every socket raises the sandbox's handle limit by this much.
 const HANDLES_PER_SOCKET: usize = 6;
 
 /// Reaches the guest as `invalid-state`.
 const INVALID_STATE: Errno = Errno::ISCONN;
 
-/// What a sandbox has for its sockets.
+/// A sandbox's socket state.
 pub(crate) struct GuestSockets {
     pub(crate) net: Arc<dyn Sockets>,
     pub(crate) open: usize,
@@ -64,14 +65,14 @@ impl<'a> SocketsView<'a> {
         }
     }
 
-    /// Makes room for one socket more, or one less.
+    /// Sets the number of open sockets, and adjusts the handle limit.
     fn count(&mut self, open: usize) {
         self.sockets.open = open;
         let more = open.saturating_mul(HANDLES_PER_SOCKET);
         self.table.set_max_capacity(self.handles_max + more);
     }
 
-    /// Takes a new socket into the table.
+    /// Adds a socket to the table.
     fn keep<T: Send + 'static, R: 'static>(&mut self, socket: T) -> wasmtime::Result<Resource<R>> {
         self.count(self.sockets.open + 1);
         let kept = self.table.push(socket)?;
@@ -88,7 +89,7 @@ impl<'a> SocketsView<'a> {
         Ok(())
     }
 
-    /// What is behind a handle.
+    /// Looks up the socket behind a handle.
     fn get<T: Send + 'static, R: 'static>(
         &mut self,
         handle: &Resource<R>,
@@ -97,19 +98,19 @@ impl<'a> SocketsView<'a> {
     }
 }
 
-/// The same handle, as the table knows it.
+/// Casts a handle to the type that is stored in the table.
 fn ours<T: 'static, R: 'static>(handle: &Resource<R>) -> Resource<T> {
     Resource::new_borrow(handle.rep())
 }
 
-/// Its place in a [`Guest`], for the linker.
+/// Selects the socket state from a [`Guest`], for the linker.
 pub(crate) struct HasSockets;
 
 impl HasData for HasSockets {
     type Data<'a> = SocketsView<'a>;
 }
 
-/// Puts ours in the place of wasmtime's.
+/// Replaces wasmtime's socket functions in the linker.
 pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     use wasi_p2::bindings::sockets as p2;
     use wasi_p3::bindings::sockets as p3;
@@ -126,7 +127,7 @@ pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
     Ok(())
 }
 
-/// Reads an error as sockets have them.
+/// Converts an I/O error to a socket error number.
 fn errno(error: &io::Error) -> Errno {
     if let Some(errno) = Errno::from_io_error(error) {
         return errno;
@@ -148,8 +149,8 @@ fn errno(error: &io::Error) -> Errno {
     }
 }
 
-/// Whether a socket of this family can have this address. An IPv4 address in IPv6's clothes is for no socket, as the
-/// interface says.
+/// Whether the address belongs to the socket's family. The interface rejects IPv4-mapped IPv6
+/// addresses for both families.
 fn fits(ipv6: bool, ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(_) => !ipv6,
@@ -157,8 +158,8 @@ fn fits(ipv6: bool, ip: IpAddr) -> bool {
     }
 }
 
-/// The address of somebody else as a socket of this family shows it. One that listens on all addresses (`[::]`) has clients with
-/// IPv4 addresses too, as on Linux; guests expect those in IPv6's clothes, and some end where they get others.
+/// A peer's address as a socket of this family reports it. A listener on `[::]` also accepts IPv4
+/// clients, as on Linux. Guests expect those as IPv4-mapped addresses, and some abort otherwise.
 fn shown(ipv6: bool, address: SocketAddr) -> SocketAddr {
     match address.ip() {
         IpAddr::V4(ip) if ipv6 => SocketAddr::new(ip.to_ipv6_mapped().into(), address.port()),

@@ -1,7 +1,7 @@
-//! What a guest's sockets need from outside: the network of its pod.
+//! The pod's network, as a guest's sockets use it.
 //!
-//! Calls never wait; where there is something to wait for, a poll beside them tells when to call again. One
-//! task waits for each thing at a time.
+//! Calls never block; the matching poll method signals when to call again. Only one task at a time
+//! may wait on each poll method.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -11,24 +11,24 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// Keeps a socket counted until the last of these is dropped.
+/// Counts a socket against the limit until the last clone is dropped.
 pub type Place = Arc<dyn Any + Send + Sync>;
 
 /// The network as the sockets of one pod see it. Errors reach the guest by their kind or their number.
 pub trait Sockets: Send + Sync {
-    /// Counts one socket more.
+    /// Counts a new socket against the limit.
     ///
     /// # Errors
     /// `QuotaExceeded` when there are too many.
     fn socket(&self) -> io::Result<Place>;
 
-    /// Binds a socket for connections to an address of the pod, and to any port if that is 0.
+    /// Binds a TCP socket to an address of the pod. Port 0 selects a free port.
     ///
     /// # Errors
     /// `AddrInUse`, `AddrNotAvailable`.
     fn bind(&self, at: SocketAddr) -> io::Result<Arc<dyn Port>>;
 
-    /// Connects, from the address that the socket is bound to, if it is. Dropping the future gives up.
+    /// Connects, from `from` if the socket is bound. Dropping the future cancels the attempt.
     fn connect(
         &self,
         from: Option<SocketAddr>,
@@ -41,28 +41,28 @@ pub trait Sockets: Send + Sync {
     /// The same.
     fn bind_datagrams(&self, at: SocketAddr) -> io::Result<Arc<dyn Datagrams>>;
 
-    /// The addresses of a name, never none.
+    /// Resolves a name to at least one address.
     fn lookup(&self, name: String) -> BoxFuture<'static, Result<Vec<IpAddr>, NameError>>;
 }
 
 /// Why a name has no address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameError {
-    /// It is not a name.
+    /// The name is invalid.
     Invalid,
-    /// Nothing has it.
+    /// The name does not exist.
     Unknown,
-    /// Nobody knows just now.
+    /// A temporary failure.
     Later,
-    /// The guest may not know.
+    /// The guest may not resolve the name.
     Denied,
 }
 
-/// A port that a socket is bound to, for as long as this lives.
+/// A bound port, released on drop.
 pub trait Port: Send + Sync {
-    /// Its address, with the port that it got.
+    /// The bound address, including the assigned port.
     fn local(&self) -> SocketAddr;
-    /// Takes connections from now on; `backlog` of them may wait.
+    /// Starts listening. Up to `backlog` connections may wait.
     fn listen(&self, backlog: usize);
     /// Ready when a connection waits.
     fn poll_acceptable(&self, cx: &Context<'_>) -> Poll<()>;
@@ -70,20 +70,21 @@ pub trait Port: Send + Sync {
     fn accept(&self) -> Option<Arc<dyn Stream>>;
 }
 
-/// A connection. It is closed when the last who has it drops it.
+/// A connection. It is closed when the last reference is dropped.
 pub trait Stream: Send + Sync {
     /// The address of this end.
     fn local(&self) -> SocketAddr;
     /// The address of the other end.
     fn peer(&self) -> SocketAddr;
-    /// Ready when [`Stream::read`] has something to say.
+    /// Ready when [`Stream::read`] has data, the end of the stream, or an error.
     fn poll_readable(&self, cx: &Context<'_>) -> Poll<()>;
-    /// At most `max` bytes; none if there are none now, `None` when no more come.
+    /// Reads at most `max` bytes. The result is empty if none are available, and `None` at the end
+    /// of the stream.
     ///
     /// # Errors
     /// `ConnectionReset`.
     fn read(&self, max: usize) -> io::Result<Option<Bytes>>;
-    /// Reads no more.
+    /// Shuts down the read side.
     fn stop(&self);
     /// Ready when there is room to write, or when there never will be.
     fn poll_writable(&self, cx: &Context<'_>) -> Poll<()>;
@@ -92,27 +93,27 @@ pub trait Stream: Send + Sync {
     /// # Errors
     /// `BrokenPipe` when the other side reads no more.
     fn room(&self) -> io::Result<usize>;
-    /// Writes no more bytes than there was room for.
+    /// Writes bytes, at most as many as `room` returned.
     ///
     /// # Errors
     /// As [`Stream::room`].
     fn write(&self, bytes: Bytes) -> io::Result<()>;
-    /// Writes no more.
+    /// Shuts down the write side.
     fn finish(&self);
 }
 
 /// A socket for datagrams, bound for as long as this lives.
 pub trait Datagrams: Send + Sync {
-    /// Its address, with the port that it got.
+    /// The bound address, including the assigned port.
     fn local(&self) -> SocketAddr;
     /// Ready when a datagram waits.
     fn poll_receivable(&self, cx: &Context<'_>) -> Poll<()>;
-    /// The datagram that has waited longest, and who sent it.
+    /// The oldest queued datagram and its source address.
     fn receive(&self) -> Option<(SocketAddr, Bytes)>;
-    /// Sends one, which may be lost.
+    /// Sends a datagram, which may be lost.
     ///
     /// # Errors
-    /// Where it may not go, or is too large.
+    /// The destination is not allowed, or the datagram is too large.
     fn send(&self, to: SocketAddr, bytes: Bytes) -> io::Result<()>;
     /// Sets or clears the peer. With a peer, [`Datagrams::local`] returns the source address that it sees.
     fn connect(&self, _peer: Option<SocketAddr>) {}

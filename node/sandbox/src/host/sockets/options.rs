@@ -1,11 +1,11 @@
-//! Options of sockets. In the pod network there is nothing that they would change: no packets to keep alive,
-//! no hops, and buffers whose size is the node's to choose. So they are kept, for those who read them back.
+//! Socket options. They have no effect: the pod network has no keep-alive packets or hops, and the
+//! node chooses the buffer sizes. They are stored so that guests can read them back.
 
 use rustix::io::Errno;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// The options of one socket; those that it accepts begin with the same.
+/// The options of one socket. Accepted sockets inherit them.
 #[derive(Debug, Clone)]
 pub(super) struct Options {
     pub(super) keep_alive: bool,
@@ -20,7 +20,7 @@ pub(super) struct Options {
 }
 
 impl Default for Options {
-    /// What Linux begins with; the buffers are those of the pod network.
+    /// Linux's defaults, with the buffer sizes of the pod network.
     fn default() -> Self {
         Self {
             keep_alive: false,

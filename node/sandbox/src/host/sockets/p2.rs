@@ -1,6 +1,7 @@
-//! `wasi:sockets` 0.2: connections and names.
+//! `wasi:sockets` 0.2: TCP and name lookup.
 //!
-//! Its calls begin something and finish it later, with polls between. Only connecting takes time here.
+//! Operations have a start call and a finish call, with polling in between. Among the TCP
+//! operations, only connecting takes time.
 
 use super::net::NameError;
 use super::streams::{Incoming, Outgoing};
@@ -26,7 +27,7 @@ use wasmtime_wasi::p2::{
 
 type Socket = Resource<tcp::TcpSocket>;
 
-/// Asks now, and wakes nobody.
+/// A context for polling once, without a wake-up.
 pub(super) fn now() -> Context<'static> {
     Context::from_waker(Waker::noop())
 }
@@ -47,7 +48,7 @@ impl SocketsView<'_> {
         self.get(socket).map_err(trap)
     }
 
-    /// The same, for a call that begins something.
+    /// Looks up a socket that has no operation in progress.
     fn idle(&mut self, socket: &Socket) -> SocketResult<&mut TcpSocket> {
         let socket = self.tcp(socket)?;
         match socket.step {
@@ -304,7 +305,7 @@ impl tcp::HostTcpSocket for SocketsView<'_> {
 impl Pollable for TcpSocket {
     async fn ready(&mut self) {
         if self.step == Some(Step::Connect) {
-            // What became of it is for `finish-connect` to say.
+            // `finish-connect` reports the result.
             let _ = poll_fn(|cx| self.poll_connected(cx)).await;
         } else if let (None, Some(listener)) = (self.step, self.listener()) {
             ready(&listener).await;
@@ -316,7 +317,7 @@ async fn ready(listener: &Listener) {
     poll_fn(|cx| listener.poll_ready(cx)).await;
 }
 
-/// The addresses of a name, as they come.
+/// The state of a name lookup.
 enum Lookup {
     Asking(BoxFuture<'static, Result<Vec<IpAddr>, NameError>>),
     Found(IntoIter<IpAddr>),

@@ -20,10 +20,10 @@ const AT_ONCE_BYTES: usize = 64 << 10;
 
 type Socket = Resource<udp::UdpSocket>;
 
-/// What comes in.
+/// The incoming datagram stream.
 struct Incoming(Talk);
 
-/// What goes out.
+/// The outgoing datagram stream.
 struct Outgoing {
     talk: Talk,
     /// Datagrams that the guest was told it may send.
@@ -86,7 +86,7 @@ impl udp::HostUdpSocket for SocketsView<'_> {
         }
         drop(children);
         let udp = self.udp(&socket)?;
-        // In WASI 0.2 a socket has to be bound before it talks.
+        // WASI 0.2 requires the socket to be bound first.
         udp.local()?;
         udp.connect(peer.map(SocketAddr::from))?;
         let talk = udp.talk()?;
@@ -155,7 +155,7 @@ impl udp::HostUdpSocket for SocketsView<'_> {
 
 #[async_trait]
 impl Pollable for UdpSocket {
-    /// Nothing that the socket itself does takes time.
+    /// Always ready: no operation on the socket itself blocks.
     async fn ready(&mut self) {}
 }
 
@@ -228,7 +228,7 @@ impl udp::HostOutgoingDatagramStream for SocketsView<'_> {
             let to = datagram.remote_address.map(SocketAddr::from);
             match outgoing.talk.send(to, datagram.data.into()) {
                 Ok(()) => sent += 1,
-                // Told with the next call, which begins with this one.
+                // The next call starts with this datagram and reports the error.
                 Err(_) if sent > 0 => break,
                 Err(why) => return Err(why.into()),
             }
@@ -255,6 +255,6 @@ impl udp::HostOutgoingDatagramStream for SocketsView<'_> {
 
 #[async_trait]
 impl Pollable for Outgoing {
-    /// Datagrams are taken at once, or lost.
+    /// Always ready: datagrams are sent immediately or dropped.
     async fn ready(&mut self) {}
 }

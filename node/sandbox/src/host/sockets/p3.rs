@@ -1,4 +1,4 @@
-//! `wasi:sockets` 0.3: its calls take as long as they take, and connections come and go as streams.
+//! `wasi:sockets` 0.3, with asynchronous calls and streams.
 
 use super::net::{NameError, Place, Stream};
 use super::tcp::{Listener, TcpSocket};
@@ -24,7 +24,7 @@ type Tcp = Resource<types::TcpSocket>;
 type Udp = Resource<types::UdpSocket>;
 type Ended = oneshot::Sender<Result<(), types::ErrorCode>>;
 
-/// Bytes that are read for a guest that does not say how many it wants.
+/// The read size if the guest does not specify one.
 const READ_BYTES: usize = 8 << 10;
 
 fn trap(error: wasmtime::Error) -> SocketError {
@@ -86,7 +86,7 @@ impl<T: 'static> StreamProducer<T> for Accepted<T> {
         if self.listener.poll_ready(cx).is_pending() {
             return pending(finish);
         }
-        // No room is the question whether there is anything.
+        // A zero-length read only tests for readiness.
         if to.remaining(&mut store) == Some(0) {
             return Poll::Ready(Ok(StreamResult::Completed));
         }
@@ -99,8 +99,8 @@ impl<T: 'static> StreamProducer<T> for Accepted<T> {
             }
             refused => {
                 if refused.is_err() {
-                    // There is no way to say that there are too many sockets, and the next connections may find
-                    // room again: this one is closed.
+                    // The stream cannot report the socket limit, and later connections may fit
+                    // again, so close only this one.
                     self.listener.refuse();
                 }
                 cx.waker().wake_by_ref();
@@ -117,7 +117,7 @@ fn pending(finish: bool) -> Poll<wasmtime::Result<StreamResult>> {
     }
 }
 
-/// One direction of a connection, and who waits for its end.
+/// One direction of a connection, and the channel that reports its end.
 struct Half {
     stream: Arc<dyn Stream>,
     reads: bool,
@@ -129,7 +129,7 @@ struct Half {
 impl Half {
     fn end(&mut self, result: Result<(), Errno>) -> Poll<wasmtime::Result<StreamResult>> {
         if let Some(ended) = self.ended.take() {
-            // Most guests do not ask.
+            // Most guests do not wait for the result.
             let _ = ended.send(result.map_err(error_code));
         }
         Poll::Ready(Ok(StreamResult::Dropped))
@@ -146,7 +146,7 @@ impl Drop for Half {
     }
 }
 
-/// What comes in.
+/// The receiving direction.
 struct Received(Half);
 
 impl<T> StreamProducer<T> for Received {
@@ -184,7 +184,7 @@ impl<T> StreamProducer<T> for Received {
     }
 }
 
-/// What goes out.
+/// The sending direction.
 struct Sent(Half);
 
 impl<T> StreamConsumer<T> for Sent {
@@ -226,7 +226,7 @@ impl<T> StreamConsumer<T> for Sent {
     }
 }
 
-/// The end of what never began.
+/// The result of a transfer that could not start.
 async fn never_began(why: Errno) -> wasmtime::Result<Result<(), types::ErrorCode>> {
     Ok(Err(why.into()))
 }

@@ -12,7 +12,7 @@ use wasmtime_wasi::p2::{InputStream, OutputStream, Pollable, StreamError, Stream
 /// Bytes that a guest gets with one read, however many it asks for: they are copied into its memory.
 const READ_BYTES_MAX: usize = 64 << 10;
 
-/// What comes in. Dropping it reads no more.
+/// The input stream. Dropping it shuts down the read side.
 pub(super) struct Incoming(pub(super) Arc<dyn Stream>);
 
 impl Drop for Incoming {
@@ -39,7 +39,7 @@ impl InputStream for Incoming {
     }
 }
 
-/// What goes out. Dropping it says that this was all.
+/// The output stream. Dropping it shuts down the write side.
 pub(super) struct Outgoing {
     stream: Arc<dyn Stream>,
     /// Bytes that the guest was told it may write.
@@ -80,7 +80,7 @@ impl OutputStream for Outgoing {
         self.stream.write(bytes).map_err(|error| failed(&error))
     }
 
-    /// What is written is on its way already.
+    /// Writes are not buffered here, so this only reports errors.
     fn flush(&mut self) -> StreamResult<()> {
         self.stream.room().map(drop).map_err(|error| failed(&error))
     }
@@ -91,7 +91,7 @@ impl OutputStream for Outgoing {
     }
 }
 
-/// Guests ask `wasi:sockets/network` for the code of an error that is the system's.
+/// Wraps an OS error, so that guests can get its code from `wasi:sockets/network`.
 fn failed(error: &io::Error) -> StreamError {
     match error.kind() {
         ErrorKind::BrokenPipe => StreamError::Closed,

@@ -1,4 +1,4 @@
-//! A TCP socket: from new over bound to listening or connected.
+//! The states of a TCP socket: new, bound, and then listening or connected.
 
 use super::net::{Place, Port, Sockets, Stream};
 use super::options::Options;
@@ -11,8 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
-/// Connections that wait to be accepted where the guest does not say how many: what Rust's own library asks
-/// for.
+/// The default listen backlog, as in Rust's standard library.
 const BACKLOG: usize = 128;
 
 enum State {
@@ -41,7 +40,7 @@ pub(super) enum Step {
     Listen,
 }
 
-/// A socket, whatever version of WASI its guest speaks.
+/// A TCP socket for any version of WASI.
 pub(super) struct TcpSocket {
     state: State,
     pub(super) ipv6: bool,
@@ -146,7 +145,7 @@ impl TcpSocket {
         })
     }
 
-    /// The connection, for who reads it. Given once.
+    /// Hands out the read side, at most once.
     pub(super) fn reader(&mut self) -> Result<Arc<dyn Stream>, Errno> {
         match &mut self.state {
             State::Connected { stream, reads, .. } if !*reads => {
@@ -157,7 +156,7 @@ impl TcpSocket {
         }
     }
 
-    /// The connection, for who writes to it. Given once.
+    /// Hands out the write side, at most once.
     pub(super) fn writer(&mut self) -> Result<Arc<dyn Stream>, Errno> {
         match &mut self.state {
             State::Connected { stream, writes, .. } if !*writes => {
@@ -199,7 +198,7 @@ impl TcpSocket {
                 self.backlog = usize::try_from(size).unwrap_or(usize::MAX);
                 Ok(())
             }
-            // It has been said.
+            // The backlog is fixed once the socket listens.
             State::Listening(_) => Err(Errno::OPNOTSUPP),
             _ => Err(INVALID_STATE),
         }
@@ -217,7 +216,7 @@ impl State {
     }
 }
 
-/// A socket that listens, for who accepts.
+/// The accepting side of a listening socket.
 pub(super) struct Listener {
     port: Arc<dyn Port>,
     ipv6: bool,
@@ -236,7 +235,7 @@ impl Listener {
 
     /// The next connection; `None` if none waits.
     pub(super) fn accept(&self, net: &dyn Sockets) -> Result<Option<TcpSocket>, Errno> {
-        // Before a connection is taken: without room for it, it goes on waiting.
+        // Checked before accepting, so that the connection stays queued at the socket limit.
         let place = net.socket().map_err(|error| errno(&error))?;
         Ok(self.port.accept().map(|stream| TcpSocket {
             state: State::connected(stream, None),

@@ -1,4 +1,4 @@
-//! A UDP socket: bound when it is first used, and talking to anybody or to one.
+//! A UDP socket. It is bound on first use, and may be connected to one peer.
 
 use super::net::{Datagrams, Place, Sockets};
 use super::options::Options;
@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// A socket, whatever version of WASI its guest speaks.
+/// A UDP socket for any version of WASI.
 pub(super) struct UdpSocket {
     port: Option<Arc<dyn Datagrams>>,
     peer: Option<SocketAddr>,
@@ -44,7 +44,7 @@ impl UdpSocket {
         Ok(())
     }
 
-    /// Binds it to any port if it is to none.
+    /// Binds the socket to a free port unless it is bound.
     pub(super) fn ensure_bound(&mut self, net: &dyn Sockets) -> Result<(), Errno> {
         if self.port.is_some() {
             return Ok(());
@@ -56,7 +56,7 @@ impl UdpSocket {
         self.bind(net, SocketAddr::new(any, 0))
     }
 
-    /// Talks to one, or to anybody.
+    /// Sets or clears the peer.
     pub(super) fn connect(&mut self, peer: Option<SocketAddr>) -> Result<(), Errno> {
         if let Some(peer) = peer {
             check_remote(self.ipv6, peer)?;
@@ -78,7 +78,7 @@ impl UdpSocket {
             .ok_or(Errno::NOTCONN)
     }
 
-    /// The socket as it talks now.
+    /// A handle for sending and receiving, with the current peer.
     pub(super) fn talk(&self) -> Result<Talk, Errno> {
         Ok(Talk {
             port: self.port.clone().ok_or(Errno::NOTCONN)?,
@@ -88,7 +88,7 @@ impl UdpSocket {
     }
 }
 
-/// Sends and receives, for as long as it is used.
+/// Sends and receives datagrams. Keeps the port bound.
 #[derive(Clone)]
 pub(super) struct Talk {
     port: Arc<dyn Datagrams>,
@@ -108,7 +108,7 @@ impl Talk {
         if to.is_ipv6() != self.ipv6 {
             return Err(Errno::INVAL);
         }
-        // An answer to a client that was shown in IPv6's clothes.
+        // Replies to IPv4 clients have IPv4-mapped addresses.
         let to = SocketAddr::new(to.ip().to_canonical(), to.port());
         check_remote(to.is_ipv6(), to)?;
         self.check_error()?;

@@ -166,7 +166,7 @@ async fn run(
         let guest = instance.store.data_mut();
         let error = refused(&error, guest.limits());
         if guest.has_sent_all() && relay.forward() {
-            // A complete response stands.
+            // A response that is already complete is not affected.
             log(shared, &error);
         } else {
             // Before the store is dropped, and with it the sender of the response's body.

@@ -1,4 +1,4 @@
-//! The body of a guest's answer.
+//! The body of a guest's response.
 
 use super::ledger::Held;
 use super::sandbox::SharedState;
@@ -17,18 +17,18 @@ use tokio::time::{Instant, Sleep};
 use wasmtime_wasi_http::Error;
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 
-/// The most that a body has ready when its guest has finished it: data, trailers, the end. One that has more is not made by the guest,
-/// which passes on what comes from elsewhere.
+/// The most frames that a finished body has ready: data, trailers and the end. A body with more is
+/// one that the guest forwards from elsewhere.
 const FINISHED_MAX: usize = 3;
 
-/// Streams until its request's time is over.
+/// A response body that streams until the request's deadline.
 pub(super) struct Answer {
     source: Arc<Mutex<Source>>,
     desk: Arc<SharedState>,
     shared: Arc<Shared>,
     left: Allowance,
     deadline: Instant,
-    /// Made when the guest keeps the reader waiting for the first time.
+    /// Created when the reader first has to wait.
     sleep: Option<Pin<Box<Sleep>>>,
     _held: Held,
 }
@@ -61,9 +61,10 @@ impl Drop for Answer {
     }
 }
 
-/// What comes of a guest's body: its reader takes piece after piece, and its sandbox looks at it when it fails.
+/// A guest's body, shared by its reader and by the sandbox, which drains it on failure.
 ///
-/// wasmtime ends a body alike whether the guest finished it or fell over. So an end counts only if it came before the failure.
+/// wasmtime ends a body in the same way whether the guest finished it or failed, so an end counts
+/// only if it came before the failure.
 pub(super) struct Source {
     body: HyperOutgoingBody,
     /// Taken out of the body, and not read yet. `None` is the end.
@@ -91,7 +92,7 @@ impl Source {
                 self.reader.clone_from(cx.waker());
                 return Poll::Pending;
             };
-            // Asked for last: it is known before the sandbox goes.
+            // Checked after polling: the failure is recorded before the sandbox is dropped.
             if piece.is_none()
                 && let Some(error) = desk.failure()
             {
@@ -99,12 +100,13 @@ impl Source {
             }
             self.pieces.push_back(piece);
         }
-        // The end stays.
+        // Keep the end marker for later polls.
         let piece = self.pieces.pop_front_if(|piece| piece.is_some());
         Poll::Ready(piece.flatten().map(|piece| piece.map_err(Into::into)))
     }
 
-    /// For the sandbox that is about to go, with what feeds the body: takes what is there, to its end if the guest has finished it.
+    /// Called before the sandbox is dropped. Buffers the available frames, including the end if the
+    /// guest has finished the body.
     pub(super) fn settle(&mut self) {
         let mut idle = Context::from_waker(Waker::noop());
         for _ in 0..FINISHED_MAX {
@@ -116,7 +118,7 @@ impl Source {
                 Poll::Pending => break,
             }
         }
-        // The body does not know it any more.
+        // The polls above replaced the reader's waker.
         self.reader.wake_by_ref();
     }
 }

@@ -1,4 +1,4 @@
-//! What one sandbox owes to whom.
+//! Tracks the in-flight requests of one sandbox.
 
 use crate::error::HandleError;
 use crate::http::body::Body;
@@ -7,15 +7,15 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-/// Where the head of an answer goes, or why there is none.
+/// Sends the response head, or the error, to the caller.
 type Head = oneshot::Sender<Result<http::Response<Body>, HandleError>>;
-/// What a request holds of its container until it is over, its answer's body included.
+/// The container's resources that a request holds until its response body ends.
 pub(super) type Held = (OwnedSemaphorePermit, TaskTrackerToken);
 
-/// A request, as the ledger knows it.
+/// A request that a sandbox is handling.
 pub(crate) struct InFlightRequest {
     id: u64,
-    /// `None` once the caller has its answer, or has gone.
+    /// `None` once the caller has a result or has gone away.
     head: Option<Head>,
     deadline: Instant,
     held: Held,
@@ -31,43 +31,43 @@ impl InFlightRequest {
         }
     }
 
-    /// Gives the caller the answer, if there still is one. `answer` makes it of the deadline for its
-    /// body and of what the request holds until then.
+    /// Sends the response if the caller still waits. `answer` builds it from the body's deadline
+    /// and the resources that the request holds until then.
     pub(super) fn answer(
         self,
         answer: impl FnOnce(Instant, Held) -> Result<http::Response<Body>, HandleError>,
     ) {
         if let Some(head) = self.head {
-            // A caller that has just gone drops the answer, as one does that goes later.
+            // If the caller has just gone away, the response is dropped.
             let _ = head.send(answer(self.deadline, self.held));
         }
     }
 }
 
-/// The requests in one sandbox that have no answer yet, and the time until which it may work.
+/// A sandbox's requests that have no response yet, and its overall deadline.
 #[derive(Default)]
 pub(super) struct Ledger {
     visits: Vec<InFlightRequest>,
     last: u64,
-    /// The latest deadline of all it was given since it was idle.
+    /// The latest deadline of all requests since the sandbox was last idle.
     busy_until: Option<Instant>,
 }
 
 /// What to do about a sandbox.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Look {
-    /// Look again then, or when it has been polled.
+    /// Check again at this time, or after the next poll.
     Until(Instant),
     /// It has nothing to do.
     Idle,
-    /// Whoever waited for it has given up: it can be ended.
+    /// All callers have gone away, so the sandbox can be terminated.
     Forsaken,
-    /// It works on after all its requests' time is over.
+    /// It is still working after the deadlines of all its requests.
     Overdue,
 }
 
 impl Ledger {
-    /// Notes a request; its id is for [`Ledger::end`].
+    /// Registers a request, and returns its ID for [`Ledger::end`].
     pub(super) fn begin(&mut self, mut visit: InFlightRequest) -> u64 {
         self.last += 1;
         visit.id = self.last;
@@ -76,7 +76,7 @@ impl Ledger {
         self.last
     }
 
-    /// The guest has answered this request.
+    /// Removes a request to which the guest has responded.
     pub(super) fn end(&mut self, id: u64) -> Option<InFlightRequest> {
         let at = self.visits.iter().position(|visit| visit.id == id)?;
         Some(self.visits.swap_remove(at))
@@ -87,7 +87,7 @@ impl Ledger {
         self.busy_until = None;
     }
 
-    /// The sandbox is gone: everybody who still waits gets the reason.
+    /// Fails all waiting requests after the sandbox has terminated.
     pub(super) fn fail(&mut self, error: &HandleError) {
         for visit in self.visits.drain(..) {
             if let Some(head) = visit.head {
@@ -96,8 +96,8 @@ impl Ledger {
         }
     }
 
-    /// Looks for callers that have gone and time that has run out. `streaming` says whether
-    /// somebody still reads an answer; `late` makes the answer to a request whose time is over.
+    /// Checks for cancelled requests and expired deadlines. `streaming` is whether a response body
+    /// is still being read; `late` builds the error for a request that has timed out.
     pub(super) fn look(
         &mut self,
         cx: &mut Context<'_>,
@@ -169,11 +169,13 @@ mod tests {
         let (first, _waits) = begin(&mut ledger, after(1));
         let (_, mut late) = begin(&mut ledger, after(2));
         assert_eq!(look(&mut ledger, now, false), Look::Until(after(1)));
-        // The first is answered; what the guest still does for it may last as long as the second.
+        // The first gets its response; the guest may keep working on it until the second's
+        // deadline.
         assert!(ledger.end(first).is_some());
         assert!(ledger.end(first).is_none(), "once");
         assert_eq!(look(&mut ledger, after(1), false), Look::Until(after(2)));
-        // The second is late. Somebody reads the first answer still; then nobody cares.
+        // The second times out while the first response is still being read. Then that reader
+        // leaves.
         assert_eq!(look(&mut ledger, after(2), true), Look::Overdue);
         assert!(matches!(late.try_recv(), Ok(Err(HandleError::Timeout(_)))));
         assert_eq!(look(&mut ledger, now, false), Look::Forsaken);
@@ -190,7 +192,7 @@ mod tests {
         assert_eq!(look(&mut ledger, now, false), Look::Until(then));
         ledger.fail(&HandleError::Stopped);
         assert!(matches!(stays.try_recv(), Ok(Err(HandleError::Stopped))));
-        // Without requests, it may finish what it does until their time is over.
+        // Without requests, it may keep working until their last deadline.
         assert_eq!(look(&mut ledger, now, false), Look::Until(then));
         assert_eq!(look(&mut ledger, then, false), Look::Overdue);
         ledger.idle();

@@ -1,13 +1,13 @@
-//! Answering requests with WASI 0.3: a sandbox works on several at once, and is used again, within
-//! the bounds of [`Reuse`].
+//! Handles requests with WASI 0.3. A sandbox handles several concurrently and is reused, within the
+//! limits of [`Reuse`].
 //!
-//! - [`warm`] is where sandboxes with room wait, and how a request gets into one;
+//! - [`warm`] lists the sandboxes with spare capacity, and hands requests to them;
 //! - [`sandbox`] drives one sandbox from its first request to its end;
-//! - [`ledger`] knows what a sandbox owes to whom, and when it is over;
+//! - [`ledger`] tracks a sandbox's requests and deadlines;
 //! - [`answer`] is the body of a response.
 //!
-//! A request goes to a sandbox of its container that has room; if there is none, or the one that
-//! was asked does not come round to it, it gets a new one. So a guest that computes never holds up
+//! A request goes to a sandbox of its container that has spare capacity. If there is none, or that
+//! sandbox does not pick the request up, it gets a new one. So a guest that computes never delays
 //! requests that could run beside it.
 
 mod answer;
@@ -32,10 +32,10 @@ use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use wasmtime_wasi_http::p3::bindings::ServicePre;
 
-/// How often it is looked whether a sandbox has come round to a request: a few ticks, in which one that
-/// computes shows that it does.
+/// The interval for checking whether a sandbox has picked up a request: a few ticks, enough to
+/// detect that it is computing.
 const PICK_UP: Duration = Duration::from_millis(5);
-/// So many looks later another sandbox is started, whatever holds up this one.
+/// After this many checks, the request gets another sandbox in any case.
 const LOOKS: usize = 20;
 
 /// A request on its way into a sandbox.
@@ -44,7 +44,7 @@ pub(crate) struct Job {
     visit: InFlightRequest,
 }
 
-/// Answers a request. `token` keeps the container from ending before it is answered.
+/// Handles a request. `token` keeps the container from terminating meanwhile.
 pub(crate) async fn handle(
     shared: &Arc<Shared>,
     pre: &ServicePre<Guest>,
@@ -79,7 +79,7 @@ pub(crate) async fn handle(
                     }
                     match slot.take_back() {
                         Some(job) => job,
-                        // It is being worked on.
+                        // The sandbox has picked it up.
                         None => return answer.await.unwrap_or(Err(HandleError::Stopped)),
                     }
                 }
@@ -98,7 +98,7 @@ pub(crate) async fn handle(
     answer.await.unwrap_or(Err(HandleError::Stopped))
 }
 
-/// Gives the request a sandbox of its own, which others may come to share.
+/// Starts a sandbox for the request. Later requests may share it.
 async fn start(
     shared: &Arc<Shared>,
     pre: &ServicePre<Guest>,
@@ -118,7 +118,7 @@ async fn start(
         ticket,
         (room, shared.warm.token()),
     );
-    // It ends by itself; whether it panicked is seen by those who wait for its answers.
+    // Detached. If it panics, its pending requests get an error.
     drop(threads::spawn(Arc::clone(&shared.cpu), task));
     Ok(())
 }

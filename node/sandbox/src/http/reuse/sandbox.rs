@@ -30,21 +30,21 @@ use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 use wasmtime_wasi_http::p3::Request;
 use wasmtime_wasi_http::p3::bindings::{Service, ServicePre};
 
-/// What the guest answered: its body still streams.
+/// The guest's response, whose body may still be streaming.
 type Head = Result<http::Response<HyperOutgoingBody>, HandleError>;
 
-/// What a sandbox, the task around it, and the readers of its answers share.
+/// State shared by a sandbox, its task and the readers of its responses.
 #[derive(Default)]
 pub(super) struct SharedState {
     slot: Arc<Slot>,
     ledger: Mutex<Ledger>,
-    /// Bodies of answers that somebody reads.
+    /// Response bodies that are being read.
     answers: Mutex<Vec<Arc<Mutex<Source>>>>,
-    /// The guest waits, or has nothing to do: it has time for more.
+    /// The guest is blocked or idle, so it can take another request.
     settled: AtomicBool,
-    /// A request ran out of time in it: it gets no more.
+    /// A request timed out, so the sandbox gets no more.
     retired: AtomicBool,
-    /// Why it ended before its time.
+    /// Why it terminated early.
     failure: OnceLock<HandleError>,
 }
 
@@ -66,7 +66,7 @@ impl SharedState {
         self.failure.get()
     }
 
-    /// Says why the sandbox ends, before it does. Answers that it has finished stay whole.
+    /// Records the failure before the sandbox is dropped. Finished responses stay intact.
     fn fail(&self, shared: &Shared, error: HandleError) {
         if !matches!(error, HandleError::Stopped | HandleError::Busy { .. }) {
             shared.note(&error.to_string());
@@ -79,7 +79,7 @@ impl SharedState {
     }
 }
 
-/// Takes the sandbox off the list, and answers whoever still waits for it, whatever ended it.
+/// On drop, unlists the sandbox and fails its waiting requests, however it terminated.
 struct Closing<'a> {
     warm: &'a Warm,
     desk: &'a SharedState,
@@ -94,13 +94,13 @@ impl Drop for Closing<'_> {
     }
 }
 
-/// A sandbox, begun for one request.
+/// Runs a sandbox, starting with the request `first`.
 pub(super) async fn live(
     shared: Arc<Shared>,
     pre: ServicePre<Guest>,
     first: Box<Job>,
     ticket: Option<Ticket>,
-    // Given back last, when the sandbox is gone.
+    // Released last, after the sandbox is dropped.
     _held: (Room, TaskTrackerToken),
 ) {
     let desk = Arc::new(SharedState::default());
@@ -115,7 +115,7 @@ pub(super) async fn live(
         Arc::clone(&shared.cpu),
         shared.host.pulse(),
     );
-    // Dropped before `_closing`: nobody is told of the end before it has come.
+    // Dropped before `_closing`, so that callers learn of the termination only after it.
     let mut guest = pin!(guest);
     let ended = tokio::select! {
         biased;
@@ -128,8 +128,8 @@ pub(super) async fn live(
     }
 }
 
-/// Resolves when the sandbox has to be ended. Looked at from outside, since a guest that computes
-/// keeps all that runs inside from being polled.
+/// Resolves when the sandbox must be terminated. Runs outside the store, because a guest that
+/// computes keeps everything inside from being polled.
 async fn watch(shared: &Shared, desk: &SharedState) -> HandleError {
     let late = HandleError::Timeout(shared.request_timeout);
     let mut sleep: Option<Pin<Box<Sleep>>> = None;
@@ -183,8 +183,8 @@ async fn run(
         poll_fn(|cx| {
             desk.slot.pass();
             let polled = running.as_mut().poll(cx);
-            // All that the guest could do now is done. If that was not known inside, it may have
-            // room for more now.
+            // The guest is blocked. If that is new, poll again so that it can offer to take more
+            // requests.
             if polled.is_pending() && !desk.settled.swap(true, Ordering::Relaxed) {
                 return running.as_mut().poll(cx);
             }
@@ -234,7 +234,7 @@ async fn drive(
                 }
                 Poll::Pending => None,
             };
-            // Only now, so that the next request of the same caller finds this sandbox.
+            // Respond after the offer, so that the same caller's next request finds this sandbox.
             for (id, answer) in answered {
                 give(shared, desk, id, answer);
             }
@@ -261,7 +261,7 @@ async fn drive(
             };
             idle = None;
             taken += 1;
-            // It may compute from here on; others shall not wait behind that.
+            // The guest may compute now, and other requests must not wait behind it.
             desk.settled.store(false, Ordering::Relaxed);
             let Job { request, visit } = *job;
             let id = desk.ledger.lock().begin(visit);
@@ -282,7 +282,7 @@ fn ready(
         .is_ready()
 }
 
-/// Resolves when an idle sandbox has waited long enough, or others need its place or its memory.
+/// Resolves when an idle sandbox expires, or its slot or memory is needed.
 async fn bored(shared: &Shared) {
     if shared.host.node_memory.is_filling() {
         return;
@@ -294,7 +294,7 @@ async fn bored(shared: &Shared) {
     }
 }
 
-/// Has the guest answer one request. Ends when the head of the answer is there; the guest may go on.
+/// Passes one request to the guest. Returns with the response head; the guest may keep running.
 async fn call(
     accessor: &Accessor<Guest>,
     shared: &Shared,
@@ -309,7 +309,7 @@ async fn call(
             .hooks()
             .scope
             .enter(id, request.extensions());
-        // What becomes of the request's body is of no interest to its sender.
+        // The sender does not need the outcome of reading the request's body.
         let (request, _) = Request::from_http(store.data_mut().http().hooks, request);
         request
     });
@@ -329,7 +329,7 @@ async fn call(
     Ok((id, answer))
 }
 
-/// Hands an answer to whoever waits for it.
+/// Sends a response to its caller.
 fn give(shared: &Arc<Shared>, desk: &Arc<SharedState>, id: u64, answer: Head) {
     let Some(visit) = desk.ledger.lock().end(id) else {
         return;

@@ -1,5 +1,5 @@
-//! Sandboxes that have room for a request, the one that was busy last on top: under little load few
-//! stay warm, and the others end.
+//! The sandboxes that can take a request. The most recently used is chosen first, so that surplus
+//! ones expire under light load.
 
 use super::Job;
 use futures::task::AtomicWaker;
@@ -14,7 +14,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 #[derive(Default)]
 pub(crate) struct Warm {
     state: Mutex<State>,
-    /// All sandboxes of the container, with room or without.
+    /// All sandboxes of the container, including busy ones.
     alive: TaskTracker,
     /// Notified when a sandbox gets room.
     pub(super) offered: tokio::sync::Notify,
@@ -22,8 +22,8 @@ pub(crate) struct Warm {
 
 #[derive(Default)]
 struct State {
-    /// Each is in here at most once, and there are at most as many as the container may run
-    /// requests, since every one began with a request.
+    /// Each sandbox appears at most once. The container's concurrency limit bounds their number,
+    /// because each started with a request.
     slots: Vec<Arc<Slot>>,
     closed: bool,
 }
@@ -72,29 +72,29 @@ impl Warm {
     }
 }
 
-/// Where a request is put down for a sandbox.
+/// Hands one request at a time to a sandbox.
 #[derive(Default)]
 pub(super) struct Slot {
     place: Mutex<Place>,
-    /// How often the sandbox had a CPU since it last looked here.
+    /// How often the sandbox has run since it last polled this slot.
     passes: AtomicU32,
     waker: AtomicWaker,
 }
 
 #[derive(Default)]
 enum Place {
-    /// The sandbox does not look for work, or somebody is about to bring some.
+    /// The sandbox is not offering to take a request, or a sender is about to fill the slot.
     #[default]
     Away,
     /// It waits in [`Warm`].
     Offered,
     Filled(Box<Job>),
-    /// It takes nothing any more.
+    /// It takes no more requests.
     Closed,
 }
 
 impl Slot {
-    /// Puts a request down, or hands it back if the sandbox has gone.
+    /// Stores a request, or returns it if the sandbox is no longer available.
     pub(super) fn fill(&self, job: Box<Job>) -> Result<(), Box<Job>> {
         let mut place = self.place.lock();
         if !matches!(*place, Place::Offered) {
@@ -106,7 +106,7 @@ impl Slot {
         Ok(())
     }
 
-    /// Takes a request away again that the sandbox did not come to.
+    /// Takes back a request that the sandbox has not picked up.
     pub(super) fn take_back(&self) -> Option<Box<Job>> {
         let mut place = self.place.lock();
         match std::mem::take(&mut *place) {
@@ -118,8 +118,8 @@ impl Slot {
         }
     }
 
-    /// For the sandbox: the next request. Where it has room, it is `offered` to others; `None` says
-    /// that there will be no more.
+    /// Polls for the sandbox's next request; `None` means that there will be no more. With `offer`,
+    /// lists the sandbox as available.
     pub(super) fn poll(
         self: &Arc<Self>,
         warm: &Warm,
@@ -151,7 +151,7 @@ impl Slot {
         }
     }
 
-    /// Takes nothing any more; what was put down a moment ago is returned by [`Slot::take_back`].
+    /// Closes the slot. A request that was just stored stays, for [`Slot::take_back`].
     fn close(&self) {
         let mut place = self.place.lock();
         if !matches!(*place, Place::Filled(_)) {
@@ -161,7 +161,7 @@ impl Slot {
         self.waker.wake();
     }
 
-    /// For the sandbox that wants to end: a request came in the meantime, or none will.
+    /// Ends the slot, unless a request has arrived meanwhile, which is then returned.
     pub(super) fn leave(self: &Arc<Self>, warm: &Warm) -> Option<Box<Job>> {
         let job = self.take_back();
         if job.is_none() {
@@ -170,13 +170,13 @@ impl Slot {
         job
     }
 
-    /// The sandbox gets a CPU.
+    /// Records that the sandbox runs.
     pub(super) fn pass(&self) {
         self.passes.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether the sandbox computes, or is gone: had it only not been woken yet, a new one would
-    /// have to wait for a CPU as well.
+    /// Whether the sandbox is computing or has terminated. If it merely has not been scheduled yet,
+    /// a new sandbox would have to wait for a CPU too.
     pub(super) fn is_busy(&self) -> bool {
         self.passes.load(Ordering::Relaxed) > 1
     }

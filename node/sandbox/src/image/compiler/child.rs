@@ -1,4 +1,4 @@
-//! The process that compiles a single image: it gives up what it may not have, and does it.
+//! The child process, which drops its privileges and compiles one image.
 
 use super::{Bounds, Request, write_numbers};
 use crate::engine;
@@ -77,7 +77,7 @@ fn limit_resources(bounds: Bounds) -> io::Result<()> {
         // Counts writable memory, not address space that is only reserved.
         limit(Resource::Data, bounds.memory_bytes)?;
     }
-    // It has no business with files.
+    // It writes no files.
     limit(Resource::Fsize, 0)?;
     limit(Resource::Core, 0)
 }
@@ -87,13 +87,15 @@ fn limit(resource: Resource, to: u64) -> io::Result<()> {
     let highest = getrlimit(resource).maximum.unwrap_or(u64::MAX);
     let new = Rlimit {
         current: Some(to.min(highest)),
-        // One more: at the end of its CPU time a process gets a signal of its own, and is killed a second later.
+        // The hard limit is one higher, so that a process gets SIGXCPU at its CPU limit and is
+        // killed a second later.
         maximum: Some(to.saturating_add(1).min(highest)),
     };
     setrlimit(resource, new).map_err(io::Error::from)
 }
 
-/// Closes what the parent had open and did not mark as its own: some libraries do not, that of the store's log among them.
+/// Closes descriptors inherited from the parent. Some libraries, including that of the store's log,
+/// do not set close-on-exec.
 #[allow(unsafe_code)] // see SAFETY
 fn close_inherited() -> io::Result<()> {
     for number in descriptors::list()?.into_iter().filter(|n| *n > 2) {

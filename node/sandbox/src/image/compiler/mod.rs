@@ -1,8 +1,9 @@
-//! Compiling in a process of its own, with bounds that the system enforces, and without access to files or the network.
+//! Compiles in a child process, with resource limits and without access to files or the network.
 //!
-//! wasmtime can neither be told how much memory and time it may take, nor to stop, and code that keeps it busy for hours is easily made.
-//! So what may take long is done by the same program, started once more for each image. This side hands it the binary and reads the
-//! code, both through one socket, which is all that the other side has of this process; [`child`] is that side.
+//! wasmtime's compiler can be neither limited nor cancelled, and it is easy to write code that
+//! keeps it busy for hours. So the same executable is started again for each expensive image. The
+//! parent sends the binary and reads the code through one socket, which is the child's only access
+//! to it. [`child`] is the other side.
 
 mod child;
 
@@ -23,12 +24,13 @@ use std::sync::Once;
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
-/// An image may take this many times as long by the clock as by its CPU time: the machine is busy, and has more urgent things to do.
+/// The wall-clock limit as a multiple of the CPU limit, because the child has a low priority and
+/// the machine may be busy.
 const PATIENCE: u32 = 20;
-/// How a Rust program ends that has panicked.
+/// The exit code of a Rust program that panicked.
 const PANICKED: i32 = 101;
 
-/// The program that compiles images which may take long, and how much it may take.
+/// The program that compiles expensive images, and its resource limits.
 ///
 /// With two cores, the interpreters of JavaScript (12 MiB) and Python (18 MiB) take some 20 s of CPU time and 630 MiB, a tenth and a fourth
 /// of their bounds. More cores take more memory.
@@ -38,8 +40,8 @@ pub struct Compiler {
     pub program: PathBuf,
     /// Its arguments.
     pub args: Vec<OsString>,
-    /// All of its environment: it inherits none. An allocator that takes much address space in advance has to be told not to, or
-    /// that counts as memory.
+    /// Its whole environment; it inherits none. Configure an allocator not to reserve much address
+    /// space in advance, because that counts against the memory limit.
     pub env: Vec<(OsString, OsString)>,
     /// CPU time that an image of less than 1 MiB may take, in whole seconds. Larger ones may take as much again for each 2 MiB.
     pub cpu_time: Duration,
@@ -68,10 +70,10 @@ impl Compiler {
         }
     }
 
-    /// Compiles a binary, and returns the code when it is there.
+    /// Compiles a binary and returns its code.
     ///
     /// # Errors
-    /// [`ImageError::Io`] if it may work the next time; others are about the image.
+    /// [`ImageError::Io`] if a retry may succeed; other errors are caused by the image.
     pub(crate) fn compile(
         &self,
         wasm: &[u8],
@@ -81,11 +83,12 @@ impl Compiler {
         report_confinement();
         let bounds = self.bounds(wasm.len(), Machine::detect().memory_bytes);
         let (socket, theirs) = UnixStream::pair().map_err(cannot_start)?;
-        // In one expression, as the command holds their end of the socket for as long as it lives.
+        // One expression, because the `Command` keeps the child's end of the socket open until it
+        // is dropped.
         let process = Command::new(&self.program)
             .arg0(std::env::args_os().next().unwrap_or_default())
             .args(&self.args)
-            // Among those of this process may be a token.
+            // This process's environment may contain a token.
             .env_clear()
             .envs(self.env.iter().map(|(name, value)| (name, value)))
             .current_dir("/")
@@ -112,7 +115,7 @@ impl Compiler {
     }
 }
 
-/// What a single image may take.
+/// The resource limits for one image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Bounds {
     cpu_seconds: u64,
@@ -120,7 +123,7 @@ struct Bounds {
 }
 
 impl Bounds {
-    /// Why there is no answer, for whoever made the image.
+    /// Explains to the image's author why the child returned no code.
     fn explain(&self, error: &io::Error, status: Option<ExitStatus>, said: &str) -> ImageError {
         let too_much = |what: String| ImageError::Compile {
             reason: format!(
@@ -248,7 +251,7 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// Hands over the binary, and waits until there is code, or a reason why there is none.
+    /// Sends the binary, and waits for the start of the code or for an error message.
     fn begin(
         &mut self,
         wasm: &[u8],
@@ -279,9 +282,9 @@ impl Answer {
         Ok(Err(reason))
     }
 
-    /// Ends the process, and returns how it ended by itself if it did, and what it said.
+    /// Kills the process. Returns its status if it had exited by itself, and its standard error.
     fn end(&mut self) -> (Option<ExitStatus>, String) {
-        // One that has ended stays as it is.
+        // Has no effect if it has exited.
         let _ = self.process.kill();
         let status = self.process.wait().ok();
         let mut said = Vec::new();
@@ -300,7 +303,7 @@ impl Read for Answer {
         }
         let read = self.socket.read(&mut buffer[..most])?;
         if read == 0 {
-            // Half of the code is no code.
+            // Truncated code is unusable.
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         self.left -= read as u64;
