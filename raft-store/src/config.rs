@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::error::OpenError;
 use crate::member::Member;
 
-/// How to open a store. [`Config::new`] fills in defaults; the fields say what they bound.
+/// A store's configuration. [`Config::new`] fills in defaults.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The member's name, written into a new data directory and checked when it is opened again.
@@ -23,8 +23,8 @@ pub struct Config {
     pub queue_bytes: usize,
     /// How long a request may wait for its response. Default 10 s. It grows with measured latency, up to 60 s.
     pub request_timeout: Duration,
-    /// Memory that superseded versions and the history of changes may take before the oldest half is compacted away
-    /// unasked. Default 256 MiB.
+    /// Memory that superseded versions and the change history may take before the oldest half is
+    /// compacted automatically. Default 256 MiB.
     pub history_bytes_max: usize,
     /// The same bound as a number of revisions. Default 1,000,000.
     pub history_revisions_max: u64,
@@ -39,10 +39,12 @@ pub struct Config {
     /// The shortest time that a leader may be silent before an election. It grows with measured latency and after
     /// failed elections. At least 8 ticks, which is the default.
     pub election_timeout: Option<Duration>,
-    /// How a new data directory begins; an existing one goes on as what it is. Default [`Start::Alone`].
+    /// How a new data directory is initialized; ignored for an existing one. Default
+    /// [`Start::Alone`].
     pub start: Start,
-    /// Bytes of keys, values and history, with what they cost around them, beyond which writes that need room are
-    /// refused until keys are deleted, history compacted and the alarm turned off. 0 for no bound; default 8 GiB.
+    /// The quota for keys, values and history, including overhead. Above it, writes that need space
+    /// are rejected until keys are deleted, history is compacted and the alarm is disarmed. 0 for
+    /// no quota; default 8 GiB.
     pub db_bytes_max: u64,
 }
 
@@ -54,12 +56,12 @@ pub enum Start {
     Alone,
     /// As one of the first members of a new group. Each is started with the same list, from which all ids follow.
     Group {
-        /// Tells apart groups that are started with the same list.
+        /// Distinguishes groups that are started with the same list.
         token: String,
         /// Name and peer urls of every member, this one among them.
         members: Vec<(String, Vec<String>)>,
     },
-    /// As a member of a running group that has been told of it ([`crate::Store::member_add`]).
+    /// As a member that has been added to a running group ([`crate::Store::member_add`]).
     Join {
         /// The group.
         cluster_id: u64,
@@ -91,7 +93,7 @@ impl Config {
         }
     }
 
-    /// Whether the data directory is a member's already, so that [`Config::start`] does not matter any more.
+    /// Whether the data directory is already initialized, so that [`Config::start`] is ignored.
     pub fn is_begun(&self) -> bool {
         self.data_dir.join(crate::node::MEMBER_FILE).exists()
     }

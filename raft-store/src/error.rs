@@ -1,4 +1,4 @@
-//! What can go wrong, said so that a person can act on it.
+//! The store's errors. Their messages tell the operator what to do.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -85,7 +85,8 @@ pub enum Error {
         /// The bound in seconds.
         max: i64,
     },
-    /// The store outgrew its quota; what needs room is refused until the alarm is turned off.
+    /// The store exceeds its quota. Writes that need space are rejected until the alarm is
+    /// disarmed.
     #[error(
         "the store has exceeded its quota and rejects writes that need space: delete keys, compact, then disarm the alarm"
     )]
@@ -114,15 +115,15 @@ pub enum Error {
     /// A learner was to be promoted that lags behind.
     #[error("the learner has not caught up with the leader: try again when it has")]
     LearnerNotReady,
-    /// The group could not go on after this change, since too few of its members are working.
+    /// The change would leave too few healthy voters for a quorum.
     #[error(
         "this change would leave too few healthy voters for a quorum: first start or remove the unavailable members"
     )]
     UnhealthyGroup,
-    /// It cannot be done just now; nothing was changed.
+    /// A temporary condition prevents the request; nothing was changed.
     #[error("{what}: try again in a moment")]
     Unavailable {
-        /// What is in the way.
+        /// The condition.
         what: &'static str,
     },
     /// Too many requests wait for the log; nothing was written. Retry with a pause.
@@ -145,7 +146,7 @@ pub enum Error {
         /// How long it took.
         after: Duration,
     },
-    /// Another member leads, and this one could not find out what became of the write.
+    /// This member is not the leader, and could not learn the write's outcome.
     #[error("this member is not the leader{}", leader.map_or_else(String::new, |id| format!("; the leader is member {id:016x}")))]
     NotLeader {
         /// The leader's id, if known.
@@ -177,22 +178,23 @@ impl Error {
 /// Why a member stopped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StopCause {
-    /// It was asked to.
+    /// It was shut down.
     #[error("it was shut down")]
     Shutdown,
-    /// Writing or syncing failed. What the disk holds is then unknown, so the member does not go on; it recovers
-    /// from what is durable when it is opened again.
+    /// Writing or syncing failed. The disk's content is then unknown, so the member stops. It
+    /// recovers from the durable state when it is opened again.
     #[error("{what} failed ({error}); check the disk and its free space, then restart this member")]
     Disk {
         /// What was attempted, with the path.
         what: String,
-        /// The system's words.
+        /// The operating system's error.
         error: Arc<str>,
     },
     /// This member was removed from the group; its data are of no more use.
     #[error("this member was removed from the cluster")]
     Removed,
-    /// The leader knows that this member once had more of the log than it has: its data directory was lost or replaced.
+    /// This member has less of the log than it once acknowledged to the leader: its data directory
+    /// was lost or replaced.
     #[error(
         "this member had acknowledged the log up to entry {confirmed}, but has only {last} entries: its data was lost or replaced; remove it from the cluster, empty its data directory, and add it as a new member"
     )]

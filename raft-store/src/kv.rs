@@ -50,7 +50,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// Whether this event brought a key into being that did not exist before.
+    /// Whether this event created the key.
     pub fn is_create(&self) -> bool {
         self.kind == EventKind::Put && self.prev_kv.is_none()
     }
@@ -99,8 +99,8 @@ impl KeyRange {
     /// All keys that begin with `prefix`.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let start = prefix.into();
-        // The first key behind a prefix is the prefix with its last byte counted up; bytes that cannot be counted
-        // up are dropped first, and if none is left, the range has no end.
+        // The range ends at the prefix with its last byte incremented. Trailing 0xff bytes are
+        // dropped first; if nothing is left, the range has no end.
         let Some(last) = start.iter().rposition(|byte| *byte != u8::MAX) else {
             return Self::From(start);
         };
@@ -128,7 +128,7 @@ impl KeyRange {
         }
     }
 
-    /// The range as bounds that are never the wrong way round.
+    /// The range as bounds whose end is never before their start.
     pub(crate) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         let start = &self.start()[..];
         let end = match self {

@@ -1,9 +1,9 @@
-//! Leases: when they end.
+//! Lease expiry.
 //!
-//! That a lease exists, and which keys hang on it, is part of the replicated state. When it ends is not, for members'
-//! clocks differ: the leader alone counts the time, and has what it finds expired revoked by a command. A new leader
-//! knows nothing of what was renewed under the last one, so it gives every lease its full time again: a lease may live
-//! longer than its holder asked for, never shorter.
+//! A lease and its attached keys are part of the replicated state. Its deadline is not, because
+//! members' clocks differ: only the leader tracks it, and revokes an expired lease by a command. A
+//! new leader does not know about earlier renewals, so it gives every lease its full TTL again. A
+//! lease may therefore live longer than requested, but never shorter.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -11,8 +11,8 @@ use std::time::Duration;
 /// The longest lease, as etcd has it: some 285 years.
 pub const LEASE_TTL_MAX_SECONDS: i64 = 9_000_000_000;
 
-/// The shortest lease; who asks for less gets this much. Less could end during an election. As etcd has it at its
-/// default timeouts.
+/// The shortest TTL; smaller ones are raised to it, because they could expire during an election.
+/// etcd has the same minimum at its default timeouts.
 pub const LEASE_TTL_MIN_SECONDS: i64 = 2;
 
 /// How long after a lease was reported as expired it is reported again, if it still exists by then: its revocation may
@@ -39,11 +39,11 @@ pub struct LeaseTtl {
     pub remaining_seconds: i64,
 }
 
-/// The leader's deadlines. Times are counted from any one moment, as long as it is always the same.
+/// The leader's lease deadlines. All times are relative to one arbitrary origin.
 #[derive(Debug, Default)]
 pub(crate) struct Lessor {
     leases: HashMap<i64, Timer>,
-    /// Every lease by when to look at it next: its deadline, or when to report it again.
+    /// Every lease by its next due time: its deadline, or when to report it again.
     queue: BTreeSet<(Duration, i64)>,
 }
 
@@ -56,8 +56,8 @@ struct Timer {
 }
 
 impl Lessor {
-    /// Begins anew with these leases (id and seconds), as a leader that takes over: each has its full time again, and
-    /// `allowance` on top, in which its holder can find out who leads.
+    /// Restarts with these leases (ID and TTL in seconds), for a new leader. Each gets its full
+    /// TTL, plus `allowance` for its holder to find the leader.
     pub(crate) fn reset(
         &mut self,
         now: Duration,
@@ -84,8 +84,8 @@ impl Lessor {
         }
     }
 
-    /// Gives a lease its full time again and returns that in seconds; `None` for one that does not exist or whose time
-    /// is over: it may be on its way to being revoked.
+    /// Renews a lease and returns its TTL in seconds. `None` if it does not exist or has expired,
+    /// in which case its revocation may be in progress.
     pub(crate) fn renew(&mut self, now: Duration, id: i64) -> Option<i64> {
         let timer = *self.leases.get(&id)?;
         if timer.deadline <= now {
@@ -164,7 +164,7 @@ mod tests {
         assert_eq!(lessor.renew(secs(104), 8), Some(5));
         assert_eq!(lessor.expired(secs(108), 9), []);
         assert_eq!(lessor.expired(secs(109), 9), [8]);
-        // Over is over, whether it has been revoked yet or not.
+        // An expired lease cannot be renewed, even before it is revoked.
         assert_eq!(lessor.renew(secs(109), 8), None);
         assert_eq!(lessor.remaining(secs(109), 8).unwrap().remaining_seconds, 0);
         assert_eq!(lessor.expired(secs(110), 9), [7]);

@@ -1,5 +1,5 @@
-//! The state machine without anything around it: what the crates around this one hold their translations against, in
-//! tests and under fuzzers. Not part of the public interface.
+//! The bare state machine, against which other crates check their translations in tests and
+//! fuzzing. Not part of the public interface.
 
 use crate::error::Error;
 use crate::mvcc::State;

@@ -25,14 +25,17 @@ pub trait Transport: Send + Sync + 'static {
     /// [`Transport::set_members`] did not list are dropped.
     fn send(&self, to: u64, frames: Vec<Bytes>);
 
-    /// Streams a snapshot to a member, beside the frames. `done` is told once whether the receiver has taken it whole
-    /// and for good; it is called on a task or thread of the transport, never within this call, and must not block.
+    /// Streams a snapshot to a member, separately from the frames. `done` is called once, with
+    /// whether the receiver has stored it completely and durably. It runs on a task or thread of
+    /// the transport, never within this call, and must not block.
     ///
-    /// There is at most one per member at a time: a second one is answered `false`. It is not tried again by itself.
+    /// There is at most one transfer per member; a second one reports `false`. Transfers are not
+    /// retried.
     fn send_snapshot(&self, to: u64, snapshot: SnapshotOut, done: Box<dyn FnOnce(bool) + Send>);
 
-    /// Who the members are, this one among them, with their peer urls: called at start and after every change.
-    /// Members no longer listed are disconnected, and what waits for them is dropped.
+    /// Sets the members, including this one, with their peer URLs. Called at the start and after
+    /// every change. Members that are no longer listed are disconnected, and their queued frames
+    /// are dropped.
     fn set_members(&self, members: Vec<Member>);
 }
 
@@ -40,7 +43,7 @@ pub trait Transport: Send + Sync + 'static {
 pub struct SnapshotOut {
     /// Opaque to the network; arrives before anything else. At most 1 MiB.
     pub header: Bytes,
-    /// About how many bytes the body has; 0 if not known. For people to read, nothing is decided by it.
+    /// The approximate size of the body, for display only; 0 if unknown.
     pub bytes_about: u64,
     /// The chunks, about 1 MiB each. Getting the next one may block: it is asked for on a thread of its own, and only as
     /// fast as the receiver takes them. After an error the snapshot is given up.
@@ -62,7 +65,7 @@ pub enum InboxError {
     /// The member has stopped. Nothing more will be taken.
     #[error("this member has stopped")]
     Stopped,
-    /// What was delivered does not make sense. The stream that it came on is to be closed.
+    /// The data is invalid. Close the stream that it came on.
     #[error("{what}")]
     Undecodable {
         /// What was found.
@@ -71,18 +74,18 @@ pub enum InboxError {
     /// Another snapshot is being taken in.
     #[error("this member is receiving another snapshot")]
     Busy,
-    /// Keeping a snapshot failed; the member itself goes on.
+    /// Storing a snapshot failed; the member keeps running.
     #[error("{what}")]
     Failed {
-        /// What was attempted, and the system's words.
+        /// The operation and its error.
         what: String,
     },
 }
 
-/// A delivery under way. Dropped before its end, some of its frames may have been taken, from the first on.
+/// A delivery in progress. If it is dropped early, a prefix of its frames may have been delivered.
 pub type Delivery<'a> = Pin<Box<dyn Future<Output = Result<(), InboxError>> + Send + 'a>>;
 
-/// What stands behind an [`Inbox`]: the core, or something in its place in a test of the network.
+/// The implementation of an [`Inbox`]: the core, or a fake in a test of the network.
 pub trait InboxSink: Send + Sync + 'static {
     /// The group this member belongs to; never changes.
     fn cluster_id(&self) -> u64;
@@ -108,7 +111,8 @@ pub trait InboxSink: Send + Sync + 'static {
     fn snapshot(&self, from: u64, header: Bytes) -> Result<Box<dyn SnapshotSink>, InboxError>;
 }
 
-/// What stands behind a [`SnapshotIn`]. Dropped without [`SnapshotSink::finish`], it discards what it was given.
+/// The implementation of a [`SnapshotIn`]. Dropping it without [`SnapshotSink::finish`] discards
+/// the data.
 pub trait SnapshotSink: Send {
     /// See [`SnapshotIn::write`].
     fn write(&mut self, chunk: &[u8]) -> Result<(), InboxError>;
@@ -155,14 +159,14 @@ impl Inbox {
         self.sink.deliver(from, frames).await
     }
 
-    /// Tells that a member cannot be reached, or that frames to it were lost. The caller sees to it that this happens
-    /// no more than some times a second for each member. Does not block.
+    /// Reports that a member is unreachable, or that frames to it were lost. Call it at most a few
+    /// times a second per member. Does not block.
     pub fn unreachable(&self, member: u64) {
         self.sink.unreachable(member);
     }
 
-    /// Tells that member `by` refused this one because it was removed from the group. `by` is a member of this group,
-    /// but it is alone in saying so. Told about once a second at most. Does not block.
+    /// Reports that member `by` rejected this one as removed from the group. That is only one
+    /// member's claim. Call it about once a second at most. Does not block.
     pub fn told_removed(&self, by: u64) {
         self.sink.told_removed(by);
     }
@@ -187,7 +191,7 @@ impl std::fmt::Debug for Inbox {
     }
 }
 
-/// A snapshot on its way in. Dropped unfinished, what came of it is discarded.
+/// An incoming snapshot. Dropping it unfinished discards the data.
 #[must_use = "discarding an incomplete snapshot"]
 pub struct SnapshotIn {
     sink: Box<dyn SnapshotSink>,
@@ -202,7 +206,7 @@ impl SnapshotIn {
         self.sink.write(chunk)
     }
 
-    /// All bytes were written: checks them and makes them last. When it returns, the sender may forget about it.
+    /// Verifies the complete snapshot and makes it durable. The sender may then discard it.
     ///
     /// # Errors
     /// As [`Inbox::snapshot`]; the snapshot is then lost.

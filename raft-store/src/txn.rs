@@ -1,4 +1,4 @@
-//! Requests and their answers.
+//! Requests and their responses.
 
 use bytes::Bytes;
 
@@ -18,7 +18,7 @@ pub enum CompareOp {
     Less,
 }
 
-/// The side of a [`Compare`] that is given, and with it what it is compared to.
+/// The field that a [`Compare`] tests, and the value to compare it with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CompareTarget {
     /// The revision that wrote a key last.
@@ -108,7 +108,7 @@ pub enum Op {
     Delete {
         /// The keys to delete.
         range: KeyRange,
-        /// Whether the answer carries the deleted keys.
+        /// Whether the response includes the deleted keys.
         prev_kv: bool,
     },
     /// Reads a range.
@@ -193,10 +193,11 @@ impl Txn {
         })
     }
 
-    /// Refuses a transaction beyond the bounds, and returns its size in bytes of keys and values.
+    /// Rejects a transaction beyond the limits, and returns the bytes of its keys and values.
     ///
-    /// Bounded are the conditions, and the steps of each branch with all that is nested in them, for they are what an
-    /// apply may cost. (etcd bounds each level, less what the levels around it take.)
+    /// The limits apply to the conditions, and to the steps of each branch including nested ones,
+    /// because those determine the cost of applying it. (etcd limits each level, minus what the
+    /// enclosing levels use.)
     pub(crate) fn check_bounds(&self, ops_max: usize, bytes_max: usize) -> Result<usize, Error> {
         let check_count = |what, size| {
             if size > ops_max {
@@ -209,7 +210,7 @@ impl Txn {
                 Ok(())
             }
         };
-        // First: the others walk down as deep as it goes.
+        // First, because the other checks recurse.
         self.check_depth()?;
         check_count("a transaction's number of conditions", self.compare.len())?;
         check_count(
@@ -238,7 +239,7 @@ impl Txn {
         })
     }
 
-    /// Looks no deeper than it must.
+    /// Checks the depth without recursing further than `depth`.
     fn fits_in(&self, depth: usize) -> bool {
         depth > 0
             && self
@@ -255,7 +256,7 @@ impl Txn {
     }
 }
 
-/// The most that a branch can come to, conditions of nested transactions included.
+/// The most steps that a branch can run, including the conditions of nested transactions.
 fn steps(ops: &[Op]) -> usize {
     let nested = ops.iter().map(|op| match op {
         Op::Txn(txn) => txn.compare.len() + steps(&txn.success).max(steps(&txn.failure)),
@@ -288,7 +289,7 @@ fn range_bytes(range: &KeyRange) -> usize {
     }
 }
 
-/// The answer to one [`Op`], in the order of the branch that ran.
+/// The response to one [`Op`] of the branch that ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpResponse {
     /// To [`Op::Put`].
@@ -309,14 +310,14 @@ pub enum OpResponse {
     Txn(TxnResponse),
 }
 
-/// The answer to a [`Txn`].
+/// The response to a [`Txn`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnResponse {
     /// Whether the conditions held, that is, which branch ran.
     pub succeeded: bool,
     /// The store's revision right after the transaction; of one that wrote, its own revision.
     pub revision: Revision,
-    /// One answer for each step of the branch that ran.
+    /// One response for each step of the branch that ran.
     pub responses: Vec<OpResponse>,
 }
 
@@ -362,10 +363,10 @@ impl RangeRequest {
     }
 }
 
-/// The answer to a [`RangeRequest`].
+/// The response to a [`RangeRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeResponse {
-    /// The store's revision when it answered; a later watch from `revision + 1` misses nothing.
+    /// The store's revision at the time of the read; a watch from `revision + 1` misses nothing.
     pub revision: Revision,
     /// The keys found, in order of their bytes.
     pub kvs: Vec<KeyValue>,

@@ -88,8 +88,8 @@ async fn a_copy_of_the_directory_at_any_moment_holds_what_was_acknowledged() {
         for writer in writers.collect::<Vec<_>>() {
             writer.await.unwrap();
         }
-        // No crash tears a copy apart as a copy of a running store can be torn: what was synced first must be
-        // copied first. A snapshot may replace another in between, so the copy is tried until it is whole.
+        // Copying a running store can give a state that no crash could, if a snapshot is replaced
+        // meanwhile. So retry until the copy is consistent.
         let crashed = dir.path().join(format!("crashed-{round}"));
         let recovered = loop {
             image(&live, &crashed);
@@ -204,7 +204,7 @@ async fn a_lost_log_is_noticed_file_by_file_and_as_a_whole() {
         &name,
     )
     .await;
-    // What tells is itself checked.
+    // Damage to the LOGS file itself is detected too.
     let damage = |crashed: &Path| {
         let path = crashed.join("LOGS");
         let mut bytes = fs::read(&path).unwrap();
@@ -298,7 +298,7 @@ async fn a_killed_process_has_lost_nothing_that_it_acknowledged() {
                 break;
             }
         }
-        // What it said before it died was acknowledged too; a last line may be cut off.
+        // Its remaining output was acknowledged too; the last line may be truncated.
         let rest: Vec<String> = lines.map_while(Result::ok).collect();
         acknowledged.extend(
             rest.iter()

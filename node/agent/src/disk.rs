@@ -1,26 +1,29 @@
-//! Work on the files of pods, on threads where it may wait for the disk.
+//! Runs blocking file operations for pods.
 
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Such work at one time; more of it waits. A thousand pods that begin or end together would have a thread each otherwise, up to
-/// the runtime's bound of 512, and every one of these keeps some memory for itself. No disk is faster for that.
+/// Concurrent operations; further ones wait. A thousand pods that start or stop together would
+/// otherwise get a thread each, up to the runtime's limit of 512. Each thread retains memory, and
+/// the disk would be no faster.
 const AT_ONCE: usize = 16;
 
 static TURNS: Semaphore = Semaphore::const_new(AT_ONCE);
 
-/// Does it. Short work only: who waits for somebody else takes a thread of the runtime's own.
+/// Runs a short blocking operation. One that waits for something else must use `spawn_blocking`
+/// directly.
 ///
 /// # Errors
-/// When it panicked.
+/// The operation panicked.
 pub(crate) async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
-    // A task of its own has the turn. Who asks may not look for a while: what a pod's worker has under way stands still while the
-    // worker removes the pod's directory, for which it needs a turn too. Enough of them would wait for each other for ever.
+    // A separate task holds the permit, because the caller may stop polling. A pod's worker does
+    // not poll its other operations while it removes the pod's directory, which needs a permit too.
+    // Enough such workers would deadlock.
     let turn = tokio::spawn(async move {
-        // It is never closed.
+        // The semaphore is never closed.
         let _turn = TURNS.acquire().await;
         tokio::task::spawn_blocking(work).await
     });

@@ -1,4 +1,4 @@
-//! Which pods run here: a worker for every pod that is bound to this node.
+//! Runs a worker for every pod that is bound to this node.
 
 use crate::logs::writer::LogWriter;
 use crate::metrics::PodMetrics;
@@ -34,7 +34,7 @@ pub(crate) struct Manager {
     node: Arc<Node>,
     pods: Informer<BoundPod>,
     workers: Arc<Mutex<AHashMap<Arc<str>, Handle>>>,
-    /// The uid of the pod that has a name now.
+    /// The uid of the current pod with each name.
     names: Arc<Mutex<AHashMap<ObjectKey, Arc<str>>>>,
     pub(crate) tasks: TaskTracker,
 }
@@ -46,12 +46,12 @@ pub(crate) struct LogPlace {
     pub(crate) live: Option<Arc<LogWriter>>,
 }
 
-/// Why something of a pod cannot be had.
+/// Why a pod's log, container or address is unavailable.
 #[derive(Debug)]
 pub(crate) struct Missing {
-    /// The pod or container is not here at all.
+    /// The pod or container does not exist on this node.
     pub(crate) nothing_there: bool,
-    /// In a sentence.
+    /// The message.
     pub(crate) why: String,
 }
 
@@ -178,7 +178,7 @@ impl Manager {
             uid,
         };
         if pod.has_ended() {
-            // It ended under an earlier agent: nothing is left to do for it but to let it go.
+            // It terminated under an earlier agent, so only its deletion remains.
             if pod.metadata.deletion_timestamp.is_some() {
                 let node = self.node.clone();
                 self.tasks
@@ -189,7 +189,7 @@ impl Manager {
         self.start(id, key.clone(), pod);
     }
 
-    /// Why a new pod cannot be here, if it cannot.
+    /// Why this node rejects a new pod, if it does.
     fn objection(&self, pod: &BoundPod) -> Option<EndCause> {
         let health = *self.node.health.borrow();
         if (health.memory_pressure || health.disk_pressure)
@@ -197,7 +197,7 @@ impl Manager {
         {
             return Some(EndCause::Evicted(why));
         }
-        // The scheduler gives no port to two pods. Who names the node itself goes past it.
+        // The scheduler avoids host port conflicts, but a pod that sets `nodeName` bypasses it.
         let wanted = HostPort::of_pod(pod.spec());
         let ran_before = || {
             let status = pod.status();
@@ -214,7 +214,7 @@ impl Manager {
         };
         let is_taken = here.iter().any(|(uid, key)| {
             let other = self.pods.get_key(key);
-            // One that the API has no longer is just being cleared away.
+            // Ignore a pod that is already deleted from the API and is being cleaned up.
             let other = other.filter(|other| {
                 other.metadata.uid.as_deref() == Some(&**uid) && !other.has_ended()
             });
@@ -338,7 +338,7 @@ impl Manager {
         shown.filter(|(_, shown)| !shown.over).collect()
     }
 
-    /// Tells a pod to end for good, and waits until it has; it stays in the API as it ended.
+    /// Terminates a pod permanently, and waits for that. It stays in the API with its final status.
     pub(crate) async fn end(&self, uid: &str, cause: EndCause, grace: Duration) {
         let shown = self.workers.lock().get(uid).map(|handle| {
             handle
@@ -404,7 +404,7 @@ impl Manager {
         metrics.collect()
     }
 
-    /// Marks the time in every container, for what is shown of the last seconds.
+    /// Advances every container's window of recent usage.
     pub(crate) fn mark(&self) {
         for handle in self.workers.lock().values() {
             for (_, live) in &handle.shown.borrow().live {

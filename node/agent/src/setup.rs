@@ -1,5 +1,4 @@
-//! What a pod has before its first container, and what a container is given: address, volumes,
-//! environment, arguments.
+//! Prepares a pod's address and volumes, and each container's environment and arguments.
 
 use crate::configs::{ConfigKey, Found};
 use crate::disk::on_disk;
@@ -36,7 +35,7 @@ pub(crate) struct Built {
     pub(crate) env: Env,
     pub(crate) work_dir: Option<String>,
     pub(crate) seen: volumes::Seen,
-    /// It has a standard input, which the first client closes if this is true.
+    /// `Some` if it has a standard input; `true` if the first client closes it.
     pub(crate) stdin: Option<bool>,
     pub(crate) tty: bool,
     pub(crate) request_limits: RequestLimits,
@@ -59,10 +58,10 @@ impl Built {
     }
 }
 
-/// Gives a pod its address, and its volumes but for those with tokens.
+/// Gives a pod its address and its volumes, except those with tokens.
 ///
 /// # Errors
-/// A sentence for the pod's status; nothing is kept then.
+/// A message for the pod's status. Nothing stays allocated then.
 pub(crate) async fn set_up(
     node: &Node,
     bound: &BoundPod,
@@ -83,7 +82,7 @@ pub(crate) async fn set_up(
         .inspect_err(|_| node.release_address(ip))
 }
 
-/// Has the files of images where the pod's volumes with them are to be.
+/// Links the files of images into the pod's image volumes.
 async fn files_of_images(
     node: &Node,
     bound: &BoundPod,
@@ -168,10 +167,10 @@ pub(crate) async fn environment(
     Ok((container, env))
 }
 
-/// Puts together what a container is started with. `opens_files` says whether its image can.
+/// Builds a container's start configuration. `opens_files` is whether its image can open files.
 ///
 /// # Errors
-/// A sentence that names what is missing.
+/// A message that names what is missing.
 pub(crate) async fn container(
     node: &Node,
     pod: &Pod,
@@ -216,8 +215,8 @@ fn is_with_token(spec: &PodSpec, volume: &str) -> bool {
     volumes.any(|known| known.name == volume && Part::Tokens.has(known))
 }
 
-/// Whether a server may start before its volumes with tokens are written: it sees them as a whole, and nothing is in them that
-/// may not be there.
+/// Whether a server may start before its token volumes are written: it mounts them whole, and none
+/// of their sources can be missing.
 pub(crate) fn starts_without_tokens(spec: &PodSpec, name: &str) -> bool {
     let volumes = || {
         let volumes = spec.volumes.iter().flatten();
@@ -242,7 +241,7 @@ pub(crate) fn starts_without_tokens(spec: &PodSpec, name: &str) -> bool {
     sure && container.is_some() && !mounts.any(in_part)
 }
 
-/// Has volumes with tokens written when somebody looks into them.
+/// Defers writing the token volumes until they are first needed.
 pub(crate) fn fill_later(
     mounts: &mut [Mount],
     spec: &PodSpec,
@@ -272,8 +271,8 @@ fn find(spec: &PodSpec, name: &str) -> Option<Container> {
         .next()
 }
 
-/// Where an ephemeral container finds the files of the one that it looks at: where it would on
-/// Linux, seen through its process.
+/// Where an ephemeral container sees its target's files: the path through the target's process on
+/// Linux.
 const TARGET_ROOT: &str = "/proc/1/root";
 
 /// The volumes of the container that an ephemeral one targets.
@@ -288,7 +287,8 @@ fn mounts_of_target(spec: &PodSpec, name: &str, dir: &Path) -> Result<Vec<Mount>
         return Ok(Vec::new());
     };
     if let Some(mounts) = &mut target.volume_mounts {
-        // What the target's variables choose is not known here, and the whole volume would be too much.
+        // The target's variables are not known here, and mounting the whole volume would expose too
+        // much.
         mounts.retain(|mount| mount.sub_path_expr.is_none());
     }
     let seen = volumes::mounts(dir, spec, &target)?;

@@ -1,4 +1,4 @@
-//! Brings pod statuses to the API server: the newest one per pod, many pods at a time.
+//! Writes pod statuses to the API server: only the newest per pod, and many pods concurrently.
 
 use ahash::AHashMap;
 use euston_client::{errors, patch_status};
@@ -13,12 +13,13 @@ use tokio::sync::{Semaphore, oneshot};
 /// Patches in flight: enough that a thousand pods become Ready within a second over a round trip of
 /// tens of milliseconds. More would only queue up in the API server.
 const IN_FLIGHT_MAX: usize = 64;
-/// How many of them may be of pods that have restarted: a thousand that crash again and again hold up no others.
+/// The share for pods that have restarted, so that a thousand crash-looping pods do not block
+/// others.
 const RESTARTED_MAX: usize = 16;
-/// Waits after a patch that failed, doubling.
+/// The back-off after a failed patch, which doubles.
 const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_MOST: Duration = Duration::from_secs(10);
-/// A patch without an answer for this long is sent again.
+/// A patch without a response for this long is sent again.
 const PATCH_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Which pod a status belongs to.
@@ -35,7 +36,7 @@ struct Entry {
     next: Option<Box<PodStatus>>,
     /// Conditions to remove.
     gone: Vec<&'static str>,
-    /// Dropped with the entry, which is how whoever waits for that learns of it.
+    /// Dropped with the entry, which wakes the waiters.
     waiting: Vec<oneshot::Sender<()>>,
 }
 
@@ -66,7 +67,7 @@ impl StatusWriter {
         }
     }
 
-    /// Takes the status of a pod as it is now. `gone` are the conditions that it no longer has.
+    /// Queues a pod's current status. `gone` are the conditions to remove.
     pub(crate) fn submit(&self, id: &PodId, status: PodStatus, gone: Vec<&'static str>) {
         let mut entries = self.inner.entries.lock();
         if let Some(entry) = entries.get_mut(&id.uid) {
@@ -84,8 +85,8 @@ impl StatusWriter {
         tokio::spawn(self.inner.clone().send(id.clone()));
     }
 
-    /// Waits until what was submitted for a pod has been taken by the API server, or the pod is
-    /// gone there; at most this long.
+    /// Waits up to `at_most` until the API server has accepted a pod's status, or the pod no longer
+    /// exists.
     pub(crate) async fn settled(&self, uid: &str, at_most: Duration) {
         let (held, settled) = oneshot::channel();
         match self.inner.entries.lock().get_mut(uid) {
@@ -107,7 +108,7 @@ impl Inner {
                 let Some(restarted) = next.map(has_restarted) else {
                     entries.remove(&id.uid);
                     if entries.is_empty() {
-                        // Room for thousands, after a crowd.
+                        // Free the capacity left by a burst.
                         entries.shrink_to_fit();
                     }
                     break;
@@ -118,18 +119,18 @@ impl Inner {
                 true => Some(self.turns.acquire().await),
                 false => None,
             };
-            // The status is taken after the wait: a newer one has replaced it by then, so that a pod that starts in a
-            // crowd is written once. The semaphore is never closed.
+            // Take the status after the wait, when it is the newest, so that a pod that starts in a
+            // burst is written once. The semaphore is never closed.
             let permit = self.permits.acquire().await;
             let taken = self.entries.lock().get_mut(&id.uid).and_then(|entry| {
                 let status = entry.next.take()?;
                 Some((status, std::mem::take(&mut entry.gone)))
             });
-            // Nobody else takes it.
+            // Only this task takes the status.
             let Some((status, gone)) = taken else { break };
             let patch = Patch::Strategic(patch(&id, &status, &gone));
             let sent = patch_status::<Pod>(&self.client, &id.namespace, &id.name, &patch);
-            // Boxed: thousands wait for their turn, and must not hold room for a request.
+            // Boxed, so that thousands of waiting tasks do not each reserve space for a request.
             let sent = Box::pin(tokio::time::timeout(PATCH_TIMEOUT, sent)).await;
             drop((permit, turn));
             let error = match sent {
@@ -160,8 +161,8 @@ fn has_restarted(status: &PodStatus) -> bool {
     containers.any(|container| container.restart_count > 0)
 }
 
-/// The strategic merge patch that makes the pod's status this one and leaves conditions of others
-/// alone. What is absent has to be said, or it would stay.
+/// The strategic merge patch that sets this status and keeps other components' conditions. Absent
+/// fields must be set to null, or they would stay.
 fn patch(id: &PodId, status: &PodStatus, gone: &[&str]) -> Value {
     let mut value = serde_json::to_value(status).unwrap_or_default();
     if let Some(fields) = value.as_object_mut() {

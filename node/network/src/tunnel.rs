@@ -52,7 +52,7 @@ const DENIED: HeaderValue = HeaderValue::from_static("denied");
 pub enum WireError {
     /// There was no connection, so nothing was sent.
     NotConnected(String),
-    /// Afterwards; the other side may have seen the request.
+    /// It failed after connecting, so the other side may have seen the request.
     Broken(String),
 }
 

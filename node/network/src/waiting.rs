@@ -94,11 +94,12 @@ impl PodNet {
         stay.ask(self.table()).then_some(who)
     }
 
-    /// Waits for endpoints of a Service's port that has none, or none that takes requests (`refused`). Returns the
-    /// Service as it then is; also when somebody stands in for them who was not asked yet.
+    /// Waits until a Service's port has usable endpoints, or a warm standby that has not been
+    /// tried. `refused` means that the current endpoints refused the request. Returns the Service's
+    /// current version.
     ///
     /// # Errors
-    /// When too many wait already, and when nobody comes in time.
+    /// Too many requests are waiting, or the wait times out.
     pub(crate) async fn next_endpoint(
         &self,
         service: &Service,
@@ -118,7 +119,7 @@ impl PodNet {
                 .by_name(&def.namespace, &def.name)
                 .ok_or_else(nobody)?;
             if now.def.ports != def.ports {
-                // It is not the Service any more that the request was for.
+                // The Service has been replaced.
                 return Err(nobody());
             }
             {
@@ -127,7 +128,7 @@ impl PodNet {
                 news.as_mut().enable();
                 let is_there = now.pick(port, scope, None, &Tried::default()).is_some();
                 let stands_in = || stay.may_ask() && self.substitute(&now, port).is_some();
-                // Those that refused are given a moment, whatever else changes.
+                // Pause before retrying endpoints that refused, whatever else changes.
                 let done = if is_there {
                     !refused || has_paused
                 } else {
@@ -143,7 +144,7 @@ impl PodNet {
                     } else {
                         left
                     };
-                    // A timeout is as good an answer as a change: it is looked again either way.
+                    // Check again after a timeout too.
                     let _ = timeout(wait, news).await;
                     has_paused = true;
                     continue;

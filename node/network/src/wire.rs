@@ -1,4 +1,4 @@
-//! HTTP as it comes from outside on a connection, in front of the pod network.
+//! Serves HTTP on incoming connections, in front of the pod network.
 
 use crate::message::{self, HEAD_BYTES_MAX};
 use crate::netpolicy::Peer;
@@ -28,8 +28,9 @@ const STREAMS_PER_CONNECTION_MAX: u32 = 1000;
 static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
-/// Serves one connection to its end, or until some time after it was asked to close. `half_close`
-/// lets a client that says nothing more still have its answer, and keeps from seeing that it left.
+/// Serves a connection until it ends, or for at most `drain_max` after `close`. With `half_close`,
+/// a client that shuts down its write side still gets its response, but a disconnect goes
+/// unnoticed.
 pub(crate) async fn serve<S>(
     io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     service: S,
@@ -60,7 +61,7 @@ pub(crate) async fn serve<S>(
     let connection = builder.serve_connection(TokioIo::new(io), service);
     tokio::pin!(connection);
     tokio::select! {
-        // A client that breaks the protocol or goes away has been told by hyper, or cannot be.
+        // Errors need no handling: hyper has reported them to the client if it could.
         _ = connection.as_mut() => return,
         () = close.cancelled() => connection.as_mut().graceful_shutdown(),
     }

@@ -1,5 +1,5 @@
-//! The pod network with handlers in memory: every way that a request can take, and that endpoints
-//! come and go without losing one.
+//! The pod network with in-memory handlers: every route of a request, and endpoint changes that
+//! must lose none.
 
 // A test crate: the exemption of tests in clippy.toml does not reach its helpers.
 #![allow(clippy::unwrap_used)]
@@ -57,7 +57,7 @@ fn echo(name: &str) -> Arc<Echo> {
     })
 }
 
-/// Answers with more than it may.
+/// Responds with a body that exceeds its size limit.
 struct TooMuch;
 
 #[async_trait]
@@ -330,7 +330,7 @@ async fn a_request_that_all_refuse_waits_for_the_next_endpoint() {
     assert_eq!(asked.await.unwrap().unwrap(), "three http://web/ hi");
 }
 
-/// A Service whose pods come and go with its requests, and the ReplicaSet that they are of.
+/// A Service that scales with its requests, backed by this ReplicaSet.
 fn sleeper(net: &PodNet, replica_set: &str) {
     let object = json!({
         "metadata": {"namespace": "shop", "name": "web", "annotations": {
@@ -383,12 +383,12 @@ async fn who_had_the_last_pod_answers_until_there_is_another() {
     assert!(held.has_changed().unwrap(), "nobody was told to make a pod");
     let load = |net: &PodNet| net.table().loads()[0].1;
     assert_eq!((load(&net).held, load(&net).requests), (1, 4));
-    // The next pod has the requests as soon as it is there.
+    // The new pod takes over as soon as it is an endpoint.
     endpoints(&net, &[("10.128.0.2", "n1")]);
     assert!(get(&net, "http://web/").await.unwrap().starts_with("pod "));
     assert_eq!(load(&net).held, 0);
 
-    // Policies hold for whoever stands in as for the pod.
+    // Policies apply to a standby as they do to the pod.
     endpoints(&net, &[]);
     let policy = json!({"metadata": {"namespace": "shop", "name": "closed"},
         "spec": {"podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Ingress"]}});
@@ -398,7 +398,7 @@ async fn who_had_the_last_pod_answers_until_there_is_another() {
     assert!(matches!(denied, SendError::Denied { .. }), "{denied}");
     net.policies().remove("shop", "closed");
 
-    // Another template: what is left of the old one answers no more, and the request waits for a pod.
+    // After a template change, the old standby no longer serves, and the request waits for a pod.
     sleeper(&net, "web-2");
     assert!(!stand_ins().wanted(&set));
     let (waiting, ()) = tokio::join!(get(&net, "http://web/"), async {
@@ -449,7 +449,7 @@ async fn a_pod_next_door_answers_before_the_api_tells_of_it() {
     });
     assert!(answer.unwrap().starts_with("next "));
     assert_eq!(taken.len(), 1);
-    // What the API says of the pod counts, as soon as it says something.
+    // The API's endpoints replace the early one.
     let table = net.table();
     let there = |ip| table.takes_requests(ip);
     assert!(there(next));
@@ -484,7 +484,7 @@ async fn raw(to: SocketAddr, request: &str) -> String {
 async fn node_ports_open_serve_and_close_with_their_services() {
     let net = net();
     let (events, mut heard) = tokio::sync::mpsc::channel(16);
-    // Nobody else's, so that a port that is free stays so.
+    // No other test uses this address, so a free port stays free.
     let address = ip("127.80.0.1");
     let port = std::net::TcpListener::bind((address, 0))
         .unwrap()
@@ -522,7 +522,7 @@ async fn node_ports_open_serve_and_close_with_their_services() {
     assert!(answer.ends_with("two http://shop.example/x hi"), "{answer}");
     let answer = raw(to, "GET / HTTP/1.1\r\nconnection: close\r\n\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
-    // Who is not among those that a balancer is for finds the door closed, also on the node port behind it.
+    // A client outside the load balancer's source ranges is rejected, on its node port too.
     let balancer = |range: &str| {
         json!({"type": "LoadBalancer", "clusterIP": "10.96.0.7", "ports": [{"port": port, "nodePort": port}],
             "loadBalancerSourceRanges": [range]})
@@ -547,7 +547,7 @@ async fn node_ports_open_serve_and_close_with_their_services() {
         let answer = raw(to, &format!("{head}connection: close\r\n\r\n")).await;
         assert!(answer.starts_with("HTTP/1.1 400 "), "{name}: {answer}");
     }
-    // An answer that breaks off at once has begun all the same.
+    // The response head is sent even if the body fails immediately.
     net.unlisten(ip("10.128.0.2"), 8080);
     net.listen(ip("10.128.0.2"), 8080, Arc::new(TooMuch))
         .unwrap();

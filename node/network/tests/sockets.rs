@@ -209,7 +209,7 @@ async fn one_who_does_not_read_holds_up_nobody_else() {
     let to = format!("{FAR}:80");
     let (deaf, _kept) = (connect(&cluster, &to).await.unwrap(), accept(&port).await);
     let mut taken = 0;
-    // What the two ends may hold, and what is promised between them.
+    // At most the buffers of both ends, plus the link's credit.
     while tokio::time::timeout(
         Duration::from_millis(300),
         poll_fn(|cx| deaf.poll_writable(cx)),
@@ -241,7 +241,7 @@ async fn a_broken_link_breaks_its_connections_and_the_next_one_makes_a_new_one()
         let read = tokio::time::timeout(LONG, end.read_u8()).await.unwrap();
         assert_eq!(read.unwrap_err().kind(), ErrorKind::ConnectionReset);
     }
-    // The same where somebody says that the node is lost.
+    // The same when the node is reported as lost.
     let mut client = loop {
         if let Ok(client) = connect(&cluster, &to).await {
             break client;
@@ -252,7 +252,7 @@ async fn a_broken_link_breaks_its_connections_and_the_next_one_makes_a_new_one()
     assert_eq!(read.unwrap_err().kind(), ErrorKind::ConnectionReset);
     drop(accept(&port).await);
     let mut client = loop {
-        // The link may be taken for whole just after it was cut.
+        // A link that was just cut may not have been detected yet.
         if let Ok(client) = connect(&cluster, &to).await {
             break client;
         }
@@ -501,7 +501,7 @@ async fn node_port(cluster: &Cluster, spec: impl Fn(u16) -> Value) -> (NodePorts
     };
     let ports = NodePorts::start(config, cluster.one.clone(), events);
     loop {
-        // Another process may take it meanwhile; then it is another one's turn.
+        // Another process may take the port meanwhile; then try another.
         let free = std::net::UdpSocket::bind((address, 0)).unwrap();
         let port = free.local_addr().unwrap().port();
         drop(free);
@@ -540,7 +540,7 @@ async fn datagrams_come_in_by_a_node_port_and_answers_leave_by_it() {
             );
             server.send(from, "pong".into()).unwrap();
             let mut answer = [0; 8];
-            // Nobody else is heard: the socket is connected to the port that it asked.
+            // The socket is connected, so it receives only from the port that it sent to.
             let length = tokio::time::timeout(LONG, client.recv(&mut answer)).await;
             assert_eq!(&answer[..length.unwrap().unwrap()], b"pong", "{pod}");
         }
@@ -574,7 +574,7 @@ async fn who_may_not_talk_to_a_listener_sees_the_node_port_close() {
     for client in [&mut client, &mut second] {
         let mut heard = Vec::new();
         let hearing = client.read_to_end(&mut heard);
-        // As an end or as a reset: both are no answer.
+        // Either a clean close or a reset is fine, as long as there is no data.
         let _ = tokio::time::timeout(LONG, hearing).await.unwrap();
         assert_eq!(heard, b"");
     }
@@ -628,14 +628,14 @@ async fn programs_of_the_host_ask_for_names_by_datagram_and_connection() {
             TYPE::A,
             (RCODE::NameError, 0),
         ),
-        // The alias, and what it stands for.
+        // The CNAME record and its target.
         ("alias.shop.svc.cluster.local", TYPE::A, (RCODE::NoError, 2)),
         (
             "alias.shop.svc.cluster.local",
             TYPE::TXT,
             (RCODE::NoError, 1),
         ),
-        // Those that lead nowhere, each once.
+        // CNAME loops: each record appears once.
         (
             "itself.shop.svc.cluster.local",
             TYPE::A,

@@ -1,4 +1,4 @@
-//! What a full member costs: the memory that it takes, and how soon it is back after it was killed.
+//! Measures a full member's memory, and its restart time after a kill.
 
 use std::path::Path;
 use std::time::Instant;
@@ -66,7 +66,7 @@ async fn put(group: &Group, keys: u64) -> Result<()> {
     Ok(())
 }
 
-/// How many keys there are, once the member says so.
+/// The number of keys; `None` until the member responds.
 async fn count(group: &Group) -> Option<i64> {
     let mut client = Client::connect(group.address(0)).await.ok()?;
     let all = RangeRequest {

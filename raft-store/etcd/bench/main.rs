@@ -40,7 +40,7 @@ async fn main() -> Result<()> {
         || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/bench-store"),
         PathBuf::from,
     );
-    // Of an earlier run.
+    // Remove the data of an earlier run.
     let _ = std::fs::remove_dir_all(&dir);
     let time = Duration::from_secs(number.unwrap_or(5));
     match what.as_str() {
@@ -53,7 +53,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Measures in turns, workload by workload, so that a machine that is busy with something else is so for all.
+/// Alternates between the stores for each workload, so that background load affects all alike.
 async fn compare(kinds: &[Kind], time: Duration, dir: &Path) -> Result<()> {
     let start = |(at, kind): (usize, &Kind)| Group::start(*kind, dir, 90 + at as u8, 3);
     let groups: Vec<Group> = kinds.iter().enumerate().map(start).collect();

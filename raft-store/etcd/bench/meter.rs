@@ -1,11 +1,12 @@
-//! What is measured, and how it is shown: a column for each store, and what the second has of the first.
+//! Measures workloads and prints a table, with a column for each store and their ratio.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::group::{Group, Kind};
 
-/// What the three members of each take; and how much of it is not pages of files, which the kernel could have back.
+/// Prints each group's resident memory, and the anonymous part of it, which the kernel cannot
+/// reclaim.
 pub fn memory(when: &str, groups: &[Group]) {
     for (what, field) in [("resident", "VmRSS"), ("of it, not files'", "RssAnon")] {
         let mib: Vec<f64> = groups.iter().map(|group| group.memory_mib(field)).collect();
@@ -13,7 +14,7 @@ pub fn memory(when: &str, groups: &[Group]) {
     }
 }
 
-/// A workload's rows. Time on the clock is shared with whatever else runs here, time on the processors is the workload's own.
+/// A workload's rows. Wall-clock time depends on other load on the machine; CPU time does not.
 pub fn rows(what: &str, unit: &str, figures: &[Figures]) {
     let millis = |duration: Duration| duration.as_secs_f64() * 1e3;
     row(&format!("{what}: {unit}"), figures, |f| f.per_second);
@@ -49,13 +50,13 @@ pub struct Figures {
     cpu: Cpu,
 }
 
-/// Time on the processors, in microseconds.
+/// CPU time in microseconds.
 struct Cpu {
     members: f64,
     client: f64,
 }
 
-/// What has been used up when a workload begins.
+/// The readings at the start of a workload.
 pub struct Meter {
     pub start: Instant,
     members: Vec<PathBuf>,

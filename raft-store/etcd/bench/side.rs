@@ -1,4 +1,4 @@
-//! The clients: one code for whatever is measured.
+//! The benchmark's clients, which are the same for both stores.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,7 +19,8 @@ use crate::meter::{Figures, Meter};
 const CONNECTIONS_MAX: usize = 12;
 pub const WATCHERS: usize = 1_000;
 pub const RANGE_KEYS: usize = 10_000;
-/// Puts after which memory is compared. In the same time, the two do not write the same.
+/// Memory is compared after this many puts, because the stores write different amounts in a fixed
+/// time.
 pub const FILL_PUTS: usize = 50_000;
 
 /// One group, with connections to its members.

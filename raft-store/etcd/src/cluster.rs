@@ -17,7 +17,7 @@ use crate::translate::{self, status_of};
 pub(crate) struct ClusterService(pub(crate) Arc<Context>);
 
 impl ClusterService {
-    /// What an answer ends with, once a change has succeeded.
+    /// The header and member list for the response to a successful change.
     fn after(&self, changed: Result<(), Error>) -> Result<(ResponseHeader, Vec<Member>), Status> {
         changed.map_err(|error| status_of(&error))?;
         let members = translate::members(self.0.store.members());
@@ -73,7 +73,7 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
-        // Clients of etcd 3.4 do not ask for it, and find members even where there is no leader.
+        // Clients of etcd 3.4 do not set this, and get the members even without a leader.
         if request.into_inner().linearizable {
             let read = self.0.store.read_index().await;
             read.map_err(|error| status_of(&error))?;

@@ -1,7 +1,7 @@
-//! Messages to and from bytes, with buffers of the size that most messages have.
+//! A protobuf codec with small buffers.
 //!
-//! tonic's own codec begins each call with two buffers of 8 KiB, which is more memory to touch than everything else that
-//! a small call needs.
+//! tonic's codec allocates two buffers of 8 KiB per call, which is more memory than the rest of a
+//! small call touches.
 
 use std::marker::PhantomData;
 
@@ -10,9 +10,9 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
 use tonic_prost::{ProstCodec, ProstDecoder};
 
-/// What a buffer begins with: a put of a key and some hundred bytes, or its answer.
+/// The initial buffer size: enough for a put of a few hundred bytes, or its response.
 const BUFFER_BYTES: usize = 1 << 10;
-/// Bytes after which what is encoded is handed on, as in tonic.
+/// Encoded bytes are yielded at this size, as in tonic.
 const YIELD_BYTES: usize = 32 << 10;
 
 /// See the module.
@@ -47,7 +47,8 @@ where
     }
 }
 
-/// Makes room for a message before it encodes it: a range of many keys would grow its buffer a dozen times, and copy it.
+/// Reserves a message's size before encoding it. A large range response would otherwise reallocate
+/// its buffer a dozen times.
 pub struct SizedEncoder<T>(PhantomData<T>);
 
 impl<T: Message> Encoder for SizedEncoder<T> {

@@ -1,22 +1,24 @@
-//! How a server for clients of etcd is set up.
+//! The configuration of the etcd API server.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a message may have beyond the request itself; as in etcd.
+/// A message's allowed overhead beyond the request itself, as in etcd.
 pub(crate) const OVERHEAD_BYTES: usize = 512 << 10;
 
-/// How clients are served. [`EtcdConfig::default`] fills in what etcd has; the fields say what they bound.
+/// Settings for serving clients. [`EtcdConfig::default`] has etcd's defaults.
 #[derive(Clone)]
 pub struct EtcdConfig {
-    /// TLS; `None` serves plain connections, on a loopback address only. Whether clients must show a certificate is in the
-    /// configuration; the protocols (`h2`, `http/1.1`) are negotiated by this crate, whatever it says of them.
+    /// TLS; `None` serves plain connections, on a loopback address only. The configuration decides
+    /// whether clients need a certificate. This crate overrides its ALPN protocols (`h2`,
+    /// `http/1.1`).
     pub tls: Option<Arc<rustls::ServerConfig>>,
     /// The largest request, in bytes of keys and values. Default 1.5 MiB. The store's own bound
     /// ([`raft_store::Config::request_bytes_max`]) holds as well, and should be the same.
     pub request_bytes_max: usize,
-    /// Conditions, or steps of a branch, in one transaction; what is nested in it has what is left. Default 128. The
-    /// store's own bound ([`raft_store::Config::txn_ops_max`]) holds as well.
+    /// The most conditions, or operations per branch, in one transaction; nested ones get the
+    /// remainder. Default 128. The store's own limit ([`raft_store::Config::txn_ops_max`]) also
+    /// applies.
     pub txn_ops_max: usize,
     /// Connections at one time. Default 10,000; when full, further ones wait in the kernel's backlog.
     pub connections_max: usize,
@@ -26,15 +28,15 @@ pub struct EtcdConfig {
     /// Watches on one stream. Default 10,000, each of which costs some KiB and, if its client lags, the bounded queue of a
     /// [`raft_store::Watcher`]. Further ones are refused.
     pub watches_per_stream_max: usize,
-    /// How often a watch that wants it, and to which nothing happens, is told how far it is. Default 10 min.
+    /// The interval of progress notifications for idle watches that request them. Default 10 min.
     pub progress_interval: Duration,
     /// For a connection's TLS handshake, and its first bytes. Default 10 s.
     pub handshake_timeout: Duration,
-    /// How often a silent connection is asked whether it is still there. Default 30 s.
+    /// The interval of keep-alive pings on an idle connection. Default 30 s.
     pub keepalive_interval: Duration,
-    /// How long the answer may take. Default 20 s.
+    /// The timeout of a ping. Default 20 s.
     pub keepalive_timeout: Duration,
-    /// For calls under way to be answered when the server stops. Default 5 s; what is left then is cut.
+    /// How long in-flight calls may take at shutdown before they are aborted. Default 5 s.
     pub shutdown_timeout: Duration,
 }
 

@@ -10,7 +10,7 @@ use crate::translate::wire;
 pub(crate) struct Context {
     pub(crate) store: Store,
     pub(crate) config: EtcdConfig,
-    /// Streams end, and no more connections are taken.
+    /// Cancelled at shutdown: streams end, and no more connections are accepted.
     pub(crate) stop: CancellationToken,
     cluster_id: u64,
     member_id: u64,
@@ -32,7 +32,7 @@ impl Context {
         self.member_id
     }
 
-    /// The header of an answer that is about a revision.
+    /// A response header with this revision.
     pub(crate) fn header(&self, revision: Revision) -> ResponseHeader {
         ResponseHeader {
             cluster_id: self.cluster_id,
@@ -42,7 +42,7 @@ impl Context {
         }
     }
 
-    /// The header of an answer that is about no revision, so that it tells the newest.
+    /// A response header with the current revision.
     pub(crate) fn header_now(&self) -> ResponseHeader {
         self.header(self.store.revision())
     }

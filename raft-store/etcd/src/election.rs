@@ -1,4 +1,4 @@
-//! Elections among clients: who is first in line leads, and others can watch who that is.
+//! Elections among clients: the first candidate in the queue leads, and others can observe it.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) struct ElectionService(pub(crate) Arc<Context>);
 
 #[tonic::async_trait]
 impl election_server::Election for ElectionService {
-    /// Waits as long as the client does, and there is a leader of the group if it wants one.
+    /// Waits until the client is elected or cancels, or until a required Raft leader is lost.
     async fn campaign(
         &self,
         request: Request<CampaignRequest>,
@@ -85,7 +85,7 @@ impl election_server::Election for ElectionService {
         Ok(Response::new(Box::pin(leader::until(answers, over))))
     }
 
-    /// Who does not lead any more has nothing to resign from, which is no error; as in etcd.
+    /// Resigning after losing leadership is not an error, as in etcd.
     async fn resign(
         &self,
         request: Request<ResignRequest>,
@@ -104,7 +104,7 @@ fn place(leader: Option<LeaderKey>) -> Result<Place, Status> {
     let leader = leader.ok_or(Refused::LeaderKeyMissing)?;
     Ok(Place {
         key: leader.key,
-        // No key was created at revision 0, which would mean one that does not exist.
+        // A create revision of 0 would match a key that does not exist.
         since: u64::try_from(leader.revision)
             .ok()
             .filter(|since| *since > 0)
@@ -120,11 +120,11 @@ fn response(context: &Context, elected: KeyValue, revision: Revision) -> LeaderR
     }
 }
 
-/// Follows who is elected, and what they proclaim.
+/// Follows the elected leader and its proclamations.
 struct Observer {
     context: Arc<Context>,
     keys: KeyRange,
-    /// The key of who was last seen to lead.
+    /// Watches the key of the last known leader.
     elected: Option<Watcher>,
 }
 
@@ -160,7 +160,7 @@ impl Observer {
                     self.elected = Some(watch);
                     return Ok(response(&self.context, first, revision));
                 }
-                // Somebody comes, or history does not tell: either way it is time to look again.
+                // A new candidate, or compacted history: read again in both cases.
                 None => match watch.next().await {
                     Ok(_) | Err(WatchError::Compacted { .. }) => {}
                     Err(error) => return Err(watch_status(&error)),

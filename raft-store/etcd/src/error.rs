@@ -13,7 +13,7 @@ pub enum EtcdError {
         /// The address.
         address: SocketAddr,
     },
-    /// The listener does not say where it listens.
+    /// The listener's address cannot be read.
     #[error("the client listener failed: {0}")]
     Listener(#[from] std::io::Error),
 }

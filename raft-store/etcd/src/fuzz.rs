@@ -1,5 +1,6 @@
-//! Fuzz target: the requests of etcd's clients, translated, done by the store's state machine, and answered.
-//! `raft-store/fuzz` has its binary; see docs/fuzzing.md. Not part of the public interface.
+//! Fuzz target: etcd requests are translated, applied to the store's state machine, and turned into
+//! responses. `raft-store/fuzz` has its binary; see docs/fuzzing.md. Not part of the public
+//! interface.
 
 use fuzz_support::{Choices, Target};
 use prost::Message;
@@ -18,14 +19,14 @@ use crate::watch::split;
 /// All targets of this crate.
 pub const TARGETS: &[Target] = &[("etcd_requests", etcd_requests)];
 
-/// A server has them for hours; here the reference below sorts all keys for each.
+/// Few, because the reference below sorts all keys for each request.
 const REQUESTS_MAX: usize = 32;
 
-/// Requests of several kinds, one after the other: each byte for byte as it could arrive.
+/// Runs a sequence of encoded requests of several kinds.
 ///
 /// # Panics
-/// Where an answer cannot be encoded and read again, or a read is answered with something else than a simpler
-/// implementation finds.
+/// If a response does not survive encoding and decoding, or a read differs from a simpler reference
+/// implementation.
 pub fn etcd_requests(data: &[u8]) {
     let mut choices = Choices::new(data);
     let mut machine = Machine::default();
@@ -34,7 +35,7 @@ pub fn etcd_requests(data: &[u8]) {
         left -= 1;
         let kind = choices.below(8);
         let message = choices.bytes();
-        // A refusal is an answer as well.
+        // An error is a valid response too.
         let _ = answer(&mut machine, kind, message);
     }
 }
@@ -91,7 +92,7 @@ fn answer(machine: &mut Machine, kind: usize, message: &[u8]) -> Result<(), Stat
     Ok(())
 }
 
-/// Events that are split stay as they are, in their order.
+/// Checks that splitting preserves events and their order.
 fn pieces(events: Vec<mvccpb::Event>) {
     let split = split(events.clone(), 64);
     assert!(split.iter().all(|piece| {
@@ -122,7 +123,8 @@ fn range(machine: &Machine, request: pb::RangeRequest) -> Result<Vec<mvccpb::Key
     Ok(response.kvs)
 }
 
-/// A read as etcd's documentation has it, said once more: all keys of the range, filtered, sorted, cut off.
+/// The reference implementation of a read, from etcd's documentation: all keys of the range,
+/// filtered, sorted and truncated.
 fn expected(machine: &Machine, request: pb::RangeRequest) -> Option<Vec<mvccpb::KeyValue>> {
     let order = SortOrder::try_from(request.sort_order).ok()?;
     let target = SortTarget::try_from(request.sort_target).ok()?;
@@ -143,7 +145,7 @@ fn expected(machine: &Machine, request: pb::RangeRequest) -> Option<Vec<mvccpb::
         between(kv.mod_revision, min_mod, max_mod)
             && between(kv.create_revision, min_create, max_create)
     });
-    // By the key where it is the same: they come in that order, and neither direction changes it.
+    // Ties stay in key order, in both directions.
     match target {
         SortTarget::Key => {}
         SortTarget::Version => kvs.sort_by_key(|kv| kv.version),
@@ -192,7 +194,7 @@ fn decode<M: Message + Default>(message: &[u8]) -> Result<M, Status> {
     M::decode(message).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// What is sent can be read.
+/// Checks that a response survives encoding and decoding.
 fn check<M: Message + Default + PartialEq + std::fmt::Debug>(response: &M) {
     let again = M::decode(&response.encode_to_vec()[..]);
     assert_eq!(again.as_ref(), Ok(response));

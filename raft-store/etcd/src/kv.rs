@@ -95,8 +95,8 @@ impl kv_server::Kv for KvService {
         )))
     }
 
-    /// `physical` makes no difference: what was compacted takes no part in any answer from here on, and its memory is
-    /// freed in small steps right after. There is no file to be made smaller that could be waited for.
+    /// `physical` is ignored: compacted data is invisible immediately, and its memory is freed in
+    /// small steps right after. There is no file to shrink.
     async fn compact(
         &self,
         request: Request<CompactionRequest>,

@@ -1,7 +1,8 @@
-//! Clients that want to be told when there is no leader, and the end of streams.
+//! Calls that require a leader, and the termination of streams.
 //!
-//! A client says by the metadata `hasleader: true` that it would rather be refused than wait, so that it can try a member
-//! on the other side of a partition. Source: `etcdserver/api/v3rpc/interceptor.go` of etcd 3.4.
+//! With the metadata `hasleader: true`, a client asks to be rejected instead of waiting when there
+//! is no leader, so that it can try a member on the other side of a partition. Source:
+//! `etcdserver/api/v3rpc/interceptor.go` of etcd 3.4.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ fn leaderless_max(context: &Context) -> Duration {
     LEADERLESS_MIN.max(context.store.election_timeout() * 2)
 }
 
-/// Whether a call wants there to be a leader.
+/// Whether a call requires a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Wanted(bool);
 
@@ -41,7 +42,7 @@ impl Wanted {
         Self(headers.get(NAME).is_some_and(|value| value == YES))
     }
 
-    /// Refuses the call where it wants a leader and there is none, nor after the time that an election takes.
+    /// Rejects a call that requires a leader if none is elected within an election's time.
     pub(crate) async fn check(self, context: &Context) -> Result<(), Status> {
         if !self.0 || context.store.leader().is_some() {
             return Ok(());
@@ -55,7 +56,7 @@ impl Wanted {
     }
 }
 
-/// Waits for the reason to end a stream from here: the server stops, or the leader that the client wants is gone.
+/// Resolves with the status that ends a stream: the server stops, or a required leader is lost.
 pub(crate) async fn over(context: Arc<Context>, wanted: Wanted) -> Status {
     if !wanted.0 {
         context.stop.cancelled().await;
@@ -77,7 +78,7 @@ pub(crate) async fn over(context: Arc<Context>, wanted: Wanted) -> Status {
     Refused::NoLeader.into()
 }
 
-/// A stream that ends with an error when `over` says so.
+/// A stream that ends with an error when `over` resolves.
 pub(crate) fn until<T: Send + 'static>(
     stream: impl Stream<Item = Result<T, Status>> + Send + 'static,
     over: impl Future<Output = Status> + Send + 'static,
@@ -89,7 +90,8 @@ pub(crate) fn until<T: Send + 'static>(
         if ended {
             return Poll::Ready(None);
         }
-        // The end is looked at when there is nothing else: it is shared by all streams, and looking at it takes locks.
+        // Poll `over` only when the stream is idle: all streams share it, and polling it takes
+        // locks.
         if let Poll::Ready(item) = stream.as_mut().poll_next(task) {
             ended = !matches!(item, Some(Ok(_)));
             return Poll::Ready(item);

@@ -16,18 +16,18 @@ use crate::etcdserverpb::{
 use crate::leader::{self, Wanted};
 use crate::translate::status_of;
 
-/// Renewals of one stream that are under way at one time. They are answered in order; more than one spares a client with
-/// many leases on a follower the round trip for each. When all are taken, the stream is read no further.
+/// Concurrent renewals per stream; the stream is not read while they are all in use. Responses stay
+/// in order. Pipelining saves a client with many leases on a follower one round trip per lease.
 const RENEWALS_MAX: usize = 16;
 
-/// What etcd says of a lease that does not exist.
+/// The TTL that etcd reports for a lease that does not exist.
 const NO_LEASE: i64 = -1;
 
 #[derive(Clone)]
 pub(crate) struct LeaseService(pub(crate) Arc<Context>);
 
-/// Gives a lease its full time again. That it does not exist is an answer (a time of 0), not an error, for the other
-/// leases on the stream go on.
+/// Renews a lease. A missing one gets a TTL of 0 instead of an error, so that the stream continues
+/// for the others.
 async fn renew(
     context: Arc<Context>,
     request: Result<LeaseKeepAliveRequest, Status>,

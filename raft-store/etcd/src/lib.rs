@@ -1,25 +1,25 @@
-//! Serves a replicated store to clients of etcd: its v3 API over gRPC, so that `etcdctl` and any client library work.
+//! Serves etcd's v3 gRPC API for a replicated store, so that `etcdctl` and any client library work.
 //!
 //! ```text
 //! client -- HTTP/2 --> serve -> route -> kv, watch, lease, cluster, maintenance, lock, election -> Store
-//!                                          `- translate: pure, requests and answers, errors in etcd's words
+//!                                          `- translate: pure conversion of requests, responses and errors
 //! ```
-//! [`EtcdServer`] serves a [`Store`] that runs in this process. [`Member`] is all that one member of a group needs: the
-//! store, the network to the others, and a server for clients.
+//! [`EtcdServer`] serves a [`Store`] that runs in this process. [`Member`] is a complete member of
+//! a group: the store, the network to the others, and a server for clients.
 //!
-//! # What is as in etcd
-//! Requests, answers, and the codes and texts of errors, which clients match on; so the sources of etcd 3.4 are what this
-//! crate follows ([`API_VERSION`]). Followers serve reads and watches and forward writes.
+//! # Compatibility with etcd
+//! Requests, responses, and the codes and texts of errors, which clients match on, follow the
+//! sources of etcd 3.4 ([`API_VERSION`]). Followers serve reads and watches, and forward writes.
 //!
-//! # What is not
-//! - Users and roles: who may connect may do everything. Calls of etcd's Auth service are answered with "authentication
-//!   is not enabled".
-//! - A watch can start behind a compaction, not at it: the events of the compacted revision itself are gone. A watch that
-//!   is cancelled for that is told the first revision that it can start from.
+//! # Differences
+//! - There are no users or roles: any client that can connect may do everything. Calls of etcd's
+//!   Auth service fail with "authentication is not enabled".
+//! - A watch can start after a compaction point, not at it: the events of the compacted revision
+//!   itself are gone. A watch that is cancelled for that gets the first revision it can start from.
 //! - Learners serve reads and watches as other members do; etcd's refuse.
-//! - A snapshot has keys, history and leases, and nothing of the group.
-//! - A hash is that of the keys at a revision alone, wherever they were compacted; it can be compared between members
-//!   of this store, not with etcd's.
+//! - A snapshot has keys, history and leases, but no membership.
+//! - A hash covers only the keys at a revision, regardless of compaction. It can be compared
+//!   between members of this store, but not with etcd's.
 
 mod cluster;
 mod codec;
@@ -55,10 +55,10 @@ pub use config::EtcdConfig;
 pub use error::EtcdError;
 pub use member::{InitialState, Member, MemberConfig, MemberError, MemberTls, initial_cluster};
 
-/// The version of etcd that clients are told: the one whose API is served. Some look at it to learn what they can ask for;
-/// 3.4.31 is the first of its line whose progress reports can be relied on, as these can.
+/// The etcd version that is reported to clients, some of which use it to detect features. 3.4.31 is
+/// the first of its line with reliable progress notifications, which this server has too.
 pub const API_VERSION: &str = "3.4.31";
-/// The version of all members together, as clients are told.
+/// The cluster version that is reported to clients.
 pub const CLUSTER_VERSION: &str = "3.4.0";
 
 /// The messages and clients of etcd's API, generated from `proto/rpc.proto`.
@@ -97,8 +97,8 @@ impl EtcdServer {
         Self { store, config }
     }
 
-    /// Serves until `shutdown` is ready: then takes no more connections, ends streams with "server stopped", answers
-    /// what is under way, and returns. The store goes on.
+    /// Serves until `shutdown` resolves. Then stops accepting connections, ends streams with
+    /// "server stopped", finishes in-flight calls, and returns. The store keeps running.
     ///
     /// # Errors
     /// See [`EtcdError`]; nothing was served then.

@@ -17,7 +17,7 @@ pub(crate) struct LockService(pub(crate) Arc<Context>);
 
 #[tonic::async_trait]
 impl lock_server::Lock for LockService {
-    /// Waits as long as the client does, and there is a leader if it wants one.
+    /// Waits until the client has the lock or cancels, or until a required leader is lost.
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let over = leader::over(Arc::clone(&self.0), Wanted::by(request.metadata()));
         let LockRequest { name, lease } = request.into_inner();

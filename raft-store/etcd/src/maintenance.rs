@@ -1,4 +1,4 @@
-//! Health, hashes, snapshots, and who leads.
+//! Health, hashes, snapshots and leadership transfer.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -122,13 +122,13 @@ impl maintenance_server::Maintenance for MaintenanceService {
         }))
     }
 
-    /// There is nothing to do: the state is in memory, without holes that could be closed, and the log and snapshots on
+    /// Does nothing: the state is in memory and is not fragmented, and the log and snapshots on
     /// disk are rewritten as they grow.
     async fn defragment(
         &self,
         _: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        // Without a header, as etcd: its clients' tests hold it to that.
+        // No header, as in etcd; its clients' tests expect that.
         Ok(Response::new(DefragmentResponse::default()))
     }
 
@@ -173,7 +173,7 @@ impl maintenance_server::Maintenance for MaintenanceService {
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
         let store = &self.context.store;
-        // Any member could pass it on, but etcd's clients look for the leader, and take this for its sign.
+        // Any member could forward this, but etcd's clients use the error to find the leader.
         if store.leader() != Some(self.context.member_id()) {
             return Err(Refused::NotLeader.into());
         }

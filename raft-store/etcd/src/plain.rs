@@ -8,7 +8,7 @@ use tonic::body::Body;
 use crate::context::Context;
 use crate::{API_VERSION, CLUSTER_VERSION};
 
-/// Answers a request that is no gRPC.
+/// Handles a request that is not gRPC.
 pub(crate) async fn answer(context: &Context, method: &Method, path: &str) -> Response<Body> {
     match (method, path) {
         (&Method::GET | &Method::HEAD, "/health") => health(context).await,
@@ -27,7 +27,7 @@ pub(crate) async fn answer(context: &Context, method: &Method, path: &str) -> Re
     }
 }
 
-/// Healthy is a member that can read what was last written and has no alarm; so it is in etcd.
+/// As in etcd, a member is healthy if it can serve a linearizable read and has no alarm.
 async fn health(context: &Context) -> Response<Body> {
     let alarmed = !context.store.alarms().is_empty();
     let healthy = !alarmed && context.store.read_index().await.is_ok();

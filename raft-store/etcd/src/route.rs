@@ -94,13 +94,14 @@ impl Routes {
             "Maintenance" => self.maintenance.clone().call(request).await,
             "Lock" => self.lock.clone().call(request).await,
             "Election" => self.election.clone().call(request).await,
-            // Users and roles are not kept. Clients that were given a password go on without one when they hear this.
+            // There are no users or roles. Clients that have a password continue without it on this
+            // error.
             "Auth" => Ok(Status::from(Refused::AuthNotEnabled).into_http()),
             _ => Ok(unknown(path).into_http()),
         }
     }
 
-    /// Answers where only pages are served.
+    /// Handles a request on an HTTP/1 connection, which serves only the pages.
     pub(crate) async fn page(
         self: Arc<Self>,
         request: Request<Incoming>,

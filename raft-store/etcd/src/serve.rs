@@ -22,26 +22,27 @@ use crate::context::Context;
 use crate::route::Routes;
 use crate::together::{Gathering, Together};
 
-/// What the two protocols are called in a TLS handshake.
+/// The ALPN names of the two protocols.
 pub(crate) const ALPN_H2: &[u8] = b"h2";
 pub(crate) const ALPN_H1: &[u8] = b"http/1.1";
 /// How HTTP/2 begins on a plain connection; no method of HTTP/1 does.
 const PREFACE_START: &[u8] = b"PRI ";
 /// How often to look at the first bytes of a plain connection while there are not enough of them.
 const PREFACE_PAUSE: Duration = Duration::from_millis(10);
-/// Bytes of a call that may be under way: the largest request at once, without waiting for a round trip.
+/// A call's flow control window: enough for the largest request without a round trip.
 const STREAM_WINDOW: u32 = 2 << 20;
-/// The same of a connection: some of the largest requests beside each other. It is what a client can make a connection
-/// hold in memory by sending faster than requests are taken up.
+/// A connection's window: several of the largest requests. It bounds the memory that a fast client
+/// can make a connection hold.
 const CONNECTION_WINDOW: u32 = 16 << 20;
 /// HTTP/2 frames that clients may send; 16 KiB is the protocol's default, and costs a header and a wake-up each.
 const HTTP2_FRAME_BYTES: u32 = 64 << 10;
-/// Bytes of an answer that wait in a stream's buffer for the client to take them. A watch that lags costs this much here,
-/// beside one message and its bounded queue in the store.
+/// A stream's send buffer. A lagging watch costs this much, plus one message and its bounded queue
+/// in the store.
 const SEND_BUFFER_BYTES: usize = 64 << 10;
 /// Bytes of headers: those of a call are some hundred, and tokens of clients some thousand.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
-/// After accept() failed, for want of file descriptors perhaps: let some connections end first.
+/// The pause after `accept` fails, perhaps for lack of file descriptors, so that connections can
+/// close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) struct Server {
@@ -49,7 +50,7 @@ pub(crate) struct Server {
     context: Arc<Context>,
     acceptor: Option<TlsAcceptor>,
     tasks: TaskTracker,
-    /// What has not ended yet is dropped.
+    /// Cancelled to abort whatever is still running.
     force: CancellationToken,
 }
 
@@ -65,7 +66,7 @@ impl Server {
         }
     }
 
-    /// Serves until `shutdown`, then until all calls are answered or the time for that is over.
+    /// Serves until `shutdown`, and then until all calls finish or the shutdown timeout expires.
     pub(crate) async fn run(self: Arc<Self>, listener: TcpListener, shutdown: impl Future) {
         tokio::select! {
             _ = shutdown => {}
@@ -100,7 +101,7 @@ impl Server {
                     });
                 }
                 Err(error) => {
-                    // Says nothing about the next: the connection was gone already, or resources are short.
+                    // Transient: the connection was already closed, or resources are short.
                     tracing::debug!(%error, "cannot accept a client connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
@@ -109,7 +110,7 @@ impl Server {
     }
 
     async fn connection(&self, tcp: TcpStream, address: SocketAddr) {
-        // Answers are small and waited for.
+        // Responses are small, and clients wait for them.
         if let Err(error) = tcp.set_nodelay(true) {
             tracing::debug!(%address, %error, "a client connection closed immediately");
             return;
@@ -185,7 +186,7 @@ impl Server {
         .await;
     }
 
-    /// Drives a connection, and ends it in good order when the server stops.
+    /// Drives a connection, and closes it gracefully when the server stops.
     async fn drive<C, I>(
         &self,
         connection: Pin<&mut C>,
@@ -221,7 +222,7 @@ async fn is_http2(tcp: &TcpStream) -> std::io::Result<bool> {
         if read == start.len() || !PREFACE_START.starts_with(&start[..read]) {
             return Ok(start == PREFACE_START);
         }
-        // What is there is ready to be read already, so there is nothing to wait for but time.
+        // `peek` would return the same bytes immediately, so poll with a pause.
         sleep(PREFACE_PAUSE).await;
     }
 }

@@ -1,7 +1,8 @@
-//! A snapshot, as etcd sends one: blobs, and at the end a checksum.
+//! Streams a snapshot as etcd does: blobs, then a checksum.
 //!
-//! The bytes are those of a database of etcd's, and the SHA-256 of all that. `etcdctl snapshot save` looks for the checksum to tell
-//! that it got everything: it takes a file whose length is 32 more than a multiple of 512, which pages of a database always come to.
+//! The bytes are an etcd database followed by its SHA-256. `etcdctl snapshot save` detects the
+//! checksum by the file's length, which must be 32 more than a multiple of 512. Database pages
+//! always add up to such a multiple.
 
 use std::io;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::etcdserverpb::SnapshotResponse;
 
 /// Blobs that wait to be sent, each about 1 MiB.
 const BLOBS_MAX: usize = 2;
-/// A client that takes nothing for so long is not waited for: what it is being sent is kept in memory.
+/// A client that reads nothing for this long is dropped, because its snapshot is held in memory.
 const STALL_MAX: Duration = Duration::from_secs(60);
 
 type Sender = mpsc::Sender<Result<SnapshotResponse, Status>>;
@@ -60,7 +61,7 @@ impl Sending {
         self.remaining = backup.bytes_about();
         if let Err(error) = self.send_all(backup) {
             tracing::warn!(%error, "a snapshot transfer was incomplete");
-            // Fails where the client has gone, which then is the reason.
+            // Fails if the client has disconnected, which is then the cause.
             let _ = self.sender.try_send(Err(Status::unavailable(format!(
                 "the snapshot transfer was interrupted: {error}"
             ))));
@@ -78,7 +79,7 @@ impl Sending {
     }
 
     fn blob(&mut self, blob: Bytes, last: bool) -> io::Result<()> {
-        // How long it will be is an estimate, but 0 stands for the end.
+        // The remaining size is an estimate, but 0 is reserved for the end.
         self.remaining = self.remaining.saturating_sub(blob.len() as u64).max(1);
         let response = SnapshotResponse {
             header: Some(self.context.header_now()),

@@ -1,10 +1,11 @@
-//! Connections whose answers leave together.
+//! Coalesces a connection's responses into few writes.
 //!
-//! When many calls of a connection are answered at a time, by one write of the store's or one event that many watch, the first of
-//! them would wake the connection, which would be polled next and write that answer alone. And HTTP/2 as it is would hand every
-//! answer of more than some hundred bytes to the kernel by itself. So a connection is polled after all tasks that are ready, and
-//! what it writes meanwhile is gathered and leaves when it has come to rest: a thousand watchers on ten connections cost ten
-//! writes, and as many wake-ups of their clients.
+//! One write of the store, or one event with many watchers, completes many calls of a connection
+//! together. The first would wake the connection, which would run next and write that response
+//! alone. HTTP/2 also passes every response of more than a few hundred bytes to the kernel
+//! separately. So a connection is polled after all ready tasks, and its output is buffered until it
+//! is idle. A thousand watchers on ten connections then cost ten writes, and ten wake-ups of their
+//! clients.
 
 use std::future::Future;
 use std::io::{self, IoSlice};
@@ -15,14 +16,14 @@ use std::task::{Context, Poll, ready};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// What is gathered before it is written, at most. Larger pieces are written as they are, without a copy.
+/// The most bytes that are buffered. Larger writes pass through without a copy.
 const GATHERED_BYTES: usize = 64 << 10;
-/// Memory that a connection keeps for the next time: what the calls of a busy one are answered with.
+/// The buffer capacity that a connection retains, enough for a busy one.
 const KEPT_BYTES: usize = 16 << 10;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// A stream of bytes that writes when [`Together`] has it so.
+/// A byte stream that buffers writes until [`Together`] flushes them.
 pub(crate) struct Gathering<I>(Arc<Mutex<Gathered<I>>>);
 
 struct Gathered<I> {
@@ -109,7 +110,7 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Gathering<I> {
         true
     }
 
-    /// Done by [`Together`], once for all that is written until then.
+    /// Does nothing: [`Together`] flushes once for all buffered writes.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
@@ -126,7 +127,7 @@ pub(crate) struct Together<C: Future, I> {
     pub(crate) connection: C,
     io: Gathering<I>,
     has_waited: bool,
-    /// What the connection came to, while the last of it is being written.
+    /// The connection's result, kept while its last output is written.
     ended: Option<C::Output>,
 }
 
@@ -153,7 +154,7 @@ where
         let this = self.get_mut();
         this.has_waited = !this.has_waited;
         if this.has_waited {
-            // To the end of the line.
+            // Yield, so that all ready tasks run first.
             task.waker().wake_by_ref();
             return Poll::Pending;
         }
@@ -231,7 +232,7 @@ mod tests {
                 writing.flush().await?;
                 rest = after;
             }
-            // Not shut down: what waits is written all the same.
+            // Buffered output must be written even without a shutdown.
             io::Result::Ok(())
         });
         let sending = tokio::spawn(async move {

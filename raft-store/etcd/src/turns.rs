@@ -1,8 +1,9 @@
-//! Taking turns, which locks and elections are made of.
+//! The queue behind locks and elections.
 //!
-//! Whoever wants a turn puts a key under a name, attached to a lease. The oldest key under the name has the turn; who is
-//! behind waits for the key right before its own to go, so that each that goes wakes one. The keys are those that etcd's
-//! client libraries make by themselves (`clientv3/concurrency` of etcd 3.4), so both may be used for one name.
+//! A contender puts a key under a name, attached to a lease. The oldest key holds the lock. Every
+//! other contender waits for the deletion of the key just before its own, so each deletion wakes
+//! only one. The keys are the same as those of etcd's client libraries (`clientv3/concurrency` of
+//! etcd 3.4), so both can share a name.
 
 use std::sync::Arc;
 
@@ -16,25 +17,26 @@ use tonic::Status;
 use crate::context::Context;
 use crate::translate::{Refused, status_of, watch_status};
 
-/// The time of a lease that is granted to somebody who brings none, as in etcd.
+/// The TTL of the lease that is granted if the client supplies none, as in etcd.
 const LEASE_SECONDS: i64 = 60;
 
-/// The keys of those who take turns under a name.
+/// The keys of the contenders for a name.
 pub(crate) fn keys_of(name: &[u8]) -> KeyRange {
     KeyRange::prefix([name, b"/"].concat())
 }
 
-/// A key in the line.
+/// A contender's key.
 #[derive(Clone)]
 pub(crate) struct Place {
     pub(crate) key: Bytes,
-    /// The revision that created it, which says who came first.
+    /// Its create revision, which orders the queue.
     pub(crate) since: Revision,
     pub(crate) lease: i64,
 }
 
 impl Place {
-    /// Does something with the place, if it is still the one that it was. Says at which revision.
+    /// Applies an operation if the key has not been deleted or recreated. Returns the revision if
+    /// so.
     pub(crate) async fn update(
         &self,
         context: &Context,
@@ -54,7 +56,7 @@ impl Place {
         Ok(answer.succeeded.then_some(answer.revision))
     }
 
-    /// Gives the place up.
+    /// Leaves the queue.
     pub(crate) async fn leave(&self, context: &Context) -> Result<Option<Revision>, Status> {
         let delete = Op::Delete {
             range: KeyRange::Key(self.key.clone()),
@@ -64,10 +66,11 @@ impl Place {
     }
 }
 
-/// Gets in line and waits for the turn. Returns the place, and the revision at which it came to be the first.
+/// Joins the queue and waits to be first. Returns the key, and the revision at which it became
+/// first.
 ///
-/// Who has a place under this lease already keeps it, and its value becomes `value`. Dropped before it is done, it leaves
-/// the line, unless it was in it before.
+/// A contender that already has a key under this lease keeps it, with `value` as its new value. If
+/// the future is dropped, the contender leaves the queue, unless it was in it before.
 pub(crate) async fn take(
     context: &Arc<Context>,
     name: Bytes,
@@ -75,7 +78,7 @@ pub(crate) async fn take(
     value: Bytes,
 ) -> Result<(Place, Revision), Status> {
     let keys = keys_of(&name);
-    // A task of its own, which knows whether there is a place to be left when a client goes away in the middle of this.
+    // A separate task, so that the key is still removed if the client disconnects during this call.
     let waiting = tokio::spawn(Waiting::begin(Arc::clone(context), name, lease, value)).await;
     let mut waiting = waiting.map_err(|error| Status::internal(error.to_string()))??;
     let first_at = wait(context, &keys, &waiting.place).await?;
@@ -83,7 +86,7 @@ pub(crate) async fn take(
     Ok((waiting.place.clone(), first_at))
 }
 
-/// One who is in line, and leaves it when dropped.
+/// A queued contender, which leaves the queue on drop.
 struct Waiting {
     context: Arc<Context>,
     place: Place,
@@ -136,7 +139,7 @@ impl Waiting {
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        // Where there is no runtime any more, the lease ends it.
+        // Without a runtime, the lease's expiry removes the key.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else {
             return;
         };
@@ -151,7 +154,7 @@ impl Drop for Waiting {
     }
 }
 
-/// Waits until nobody is before a place, and says at which revision that was so.
+/// Waits until a key is first in the queue, and returns the revision at which it was.
 async fn wait(context: &Context, keys: &KeyRange, place: &Place) -> Result<Revision, Status> {
     loop {
         let request = RangeRequest {
@@ -162,7 +165,7 @@ async fn wait(context: &Context, keys: &KeyRange, place: &Place) -> Result<Revis
         let found = found.map_err(|error| status_of(&error))?;
         let is_own = |kv: &KeyValue| kv.key == place.key && kv.create_revision == place.since;
         if !found.kvs.iter().any(is_own) {
-            // The lease has ended, or somebody has deleted the key.
+            // The lease has expired, or the key was deleted.
             return Err(Refused::LeaseNotFound.into());
         }
         let before = found.kvs.into_iter();
@@ -174,7 +177,7 @@ async fn wait(context: &Context, keys: &KeyRange, place: &Place) -> Result<Revis
     }
 }
 
-/// Waits until a key is deleted after a revision; or returns early, where history does not tell.
+/// Waits until a key is deleted after a revision. Returns early if that history is compacted.
 async fn gone(context: &Context, key: Bytes, after: Revision) -> Result<(), Status> {
     let mut watch = match context.store.watch(KeyRange::Key(key), after + 1) {
         Ok(watch) => watch,
@@ -191,7 +194,7 @@ async fn gone(context: &Context, key: Bytes, after: Revision) -> Result<(), Stat
     }
 }
 
-/// Who has the turn under a name, and the revision that says so.
+/// The first key under a name, and the revision of the read.
 pub(crate) async fn first(
     context: &Context,
     keys: &KeyRange,

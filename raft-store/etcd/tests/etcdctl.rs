@@ -35,12 +35,12 @@ fn at_hand() -> bool {
     here
 }
 
-/// What a command came to.
+/// The result of a command.
 #[derive(Debug, PartialEq, Eq)]
 struct Outcome {
     success: bool,
     out: String,
-    /// What it says went wrong, without the client's own log.
+    /// Its error message, without the client's log.
     error: String,
 }
 
@@ -72,7 +72,7 @@ fn run(endpoints: &str, args: &[&str], input: &str) -> Outcome {
 }
 
 fn finish(mut child: Child, args: &[&str]) -> Outcome {
-    // Beside each other: one that is not read could hold up the command.
+    // Read both concurrently, or a full pipe could block the command.
     let mut out = child.stdout.take().unwrap();
     let mut error = child.stderr.take().unwrap();
     let reading = std::thread::spawn(move || {
@@ -155,7 +155,7 @@ impl Fixture {
         }
     }
 
-    /// Waits until every member has done all that was acknowledged so far, also what was acknowledged by another.
+    /// Waits until every member has applied all acknowledged writes.
     fn level(&self) {
         for address in self.group.addresses() {
             let read = run(&address.to_string(), &["get", "nothing"], "");
@@ -373,7 +373,7 @@ fn watches_show_history_and_what_comes() {
         outcome.out.contains(expect) || outcome.error.contains(expect),
         "{outcome:?}"
     );
-    // Several on one stream, and cancelled.
+    // Several watches on one stream, and their cancellation.
     let mut interactive = Running::start(&fixture, &["watch", "-i"]);
     let stdin = interactive.child.stdin.as_mut().unwrap();
     stdin.write_all(b"watch c\nwatch d\nprogress\n").unwrap();
@@ -409,7 +409,7 @@ fn leases_live_while_they_are_kept_alive() {
         format!("lease {id} revoked\n")
     );
     assert_eq!(fixture.ok(&["get", "leased"]), "");
-    // One that nobody keeps alive ends, and takes its keys along.
+    // A lease that is not renewed expires, and its keys are deleted.
     let granted = fixture.ok(&["lease", "grant", "2"]);
     let id = granted.split(' ').nth(1).unwrap();
     fixture.ok(&["put", "short", "1", &format!("--lease={id}")]);
@@ -507,7 +507,7 @@ fn leadership_moves_where_it_is_told_to() {
     let fixture = Fixture::start(Kind::Store, 37, 3);
     let ids = fixture.ids(3);
     let deadline = Instant::now() + PATIENCE;
-    // On a busy machine the members may elect somebody else at any time, and etcdctl looks for the leader before it asks.
+    // On a busy machine the leader may change at any time, also after etcdctl has looked it up.
     loop {
         assert!(Instant::now() < deadline, "leadership does not move");
         let leader = fixture.leader();
@@ -549,7 +549,7 @@ fn snapshots_go_to_etcd_and_come_back() {
     ours.ok(&["del", "k05"]);
     ours.level();
 
-    // Of one member, as etcdctl wants it.
+    // etcdctl requires a single endpoint.
     let save = |from: &Fixture| {
         let file = from.dir.path().join("saved").display().to_string();
         let member = from.group.address(0).to_string();
@@ -589,7 +589,7 @@ fn snapshots_go_to_etcd_and_come_back() {
     let back = Fixture::start_in(dir, Kind::Store, 44, 3, &["--from-snapshot", &saved]);
     let keys = |of: &Fixture| {
         let all = of.ok(&["get", "", "--prefix", "-w", "json"]);
-        // What comes before is about the group, and about the newest revision, which is another one.
+        // Skip the header, whose group and revision differ.
         all.split_once("\"kvs\"").map(|(_, keys)| keys.to_owned())
     };
     assert_eq!(keys(&back), keys(&theirs));
@@ -612,7 +612,7 @@ fn locks_and_elections_work_as_they_are_made_of_leases_and_transactions() {
         |keys| keys.matches("mutex/").count() == 2,
     );
     assert!(second.lines.try_recv().is_err(), "the first holds it");
-    // Asked to, so that it lets go of the lock; killed, its lease would have to run out.
+    // SIGINT makes it release the lock; after a kill, its lease would have to expire.
     let pid = first.child.id().to_string();
     assert!(
         Command::new("kill")
@@ -647,7 +647,7 @@ fn clients_go_on_when_a_member_dies() {
     fixture.group.kill(leader);
     fixture.wait("another leads", &["put", "a", "2"], |_| true);
     assert_eq!(fixture.ok(&["get", "a", "--print-value-only"]), "2\n");
-    // As long as it is told to, it waits for the one that is dead.
+    // It waits for the dead member until the timeout.
     let health = fixture.run(&["endpoint", "health", "--command-timeout", "5s"]);
     assert!(
         !health.success && health.error.contains("unhealthy"),
@@ -662,7 +662,7 @@ fn the_quota_is_told_and_lifted_as_in_etcd() {
     }
     let fixture = Fixture::start(Kind::Store, 41, 1);
     let ids = fixture.ids(1);
-    // Raised by hand: it is the same alarm that outgrowing the quota raises.
+    // Raise the alarm manually; exceeding the quota raises the same one.
     let id = u64::from_str_radix(&ids[0], 16).unwrap();
     let raised =
         std::thread::scope(|scope| scope.spawn(|| raise(fixture.group.address(0), id)).join());
@@ -706,7 +706,7 @@ fn the_performance_check_gets_its_writes_done() {
         return;
     }
     let fixture = Fixture::start(Kind::Store, 42, 3);
-    // To its end it would take a minute, and tell how fast this machine is.
+    // Running it to the end would take a minute, and only measure this machine.
     let _checking = Running::start(&fixture, &["check", "perf", "--load=s"]);
     let written = [
         "get",

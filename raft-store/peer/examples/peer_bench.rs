@@ -112,7 +112,7 @@ async fn main() -> Result<(), AnyError> {
     let (mut calls, mut slowest) = (0, Duration::ZERO);
     let begun = Instant::now();
     for _ in 0..FRAMES / TOGETHER {
-        // There and back: the echo is part of the load.
+        // The echo is part of the load.
         while a
             .counters()
             .members

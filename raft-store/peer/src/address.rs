@@ -2,7 +2,7 @@
 
 use rustls::pki_types::ServerName;
 
-/// Urls of one member that are looked at, and the length of one; no sensible member has more.
+/// The limits on a member's URLs and their length. No real member exceeds them.
 pub(crate) const URLS_MAX: usize = 16;
 pub(crate) const URL_BYTES_MAX: usize = 512;
 

@@ -1,4 +1,4 @@
-//! From messages back to frames.
+//! Reassembles frames from messages.
 
 use bytes::{Bytes, BytesMut};
 
@@ -8,7 +8,7 @@ use crate::queue::BATCH_BYTES;
 /// A message can hold this many frames; a sender of this crate stays far below.
 const FRAMES_MAX: usize = 1 << 16;
 
-/// Puts the pieces of large frames together. Takes memory as they arrive, not as they are announced.
+/// Reassembles fragmented frames. Allocates as pieces arrive, not by the announced size.
 pub(crate) struct Assembly {
     frame_bytes_max: usize,
     /// The whole frame's size, and what of it is here.

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Doubling pauses with jitter, so that members that lost each other at once do not call at once for ever.
+/// Exponential back-off with jitter, so that members which disconnected together do not keep
+/// retrying in step.
 pub(crate) struct Backoff {
     min: Duration,
     max: Duration,

@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 
 use crate::error::PeerError;
 
-/// How members talk to each other. [`PeerConfig::new`] fills in defaults; the fields say what they bound.
+/// The configuration of the peer network. [`PeerConfig::new`] fills in defaults.
 #[derive(Clone)]
 pub struct PeerConfig {
     /// Where to listen for other members; port 0 chooses a free one.
@@ -18,11 +18,12 @@ pub struct PeerConfig {
     pub advertise: Vec<String>,
     /// Mutual TLS. Without it members speak plain TCP, and `listen` must be a loopback address.
     pub tls: Option<PeerTls>,
-    /// Listen in plain TCP on an address that others on the network can reach: whoever reaches it can write to the
+    /// Allows plain TCP on a non-loopback address. Any host that reaches it can then write to the
     /// store. Default false.
     pub plain_beyond_loopback: bool,
-    /// Take frames from members that this one does not know (yet), if they are of the same group and were not removed
-    /// from it. Default true: a member that was away while all others were replaced can only learn of them from them.
+    /// Accepts frames from unknown members of the same group, unless they were removed. Default
+    /// true: a member that was down while all others were replaced can learn of the new ones only
+    /// from them.
     pub strangers: bool,
     /// Bytes of frames that may wait for one member. Default 64 MiB. When it is full, frames to that member are
     /// dropped; a frame that is larger is taken when the queue is empty.
@@ -31,23 +32,23 @@ pub struct PeerConfig {
     pub frame_bytes_max: usize,
     /// Incoming connections at one time. Default 256: two for each member, and room for those that end slowly.
     pub connections_max: usize,
-    /// For a connection to be set up and its first call admitted, and for a call to present itself. Default 3 s:
-    /// TCP and TLS take two round trips, and a lost SYN is repeated after a second.
+    /// The timeout for connecting and admitting the first call, and for a call's handshake. Default
+    /// 3 s: TCP and TLS take two round trips, and a lost SYN is retransmitted after a second.
     pub connect_timeout: Duration,
     /// The pause after a first failure to reach a member; it doubles with every further one. Default 20 ms.
     pub backoff_min: Duration,
     /// The longest such pause. Default 1 s.
     pub backoff_max: Duration,
-    /// How often a silent connection is asked whether it is still there. Default 500 ms.
+    /// The interval of keep-alive pings on an idle connection. Default 500 ms.
     pub keepalive_interval: Duration,
-    /// How long the answer may take. Default 3 s: a few retransmissions over a long link.
+    /// The timeout of a ping. Default 3 s: a few retransmissions over a long link.
     pub keepalive_timeout: Duration,
     /// How often the round trip to a member is measured. Default 1 s.
     pub round_trip_interval: Duration,
-    /// A snapshot of which nothing moved for so long has failed, on either side. Default 30 s.
+    /// A snapshot transfer fails, on either side, after this long without progress. Default 30 s.
     pub snapshot_stall_max: Duration,
-    /// How long a receiver may take to check and sync a snapshot that it has got whole. Default 10 min: gigabytes on a
-    /// slow disk; that the receiver is alive is known by other means meanwhile.
+    /// How long a receiver may take to verify and sync a complete snapshot. Default 10 min, for
+    /// gigabytes on a slow disk. Keep-alives still detect a dead receiver meanwhile.
     pub snapshot_finish_max: Duration,
 }
 
@@ -125,23 +126,23 @@ impl std::fmt::Debug for PeerConfig {
     }
 }
 
-/// Mutual TLS between members. The protocol (`h2`) is negotiated by this crate, whatever the configurations say of it.
+/// Mutual TLS between members. This crate overrides the ALPN protocol (`h2`).
 #[derive(Clone)]
 pub struct PeerTls {
-    /// For connections from other members. A caller without a certificate is refused even where this one would let it
-    /// in.
+    /// For incoming connections. A caller without a certificate is rejected even if this
+    /// configuration allows it.
     pub server: Arc<rustls::ServerConfig>,
     /// For connections to other members: shows this member's certificate.
     pub client: Arc<rustls::ClientConfig>,
-    /// Decides, when the certificate has been verified, whether it may speak for the member that it says it is; `None`
-    /// lets every certificate that the server's configuration accepts speak for every member.
+    /// Decides whether a verified certificate is authorized for the member ID that the caller
+    /// claims. With `None`, any accepted certificate is authorized for every member.
     pub check: Option<CheckCaller>,
 }
 
 /// See [`PeerTls::check`]. An error is a reason, for the logs of both sides.
 pub type CheckCaller = Arc<dyn Fn(&Caller<'_>) -> Result<(), String> + Send + Sync>;
 
-/// Who calls.
+/// The identity of a caller.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller<'a> {
     /// The member it says it is.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// What has passed between this member and the others since the network was started.
+/// The traffic between this member and the others since the network started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// By member, ordered by id.
@@ -20,7 +20,7 @@ pub struct Counters {
     pub dropped_frames: u64,
 }
 
-/// What has passed to one member.
+/// The traffic to one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberCounters {
     /// The member.
@@ -29,7 +29,7 @@ pub struct MemberCounters {
     pub connected: bool,
     /// Bytes of frames that wait.
     pub queued_bytes: u64,
-    /// Bytes of frames given to the connection. That they arrived is for Raft to find out.
+    /// Bytes of frames passed to the connection. Only Raft knows whether they arrived.
     pub sent_bytes: u64,
     /// The same, counted in frames.
     pub sent_frames: u64,
@@ -39,11 +39,11 @@ pub struct MemberCounters {
     pub dropped_frames: u64,
     /// Connections made after the first.
     pub reconnects: u64,
-    /// The time from a call to its answer, last measured; `None` before the first.
+    /// The last measured round-trip time; `None` before the first.
     pub round_trip: Option<Duration>,
-    /// Snapshots that the member has taken whole.
+    /// Snapshots that the member has accepted.
     pub sent_snapshots: u64,
-    /// Snapshots that it has not.
+    /// Snapshot transfers that failed.
     pub failed_snapshots: u64,
 }
 

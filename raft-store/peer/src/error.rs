@@ -27,7 +27,7 @@ pub enum PeerError {
         /// What is wrong.
         what: String,
     },
-    /// A member could not be asked who the members are.
+    /// The member list could not be fetched.
     #[error("cannot fetch the member list from {url}: {why}")]
     Ask {
         /// Where it was to be called.
@@ -35,7 +35,7 @@ pub enum PeerError {
         /// What went wrong.
         why: String,
     },
-    /// Serving was begun before, or the network was shut down.
+    /// The network is already serving, or was shut down.
     #[error("the peer transport at {address} is already running or was shut down")]
     NotWaiting {
         /// Where it listens.

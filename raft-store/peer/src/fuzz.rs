@@ -16,10 +16,10 @@ pub const TARGETS: &[Target] = &[("peer_stream", peer_stream)];
 /// Small, so that frames reach it.
 const FRAME_BYTES_MAX: usize = 1 << 10;
 
-/// The messages of a stream of frames, and those of the other calls.
+/// Decodes the messages of a frame stream, and those of the other calls.
 ///
 /// # Panics
-/// Where frames come out that did not go in, or a refusal that cannot be read from its status.
+/// If more frames come out than went in, or a refusal cannot be recovered from its status.
 pub fn peer_stream(data: &[u8]) {
     let _ = SnapshotRequest::decode(data);
     if let Ok(group) = MembersResponse::decode(data) {

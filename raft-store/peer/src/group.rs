@@ -1,4 +1,4 @@
-//! Asking a running group who its members are.
+//! Fetches the member list of a running group.
 
 use raft_store::Member;
 

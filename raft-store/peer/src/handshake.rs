@@ -1,4 +1,4 @@
-//! Who may talk to whom: decided here, from what both sides say of themselves.
+//! Decides from the handshake whether a call between members is accepted.
 
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -11,20 +11,20 @@ pub(crate) const VERSION: u32 = 1;
 /// The trailer that tells programs why a call was refused.
 const TRAILER: &str = "euston-refused";
 
-/// What a member knows when it is called.
+/// The state of the member that receives a call.
 pub(crate) struct Callee<'a> {
     pub(crate) cluster_id: u64,
     pub(crate) member_id: u64,
     /// Whether the caller was removed from the group.
     pub(crate) removed: bool,
-    /// Whether the caller is in the table of members, or may talk although it is not.
+    /// Whether the caller is in the member table, or is allowed without being in it.
     pub(crate) welcome: bool,
-    /// Whether the certificate may speak for the caller.
+    /// Checks that the certificate is authorized for the caller's ID.
     pub(crate) identity: &'a dyn Fn() -> Result<(), String>,
 }
 
-/// Why a call is refused. The order is that of the checks: what comes later makes no sense where something before it is
-/// wrong.
+/// Why a call is rejected, in the order of the checks. Each check assumes that the earlier ones
+/// passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Reason {
     /// The caller speaks another version of the protocol.
@@ -35,13 +35,13 @@ pub(crate) enum Reason {
     Member,
     /// The caller says that it is this member: two members with one id.
     Own,
-    /// The certificate may not speak for the caller.
+    /// The certificate is not authorized for the caller's ID.
     Identity,
     /// The caller was removed from the group.
     Removed,
     /// The caller is not known.
     Unknown,
-    /// Another process speaks for the caller's id since: two members with one id.
+    /// A newer process uses the caller's ID: two members have the same ID.
     Replaced,
 }
 
@@ -75,11 +75,11 @@ impl Reason {
     }
 }
 
-/// A call that is not taken.
+/// A rejected call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) reason: Reason,
-    /// For people: names both sides.
+    /// A human-readable message that names both sides.
     pub(crate) what: String,
 }
 
@@ -98,7 +98,7 @@ impl Refusal {
         Self { reason, what }
     }
 
-    /// What a status says, if it says a refusal.
+    /// Extracts the refusal from a status, if it has one.
     pub(crate) fn of_status(status: &Status) -> Option<Self> {
         let name = status.metadata().get(TRAILER)?.to_str().ok()?;
         Some(Self {

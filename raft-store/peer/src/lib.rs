@@ -1,26 +1,28 @@
-//! Carries a replicated store's messages and snapshots between its members, over gRPC (HTTP/2) and mutual TLS.
+//! Carries a replicated store's messages and snapshots between its members, over gRPC (HTTP/2) and
+//! mutual TLS.
 //!
 //! ```text
 //! core -- Transport --> queue per member -- one stream each, batched --> Inbox -- core of the other member
-//!                       bounded, drops                                   waits for room: flow control reaches back
+//!                       bounded, drops                                   waits for room (backpressure)
 //!          snapshots: a connection of their own, read and written on threads that may block
 //! ```
-//! [`PeerNetwork::listen`] takes the port and gives out the [`Transport`] that a store needs to open;
-//! [`PeerNetwork::serve`] then takes the [`Inbox`] that the open store gives out.
+//! [`PeerNetwork::listen`] binds the port and provides the [`Transport`] that a store needs to
+//! open; [`PeerNetwork::serve`] then takes the open store's [`Inbox`].
 //!
-//! # What it promises
-//! - To one member, frames arrive in order and each at most once, over any number of connections. A newer stream of a
-//!   member ends the one before, and delivers only when that has delivered its last.
-//! - [`Transport::send`] takes a lock, moves the frames and wakes a task. What has no room, and what waits for a member
-//!   that cannot be connected to, is dropped and counted; the core is told by [`Inbox::unreachable`].
-//! - A member that is down is called again after pauses that grow to [`PeerConfig::backoff_max`], and at once when it
-//!   calls itself. So one that starts again is reached as fast as it starts.
-//! - Every call begins with who is calling whom in which cluster. What does not fit is refused with a status that names
-//!   both sides, and logged once by each.
-//! - The end of a snapshot's stream is not the end of the snapshot: only a marker with the right length makes it whole.
+//! # Guarantees
+//! - Frames to one member arrive in order and at most once, even across connections. A member's new
+//!   stream ends the previous one, and delivers only after that has finished.
+//! - [`Transport::send`] only takes a lock, moves the frames and wakes a task. Frames that do not
+//!   fit the queue, or wait for an unreachable member, are dropped and counted, and reported to the
+//!   core through [`Inbox::unreachable`].
+//! - A member that is down is redialled with a back-off up to [`PeerConfig::backoff_max`], and
+//!   immediately when it calls. So a restarted member is reached as soon as it starts.
+//! - Every call begins with a handshake that names the caller, the callee and the cluster. A
+//!   mismatch is rejected with a status that names both sides, and each side logs it once.
+//! - A snapshot is complete only with an end marker of the right length, not when its stream ends.
 //!
-//! # What it does not know
-//! The meaning of frames; who leads; and whether a member in the table is alive, beyond the connection to it.
+//! # Out of scope
+//! The meaning of frames, the leader, and a member's health beyond its connection.
 
 mod address;
 mod assembly;
@@ -63,7 +65,7 @@ use network::{Network, NetworkTransport};
 
 /// What HTTP/2 is called in a TLS handshake.
 const ALPN: &[u8] = b"h2";
-/// How long tasks may take to end in good order.
+/// How long tasks may take to stop gracefully.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(2);
 
 /// The messages, generated from `proto/peer.proto`.
@@ -72,8 +74,8 @@ mod proto {
     tonic::include_proto!("euston.raft.peer.v1");
 }
 
-/// Asks the member of a running group at a peer url who the members are: for one that is about to join, or to begin. The answer
-/// comes from what that member knows, and waits for nobody.
+/// Fetches the member list from the member at a peer URL, for one that is about to join or
+/// bootstrap. The response comes from that member's local state, without a quorum.
 ///
 /// # Errors
 /// [`PeerError::Ask`] if it cannot be reached, or does not answer within some seconds.
@@ -89,7 +91,8 @@ fn speak_http2(config: &mut PeerConfig) {
     }
 }
 
-/// A member's part of the network. Dropped, it ends; [`PeerNetwork::shutdown`] also waits for the end.
+/// A member's end of the peer network. Dropping it stops it; [`PeerNetwork::shutdown`] also waits
+/// for that.
 pub struct PeerNetwork {
     network: Arc<Network>,
     /// Until serving begins.
@@ -97,7 +100,7 @@ pub struct PeerNetwork {
 }
 
 impl PeerNetwork {
-    /// Takes the port. Nothing is accepted and nothing sent before [`PeerNetwork::serve`].
+    /// Binds the port. Nothing is accepted or sent before [`PeerNetwork::serve`].
     ///
     /// # Errors
     /// See [`PeerError`].
@@ -124,12 +127,14 @@ impl PeerNetwork {
         self.network.address
     }
 
-    /// What the store sends with. Usable at once: what is sent before [`PeerNetwork::serve`] waits in the queues.
+    /// The store's transport. It is usable immediately: frames sent before [`PeerNetwork::serve`]
+    /// are queued.
     pub fn transport(&self) -> Arc<dyn Transport> {
         Arc::new(NetworkTransport(Arc::clone(&self.network)))
     }
 
-    /// Begins to take calls for `inbox` and to call other members in its name. The network holds `inbox` until it ends.
+    /// Starts accepting calls for `inbox`, and calling other members on its behalf. The network
+    /// holds `inbox` until it stops.
     ///
     /// # Errors
     /// [`PeerError::NotWaiting`] when called twice, or after the end.
@@ -146,13 +151,13 @@ impl PeerNetwork {
         Ok(())
     }
 
-    /// What has passed so far.
+    /// The traffic counters.
     pub fn counters(&self) -> Counters {
         self.network.counters()
     }
 
-    /// Ends all connections, and streams that are being received in good order. When it returns, the port is free and the
-    /// inbox is let go of; snapshots that were being sent have been reported as failed.
+    /// Closes all connections, and ends incoming streams gracefully. On return, the port is free,
+    /// the inbox is released, and outgoing snapshots have been reported as failed.
     pub async fn shutdown(&self) {
         drop(self.listener.lock().take());
         let network = &self.network;

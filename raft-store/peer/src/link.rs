@@ -26,10 +26,10 @@ use crate::trouble::Trouble;
 /// The largest message, decoded; a sender of this crate makes none much larger than [`crate::queue::BATCH_BYTES`].
 /// A larger frame comes in pieces, so that no message needs a bound in the hundreds of megabytes.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 3 << 20;
-/// Bytes of a stream that may be under way or wait for the receiver. Over 8 MiB / 50 ms, a stream between continents
-/// still gets 1.3 Gbit/s; a receiver that has stalled holds this much.
+/// A stream's flow control window. At a round trip of 50 ms, as between continents, 8 MiB still
+/// allow 1.3 Gbit/s. A stalled receiver buffers this much.
 pub(crate) const STREAM_WINDOW: u32 = 8 << 20;
-/// The same of a connection: more than a stream's, so that a stalled stream does not hold up a hello beside it.
+/// A connection's window. It exceeds a stream's, so that a stalled stream does not block a hello.
 pub(crate) const CONNECTION_WINDOW: u32 = 12 << 20;
 /// HTTP/2 frames; 16 KiB is the protocol's default, and costs a header and a wake-up each.
 pub(crate) const HTTP2_FRAME_BYTES: u32 = 256 << 10;
@@ -38,7 +38,7 @@ pub(crate) const HEADER_BYTES_MAX: u32 = 16 << 10;
 
 pub(crate) type Client = PeerClient<Channel>;
 
-/// An open connection; dropped, it is cut.
+/// An open connection; closed on drop.
 pub(crate) struct Link {
     client: Client,
     _driver: AbortOnDropHandle<()>,
@@ -103,7 +103,7 @@ impl Link {
         })
     }
 
-    /// Asks who the members are.
+    /// Fetches the member list.
     pub(crate) async fn members(&self, limit: Duration) -> Result<MembersResponse, Trouble> {
         let request = MembersRequest {
             version: handshake::VERSION,
@@ -119,7 +119,7 @@ impl Link {
         self.client.clone()
     }
 
-    /// Asks whether a stream with this handshake would be taken; returns how long the answer took.
+    /// Checks that a stream with this handshake would be accepted, and returns the round-trip time.
     pub(crate) async fn hello(
         &self,
         handshake: Handshake,

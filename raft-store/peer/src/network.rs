@@ -23,21 +23,21 @@ use crate::sender;
 use crate::snapshot_out;
 use crate::trouble::Said;
 
-/// Members that may talk although they are not in the table, at one time: more than a group has members.
+/// The most unknown members that may be connected at once: more than a group has.
 const STRANGERS_MAX: usize = 8;
-/// Refusals that are remembered as logged.
+/// Rejections that are remembered, so that each is logged once.
 const REFUSALS_SAID_MAX: usize = 64;
 
 pub(crate) struct Network {
     pub(crate) config: PeerConfig,
     /// Where it listens.
     pub(crate) address: SocketAddr,
-    /// Tells this process from an earlier one with the same id.
+    /// Distinguishes this process from an earlier one with the same ID.
     pub(crate) run: u64,
     pub(crate) received: Received,
-    /// All tasks end in good order.
+    /// Cancelled to stop all tasks gracefully.
     pub(crate) stop: CancellationToken,
-    /// What has not ended yet is dropped.
+    /// Cancelled to abort whatever is still running.
     pub(crate) force: CancellationToken,
     pub(crate) tasks: TaskTracker,
     runtime: Handle,
@@ -49,7 +49,7 @@ pub(crate) struct Network {
 
 #[derive(Default)]
 struct Table {
-    /// As last told.
+    /// As last set by the store.
     members: Vec<Member>,
     /// This member's id, once known.
     own: Option<u64>,
@@ -75,7 +75,7 @@ impl Network {
         }
     }
 
-    /// Starts a task that ends with the network, at the latest when it is forced to.
+    /// Spawns a task that is aborted when the network is forced to stop.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let force = self.force.clone();
         let task = async move {
@@ -96,7 +96,7 @@ impl Network {
         self.inbox.send_replace(None);
     }
 
-    /// The members, as last told.
+    /// The members, as last set by the store.
     pub(crate) fn members(&self) -> Vec<Member> {
         self.table.read().members.clone()
     }
@@ -128,7 +128,7 @@ impl Network {
         inbox.clone()
     }
 
-    /// How this member presents itself to another.
+    /// This member's handshake for a call to another.
     pub(crate) fn handshake(&self, inbox: &Inbox, to: u64) -> Handshake {
         let from = inbox.member_id();
         let table = self.table.read();
@@ -144,7 +144,7 @@ impl Network {
         }
     }
 
-    /// Decides whether a call is taken, and finds who it is from.
+    /// Decides whether a call is accepted, and returns its peer.
     pub(crate) fn admit(
         self: &Arc<Self>,
         inbox: &Inbox,
@@ -188,7 +188,7 @@ impl Network {
             }
             Err(refusal) => {
                 self.received.refused.add(1);
-                // Ids of others are any number: all of them are one caller.
+                // Unknown IDs are arbitrary, so they all count as one caller.
                 let from = if known { call.from } else { 0 };
                 if self.refusals_said.lock().is_news((from, refusal.reason)) {
                     tracing::warn!(
@@ -202,7 +202,7 @@ impl Network {
         }
     }
 
-    /// Ends a stranger that was not heard of for long.
+    /// Removes an unknown member that has been silent for long.
     pub(crate) fn forget_stranger(&self, peer: &Peer) {
         let mut table = self.table.write();
         if !peer.listed.load(Relaxed) {
@@ -231,7 +231,7 @@ impl Network {
             let peers = table.peers.values();
             peers.filter(|peer| !peer.listed.load(Relaxed)).count()
         };
-        // Who cannot be answered need not be heard.
+        // Accept an unknown member only if it can be called back.
         let tls = self.config.tls.is_some();
         let urls = &call.peer_urls;
         self.config.strangers
@@ -270,7 +270,7 @@ impl Network {
         peer
     }
 
-    /// Makes the peers what the table of members says.
+    /// Updates the peers to match the member table.
     fn reconcile(self: &Arc<Self>, table: &mut Table) {
         let members = std::mem::take(&mut table.members);
         let others = || members.iter().filter(|member| Some(member.id) != table.own);
@@ -285,7 +285,7 @@ impl Network {
             if let Some(peer) = table.peers.remove(&id) {
                 peer.close();
             }
-            // Before this member's own id is known, it was taken for another.
+            // This member was treated as a peer until its own ID was known.
             if Some(id) != table.own {
                 table.gone.insert(id);
             }

@@ -13,12 +13,12 @@ use tokio_util::sync::CancellationToken;
 use crate::counters::{MemberCounters, Sent};
 use crate::queue::Queue;
 
-/// Processes that spoke for one id before the one that does now, as many as are remembered.
+/// How many earlier processes of one member ID are remembered.
 const PAST_RUNS_MAX: usize = 16;
 
 pub(crate) struct Peer {
     pub(crate) id: u64,
-    /// Whether it is in the table; otherwise it is a stranger that is heard for a while.
+    /// Whether it is in the member table. An unknown member is accepted for a limited time.
     pub(crate) listed: AtomicBool,
     /// The advertised URLs, then the recorded ones.
     pub(crate) urls: watch::Sender<Vec<String>>,
@@ -26,12 +26,12 @@ pub(crate) struct Peer {
     pub(crate) queue: Queue,
     pub(crate) sent: Sent,
     pub(crate) connected: AtomicBool,
-    /// It called while it was thought to be away: time to call it.
+    /// Notified when it calls while disconnected, so that it is called back immediately.
     pub(crate) called: Notify,
     /// Frames were dropped since the queue was full.
     pub(crate) lost: Notify,
     pub(crate) lane: Lane,
-    /// A snapshot is on its way to it.
+    /// A snapshot is being sent to it.
     pub(crate) snapshot: AtomicBool,
     /// It is no member any more, or the network ends.
     pub(crate) stop: CancellationToken,
@@ -73,7 +73,7 @@ impl Peer {
         }
     }
 
-    /// Queues frames; counts those that have no room, and has the core told.
+    /// Queues frames. Counts those that do not fit, and notifies the core of them.
     pub(crate) fn push(&self, frames: Vec<Bytes>) {
         let dropped = self.queue.push(frames);
         if dropped > 0 {
@@ -111,7 +111,7 @@ impl Peer {
         });
     }
 
-    /// It is there: a call of it was taken, or it took one.
+    /// Records that it is alive: a call from it or to it was accepted.
     pub(crate) fn heard(&self) {
         *self.heard_at.lock() = Instant::now();
         if !self.connected.load(Relaxed) {
@@ -144,9 +144,9 @@ pub(crate) struct Lane {
 
 #[derive(Default)]
 struct LaneInner {
-    /// The process that speaks for the member; 0 before the first.
+    /// The member's current process; 0 before the first.
     run: u64,
-    /// Those that did before. One of them coming back means that two processes use one id.
+    /// Its earlier processes. If one of them returns, two processes use the same ID.
     past: VecDeque<u64>,
     turn: CancellationToken,
 }
@@ -158,12 +158,12 @@ pub(crate) struct Turn {
 }
 
 impl Lane {
-    /// Whether another process has begun to speak for the member after this one had.
+    /// Whether a newer process of the member has replaced this one.
     pub(crate) fn is_past(&self, run: u64) -> bool {
         self.inner.lock().past.contains(&run)
     }
 
-    /// Ends the stream before and waits until it has delivered its last.
+    /// Ends the previous stream, and waits until it has finished delivering.
     pub(crate) async fn enter(&self, run: u64) -> Turn {
         let over = self.inner.lock().begin(run);
         Turn {

@@ -6,13 +6,13 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// Frames are put into one message up to this size; a larger frame goes in pieces of it. Large enough that what a
-/// message costs by itself does not show, small enough that the other end decodes it without a stall.
+/// The size of a batch, and of the pieces of a larger frame. It is large enough to amortize a
+/// message's overhead, and small enough to decode without a stall.
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
 /// What a frame takes beside its bytes, so that empty frames are bounded too.
 const FRAME_OVERHEAD_BYTES: usize = 64;
 
-/// A queue bounded by bytes. Putting in never waits; one stream at a time takes out.
+/// A queue that is bounded by bytes. Pushing never blocks, and only one stream reads at a time.
 pub(crate) struct Queue {
     inner: Mutex<Inner>,
     bytes_max: usize,
@@ -21,8 +21,8 @@ pub(crate) struct Queue {
 struct Inner {
     frames: VecDeque<Bytes>,
     bytes: usize,
-    /// Which stream takes out. A stream of a connection that is being torn down may be asked for more by its last
-    /// owner while the next one is at work; it must get nothing.
+    /// The current reader. The stream of a closing connection may still be polled while the next
+    /// one is active, and must get nothing.
     reader: u64,
     waker: Option<Waker>,
     closed: bool,
@@ -101,7 +101,7 @@ impl Queue {
     pub(crate) fn clear(&self) -> u64 {
         let mut inner = self.inner.lock();
         inner.bytes = 0;
-        // Given back as a whole: it may have been much.
+        // Free the allocation too, because it may be large.
         let frames = std::mem::take(&mut inner.frames);
         drop(inner);
         frames.len() as u64

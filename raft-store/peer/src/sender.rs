@@ -22,20 +22,20 @@ use crate::proto::{Batch, FramesRequest, Handshake, Part};
 use crate::queue::BATCH_BYTES;
 use crate::trouble::{Said, Trouble};
 
-/// The core is told no more often that a member cannot be reached.
+/// The shortest interval between reports to the core that a member is unreachable.
 const REPORT_EVERY: Duration = Duration::from_millis(200);
-/// And no more often that this member was removed.
+/// The same for reports that this member was removed.
 const REPORT_REMOVED_EVERY: Duration = Duration::from_secs(1);
 /// A member that does not answer a hello for so long is stuck, although its connection is alive.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// A connection that lasted so long was a good one: the next pause is short again.
+/// A connection that lasts this long resets the back-off.
 const GOOD_CONNECTION: Duration = Duration::from_secs(1);
-/// A pause is cut short by a call no more often than this. Otherwise two members, each of which takes calls and fails
-/// to make them, would wake each other without end.
+/// The shortest interval at which an incoming call may cut a back-off short. Otherwise two members
+/// that accept calls but fail to make them would wake each other endlessly.
 const SHORTCUT_EVERY: Duration = Duration::from_millis(500);
-/// A stranger that was not heard of for so long is forgotten.
+/// An unknown member is forgotten after this long without contact.
 const STRANGER_SILENCE_MAX: Duration = Duration::from_secs(60);
-/// Kinds of trouble that are remembered as logged; more than there are.
+/// Kinds of failures that are remembered, so that each is logged once. There are fewer than this.
 const TROUBLES_SAID_MAX: usize = 16;
 
 /// Runs until the member is no member any more, or the network ends.
@@ -45,8 +45,9 @@ pub(crate) async fn run(network: Arc<Network>, peer: Arc<Peer>) {
         let Some(inbox) = network.inbox().await else {
             return;
         };
-        // Until there was an inbox, this member did not know itself among the others. A future that can go on does so once more
-        // before it is cancelled: far enough for a connection to itself, which then breaks.
+        // Before there was an inbox, this member may have been listed as its own peer. A ready
+        // future is polled once more before it is cancelled, which would be enough to connect to
+        // itself.
         if stop.is_cancelled() {
             return;
         }
@@ -86,7 +87,7 @@ impl Sender {
         loop {
             let result = self.session().await;
             let was_connected = self.peer.connected.swap(false, Relaxed);
-            // Otherwise it has moved: to be called at its new address at once.
+            // Without an error, the member has moved, and is called at its new address immediately.
             if let Err(trouble) = result {
                 self.failed(&trouble, was_connected);
                 self.pause().await;
@@ -127,7 +128,7 @@ impl Sender {
         result
     }
 
-    /// Measures round trips and reports what is lost, until there is no answer.
+    /// Measures round trips and reports dropped frames, until the member stops responding.
     async fn watch_over(&mut self, link: &Link) -> Result<Infallible, Trouble> {
         let every = self.network.config.round_trip_interval;
         loop {
@@ -175,7 +176,7 @@ impl Sender {
     fn failed(&mut self, trouble: &Trouble, was_connected: bool) {
         self.attempt = self.attempt.wrapping_add(1);
         if !was_connected {
-            // What waits is stale: Raft has repeated it, or will.
+            // Queued frames are stale: Raft has resent them, or will.
             self.peer.sent.dropped.add(self.peer.queue.clear());
         }
         self.report_unreachable();
@@ -220,7 +221,7 @@ fn choose(urls: &[String], attempt: usize) -> Result<String, Trouble> {
     }
 }
 
-/// Whether it is time again; then it was the last time now.
+/// Whether `every` has passed since `last`. If so, resets `last`.
 fn is_due(last: &mut Option<Instant>, every: Duration) -> bool {
     let due = last.is_none_or(|last| last.elapsed() >= every);
     if due {
@@ -229,13 +230,13 @@ fn is_due(last: &mut Option<Instant>, every: Duration) -> bool {
     due
 }
 
-/// The frames of a queue as a stream of messages. HTTP/2's flow control asks for the next message when there is room, so
-/// that nothing is between the queue and the connection.
+/// A queue's frames as a stream of messages. HTTP/2's flow control pulls them, so nothing is
+/// buffered between the queue and the connection.
 struct Outgoing {
     peer: Arc<Peer>,
     reader: u64,
     handshake: Option<Handshake>,
-    /// A frame that goes in pieces, and how much of it went.
+    /// A frame that is being fragmented, and the bytes sent so far.
     parts: Option<(Bytes, usize)>,
 }
 

@@ -33,12 +33,13 @@ use crate::trouble::Said;
 
 /// Calls at one time on a connection: a member makes two.
 const STREAMS_MAX: u32 = 8;
-/// After accept() failed, for want of file descriptors perhaps: let some connections end first.
+/// The pause after `accept` fails, perhaps for lack of file descriptors, so that connections can
+/// close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Addresses that are remembered as having failed the TLS handshake.
 const TLS_SAID_MAX: usize = 64;
 
-/// Whether a TLS handshake ended because the caller went away, and not over what either side said.
+/// Whether a TLS handshake failed because the caller disconnected, rather than on a protocol error.
 pub(crate) fn has_left(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -52,12 +53,12 @@ type Io = Either<TcpStream, TlsStream<TcpStream>>;
 pub(crate) struct Connection {
     address: SocketAddr,
     certificates: Vec<CertificateDer<'static>>,
-    /// A call on it was taken.
+    /// A call on it was accepted.
     pub(crate) admitted: AtomicBool,
 }
 
 impl Connection {
-    /// Whether the certificate may speak for a member.
+    /// Whether the certificate is authorized for a member ID.
     pub(crate) fn may_speak_for(&self, member: u64, network: &Network) -> Result<(), String> {
         let check = network
             .config
@@ -117,7 +118,7 @@ impl Server {
                     });
                 }
                 Err(error) => {
-                    // Says nothing about the next: the connection was gone already, or resources are short.
+                    // Transient: the connection was already closed, or resources are short.
                     tracing::debug!(%error, "cannot accept a peer connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
@@ -141,7 +142,8 @@ impl Server {
         let stream = match handshake.await {
             Some(Ok(Ok(stream))) => stream,
             Some(Ok(Err(error))) if has_left(&error) => {
-                // Who only looks whether the port is open, as balancers do, or a member that waited too long while this one started.
+                // Usually a load balancer's port check, or a member that timed out while this one
+                // started.
                 tracing::debug!(%address, "a peer disconnected before the handshake");
                 return;
             }

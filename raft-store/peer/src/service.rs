@@ -22,7 +22,7 @@ use crate::serve::Connection;
 use crate::snapshot_in;
 use crate::trouble::Said;
 
-/// Members whose nonsense is remembered as logged.
+/// Members that are remembered for invalid frames, so that each is logged once.
 const NONSENSE_SAID_MAX: usize = 16;
 
 #[derive(Clone)]
@@ -57,7 +57,7 @@ impl PeerService {
         Ok(peer)
     }
 
-    /// The first message of a stream, which is not waited for without end.
+    /// Receives a stream's first message, with a timeout.
     async fn first<M>(&self, stream: &mut Streaming<M>) -> Result<Option<M>, Status> {
         let limit = self.network.config.connect_timeout;
         match timeout(limit, stream.message()).await {
@@ -110,7 +110,7 @@ impl PeerService {
         Status::invalid_argument(format!("invalid message: {why}"))
     }
 
-    /// Why a stream is ended from here.
+    /// The status with which this side ends a stream.
     fn ended(&self, call: &Handshake, peer: &Peer) -> Status {
         if self.network.stop.is_cancelled() {
             return Status::unavailable("this member is shutting down");

@@ -1,4 +1,4 @@
-//! A snapshot on its way in.
+//! Receives a snapshot.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const CHUNKS_WAITING: usize = 2;
 
 /// Why a snapshot was not taken in.
 pub(crate) enum Failed {
-    /// This member did not want it, or could not keep it.
+    /// This member rejected it, or could not store it.
     Inbox(InboxError),
     /// It did not arrive whole.
     Stream(Status),
@@ -27,8 +27,8 @@ enum Step {
     Finish,
 }
 
-/// Takes in what a stream brings; returns its bytes when they are kept for good. Dropped, or after an error, what came is
-/// discarded.
+/// Receives a snapshot, and returns its size once it is durable. On an error or if dropped, the
+/// received data is discarded.
 pub(crate) async fn take(
     inbox: &Inbox,
     from: u64,
@@ -47,7 +47,7 @@ pub(crate) async fn take(
             what: format!("receiving a snapshot was interrupted: {error}"),
         }),
     };
-    // Where the stream failed, the writer has seen no more than an early end.
+    // The stream's error takes precedence: the writer has only seen an early end.
     let bytes = passed.map_err(Failed::Stream)?;
     match written {
         Ok(true) => Ok(bytes),
@@ -56,7 +56,7 @@ pub(crate) async fn take(
     }
 }
 
-/// Hands on what arrives, until the end or until the writer wants no more.
+/// Forwards chunks to the writer, until the end or until the writer stops.
 async fn pass_on(
     stream: &mut Streaming<SnapshotRequest>,
     steps: &mpsc::Sender<Step>,
@@ -91,7 +91,7 @@ async fn pass_on(
     }
 }
 
-/// Writes what is handed on. Runs on a thread that may block; returns whether it came to the end.
+/// Writes the chunks, on a blocking thread. Returns whether the snapshot was complete.
 fn write(
     inbox: &Inbox,
     from: u64,

@@ -29,7 +29,7 @@ const CHUNKS_WAITING: usize = 2;
 /// The largest header.
 pub(crate) const HEADER_BYTES_MAX: usize = 1 << 20;
 
-/// Starts sending; `done` is told what came of it.
+/// Starts sending, and reports the result to `done`.
 pub(crate) fn start(
     network: &Arc<Network>,
     peer: Option<Arc<Peer>>,
@@ -37,11 +37,11 @@ pub(crate) fn start(
     done: Box<dyn FnOnce(bool) + Send>,
 ) {
     let done = Done(Some(done));
-    // Taken here and not in the task: of two calls it is the second that finds it taken.
+    // Claimed before spawning, so that of two calls it is the second that fails.
     let way = peer.and_then(Way::take);
     let shared = Arc::clone(network);
     network.spawn(async move {
-        // A snapshot under way, or none to send it to: `done` is told by being dropped.
+        // A snapshot is in progress, or the peer is unknown. Dropping `done` reports the failure.
         let Some(way) = way else {
             return;
         };
@@ -51,7 +51,7 @@ pub(crate) fn start(
     });
 }
 
-/// Sends, and says what came of it; returns whether it was taken.
+/// Sends the snapshot and logs the result. Returns whether it was accepted.
 async fn run(network: &Arc<Network>, peer: &Arc<Peer>, snapshot: SnapshotOut) -> bool {
     let member = network.name_of(peer.id);
     let begun = Instant::now();
@@ -71,7 +71,7 @@ async fn run(network: &Arc<Network>, peer: &Arc<Peer>, snapshot: SnapshotOut) ->
     false
 }
 
-/// Says `false` when it is dropped without having said anything: whatever happens, it is said, and once.
+/// Calls the callback exactly once; with `false` if it is dropped first.
 struct Done(Option<Box<dyn FnOnce(bool) + Send>>);
 
 impl Done {
@@ -90,7 +90,7 @@ impl Drop for Done {
     }
 }
 
-/// The way to a member, which one snapshot at a time may take.
+/// The exclusive right to send a snapshot to a member.
 struct Way(Arc<Peer>);
 
 impl Way {
@@ -143,7 +143,7 @@ async fn send(
         },
         stalled = progress.stalled(&network.config) => Err(Trouble::Silent(stalled)),
     };
-    // What failed here explains what the other side says.
+    // A local failure explains the other side's error, so it takes precedence.
     let failed = progress.failed.lock().take();
     match failed {
         Some(error) => Err(Trouble::Broken(format!("reading it failed: {error}"))),
@@ -176,7 +176,7 @@ fn read(
         let mut chunk = match chunk {
             Ok(chunk) => chunk,
             Err(error) => {
-                // Fails where nobody wants it any more.
+                // Fails if the transfer was cancelled.
                 let _ = chunks.blocking_send(Err(error));
                 return;
             }
@@ -192,7 +192,7 @@ fn read(
     let _ = chunks.blocking_send(Ok(What::End(SnapshotEnd { bytes })));
 }
 
-/// How a stream of chunks gets on.
+/// The progress of a transfer.
 struct Progress {
     moved_at: Mutex<Instant>,
     /// The end went out: the receiver is checking and syncing.
@@ -209,7 +209,7 @@ impl Progress {
         }
     }
 
-    /// Returns when nothing has moved for longer than it may.
+    /// Resolves when the transfer has stalled for too long.
     async fn stalled(&self, config: &PeerConfig) -> Duration {
         loop {
             let limit = if self.ended.load(Relaxed) {
@@ -243,7 +243,7 @@ impl Stream for Outgoing {
             match ready!(self.chunks.poll_recv(context)) {
                 Some(Ok(what)) => what,
                 Some(Err(error)) => {
-                    // The stream ends without its end: the receiver discards what it has.
+                    // Without the end marker, the receiver discards the snapshot.
                     *self.progress.failed.lock() = Some(error);
                     return Poll::Ready(None);
                 }

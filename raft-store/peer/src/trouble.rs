@@ -1,4 +1,4 @@
-//! What goes wrong between members, and saying it once.
+//! Failures between members, and logging each cause once.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(crate) enum Trouble {
     Refused(Refusal),
     #[error("the connection failed: {0}")]
     Broken(String),
-    /// The other side takes no calls just now.
+    /// The other side is not accepting calls at the moment.
     #[error("it is not serving: {0}")]
     Away(String),
 }
@@ -38,11 +38,11 @@ impl Trouble {
         }
     }
 
-    /// Troubles of one kind are one cause, however their words differ.
+    /// The kind of failure. Failures of one kind count as one cause, whatever their messages.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Url(_) => "url",
-            // Which of these it is changes with every attempt at a member that goes down.
+            // While a member goes down, these vary from attempt to attempt.
             Self::Connect(_) | Self::Silent(_) | Self::Broken(_) | Self::Away(_) => "unreachable",
             Self::Tls(_) => "tls",
             Self::Refused(refusal) => refusal.reason.name(),
@@ -54,7 +54,8 @@ impl Trouble {
     }
 }
 
-/// A status in words, with what caused it: tonic's own words for a broken connection say little.
+/// Describes a status with its causes, because tonic's own message for a broken connection says
+/// little.
 fn describe(status: &Status) -> String {
     let mut text = status.message().to_owned();
     let mut source = std::error::Error::source(status);
@@ -69,7 +70,7 @@ fn describe(status: &Status) -> String {
     text
 }
 
-/// Remembers what was said, so that a cause is said once and not with every attempt.
+/// Remembers logged causes, so that each is logged once instead of at every attempt.
 pub(crate) struct Said<T> {
     said: Vec<T>,
     max: usize,
@@ -84,7 +85,7 @@ impl<T: PartialEq> Said<T> {
         }
     }
 
-    /// Whether this was not said yet; it counts as said from now on.
+    /// Whether this cause is new. Also records it.
     pub(crate) fn is_news(&mut self, cause: T) -> bool {
         if self.said.contains(&cause) {
             return false;
@@ -96,12 +97,12 @@ impl<T: PartialEq> Said<T> {
         true
     }
 
-    /// Forgets what is over.
+    /// Forgets resolved causes.
     pub(crate) fn forget(&mut self, over: impl Fn(&T) -> bool) {
         self.said.retain(|cause| !over(cause));
     }
 
-    /// All is well again. Returns whether anything had been said.
+    /// Forgets all causes. Returns whether there were any.
     pub(crate) fn clear(&mut self) -> bool {
         let any = !self.said.is_empty();
         self.said.clear();

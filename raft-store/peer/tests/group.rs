@@ -50,7 +50,8 @@ async fn listen(address: SocketAddr) -> PeerNetwork {
     .await
 }
 
-/// Any port of a loopback address that nobody else has: a member that stops gets its port back.
+/// Any port of a loopback address that no other test uses, so that a restarted member gets its port
+/// back.
 fn anywhere() -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(1);
     let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
@@ -67,7 +68,7 @@ fn config(name: &str, dir: &Path, start: Start) -> Config {
         // Small, so that members that were away are sent snapshots.
         snapshot_log_bytes: 64 << 10,
         log_entries_kept: 10,
-        // A group that has no processor for seconds finds no leader for longer than clients would wait.
+        // A group that is starved of CPU may lack a leader for longer than the default timeout.
         request_timeout: PATIENCE,
         ..Config::new(name, dir)
     }
@@ -208,7 +209,7 @@ async fn a_leader_that_goes_away_costs_a_client_only_time() {
     for round in 0..3 {
         let leader = group.leader().await;
         let survivor = (leader + 1) % 3;
-        // Under way while the leader goes; each must be done once.
+        // These writes are in flight while the leader stops; each must be applied once.
         let store = group.store(survivor).clone();
         let writes = tokio::spawn(async move {
             for at in 0..50 {
@@ -273,7 +274,7 @@ async fn members_join_as_learners_are_promoted_replaced_and_removed() {
     group.addresses.push(address);
     group.members.push(Some(member));
 
-    // One that does not lead goes, and learns of it.
+    // A follower is removed, and learns of it.
     let gone = (group.leader().await + 1) % 4;
     let id = group.store(gone).status().member_id;
     let stays = (gone + 1) % 4;
@@ -341,7 +342,7 @@ async fn a_member_whose_data_were_lost_stops_and_is_replaced_while_the_others_go
     let id = group.store(lost).status().member_id;
     group.stop(lost).await;
     group.dirs[lost] = tempfile::tempdir().unwrap();
-    // It is started as it was the first time, and takes itself for new.
+    // It starts with its original configuration, and considers itself new.
     group.start(lost).await;
     let cause = until("the member without its data stops", async || {
         group.store(lost).status().stopped
@@ -407,7 +408,7 @@ async fn a_single_survivor_goes_on_and_members_of_the_old_group_are_refused() {
     assert_eq!(all.count, 20);
     assert_eq!(put(survivor, "after", "v").await, old.revision + 1);
 
-    // One that comes back knows where the survivor is to be found, and gets nowhere.
+    // A returning member knows the survivor's address, but is rejected.
     group.start(1).await;
     until("the call of the old member is refused", async || {
         let counted = group.members[0].as_ref().unwrap().network.counters();
@@ -497,7 +498,7 @@ async fn child_member_writes_until_killed() {
             Ok(answer) => {
                 writeln!(out, "\nacked {key} {} {leads}", answer.revision).unwrap();
             }
-            // Held up, with no majority: go on with the next.
+            // Without a quorum the outcome is unknown; continue with the next key.
             Err(error) if error.outcome_unknown() => {}
             Err(error) => panic!("{error}"),
         }
@@ -595,7 +596,7 @@ fn killed_and_stopped_processes_lose_nothing_that_was_acknowledged() {
         } else {
             processes.kill(victim);
         }
-        // What was still on its way out of the victim is not what is waited for.
+        // Ignore output that the victim had already written.
         let gap = first_from_others(&acked, &mut acknowledged, victim);
         if round % 2 == 0 {
             gaps.push(gap);

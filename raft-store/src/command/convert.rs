@@ -1,4 +1,4 @@
-//! Between commands and their wire form. What decodes refuses what no command can be.
+//! Converts between commands and their wire form. Decoding rejects invalid commands.
 
 use bytes::Bytes;
 

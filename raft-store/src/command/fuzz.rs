@@ -8,7 +8,7 @@ use super::{Command, DecodeError, FORMAT, FORMAT_FIRST, HEADER_BYTES};
 use crate::mvcc::{State, rebuilt};
 use crate::txn::Txn;
 
-/// A command of these bytes with a header that fits, which no fuzzer would come upon.
+/// Adds a valid header, which a fuzzer would never find, to these bytes.
 pub(crate) fn sealed(format: u8, body: &[u8]) -> Vec<u8> {
     let checksum = crc32fast::hash(body).to_le_bytes();
     [&[format], &checksum[..], body].concat()
@@ -19,11 +19,11 @@ pub(crate) fn decode(entry: &[u8]) -> Result<Command, DecodeError> {
     Command::decode(&Bytes::copy_from_slice(entry))
 }
 
-/// Decodes the bytes as they are, and as what follows a header. What is read must be written and read as the same, and
-/// leave a state that can be taken apart and put together.
+/// Decodes the bytes both as they are and behind a valid header. A decoded command must survive
+/// encoding, and leave a state that survives a snapshot.
 ///
 /// # Panics
-/// Where it is not so.
+/// If it does not.
 pub(crate) fn command(data: &[u8]) {
     let _ = decode(data);
     let Some((which, body)) = data.split_first() else {
@@ -35,7 +35,8 @@ pub(crate) fn command(data: &[u8]) {
     };
     let again = command.encode();
     assert_eq!(decode(&again).as_ref(), Ok(&command));
-    // A field that is not known is dropped, and what is empty takes room in the bytes alone; nothing may grow much.
+    // Unknown fields are dropped, and empty ones take space only when encoded; nothing may grow
+    // much.
     assert!(
         again.len() <= HEADER_BYTES + 16 * (body.len() + 1),
         "{command:?}"

@@ -13,7 +13,7 @@ impl State {
     /// Runs a transaction. An error leaves the state as it was.
     pub(crate) fn apply(&mut self, txn: &Txn) -> Result<TxnResponse, Error> {
         check_txn(txn)?;
-        // All conditions are judged, and all steps that can fail are looked at, before anything is written.
+        // Evaluate all conditions, and check all operations that can fail, before writing anything.
         let mut path = Vec::with_capacity(1);
         self.choose(txn, &mut path)?;
         let mut edits = Vec::new();
@@ -91,13 +91,13 @@ impl State {
         })
     }
 
-    /// The newest revision, in the middle of a transaction that has led to these edits.
+    /// The current revision within a transaction that has made these edits.
     fn revision_amid(&self, edits: &[Edit]) -> Revision {
         self.revision + u64::from(!edits.is_empty())
     }
 
-    /// Writes a key as `op`, a put, says, and returns what it was before. That what it keeps of the key is there, was seen
-    /// before.
+    /// Applies the put `op`, and returns the previous key-value. The caller has checked that the
+    /// key exists if its value or lease is to be kept.
     fn put(&mut self, op: &Op, edits: &mut Vec<Edit>) -> Option<KeyValue> {
         let Op::Put {
             key,
@@ -124,7 +124,7 @@ impl State {
                 version: before.version + 1,
                 lease: if *ignore_lease { before.lease } else { *lease },
             },
-            // Copied, like the value: what a command is read from may be much larger, and goes.
+            // Copied, like the value, so that it does not keep the command's larger buffer alive.
             None => Record {
                 key: Key::from(&key[..]),
                 value: Box::from(&value[..]),
@@ -148,8 +148,8 @@ impl State {
         doomed
     }
 
-    /// Makes `after` the newest version of its key, in the revision to come, and keeps the one before for reads at older
-    /// revisions.
+    /// Makes `after` the newest version of its key in the next revision, and keeps the previous one
+    /// for historical reads.
     pub(super) fn replace(
         &mut self,
         after: Record,
@@ -165,14 +165,14 @@ impl State {
         edits.push(Edit { after, before });
     }
 
-    /// Puts a version among the keys that live. The one before it was attached to `lease_before`; 0 for none.
+    /// Adds a version to the live keys. `lease_before` is the previous version's lease, or 0.
     pub(super) fn add(&mut self, record: Arc<Record>, lease_before: i64) {
         self.attach(&record.key, lease_before, record.lease);
         self.live_bytes += history::live_bytes(record.bytes());
         self.live.insert(Arc::clone(&record.key), record);
     }
 
-    /// Removes a key, in the revision to come, and keeps its last version for reads at older revisions.
+    /// Removes a key in the next revision, and keeps its last version for historical reads.
     pub(super) fn remove(&mut self, before: Arc<Record>, edits: &mut Vec<Edit>) {
         self.live.remove(&before.key);
         self.attach(&before.key, before.lease, 0);
@@ -184,12 +184,12 @@ impl State {
         });
     }
 
-    /// Keeps a version that the revision to come ends.
+    /// Keeps a version that the next revision supersedes.
     fn retire(&mut self, record: Arc<Record>) {
         let revision = self.revision + 1;
         self.live_bytes -= history::live_bytes(record.bytes());
-        // Put and deleted by one transaction: no revision shows it, and its place in `past` is that of the version
-        // before it.
+        // Put and deleted in one transaction: no revision shows it, and its slot in `past` belongs
+        // to the previous version.
         if record.mod_revision == revision {
             return;
         }
@@ -224,7 +224,7 @@ fn branch(txn: &Txn, succeeded: bool) -> &[Op] {
     }
 }
 
-/// Of a key that does not exist, all numbers are 0, and no comparison of its value holds.
+/// Evaluates a comparison for a missing key: all numbers are 0, and no value comparison holds.
 fn holds_of_none(compare: &Compare) -> bool {
     let stored_to_given = match &compare.target {
         CompareTarget::ModRevision(given)

@@ -1,4 +1,4 @@
-//! What no state could make valid in a transaction.
+//! Validation of transactions that does not depend on the state.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::txn::{Op, Txn};
 
 /// Refuses empty keys, branches that write one key twice, and nesting beyond the bound.
 pub(crate) fn check_txn(txn: &Txn) -> Result<(), Error> {
-    // First: the rest walks down as deep as it goes.
+    // First, because the other checks recurse.
     txn.check_depth()?;
     check_keys(txn)?;
     writes(&txn.success)?;
@@ -85,7 +85,7 @@ fn writes(ops: &[Op]) -> Result<Writes<'_>, Error> {
 }
 
 impl<'a> Writes<'a> {
-    /// Adds keys that are put beside, and in spite of, what is there already.
+    /// Adds puts, and rejects a key that is already put or deleted.
     fn add_puts(&mut self, mut puts: BTreeSet<&'a Bytes>) -> Result<(), Error> {
         let again = puts.intersection(&self.puts).next().copied();
         // The puts are ordered, so the first at or behind a range's start decides.

@@ -1,4 +1,4 @@
-//! A history made of bytes, held against the reference.
+//! Builds a history from fuzzer input, and checks it against the reference.
 
 use bytes::Bytes;
 use fuzz_support::Choices;
@@ -45,7 +45,7 @@ fn step(choices: &mut Choices<'_>) -> Step {
         10 => Step::Apply(Command::Alarm {
             member: choices.below(4) as u64,
             alarm: *choices.pick(&[Alarm::NoSpace, Alarm::Corrupt]),
-            // Off more often than on, or little else would happen.
+            // Rarely on, because an alarm blocks most other steps.
             on: choices.below(8) == 7,
         }),
         11 => Step::Compact(choices.below(8) as u64),
@@ -149,7 +149,8 @@ fn range(choices: &mut Choices<'_>) -> KeyRange {
     }
 }
 
-/// Few enough to meet again, and keys that are prefixes of each other or at the end of all.
+/// Few keys, so that they recur. Some are prefixes of each other, and some are at the end of the
+/// key space.
 fn key(choices: &mut Choices<'_>) -> Bytes {
     let keys: [&'static [u8]; 9] = [
         b"a",

@@ -1,4 +1,4 @@
-//! Who the members are, and what is wrong with them. Who votes is Raft's business.
+//! The member table and alarms. Raft itself tracks the voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::member::{Alarm, Member};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Group {
     members: BTreeMap<u64, Member>,
-    /// Never used again.
+    /// The IDs of removed members, which are never reused.
     removed: BTreeSet<u64>,
     alarms: BTreeSet<(u64, Alarm)>,
 }
@@ -39,7 +39,7 @@ impl State {
         }
     }
 
-    /// Forgets the group, with those that were removed and all alarms, and begins another one.
+    /// Replaces the group with a new one, and clears removed IDs and alarms.
     pub(crate) fn begin_group(&mut self, members: Vec<Member>) {
         *self.group_mut() = Group {
             members: members
@@ -75,8 +75,8 @@ impl State {
         self.group.removed.iter().copied()
     }
 
-    /// Takes over name and URLs of a member, except those that are empty, so that a member that publishes its name and
-    /// somebody who moves it do not undo each other's change. A member that is not in the table comes into it.
+    /// Updates a member's name and URLs, adding the member if necessary. Empty fields are left
+    /// unchanged, so that publishing a name and changing an address do not undo each other.
     pub(super) fn describe_member(&mut self, told: &Member) -> Result<(), Error> {
         if self.is_removed(told.id) {
             return Err(Error::MemberNotFound { id: told.id });
@@ -108,7 +108,8 @@ impl State {
         self.group.alarms.iter().any(|(_, on)| *on == alarm)
     }
 
-    /// Turns an alarm on or off (off for all members if `member` is 0). Returns what is on now, or was until now.
+    /// Turns an alarm on or off (off for all members if `member` is 0). Returns the alarms that
+    /// were raised or cleared.
     pub(super) fn set_alarm(&mut self, member: u64, alarm: Alarm, on: bool) -> Vec<(u64, Alarm)> {
         let group = self.group_mut();
         if on {

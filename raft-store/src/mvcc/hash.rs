@@ -4,7 +4,7 @@ use super::{Record, State};
 use crate::error::Error;
 use crate::kv::{KeyRange, Revision};
 
-/// What [`crate::Store::txn`]s have made of the keys, in one number.
+/// A checksum of the keys that [`crate::Store::txn`]s have produced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateHash {
     /// The checksum.
@@ -30,7 +30,7 @@ impl State {
         hasher.update(&revision.to_le_bytes());
         let all = KeyRange::all();
         if revision == self.revision {
-            // Spares the search for versions that ended since, of which there are none.
+            // The newest revision needs no search for superseded versions.
             self.live_in(&all)
                 .for_each(|record| add(&mut hasher, record));
         } else {

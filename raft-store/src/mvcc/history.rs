@@ -1,4 +1,4 @@
-//! History: what watches read, and how it ends.
+//! The change history that watches read, and its compaction.
 
 use std::sync::Arc;
 
@@ -6,19 +6,20 @@ use super::{Edits, PastKey, REVISION_MAX, Record, State};
 use crate::error::Error;
 use crate::kv::Revision;
 
-/// What an edit costs beside the bytes it keeps alive: the record that it ended, its share of the log, an entry of `past`;
-/// and what an allocator rounds up.
+/// An edit's memory overhead: the superseded record, its share of the log, an entry of `past`, and
+/// allocator rounding.
 const EDIT_OVERHEAD_BYTES: usize = 192;
 
-/// What a key that lives costs beside its bytes: its record, its share of the map; and what an allocator rounds up.
+/// A live key's memory overhead: its record, its share of the map, and allocator rounding.
 const LIVE_OVERHEAD_BYTES: usize = 192;
 
-/// What a key that lives takes, with so many bytes in key and value.
+/// The memory of a live key whose key and value have this many bytes.
 pub(super) fn live_bytes(key_and_value: usize) -> usize {
     LIVE_OVERHEAD_BYTES + key_and_value
 }
 
-/// What compacting an edit away would free that ended a version of so many bytes; 0 for one that created a key.
+/// The memory that compacting an edit frees. `ended` is the size of the superseded version, or 0 if
+/// the edit created the key.
 pub(super) fn edit_bytes(ended: usize) -> usize {
     EDIT_OVERHEAD_BYTES + ended
 }
@@ -88,18 +89,18 @@ impl State {
         Ok(())
     }
 
-    /// Goes on `by` revisions later, with everything before that compacted away: whoever knows a later state than this
-    /// one has to look again, and finds none of the revisions in between.
+    /// Advances the revision by `by`, and compacts everything before it. A client that knows a
+    /// later state than this one must then list again, and finds none of the skipped revisions.
     ///
     /// # Errors
-    /// The largest number that would do, if this one is too large.
+    /// The largest allowed value, if `by` is too large.
     pub(crate) fn skip_revisions(&mut self, by: u64) -> Result<(), u64> {
         let room = REVISION_MAX.saturating_sub(self.revision);
         if by > room {
             return Err(room);
         }
         if self.compacted < self.revision {
-            // Cannot be refused: between the compaction point and now.
+            // Cannot fail: the revision is after the compaction point, and not in the future.
             drop(self.compact(self.revision));
         }
         while self.sweep(usize::MAX) {}
@@ -158,7 +159,7 @@ impl State {
         self.db_bytes_in_use() + self.unswept_bytes
     }
 
-    /// What keys, values and history take that can be read. The same on all members.
+    /// The memory of readable keys, values and history. The same on all members.
     pub(crate) fn db_bytes_in_use(&self) -> usize {
         self.live_bytes + self.history_bytes
     }

@@ -1,4 +1,4 @@
-//! Leases, as far as they are replicated: that they exist, and what hangs on them.
+//! The replicated part of leases: their existence and attached keys.
 
 use std::sync::Arc;
 

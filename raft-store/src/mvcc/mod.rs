@@ -1,14 +1,17 @@
-//! The state machine: what the store holds, as a pure function of the commands applied to it.
+//! The state machine: the store's content as a pure function of the applied commands.
 //!
-//! No clock, no I/O, no randomness, no locks: two members that apply the same commands hold the same state. The parts:
-//! - `record`: a version of a key as it is kept; the others refer to it;
-//! - `live`: every key that exists now, a persistent ordered map, so that a consistent copy costs a reference count;
-//! - `past`: versions that were superseded or deleted after the compaction point, by key and the revision that
-//!   ended them, for reads at older revisions;
-//! - `log`: the edits of each revision after the compaction point, for watches. Every revision that wrote has exactly
-//!   one entry, so the revision gives the place;
-//! - `leases` and `attached`: which leases exist and what hangs on them, not when they end ([`crate::lessor`]);
-//! - `group`: who the members are, and what is wrong with them.
+//! It has no clock, I/O, randomness or locks, so members that apply the same commands hold the same
+//! state. Its parts:
+//! - `record`: a stored version of a key, which the other parts refer to;
+//! - `live`: every current key, in a persistent ordered map, so that a consistent copy costs a
+//!   reference count;
+//! - `past`: versions that were superseded or deleted after the compaction point, by key and the
+//!   revision that ended them, for historical reads;
+//! - `log`: the edits of each revision after the compaction point, for watches. Every revision has
+//!   exactly one entry, so the revision is its index;
+//! - `leases` and `attached`: the leases and their keys, but not their deadlines
+//!   ([`crate::lessor`]);
+//! - `group`: the members and their alarms.
 
 mod apply;
 mod check;
@@ -50,7 +53,7 @@ pub(crate) use trial::rebuilt;
 /// The revision of a store that nothing was written to, as in etcd.
 pub(crate) const FIRST_REVISION: Revision = 1;
 
-/// Beyond any revision that a store reaches, and far enough from the end of the numbers to count on from.
+/// Above any revision that a store reaches, and far enough below overflow to keep counting.
 const REVISION_MAX: Revision = 1 << 62;
 
 /// A version of a key that is no longer the newest, found by key and the revision that ended it.
@@ -70,11 +73,11 @@ pub(crate) struct State {
     log: Vector<Edits>,
     /// The seconds of every lease, by id.
     leases: OrdMap<i64, i64>,
-    /// The keys that live, by the lease that they are attached to.
+    /// The live keys, by their lease.
     attached: OrdSet<(i64, Key)>,
     /// Shared between copies: a copy is made for every read, and the group hardly ever changes.
     group: Arc<group::Group>,
-    /// What the keys that live take, estimated; see [`history::live_bytes`].
+    /// The estimated memory of the live keys; see [`history::live_bytes`].
     live_bytes: usize,
     /// What compaction to the newest revision would free, estimated; see [`history::edit_bytes`].
     history_bytes: usize,
@@ -114,7 +117,7 @@ impl State {
         self.compacted
     }
 
-    /// The first revision whose events are in `log`, were there one.
+    /// The first revision that `log` can hold.
     pub(crate) fn log_start(&self) -> Revision {
         self.compacted.max(FIRST_REVISION) + 1
     }

@@ -9,7 +9,7 @@ use crate::kv::{KeyRange, KeyValue, Revision};
 use crate::txn::{RangeRequest, RangeResponse};
 
 impl State {
-    /// Refuses a read of the empty key, or at a revision that is gone or to come.
+    /// Rejects a read of the empty key, or at a compacted or future revision.
     pub(super) fn check_readable(&self, request: &RangeRequest) -> Result<(), Error> {
         check::check_range(&request.range, "range")?;
         request
@@ -17,7 +17,7 @@ impl State {
             .map_or(Ok(()), |at| self.check_revision(at))
     }
 
-    /// Refuses a revision that is gone or to come.
+    /// Rejects a compacted or future revision.
     pub(super) fn check_revision(&self, requested: Revision) -> Result<(), Error> {
         if requested > self.revision {
             return Err(Error::FutureRevision {
@@ -39,7 +39,7 @@ impl State {
         self.range_amid(request, false)
     }
 
-    /// Reads a range, in the middle of a transaction that has written if `dirty`: the keys as they are now are then
+    /// Reads a range. `dirty` means that a running transaction has written, so the live keys are
     /// ahead of the newest revision.
     pub(super) fn range_amid(
         &self,
@@ -59,8 +59,8 @@ impl State {
                 {
                     answer.take(record);
                 }
-                // The rest is counted without looking at it, which is what a count of many keys costs: the map keeps no
-                // count of a part of itself.
+                // Count the remaining keys by iterating, because the map does not know the size of
+                // a subrange.
                 if self.all_live_in(&request.range) {
                     answer.count = self.live.len();
                 } else {
@@ -143,7 +143,7 @@ impl State {
                 return Some(record);
             }
             from = if found.until > at {
-                // The first version of this key that ends after `at` was born after it too.
+                // The first version of this key that ends after `at` was also created after it.
                 PastKey::behind(&found.key)
             } else {
                 // All of them may have ended before: the search goes on among those that end later.

@@ -1,9 +1,9 @@
-//! Versions of keys, and changes, as they are kept.
+//! The stored form of key versions and changes.
 //!
-//! There is a record for every key and for every write since the last compaction, and what a store takes in memory is
-//! made of them. So the value has an allocation of exactly its length, the key is shared by all versions, and the
-//! history of changes refers to the records that are there anyway. Readers and watchers get a [`KeyValue`], which is made
-//! when somebody asks; it shares key and value with the record too.
+//! There is a record for every key and for every write since the last compaction, and records
+//! dominate a store's memory. So a value is allocated at its exact length, all versions share one
+//! key, and the history refers to the existing records. Readers and watchers get a [`KeyValue`],
+//! which is created on demand and shares its key and value with the record.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::kv::{Event, EventKind, KeyValue, Revision};
 
-/// The bytes of a key, in one allocation for all who refer to it.
+/// The bytes of a key, in one shared allocation.
 pub(super) type Key = Arc<[u8]>;
 
 /// A version of a key.
@@ -22,13 +22,13 @@ pub(crate) struct Record {
     pub(super) value: Box<[u8]>,
     pub(super) create_revision: Revision,
     pub(super) mod_revision: Revision,
-    /// 0 for the end of a key.
+    /// 0 for a deletion.
     pub(super) version: u64,
     pub(super) lease: i64,
 }
 
 impl Record {
-    /// What a deletion leaves: the key's name and the deleting revision are all there is to say.
+    /// A tombstone, which has only the key and the deleting revision.
     pub(super) fn deletion(revision: Revision, key: Key) -> Self {
         Self {
             key,
@@ -40,11 +40,11 @@ impl Record {
         }
     }
 
-    /// The version that `kv` is, for a key that is `known` by its earlier versions or not.
+    /// The record for `kv`. `known` is the key of its earlier versions, which is then shared.
     pub(super) fn of(kv: KeyValue, known: Option<&Key>) -> Self {
         Self {
             key: known.map_or_else(|| Key::from(&kv.key[..]), Arc::clone),
-            // Takes over the allocation where nobody else refers to it.
+            // Reuses the allocation if it is not shared.
             value: Vec::from(kv.value).into_boxed_slice(),
             create_revision: kv.create_revision,
             mod_revision: kv.mod_revision,
@@ -63,7 +63,7 @@ impl Record {
         self.key.len() + self.value.len()
     }
 
-    /// The version as others see it.
+    /// Converts the record to its public form.
     pub(crate) fn show(self: &Arc<Self>) -> KeyValue {
         KeyValue {
             value: if self.value.is_empty() {
@@ -88,7 +88,7 @@ impl Record {
     }
 }
 
-/// A key as others see it.
+/// Converts a key to its public form.
 pub(super) fn show_key(key: &Key) -> Bytes {
     Bytes::from_owner(Arc::clone(key))
 }
@@ -102,7 +102,7 @@ impl AsRef<[u8]> for Value {
     }
 }
 
-/// What a transaction made of a key.
+/// A transaction's change to one key.
 #[derive(Clone, Debug)]
 pub(crate) struct Edit {
     /// The key afterwards; for a deletion, see [`Record::deletion`].
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_version_takes_no_more_than_it_was_made_for() {
-        // The estimates in `history` are made of these.
+        // The estimates in `history` depend on these sizes.
         assert_eq!(size_of::<Record>(), 64);
         assert_eq!(size_of::<Edits>(), 16);
     }

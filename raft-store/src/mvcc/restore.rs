@@ -1,7 +1,7 @@
-//! Taking the state apart for a snapshot, and putting it together again.
+//! Decomposes the state for a snapshot, and rebuilds it.
 //!
-//! A snapshot is the keys as they were at the compaction point (the base), then every event since. Nothing is stored
-//! twice, and the loaded state is rebuilt by the very steps that built the first one.
+//! A snapshot holds the keys as of the compaction point (the base), then every event since. Nothing
+//! is stored twice, and loading replays the same steps that built the original state.
 
 use std::sync::Arc;
 
@@ -137,7 +137,7 @@ impl Restore {
 
     /// The state, complete.
     pub(crate) fn finish(self) -> Result<State, String> {
-        // Not sooner: what is read first may hang on leases that ended since.
+        // Checked only now, because earlier records may refer to leases that have since ended.
         match self.state.missing_lease() {
             Some(id) => Err(format!(
                 "a key is attached to the lease {id:016x}, which does not exist"
@@ -147,7 +147,7 @@ impl Restore {
     }
 }
 
-/// Refuses a key with numbers that no history leads to; later writes count on from them.
+/// Rejects a key with impossible revisions or version, which later writes would build on.
 fn check_numbers(kv: &KeyValue) -> Result<(), String> {
     let possible = !kv.key.is_empty()
         && kv.create_revision > FIRST_REVISION

@@ -1,4 +1,4 @@
-//! The state machine held against the reference, step by step: what property tests and a fuzzer do.
+//! Checks the state machine against the reference, step by step, for property tests and fuzzing.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is what is looked for")]
 
@@ -93,14 +93,14 @@ pub(super) fn run(steps: impl IntoIterator<Item = Step>) {
             assert_eq!(state.hash(at).unwrap().hash, hashes[at as usize - 1]);
         }
     }
-    // Nothing but what lives is left in memory once all history is compacted, which it may be already.
+    // After compacting all history, only live keys remain in memory. It may be compacted already.
     let _ = state.compact(state.revision());
     while state.sweep(3) {}
     assert!(state.past.is_empty() && state.log.is_empty());
     assert_eq!(state.db_bytes(), state.live_bytes);
 }
 
-/// Whether a command came to what the reference expects.
+/// Whether a command's outcome matches the reference.
 fn agrees(outcome: &Outcome, expected: &Expected) -> bool {
     fn same<T: PartialEq>(got: &Result<T, Error>, expected: &Result<T, &str>) -> bool {
         match (got, expected) {

@@ -157,11 +157,11 @@ fn checked(
     sum(start..start + body.len()) ^ signature == u32::from_le_bytes(*checksum)
 }
 
-/// Checksums of any part of some bytes, each in the time that a few kilobytes take. What clients wrote may look like
-/// the beginnings of a million long records.
+/// Computes the checksum of any subrange at the cost of hashing a few kilobytes. Clients' values
+/// may look like the headers of a million long records.
 struct Sums<'a> {
     bytes: &'a [u8],
-    /// That of everything before each step.
+    /// The checksum of the prefix before each step.
     before: Vec<u32>,
 }
 
@@ -180,7 +180,7 @@ impl<'a> Sums<'a> {
         Self { bytes, before }
     }
 
-    /// Of everything before an offset.
+    /// The checksum of the prefix before an offset.
     fn until(&self, offset: usize) -> u32 {
         let step = offset / Self::STEP_BYTES;
         let mut hasher = Hasher::new_with_initial(self.before[step]);

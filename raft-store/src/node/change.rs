@@ -1,7 +1,7 @@
-//! Changes of the group: what Raft makes of them, and what the table of members does.
+//! Membership changes, in Raft and in the member table.
 //!
-//! A change is one entry of the log, a `ConfChangeV2` whose context carries the members that are new. It is judged when
-//! it is applied, on every member alike, since what it was asked for against may have changed by then.
+//! A change is one log entry: a `ConfChangeV2` whose context carries the new members. Every member
+//! validates it when it is applied, because the group may have changed since it was proposed.
 
 use prost::Message as _;
 use protobuf::Message as _;
@@ -11,16 +11,16 @@ use crate::error::Error;
 use crate::member::Member;
 use crate::mvcc::State;
 
-/// What is asked for.
+/// A requested membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MemberChange {
     /// A new member, with a vote or without.
     Add(Member),
     /// A learner gets a vote.
     Promote(u64),
-    /// A member goes, for good.
+    /// Removes a member permanently.
     Remove(u64),
-    /// A member goes and another comes in one step (joint consensus): the majority is never one of fewer members.
+    /// Replaces a member in one step (joint consensus), so that the quorum never shrinks.
     Replace { gone: u64, new: Member },
 }
 
@@ -64,7 +64,7 @@ impl MemberChange {
     }
 }
 
-/// A change that changes nothing: what Raft is given where the one proposed has become impossible.
+/// A no-op change, which Raft gets in place of one that has become impossible.
 pub(super) fn nothing() -> ConfChangeV2 {
     let mut change = ConfChangeV2::default();
     // Raft skips the node 0, while a change without any node would leave a joint configuration.

@@ -13,7 +13,7 @@ use super::log::{LogEngine, Position};
 use super::snapshot::{self, Meta};
 use crate::mvcc::State;
 
-/// What a chore came to.
+/// The result of a background task.
 pub(super) enum Outcome {
     /// A snapshot is complete and durable.
     Snapshot { position: Position, bytes: u64 },
@@ -25,7 +25,7 @@ pub(super) enum Outcome {
     Lost(String),
 }
 
-/// At most one piece of work under way.
+/// Runs at most one background task.
 #[derive(Default)]
 pub(super) struct Chores {
     running: Option<JoinHandle<Outcome>>,
@@ -54,12 +54,12 @@ impl Chores {
     /// Starts removing log files that nothing is left in.
     pub(super) fn purge(&mut self, engine: Arc<LogEngine>) -> Option<Outcome> {
         self.start("raft-purge", move || {
-            // The groups it names should be compacted; this one has just been.
+            // The result names groups to compact, but this one has just been compacted.
             Outcome::Purged(engine.purge_expired_files().map(drop))
         })
     }
 
-    /// What was under way, if it is done.
+    /// The outcome of the running task, if it has finished.
     pub(super) fn finished(&mut self) -> Option<Outcome> {
         if self.running.as_ref().is_some_and(JoinHandle::is_finished) {
             self.running.take().map(join)
@@ -68,7 +68,8 @@ impl Chores {
         }
     }
 
-    /// Ends what is under way, and waits for it: at most for a block of a snapshot, or the removal of some files.
+    /// Cancels the running task and waits for it: at most for one block of a snapshot, or the
+    /// removal of some files.
     pub(super) fn cancel(&mut self) {
         self.cancelled.store(true, Ordering::Relaxed);
         if let Some(running) = self.running.take() {

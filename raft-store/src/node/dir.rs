@@ -1,14 +1,14 @@
-//! The data directory: who may use it, whose it is, and how files get into it for good.
+//! The data directory: its lock, its identity, and durable file writes.
 //!
 //! ```text
 //! LOCK        held by the one process that uses the directory
-//! MEMBER      who this member is; written last when a directory is set up
-//! LOGS        the newest log files that there have been; see [`super::floor`]
+//! MEMBER      this member's identity; written last when a directory is set up
+//! LOGS        the numbers of the newest log files; see [`super::floor`]
 //! RESERVE     disk space set aside for the log; see [`super::reserve`]
 //! log/        raft-engine's files
 //! snapshots/  the newest snapshot
 //! ```
-//! While all of it is being replaced there is more; see [`super::stage`].
+//! There are more files while the content is being replaced; see [`super::stage`].
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write as _};
@@ -31,22 +31,22 @@ const LOCK_FILE: &str = "LOCK";
 const MEMBER_FORMAT: u32 = 1;
 const MEMBER_MAGIC: &[u8; 8] = b"EUSTMEMB";
 
-/// How long a lock that is held may take to come free before the directory counts as in use. A lock belongs to an open
-/// file, and a child process that another thread of this one has just forked holds a copy of every open file until
-/// it runs its own program: a lock let go a moment ago can then look taken. That takes milliseconds, on a busy machine
-/// some tens; somebody who really uses the directory keeps it for longer than this.
+/// How long to wait for the lock before the directory counts as in use. A lock belongs to an open
+/// file, and a child that another thread has just forked holds copies of all open files until it
+/// calls exec. So a released lock can look held for some milliseconds, or tens on a busy machine. A
+/// real user holds it for longer than this.
 const LOCK_PATIENCE: Duration = Duration::from_secs(1);
-/// Between two looks at it.
+/// The pause between attempts.
 const LOCK_PAUSE: Duration = Duration::from_millis(2);
 
-/// A data directory that is ours until this is dropped.
+/// A data directory, locked until this is dropped.
 #[derive(Debug)]
 pub(super) struct DataDir {
     path: PathBuf,
     _lock: File,
 }
 
-/// Who a member is.
+/// A member's identity.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct Identity {
     /// Distinguishes groups, so that a member of one is never taken for a member of another. Random, not 0.
@@ -169,7 +169,7 @@ impl DataDir {
         self.path.join(SNAPSHOTS_DIR)
     }
 
-    /// Something in a directory that is not of an unused data directory.
+    /// An entry of the directory that does not belong in an unused data directory.
     pub(super) fn occupied_by(path: &Path) -> Result<Option<PathBuf>, OpenError> {
         let ours = [
             LOCK_FILE,
@@ -191,7 +191,7 @@ impl DataDir {
         self.path.join(MEMBER_FILE)
     }
 
-    /// Reads who the directory belongs to; `None` if it is new.
+    /// Reads the directory's identity; `None` if it is new.
     pub(super) fn identity(&self) -> Result<Option<Identity>, OpenError> {
         let path = self.member_path();
         let bytes = match fs::read(&path) {
@@ -250,7 +250,7 @@ fn list(dir: &Path) -> Result<Vec<PathBuf>, OpenError> {
     }
 }
 
-/// Writes a file so that it is there complete and durable, or not at all.
+/// Writes a file atomically and durably.
 pub(super) fn write_whole(
     path: &Path,
     write: impl FnOnce(&mut File) -> io::Result<()>,
@@ -283,7 +283,7 @@ mod tests {
 
     use super::*;
 
-    /// Enough that a directory is refused every time, were there no patience.
+    /// Enough that locking would always fail without the wait.
     const CHILDREN: usize = 300;
 
     #[test]

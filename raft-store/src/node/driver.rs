@@ -1,8 +1,9 @@
-//! The thread of a member: drives the [`Core`] with requests, ticks, and the outcome of chores.
+//! A member's thread: drives the [`Core`] with requests, ticks and the results of background tasks.
 //!
-//! A turn takes what has queued up during the last one and hands it to Raft, which has it sent to the other members and to the
-//! log, where in a group another thread writes it. Then what is committed is applied, in order, and answered. The log's thread wakes this one
-//! when it has written, as do the other members' answers.
+//! Each turn takes the requests that queued during the last one and passes them to Raft, which
+//! sends them to the other members and to the log. In a group, another thread writes the log.
+//! Committed entries are then applied in order, and their requests completed. The log's thread and
+//! other members' responses wake this thread.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,13 +28,13 @@ use crate::config::Config;
 use crate::error::{Error, StopCause};
 use crate::member::DiskSpace;
 
-/// Bytes of commands taken up in one turn: more would let the first wait for the last.
+/// Bytes of commands per turn. More would delay the first command behind the last.
 const TURN_BYTES: usize = 16 << 20;
 /// Requests taken up in one turn, for the same reason.
 const TURN_REQUESTS: usize = 8192;
-/// Moments at which members of a group take their snapshots; by chance, some have the same.
+/// The number of offsets over which members spread their snapshots. Some may share one by chance.
 const SNAPSHOT_TURNS: u64 = 8;
-/// How long to let a failed snapshot be before trying again.
+/// The pause before retrying a failed snapshot.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 /// How often a full disk is checked for free space.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -61,7 +62,7 @@ pub(super) struct Parts {
 /// See the module.
 pub(super) struct Driver {
     parts: Parts,
-    /// Requests that were taken from the inbox, and not taken up yet.
+    /// Requests that were taken from the inbox but not handled yet.
     taken: VecDeque<Request>,
     began: Instant,
     next_tick: Instant,
@@ -101,8 +102,8 @@ impl Driver {
     /// Serves until it is told to stop, or has to.
     pub(super) fn run(&mut self) {
         let cause = loop {
-            // Raft and raft-engine panic where they find what cannot be; that must end this member with a word to
-            // those who wait, not leave them waiting.
+            // Raft and raft-engine panic on broken invariants. That must stop the member and fail
+            // its pending requests, instead of leaving them waiting.
             match catch_unwind(AssertUnwindSafe(|| self.turn())) {
                 Ok(Ok(())) => {}
                 Ok(Err(cause)) => break cause,
@@ -122,7 +123,7 @@ impl Driver {
             self.parts.core.tick(now - self.began);
         }
         if shutdown {
-            // What was asked before is answered where this member can do so alone.
+            // Finish the pending requests that need no other member.
             self.parts.core.settle()?;
             return Err(StopCause::Shutdown);
         }
@@ -167,8 +168,9 @@ impl Driver {
         }
     }
 
-    /// Has the log written by a thread of its own once there are other members, who are to hear of this one while its disk is at work.
-    /// A member alone is faster without: it can do nothing meanwhile but take up requests, and these wait as well where they are.
+    /// Moves log writes to their own thread once there are other members, so that this one can
+    /// communicate during a write. A sole member is faster without it: it could only accept
+    /// requests meanwhile, and those can wait in the queue.
     fn write_aside_if_in_company(&mut self) -> Result<(), StopCause> {
         let log = self.parts.core.log_mut();
         if log.is_written_aside() || !log.is_in_company() {
@@ -183,7 +185,8 @@ impl Driver {
             .map_err(|error| broken(format!("cannot start the log writer thread: {error}")))
     }
 
-    /// Takes up requests, waiting for the first one until there is something to do without. Returns whether to stop.
+    /// Handles queued requests, waiting for the first until other work is due. Returns whether to
+    /// stop.
     fn receive(&mut self) -> Result<bool, StopCause> {
         if self.taken.is_empty() {
             let core = &self.parts.core;
@@ -260,15 +263,16 @@ impl Driver {
             Request::SnapshotSent { to, taken } => core.snapshot_sent(to, taken),
             Request::Unreachable(member) => core.unreachable(member),
             Request::ToldRemoved { by } => core.told_removed(by),
-            // The core looks by itself.
+            // Only a wake-up: the core checks for finished writes itself.
             Request::Written => {}
-            // Where it is taken from the queue.
+            // Handled where it is dequeued.
             Request::Shutdown => {}
         }
         Ok(0)
     }
 
-    /// All members have the same log, and would all write their snapshots at the same time; so some wait a little longer.
+    /// The log size at which a snapshot is due. It varies by member, because all have the same log
+    /// and would otherwise write snapshots at the same time.
     fn snapshot_due_bytes(&self) -> u64 {
         let config = &self.parts.config;
         let due = config.snapshot_log_bytes.max(self.parts.snapshot_bytes / 2);
@@ -322,7 +326,7 @@ impl Driver {
                 tracing::error!(%error, "no disk space for a snapshot; the log grows until space is available");
                 self.retry_snapshot();
             }
-            // Anything else may be a failed sync, after which nothing the disk says can be relied on.
+            // Any other error may be a failed sync, after which the disk's content is unknown.
             chores::Outcome::SnapshotFailed(error) => {
                 return Err(StopCause::Disk {
                     what: format!(
@@ -389,7 +393,7 @@ impl Driver {
             StopCause::Shutdown => tracing::debug!("the store has stopped"),
             cause => tracing::error!(%cause, "the store has stopped"),
         }
-        // First: whoever asks from here on is told, and does not queue.
+        // First, so that new requests fail instead of queueing.
         self.parts.core.shared().stop(cause.clone());
         let error = Error::Stopped { cause };
         self.parts.core.fail_all(&error);

@@ -1,11 +1,12 @@
-//! The newest log files that there have been: without it, the loss of a newest file as a whole would look like a log that
-//! ended earlier, and what it held would be missing without a word.
+//! Records the numbers of the newest log files. Without them, losing a whole newest file would look
+//! like a log that ended earlier, and its entries would be lost silently.
 //!
 //! ```text
 //! LOGS: "EUSTLOGS" | u32 format | u64 newest log file | u64 newest rewritten one | u32 crc32 of all before
 //! ```
-//! Numbers are little endian. The file is replaced when raft-engine begins a log file, which is once in many megabytes,
-//! and only after that file's name is durable; so it never promises more than there is.
+//! Numbers are little endian. The file is replaced when raft-engine starts a log file, which
+//! happens once in many megabytes. That is done only after the new file's name is durable, so it
+//! never names a file that does not exist.
 
 use std::fs;
 use std::io::{self, Write as _};

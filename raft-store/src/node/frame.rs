@@ -1,11 +1,12 @@
-//! What members say to one another, encoded.
+//! The encoding of messages between members.
 //!
-//! A frame is either a message of Raft's or one of ours beside it: a command on its way to the leader, the leader's
-//! refusal of one, a question that only a leader can answer, its answer. The messages are derives, so that no build
-//! needs a protobuf compiler; tags are never reused, and a frame of no known kind is refused.
+//! A frame is a Raft message or one of the store's own: a forwarded command, the leader's rejection
+//! of one, a query for the leader, or its response. The messages use derives, so that no build
+//! needs a protobuf compiler. Tags are never reused, and a frame of an unknown kind is rejected.
 //!
-//! The first release closes a stream at such a frame, but skips unknown fields. A probe is therefore encoded as a query for
-//! lease 0 with a report in an extra field. Members of that release answer it too, without a report.
+//! The first release closes a stream at such a frame, but skips unknown fields. A probe is
+//! therefore encoded as a query for lease 0 with a report in an extra field. Members of that
+//! release answer it too, without a report.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const PROBE_BIT: u64 = 1 << 63;
 /// Longer version strings are cut off.
 const VERSION_CHARS_MAX: usize = 64;
 
-/// Names a command from its proposal to its application: which start of which member proposed it, as its how manieth.
+/// Identifies a command from proposal to application: the proposing process, and a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct ProposalId {
     /// Random at every start of a member, so that a restarted member never takes an old command for its own.
@@ -31,7 +32,7 @@ pub(crate) struct ProposalId {
 }
 
 impl ProposalId {
-    /// As it stands in the context of a log entry.
+    /// Encodes it for the context of a log entry.
     pub(super) fn encode(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(16);
         out.extend_from_slice(&self.incarnation.to_le_bytes());
@@ -39,7 +40,7 @@ impl ProposalId {
         out
     }
 
-    /// `None` for entries that nobody waits for: those that Raft makes itself.
+    /// `None` for entries without a waiting caller, such as Raft's own.
     pub(super) fn decode(context: &[u8]) -> Option<Self> {
         let (incarnation, rest) = context.split_first_chunk()?;
         Some(Self {
@@ -49,7 +50,7 @@ impl ProposalId {
     }
 }
 
-/// What a proposal asks the log to take.
+/// The content of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Proposal {
     /// A command to the state machine, encoded.
@@ -69,9 +70,9 @@ impl Proposal {
 /// Why a leader did not take a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// Not now, or not by this member: send it again, to the leader of a later term if there is one.
+    /// Retry, with the leader of a later term if there is one.
     Again,
-    /// A change of the group is still under way.
+    /// Another membership change is in progress.
     ChangeUnderWay,
     /// The learner to be promoted has not caught up.
     LearnerNotReady,
@@ -79,7 +80,7 @@ pub(crate) enum Refusal {
     Unhealthy,
 }
 
-/// What only the leader knows.
+/// A query that only the leader can answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Question {
     /// Renew a lease.
@@ -90,16 +91,16 @@ pub(crate) enum Question {
     MoveLeader(u64),
 }
 
-/// What the leader says to a [`Question`].
+/// The leader's response to a [`Question`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     /// How long the lease was granted for, and has to live.
     Remaining(LeaseTtl),
     /// There is no such lease, or no such member.
     NotFound,
-    /// Under way.
+    /// The operation has been started.
     Done,
-    /// It does not lead (any more): ask the one that does.
+    /// The receiver is not the leader; retry with the one that is.
     NotLeader,
 }
 
@@ -158,7 +159,8 @@ pub(crate) enum Frame {
     Raft(Box<Message>),
     Forward {
         id: ProposalId,
-        /// The term in which the receiver is taken for the leader; in another one it refuses.
+        /// The term in which the sender believes that the receiver leads. In any other term, the
+        /// receiver rejects it.
         term: u64,
         /// Sent before, and perhaps received.
         again: bool,
@@ -269,7 +271,7 @@ impl Frame {
         proto::Frame { kind, report }.encode_to_vec().into()
     }
 
-    /// Says what is wrong with bytes that are no frame.
+    /// Decodes a frame, or describes why it is invalid.
     pub(super) fn decode(bytes: &Bytes) -> Result<Self, String> {
         use proto::Kind;
         let frame = proto::Frame::decode(bytes.clone())

@@ -1,4 +1,4 @@
-//! What is on the disk of a member, and what other members send to it.
+//! Fuzz targets for a member's files and for messages from other members.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is what is looked for")]
 
@@ -32,10 +32,10 @@ use crate::txn::Txn;
 
 pub(crate) use super::snapshot::fuzz::{database, snapshot};
 
-/// Frames of other members, and the headers of their snapshots. What is read must be written and read as the same.
+/// Frames and snapshot headers from other members. Anything that decodes must survive a round trip.
 ///
 /// # Panics
-/// Where it is not so.
+/// If it does not.
 pub(crate) fn frame(data: &[u8]) {
     let _ = ProposalId::decode(data);
     let _ = Message::parse_from_bytes(data);
@@ -106,10 +106,10 @@ pub(crate) fn identity(data: &[u8]) {
     floor(&sealed);
 }
 
-/// A log file as the audit sees it, in pieces that are damaged, or records whose checksums fit.
+/// Audits a log file that consists of damaged pieces and valid records.
 ///
 /// # Panics
-/// Where something intact is not taken for that, or the tail is none.
+/// If an intact file is not recognized as such, or the reported tail is invalid.
 pub(crate) fn log_file(data: &[u8]) {
     let _ = audit::check(data, 1);
     let (bytes, intact) = file_of(data);
@@ -147,10 +147,10 @@ fn file_of(data: &[u8]) -> (Vec<u8>, bool) {
     (file, intact)
 }
 
-/// The log of a member, damaged, opened as a member does.
+/// Opens a damaged log as a member would.
 ///
 /// # Panics
-/// Where opening it panics, is refused without a name, or brings to light what was never written.
+/// If opening panics, fails without naming a file, or returns entries that were never written.
 pub(crate) fn log_dir(data: &[u8]) {
     static INTACT: OnceLock<Vec<u8>> = OnceLock::new();
     let temporary = std::env::temp_dir();
@@ -213,7 +213,8 @@ fn open(log: &Path) -> Result<RaftLog, OpenError> {
     RaftLog::open(log, health, start, conf_state, Opening::Continue)
 }
 
-/// What disks do: bits that flip, sectors and stretches that are zero, an end that is missing, space behind it.
+/// Applies typical disk damage: flipped bits, zeroed sectors and ranges, truncation and trailing
+/// space.
 fn damaged(intact: &[u8], data: &[u8]) -> Vec<u8> {
     let mut choices = Choices::new(data);
     let mut bytes = intact.to_vec();
@@ -240,7 +241,7 @@ fn damaged(intact: &[u8], data: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// What a fuzzer begins with.
+/// The fuzzer's seed inputs.
 #[cfg(test)]
 pub(crate) fn seeds() -> Vec<Seed> {
     use super::change::MemberChange;

@@ -1,4 +1,4 @@
-//! What arrives from other members, on its way to the thread.
+//! Passes frames and snapshots from other members to the member's thread.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -129,7 +129,7 @@ impl InboxSink for CoreInbox {
     }
 }
 
-/// Held by the one snapshot that is being taken in.
+/// Held while a snapshot is being received; there is at most one.
 struct Receiving(Arc<AtomicBool>);
 
 impl Drop for Receiving {

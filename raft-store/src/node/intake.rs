@@ -1,7 +1,8 @@
-//! Requests on their way to the thread of a member.
+//! The request queue of a member's thread.
 //!
-//! Waking a thread costs as much as what it does for a request. So proposals wake it only when there are as many as it waits for:
-//! while they gather, it has no use for each single one, but it has for the answers of other members.
+//! Waking the thread costs as much as handling a request. So proposals wake it only once as many
+//! have arrived as it is waiting for. Anything else, such as another member's response, wakes it
+//! immediately.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use super::Request;
 #[derive(Debug)]
 pub(crate) struct Ended;
 
-/// Where requests are put. Unbounded by itself: each has a place in a queue of those who ask.
+/// The sending end. It is unbounded, because every request already holds a permit of a bounded
+/// queue.
 #[derive(Clone)]
 pub(crate) struct Requests(Arc<Shelf>);
 
@@ -31,9 +33,9 @@ struct Shelf {
 #[derive(Default)]
 struct Waiting {
     requests: VecDeque<Request>,
-    /// How many of them are proposals, or how many they bring.
+    /// The number of proposals among them.
     proposals: usize,
-    /// One of them is something else.
+    /// One of them is not a proposal.
     presses: bool,
     thread: Thread,
 }
@@ -48,7 +50,7 @@ impl Waiting {
 enum Thread {
     #[default]
     Works,
-    /// For so many proposals, or for anything else.
+    /// Waiting for this many proposals, or for any other request.
     Waits(usize),
     Ended,
 }
@@ -81,7 +83,8 @@ impl Requests {
 }
 
 impl Intake {
-    /// Takes all that is there, waiting until a moment for so many proposals, at least one, or for anything else.
+    /// Takes all queued requests. First waits, at most until `until`, for `proposals` proposals (at
+    /// least one) or any other request.
     pub(super) fn take(&self, until: Instant, proposals: usize) -> VecDeque<Request> {
         let mut waiting = self.0.waiting.lock();
         while !waiting.is_enough(proposals) {
@@ -102,7 +105,8 @@ impl Drop for Intake {
         let mut waiting = self.0.waiting.lock();
         waiting.thread = Thread::Ended;
         let left = std::mem::take(&mut waiting.requests);
-        // Whoever waits for an answer hears that there will be none, and may ask something else at once.
+        // Drop the requests outside the lock: that wakes their callers, which may send again
+        // immediately.
         drop(waiting);
         drop(left);
     }
@@ -137,7 +141,7 @@ mod tests {
         requests.send(Request::Written).unwrap();
         assert_eq!(intake.take(later, 9).len(), 2);
         requests.send(proposal()).unwrap();
-        // Neither enough nor anything else, but the time is over.
+        // The deadline has passed, so it returns what there is.
         assert_eq!(intake.take(now, 2).len(), 1);
     }
 

@@ -1,4 +1,4 @@
-//! Passes what the raft crate has to say on to `tracing`.
+//! Forwards the raft crate's logs to `tracing`.
 
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record, o};
 
@@ -13,7 +13,7 @@ impl Drain for ToTracing {
         match record.level() {
             Level::Critical | Level::Error => tracing::error!(target: "raft", "{message}"),
             Level::Warning => tracing::warn!(target: "raft", "{message}"),
-            // What is an event to Raft (elections, configuration) is detail to an operator.
+            // Raft's info messages (elections, configuration) are debugging detail to an operator.
             Level::Info => tracing::debug!(target: "raft", "{message}"),
             Level::Debug | Level::Trace => tracing::trace!(target: "raft", "{message}"),
         }

@@ -15,10 +15,10 @@ use crate::member::Member;
 use crate::mvcc::State;
 use crate::transport::{SnapshotOut, Transport};
 
-/// Gathers frames, so that all that a turn has for a member goes in one piece.
+/// Buffers frames, so that each turn sends one batch per member.
 pub(super) struct TransportOutlet {
     transport: Arc<dyn Transport>,
-    /// Where to report what became of snapshots.
+    /// Receives the results of snapshot transfers.
     requests: Requests,
     waiting: BTreeMap<u64, Vec<Bytes>>,
 }

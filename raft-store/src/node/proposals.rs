@@ -1,9 +1,9 @@
-//! Commands on their way into the log, from both ends: where they were asked for, and at the leader.
+//! Tracks proposals, at their origin and at the leader.
 //!
-//! A command is sent to the leader of a term, and taken only by the leader of that term. So when a member applies an
-//! entry of a later term, every command sent under an earlier one that it has not applied yet will never be: the later
-//! leader's log holds no more entries of earlier terms behind its own first one. Such commands are sent again to the
-//! new leader, and a change of leader costs a client nothing but time.
+//! A command is sent to the leader of a term, and only that leader accepts it. So once a member
+//! applies an entry of a later term, its unapplied commands of earlier terms never will be applied:
+//! the new leader's log has no earlier-term entries after its own first one. They are sent again to
+//! the new leader, so a leader change costs a client only time.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -11,11 +11,11 @@ use std::time::Duration;
 use super::frame::{Proposal, ProposalId, Refusal};
 use super::{Reply, Room};
 
-/// Ranges of commands that a leader remembers, so that what is sent again is not done again. There is a gap for each frame that was
-/// lost, until it is sent again: far fewer than this.
+/// Ranges of commands that a leader remembers, to drop duplicates. Each lost frame leaves a gap
+/// until it is resent, so there are far fewer.
 const RANGES_REMEMBERED: usize = 4096;
 
-/// A command that someone here waits for.
+/// A command that a local caller waits for.
 pub(super) struct Pending {
     pub(super) proposal: Proposal,
     pub(super) reply: Reply,
@@ -34,11 +34,11 @@ impl Pending {
 struct Sent {
     term: u64,
     at: Duration,
-    /// To that term's leader.
+    /// How often it was sent to that term's leader.
     times: u32,
 }
 
-/// What was asked for on this member and has not been applied here.
+/// Local proposals that have not been applied here yet.
 pub(super) struct Proposals {
     incarnation: u64,
     last: u64,
@@ -56,7 +56,7 @@ impl Proposals {
         }
     }
 
-    /// Takes up a command; it is among the unsent ones then.
+    /// Adds a command as unsent.
     pub(super) fn add(&mut self, proposal: Proposal, reply: Reply, room: Option<Room>) {
         self.last += 1;
         self.unsent.insert(self.last);
@@ -69,8 +69,8 @@ impl Proposals {
         self.pending.insert(self.last, pending);
     }
 
-    /// The commands to be sent now, in the order in which they were asked for. Those that nobody waits for any more are
-    /// dropped; they were never sent, or came to nothing.
+    /// The commands to send now, in their original order. Those whose caller has gone are dropped;
+    /// they were never sent, or had no effect.
     pub(super) fn take_unsent(&mut self) -> Vec<u64> {
         let mut unsent = Vec::with_capacity(self.unsent.len());
         for sequence in std::mem::take(&mut self.unsent) {
@@ -118,10 +118,11 @@ impl Proposals {
         self.unsent.insert(sequence);
     }
 
-    /// A leader of `term`, or who was taken for one, has not taken a command. Says whether that is final.
+    /// Whether a rejection by the presumed leader of `term` is final.
     ///
-    /// It is not if the command was sent to another leader since. Nor if it was sent in that term more than once: who is
-    /// not the leader any more when the second copy arrives may have been when the first one did.
+    /// It is not if the command has since been sent to another leader. Nor is it if the command was
+    /// sent more than once in that term: the member that rejects the second copy may have accepted
+    /// the first as leader.
     pub(super) fn refused(&self, id: ProposalId, term: u64, why: Refusal) -> bool {
         let sent = self
             .pending
@@ -131,7 +132,7 @@ impl Proposals {
         sent.is_some_and(|sent| sent.times == 1 || why != Refusal::Again)
     }
 
-    /// Gives out a command that has been applied or is given up.
+    /// Removes a command that was applied or abandoned.
     pub(super) fn take(&mut self, id: ProposalId) -> Option<Pending> {
         if id.incarnation != self.incarnation {
             return None;
@@ -140,8 +141,8 @@ impl Proposals {
         self.pending.remove(&id.sequence)
     }
 
-    /// An entry of `term` has been applied: what was sent under earlier terms came to nothing. Says whether there
-    /// is something to be sent again.
+    /// Called when an entry of `term` is applied: commands sent in earlier terms had no effect.
+    /// Returns whether any must be sent again.
     pub(super) fn later_term(&mut self, term: u64) -> bool {
         for (sequence, pending) in &mut self.pending {
             if pending.sent.is_some_and(|sent| sent.term < term) {
@@ -152,8 +153,8 @@ impl Proposals {
         !self.unsent.is_empty()
     }
 
-    /// A snapshot up to an entry of `term` took the place of entries: what was sent under that term or earlier ones may be
-    /// in it or not.
+    /// Called when a snapshot up to an entry of `term` replaces the log. Removes the commands sent
+    /// in that term or earlier, whose outcome is now unknown.
     pub(super) fn lost_sight(&mut self, term: u64) -> Vec<Pending> {
         let lost: Vec<u64> = self
             .pending
@@ -188,26 +189,27 @@ impl Proposals {
         overdue
     }
 
-    /// Everything, at the end.
+    /// Removes all commands, at shutdown.
     pub(super) fn drain(&mut self) -> Vec<Pending> {
         self.unsent.clear();
         std::mem::take(&mut self.pending).into_values().collect()
     }
 }
 
-/// What a leader remembers of the commands that other members sent it in its term.
+/// The commands that other members have forwarded to a leader in its term, for deduplication.
 ///
-/// Each start of a member numbers its commands one after the other, so nearly all of them are in one range.
+/// Each process numbers its commands consecutively, so nearly all of them fall into one range.
 #[derive(Default)]
 pub(super) struct Taken {
     /// Ranges of sequences by the incarnation and sequence that they begin with, each with its last one.
     ranges: BTreeMap<(u64, u64), u64>,
-    /// By incarnation, the highest sequence that was forgotten: what is sent again at or below it cannot be judged.
+    /// The highest forgotten sequence of each incarnation. A resent command at or below it may be a
+    /// duplicate.
     forgotten: HashMap<u64, u64>,
 }
 
 impl Taken {
-    /// Whether to take a command, noting that it was.
+    /// Whether to accept a command. Records it if so.
     pub(super) fn take(&mut self, id: ProposalId, again: bool) -> bool {
         let ProposalId {
             incarnation,
@@ -239,7 +241,7 @@ impl Taken {
         true
     }
 
-    /// A command was not taken after all.
+    /// Forgets a command that was not accepted after all.
     pub(super) fn give_back(&mut self, id: ProposalId) {
         let ProposalId {
             incarnation,

@@ -8,7 +8,7 @@ use super::Room;
 use crate::error::Error;
 use crate::kv::Revision;
 
-/// Who waits for a read.
+/// A caller that waits for a read.
 pub(super) struct Waiting {
     pub(super) reply: oneshot::Sender<Result<Revision, Error>>,
     pub(super) _room: Option<Room>,
@@ -25,7 +25,7 @@ struct Round {
 #[derive(Default)]
 pub(super) struct Reads {
     last: u64,
-    /// Not asked for yet.
+    /// Reads that are not in a round yet.
     new: Vec<Waiting>,
     rounds: Vec<Round>,
     /// When the last round began.
@@ -59,7 +59,7 @@ impl Reads {
 
     /// The group has confirmed a round.
     pub(super) fn confirmed(&mut self, id: u64, index: u64) {
-        // A round begun earlier is confirmed by this one as well: its readers have asked before.
+        // This also confirms earlier rounds, whose reads began before it.
         for round in &mut self.rounds {
             if round.id <= id && round.index.is_none() {
                 round.index = Some(index);
@@ -101,7 +101,7 @@ impl Reads {
         taken
     }
 
-    /// Everything, at the end.
+    /// Removes all reads, at shutdown.
     pub(super) fn drain(&mut self) -> Vec<Waiting> {
         let mut all = std::mem::take(&mut self.new);
         for round in &mut self.rounds {

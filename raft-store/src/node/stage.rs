@@ -21,8 +21,8 @@ use crate::mvcc::State;
 const STAGE: &str = "next";
 pub(super) const UNFINISHED: &str = "next.tmp";
 
-/// Asked before every step that changes the disk, with what the step is about to do. A test answers with an error to
-/// see what is left behind by a crash at that point.
+/// Called with a description before every step that changes the disk. A test returns an error to
+/// simulate a crash at that point.
 pub(super) type Steps<'a> = &'a dyn Fn(&'static str) -> io::Result<()>;
 
 /// Steps that nothing interrupts.
@@ -30,7 +30,7 @@ pub(super) fn uninterrupted(_: &'static str) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the directory that of a member that begins with this state, whatever it was before.
+/// Replaces the directory's content with a member that starts from this state.
 pub(super) fn replace(
     dir: &DataDir,
     identity: &Identity,
@@ -60,7 +60,7 @@ pub(super) fn replace(
     finish(path, steps)
 }
 
-/// Finishes a replacement that was decided upon, and clears away one that was not. Does nothing where there is none.
+/// Finishes a committed replacement, and removes an uncommitted one. Does nothing if there is none.
 pub(super) fn finish(path: &Path, steps: Steps<'_>) -> Result<(), OpenError> {
     let stage = path.join(STAGE);
     let finish = || -> io::Result<()> {
@@ -91,12 +91,12 @@ pub(super) fn finish(path: &Path, steps: Steps<'_>) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Whether new content was being put together when something broke it off, so that nothing has changed.
+/// Whether a replacement was interrupted before it was committed, so that nothing has changed.
 pub(super) fn is_unfinished(path: &Path) -> bool {
     path.join(UNFINISHED).exists()
 }
 
-/// Removes what [`is_unfinished`] speaks of.
+/// Removes an uncommitted replacement; see [`is_unfinished`].
 pub(super) fn abandon(path: &Path) -> io::Result<()> {
     remove(&path.join(UNFINISHED))?;
     sync_dir(path)
@@ -110,7 +110,7 @@ fn remove_file(file: &Path) -> io::Result<()> {
     absent(fs::remove_file(file))
 }
 
-/// Nothing to remove is as good as removed.
+/// Treats "not found" as success.
 fn absent(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -31,7 +31,7 @@ const BEGINNING: Position = Position { index: 1, term: 1 };
 const APPLY_BYTES: u64 = 16 << 20;
 /// Entries sent to another member in one message.
 const MESSAGE_BYTES: u64 = 1 << 20;
-/// Messages under way to another member before the first is acknowledged.
+/// Unacknowledged messages in flight to another member.
 const MESSAGES_INFLIGHT: usize = 256;
 
 /// A member that is ready.
@@ -69,7 +69,7 @@ pub(crate) async fn open(
                         health: driver.health(),
                     };
                     drop(requests);
-                    // Unless nobody waits for it any more.
+                    // Unless the caller has gone.
                     if report.send(Ok(opened)).is_ok() {
                         driver.run();
                     }
@@ -94,7 +94,7 @@ fn recover(
     let dir = DataDir::take(&config.data_dir)?;
     let identity = match dir.identity()? {
         Some(identity) => {
-            // What was to take the place of this member never became complete.
+            // A replacement of this member was never committed.
             stage::abandon(dir.path()).map_err(OpenError::io("cleaning up in", dir.path()))?;
             identity
         }
@@ -143,7 +143,7 @@ fn recover(
         },
         meta.position,
     );
-    // All that is known to be committed is applied before anyone can look.
+    // Apply all committed entries before serving anything.
     core.process().map_err(OpenError::Stopped)?;
     if core.applied().index < committed {
         return Err(OpenError::Stopped(broken(format!(
@@ -239,7 +239,7 @@ fn check_identity(identity: &Identity, config: &Config) -> Result<(), OpenError>
         });
     }
     let expected = match &config.start {
-        // What a member was once told to begin with need not be said again.
+        // An initialized member need not be given its initial configuration again.
         Start::Alone => None,
         Start::Group { token, members } => {
             let (cluster_id, members) = group(token, members);
@@ -324,7 +324,7 @@ fn begin(dir: &DataDir, config: &Config) -> Result<Identity, OpenError> {
     Ok(founded.identity)
 }
 
-/// A group as it begins, and who this member is in it.
+/// A new group, and this member's identity in it.
 pub(super) struct Founded {
     pub(super) identity: Identity,
     /// As of the beginning, with all members voting.
@@ -332,7 +332,7 @@ pub(super) struct Founded {
     pub(super) members: Vec<Member>,
 }
 
-/// Decides on the ids of a new group. `origin` tells apart groups that begin with different content.
+/// Chooses the IDs of a new group. `origin` distinguishes groups that start with different content.
 pub(super) fn found(config: &Config, origin: &str) -> Result<Founded, OpenError> {
     let (cluster_id, members) = match &config.start {
         Start::Group { token, members } => group(&format!("{token}{origin}"), members),
@@ -402,7 +402,7 @@ fn group(token: &str, members: &[(String, Vec<String>)]) -> (u64, Vec<Member>) {
     (digest(&[&[token.to_owned()], &ids[..]].concat()), all)
 }
 
-/// 64 bits of blake3 over the parts, each with its length before it; never 0, which Raft takes for nobody.
+/// 64 bits of blake3 over the length-prefixed parts. Never 0, which Raft uses for no member.
 fn digest(parts: &[String]) -> u64 {
     let mut hasher = blake3::Hasher::new();
     for part in parts {

@@ -1,4 +1,4 @@
-//! What cannot be reached through the handle: a disk that fails, and reads confirmed by Raft itself.
+//! Cases that the public handle cannot reach: a failing disk, and reads confirmed by Raft itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -209,7 +209,7 @@ async fn a_read_confirmed_by_raft_sees_what_was_acknowledged() {
         assert_eq!(revision(answer(member.put("key")).await), expect);
         assert_eq!(answer(member.read_index()).await.unwrap(), expect);
     }
-    // Under way together: the read's answer covers at least what was acknowledged before it was asked.
+    // Concurrent with the puts: the read covers at least what was acknowledged before it began.
     let puts: Vec<_> = (0..50).map(|_| member.put("key")).collect();
     assert!(answer(member.read_index()).await.unwrap() >= 19);
     for put in puts {

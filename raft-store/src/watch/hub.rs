@@ -18,11 +18,11 @@ use crate::kv::{KeyRange, Revision};
 use crate::mvcc::{Edits, State};
 use crate::node::Shared;
 
-/// Batches that may wait for a live watcher. Some hundred milliseconds of a busy store; a watcher that needs longer
-/// to come round is cheaper served from history.
+/// Batches that may be queued for a live watcher: a few hundred milliseconds of a busy store. A
+/// slower watcher is cheaper to serve from history.
 pub(super) const QUEUE_BATCHES: usize = 256;
-/// Bytes of events that may wait for a live watcher. The queue keeps them alive beyond compaction, so a watcher that
-/// never comes round must not keep more than this. A single larger batch is let in.
+/// Bytes of events that may be queued for a live watcher. The queue keeps them alive beyond
+/// compaction, so this bounds what a stalled watcher holds. A single larger batch is allowed.
 pub(super) const QUEUE_BYTES: usize = 4 << 20;
 /// Revisions handed out per hold of the lock: some ten milliseconds with a thousand watchers of everything.
 const PUBLISH_REVISIONS: usize = 64;
@@ -42,7 +42,7 @@ impl Lane {
     }
 }
 
-/// What came of asking to go live.
+/// The result of trying to become live.
 pub(super) enum Registration {
     Live {
         id: u64,
@@ -79,7 +79,7 @@ struct Live {
 }
 
 impl Hub {
-    /// Everything up to this revision is in the queues of those it concerns.
+    /// Everything up to this revision has been queued for its watchers.
     pub(super) fn published(&self) -> Revision {
         self.published.load(Ordering::Acquire)
     }
@@ -95,7 +95,8 @@ impl Hub {
         if watchers.closed {
             return Registration::Closed;
         }
-        // Under the hub's lock: what is applied from here on, the hub publishes after this watcher is in.
+        // Checked under the hub's lock, so that later revisions are published after this watcher is
+        // added.
         if next <= state.read().revision() {
             return Registration::Behind;
         }
@@ -128,7 +129,7 @@ impl Hub {
         hub.published.store(next - 1, Ordering::Release);
         loop {
             let target = *applied.borrow_and_update();
-            // Who comes now wants what is applied later, as `register` sees to.
+            // Skip these revisions: `register` admits new watchers only for later ones.
             if next <= target && hub.watchers.lock().is_empty() {
                 next = target + 1;
                 hub.published.store(target, Ordering::Release);
@@ -144,7 +145,8 @@ impl Hub {
                         }
                     }
                     Err(_) => {
-                        // Compacted past what is handed out: all live watchers find out in history.
+                        // Unpublished revisions were compacted. Send all live watchers to history,
+                        // where they get the error.
                         hub.watchers.lock().all_behind(next);
                         next = target + 1;
                     }
@@ -195,7 +197,8 @@ impl Watchers {
         if !self.by_key.is_empty() {
             for (at, edit) in edits.iter().enumerate() {
                 if let Some(group) = self.by_key.get_mut(edit.key()) {
-                    // Who is offered a key's events again, with the second of them, takes them for old.
+                    // A key's second event in a revision offers its events again, which watchers
+                    // ignore as old.
                     let events = shown.of_key(at);
                     group.retain_mut(|watcher| watcher.offer(revision, &events));
                     if group.is_empty() {

@@ -35,8 +35,8 @@ pub struct WatchBatch {
 /// Why a watch ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
-    /// The watcher fell so far behind that what it has not seen was compacted. Read the range anew and watch from
-    /// the revision of that answer on.
+    /// The watcher fell behind a compaction. Read the range again, and watch from the revision of
+    /// that response.
     #[error(
         "the watch requested revision {wanted}, but everything up to {compacted} has been compacted"
     )]
@@ -114,11 +114,11 @@ impl Watcher {
         poll_fn(|task| self.poll_next(task)).await
     }
 
-    /// The next change as [`Watcher::next`] returns it, for those who drive many watches by one task: pending, it has
-    /// `task` woken when it is worth asking again. Only the last one who asked is woken.
+    /// The poll form of [`Watcher::next`], for driving many watches from one task. Only the most
+    /// recent waker is woken.
     ///
     /// # Errors
-    /// As [`Watcher::next`]; asked again, it fails again.
+    /// As [`Watcher::next`]; later polls fail again.
     pub fn poll_next(&mut self, task: &mut Context<'_>) -> Poll<Result<WatchBatch, WatchError>> {
         loop {
             if let Some(batch) = self.found.pop_front() {
@@ -127,7 +127,7 @@ impl Watcher {
             match &mut self.feed {
                 Feed::CatchingUp => {
                     if self.catch_up()? && self.found.is_empty() {
-                        // There is more to read, but others get their turn.
+                        // There is more to read, but yield to other tasks.
                         task.waker().wake_by_ref();
                         return Poll::Pending;
                     }
@@ -138,7 +138,7 @@ impl Watcher {
                         self.next = batch.revision + 1;
                         return Poll::Ready(Ok(batch));
                     }
-                    // The hub closed the queue: what did not fit is to be read from history, or all is over.
+                    // The hub closed the queue: resume from history, unless the store has stopped.
                     None => match lane.resume_at.load(Ordering::Acquire) {
                         0 => return Poll::Ready(Err(self.stopped())),
                         missed => {
@@ -151,13 +151,14 @@ impl Watcher {
         }
     }
 
-    /// The revision up to which this watch has returned everything there was: what a bookmark may say.
+    /// The revision up to which this watch has returned every event, as a bookmark would report it.
     pub fn progress(&self) -> Revision {
         match (&self.feed, self.found.front()) {
             (_, Some(batch)) => batch.revision - 1,
             (Feed::CatchingUp, None) => self.next - 1,
             (Feed::Live { queue, .. }, None) => {
-                // In this order: what was published before is in the queue by now, so an empty queue means returned.
+                // Read `published` first: those revisions are already queued, so an empty queue
+                // means that they were returned.
                 let published = self.shared.hub.published();
                 if queue.is_empty() && !queue.is_closed() {
                     published.max(self.next - 1)

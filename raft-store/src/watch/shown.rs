@@ -1,4 +1,4 @@
-//! What a revision changed, as watchers are shown it.
+//! A revision's changes as watch events.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::mvcc::{Edit, Edits};
 /// The events of one revision, shared by all whom they concern.
 pub(super) type Events = Arc<[Event]>;
 
-/// The edits of a revision, and the events that are made of them once somebody wants to see one.
+/// A revision's edits, and their events, which are built on first use.
 pub(super) struct Shown<'a> {
     edits: &'a Edits,
     events: OnceCell<Events>,

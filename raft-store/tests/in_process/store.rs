@@ -60,7 +60,7 @@ async fn a_stopped_store_says_so() {
     ));
     assert!(stopped(&store.compact(2).await.unwrap_err()));
     assert!(stopped(&store.watch(KeyRange::all(), 0).unwrap_err()));
-    // What happened before is still told, then the end.
+    // Earlier events are still delivered, then the error.
     assert_eq!(watcher.next().await.unwrap().revision, 2);
     watcher.next().await.unwrap_err();
 }

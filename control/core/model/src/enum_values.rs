@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 const TEXT: &str = include_str!("enum_values.txt");
 
-/// Says in `schemas`, by the names of their types, which values their fields take.
+/// Adds the allowed values to the fields of `schemas`, which are keyed by type name.
 pub fn add(schemas: &mut Map<String, Value>) {
     for (name, field, values) in rows() {
         let schema = schemas.get_mut(name);
@@ -19,7 +19,7 @@ pub fn add(schemas: &mut Map<String, Value>) {
     }
 }
 
-/// What `field` of the type `name` takes; nothing for a field that is not limited.
+/// The allowed values of `field` in the type `name`; empty if it is not an enumeration.
 pub fn of(name: &str, field: &str) -> Vec<&'static str> {
     rows()
         .find(|row| (row.0, row.1) == (name, field))

@@ -35,13 +35,13 @@ pub struct ApiError {
     pub code: u16,
     /// Machine-readable reason, such as `NotFound`.
     pub reason: &'static str,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
     /// Which object, which fields.
     pub details: Option<Box<StatusDetails>>,
     /// `metadata.continue` of the Status, for an expired list that may go on.
     pub continue_token: Option<String>,
-    /// The methods that a path answers, where this one is not among them (RFC 9110, 15.5.6).
+    /// For a 405, the methods that the path allows (RFC 9110, 15.5.6).
     pub allow: Option<String>,
 }
 
@@ -107,12 +107,12 @@ impl ApiError {
         Self::new(400, "BadRequest", message)
     }
 
-    /// 401: nobody known asks.
+    /// 401: the request is not authenticated.
     pub fn unauthorized() -> Self {
         Self::new(401, "Unauthorized", "Unauthorized")
     }
 
-    /// 403: this user may not.
+    /// 403: the user is not authorized.
     pub fn forbidden(group: &str, resource: &str, name: &str, why: &str) -> Self {
         let what = qualified(resource, group);
         let message = if name.is_empty() {
@@ -123,7 +123,7 @@ impl ApiError {
         Self::new(403, "Forbidden", message).about(group, resource, name)
     }
 
-    /// 403: this user may not, on a path that is no resource.
+    /// 403 for a non-resource path.
     pub fn forbidden_path(why: &str) -> Self {
         Self::new(403, "Forbidden", format!("forbidden: {why}")).about("", "", "")
     }
@@ -149,7 +149,7 @@ impl ApiError {
         )
     }
 
-    /// 405: the resource is there, the verb is not for it.
+    /// 405: the resource does not support the verb.
     pub fn method_not_allowed(group: &str, resource: &str, verb: &str) -> Self {
         let message = format!(
             "{verb} is not supported on resources of kind {:?}",
@@ -158,7 +158,7 @@ impl ApiError {
         Self::new(405, "MethodNotAllowed", message).about(group, resource, "")
     }
 
-    /// Says which methods the path answers.
+    /// Sets the methods that the path allows.
     #[must_use]
     pub fn allowing(mut self, methods: &[&str]) -> Self {
         self.allow = Some(methods.join(", "));
@@ -171,13 +171,13 @@ impl ApiError {
         Self::new(406, "NotAcceptable", message)
     }
 
-    /// 409: there is one already.
+    /// 409: the object already exists.
     pub fn already_exists(group: &str, resource: &str, name: &str) -> Self {
         let message = format!("{} {name:?} already exists", qualified(resource, group));
         Self::new(409, "AlreadyExists", message).about(group, resource, name)
     }
 
-    /// 409: every name that the server made up from this base was taken.
+    /// 409: every generated name was already taken.
     pub fn no_free_name(group: &str, resource: &str, name: &str) -> Self {
         let message = format!(
             "{} {name:?} already exists, the server was not able to generate a unique name for the object",
@@ -188,7 +188,7 @@ impl ApiError {
             .retry_after(1)
     }
 
-    /// 409: the object is not what the client believes.
+    /// 409: a precondition does not hold.
     pub fn conflict(group: &str, resource: &str, name: &str, why: &str) -> Self {
         let message = format!(
             "Operation cannot be fulfilled on {} {name:?}: {why}",
@@ -197,7 +197,7 @@ impl ApiError {
         Self::new(409, "Conflict", message).about(group, resource, name)
     }
 
-    /// 409 with the sentence that clients know for a stale resourceVersion.
+    /// 409 with Kubernetes' message for a stale resourceVersion.
     pub fn stale(group: &str, resource: &str, name: &str) -> Self {
         Self::conflict(
             group,
@@ -207,7 +207,7 @@ impl ApiError {
         )
     }
 
-    /// 409: others own what an apply would change.
+    /// 409: an apply conflicts with other field managers.
     pub fn apply_conflict(conflicts: &euston_fields::Conflicts) -> Self {
         let mut error = Self::new(409, "Conflict", conflicts.to_string());
         for conflict in &conflicts.0 {
@@ -251,12 +251,12 @@ impl ApiError {
         Self::new(422, "Invalid", message)
     }
 
-    /// 429: too much is going on.
+    /// 429: the server is overloaded.
     pub fn too_many_requests(message: impl Into<String>) -> Self {
         Self::new(429, "TooManyRequests", message).retry_after(1)
     }
 
-    /// 500: our fault.
+    /// 500: an internal error.
     pub fn internal(message: impl std::fmt::Display) -> Self {
         Self::new(
             500,
@@ -266,7 +266,7 @@ impl ApiError {
         .cause("", message.to_string(), None)
     }
 
-    /// 500 in words of its own, where clients look for them.
+    /// 500 with exactly this message, for clients that match on it.
     pub fn failure(message: impl Into<String>) -> Self {
         Self::new(500, "InternalError", message)
     }
@@ -281,7 +281,8 @@ impl ApiError {
         Self::new(507, "InsufficientStorage", message)
     }
 
-    /// What a webhook says of a request that it denies. A status below 400 would not be a refusal, and is none.
+    /// The error for a request that a webhook denied. A status code below 400 is not used, because
+    /// it would not be a failure.
     pub fn denied(webhook: &str, said: Option<Status>) -> Self {
         let said = said.unwrap_or_default();
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());

@@ -10,13 +10,13 @@ const NEEDLE: &[u8] = b"\"managedFields\":";
 /// A stored object in two parts.
 #[derive(Debug)]
 pub struct Parts<'a> {
-    /// The object without owners.
+    /// The object without managed fields.
     pub lean: Cow<'a, [u8]>,
     /// The JSON of `metadata.managedFields`, if it has any.
     pub owners: Option<&'a [u8]>,
 }
 
-/// Takes the owners out of an object that [`join`] made.
+/// Separates the managed fields from an object that [`join`] made.
 pub fn split(value: &[u8]) -> Parts<'_> {
     let at = metadata_start(value).unwrap_or(value.len());
     split_at(value, at)
@@ -39,14 +39,15 @@ pub fn split_at(value: &[u8], at: usize) -> Parts<'_> {
     }
 }
 
-/// The owners in an object whose metadata's first field begins `at`, and all that follows them; `None` if it has none.
+/// The managed fields of an object whose metadata's first field begins at `at`, and the bytes after
+/// them; `None` if it has none.
 pub fn owners_at(value: &[u8], at: usize) -> Option<(&[u8], &[u8])> {
     let tail = value.get(at..)?.strip_prefix(NEEDLE)?;
     let (owners, rest) = tail.split_at(value_length(tail)?);
     Some((owners, rest.strip_prefix(b",").unwrap_or(rest)))
 }
 
-/// Puts owners into an object that has none. Objects without metadata stay as they are.
+/// Inserts managed fields into an object that has none. Objects without metadata are unchanged.
 pub fn join(lean: Vec<u8>, owners: Option<&[u8]>) -> Vec<u8> {
     let (Some(owners), Some(at)) = (owners, metadata_start(&lean)) else {
         return lean;

@@ -41,7 +41,7 @@ pub struct WriteOptions {
     pub dry_run: bool,
     /// Unknown and duplicate fields.
     pub validation: FieldValidation,
-    /// Who owns what the write changes; `None` if nobody is to.
+    /// The field manager; `None` if the write is not tracked.
     pub manager: Option<String>,
     /// Through which subresource, where that is not the status; else empty.
     pub subresource: &'static str,
@@ -58,7 +58,7 @@ pub fn refuse(kind: &str, errors: &ErrorList) -> Result<()> {
     Err(ApiError::invalid("meta.k8s.io", kind, "", errors))
 }
 
-/// What happens to what an object owns when it goes.
+/// What happens to an object's dependents when it is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Propagation {
     /// Dependents are deleted afterwards.
@@ -80,8 +80,8 @@ pub struct Deletion {
     pub resource_version: Option<String>,
     /// Dependents; `None` leaves it to the object's finalizers, and else to its kind.
     pub propagation: Option<Propagation>,
-    /// The client asked for cascading in the words of old, and learns by the answer's code
-    /// (202) that it is under way.
+    /// The client requested cascading with the deprecated option, and gets 202 while the deletion
+    /// is in progress.
     pub answers_accepted: bool,
     /// Do everything but the write.
     pub dry_run: bool,
@@ -116,7 +116,7 @@ impl Deletion {
         refuse("DeleteOptions", &errors)?;
         let preconditions = options.preconditions.clone().unwrap_or_default();
         Ok(Deletion {
-            // Less than nothing is a second, as in `rest.BeforeDelete`.
+            // A negative value means one second, as in `rest.BeforeDelete`.
             grace_seconds: options
                 .grace_period_seconds
                 .map(|seconds| if seconds < 0 { 1 } else { seconds }),

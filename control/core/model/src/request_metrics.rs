@@ -4,32 +4,31 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// Upper bounds of the durations that are told apart, in seconds: kube-apiserver's.
+/// The upper bounds of the duration buckets in seconds, as in kube-apiserver.
 pub const BOUNDS: [f64; 23] = [
     0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0,
     10.0, 15.0, 20.0, 30.0, 45.0, 60.0,
 ];
 
-/// What was asked.
+/// The labels of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestLabels {
     /// As metrics call it: `GET`, `LIST`, `APPLY`.
     pub verb: &'static str,
     /// Empty for the object itself.
     pub subresource: &'static str,
-    /// `resource`, `namespace` or `cluster`: how much it was about.
+    /// The request's scope: `resource`, `namespace` or `cluster`.
     pub scope: &'static str,
 }
 
-/// What became of all questions of a kind.
+/// The counts of all requests with the same labels.
 #[derive(Debug, Clone)]
 pub struct Series {
-    /// The question.
+    /// The labels.
     pub labels: RequestLabels,
-    /// HTTP status codes, and how often each was the answer.
+    /// The count of each HTTP status code.
     pub codes: Vec<(u16, u64)>,
-    /// How many took at most as long as the [bound](BOUNDS) in that place, and longer than the one before; the last
-    /// took longer than all.
+    /// Non-cumulative counts for each [bound](BOUNDS), followed by the count of longer requests.
     pub durations: [u64; BOUNDS.len() + 1],
     /// All durations together, in seconds.
     pub seconds: f64,
@@ -40,7 +39,7 @@ pub struct Series {
 pub struct RequestMetrics(Mutex<Vec<Series>>);
 
 impl RequestMetrics {
-    /// Counts an answer. `took` is `None` for one that goes on for as long as the client likes.
+    /// Counts a response. `took` is `None` for a long-running request.
     pub fn add(&self, labels: RequestLabels, code: u16, took: Option<Duration>) {
         let mut all = self.0.lock();
         let at = all.iter().position(|series| series.labels == labels);
@@ -64,7 +63,7 @@ impl RequestMetrics {
         }
     }
 
-    /// As of now.
+    /// A copy of the current series.
     pub fn read(&self) -> Vec<Series> {
         self.0.lock().clone()
     }

@@ -135,8 +135,7 @@ pub trait Strategy: Send + Sync + 'static {
     /// Everything wrong with the object by itself, metadata apart.
     fn validate(&self, object: &Self::Object) -> ErrorList;
 
-    /// Everything wrong with a new object that would be let pass in one that is there
-    /// already, after [`validate`](Strategy::validate).
+    /// Additional checks after [`validate`](Strategy::validate) that apply only to new objects.
     fn validate_create(&self, _object: &Self::Object) -> ErrorList {
         ErrorList::new()
     }
@@ -178,8 +177,8 @@ pub trait Strategy: Send + Sync + 'static {
         ErrorList::new()
     }
 
-    /// Called when the server has chosen another name than `before`, which was taken, for
-    /// a new object that is otherwise ready to be stored.
+    /// Called when the server has generated a new name because `before` was taken. The object is
+    /// otherwise ready to be stored.
     fn renamed(&self, _object: &mut Self::Object, _before: &str) {}
 
     /// True if the change bumps `metadata.generation` (a changed spec, for most kinds).
@@ -192,13 +191,14 @@ pub trait Strategy: Send + Sync + 'static {
         false
     }
 
-    /// True for kinds whose new objects may have finalizers without a domain (`mine`). Kubernetes refuses them where it checks
-    /// metadata by the rules of its core groups, and takes them where it does so by those of its libraries.
+    /// True if new objects may have finalizers without a domain (`mine`). Kubernetes rejects those
+    /// where it validates metadata with its core groups' rules, and accepts them where it uses
+    /// those of its libraries.
     fn takes_any_finalizer(&self) -> bool {
         false
     }
 
-    /// What the client should know though the request is fine (`Warning` headers).
+    /// Warnings about a valid object (`Warning` headers).
     fn warnings(&self, _object: &Self::Object) -> Vec<String> {
         Vec::new()
     }
@@ -214,14 +214,14 @@ pub trait Strategy: Send + Sync + 'static {
         &[]
     }
 
-    /// The field by which watchers are told apart, where there are many that each want another value of it. A change is
-    /// brought to those whom it concerns, instead of all looking at it.
+    /// The field by which watchers are indexed, for a kind with many that each select a different
+    /// value. A change is then offered only to the matching watchers.
     fn sorted_by(&self) -> Option<&'static str> {
         None
     }
 
-    /// What selectors look at, read from a stored object without decoding all of it: worth its lines for a kind whose every
-    /// change meets selectors. `None` leaves it to [`fields`](Strategy::fields).
+    /// A fast path that reads labels and fields from a stored object without decoding all of it,
+    /// for kinds with many selector watches. `None` falls back to [`fields`](Strategy::fields).
     fn selectable_attrs(&self, _json: &[u8]) -> Option<SelectableAttrs> {
         None
     }
@@ -247,8 +247,8 @@ pub trait Strategy: Send + Sync + 'static {
     /// One cell for each of [`columns`](Strategy::columns). `now` is for ages.
     fn row(&self, object: &Self::Object, now: jiff::Timestamp) -> Vec<Value>;
 
-    /// An object that has the same row as a stored one, read without decoding all of it: worth its lines for a kind that is
-    /// listed by the ten thousand. `None` leaves it to the decoder.
+    /// A fast path that decodes only the fields which the table row needs, for kinds with very
+    /// large lists. `None` falls back to the full decoder.
     fn sketch(&self, _json: &[u8]) -> Option<Self::Object> {
         None
     }

@@ -15,11 +15,11 @@ use crate::wire::{Reader, Value, WireError};
 /// decodes our JSON takes 128 levels.
 const DEPTH_MAX: usize = 100;
 
-/// How often the size of a body may be copied together where it sends messages in several parts.
-/// Protobuf allows that, and nobody does it; at every depth it would take memory without bound.
+/// Bytes that may be copied to merge split messages, as a multiple of the body's size. Protobuf
+/// allows splitting, though no client does it; nested splits could take unbounded memory.
 const JOINED_TIMES_MAX: usize = 4;
 
-/// Why bytes are no message of a type, and in which field.
+/// Why bytes are not a valid message of a type, and in which field.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DecodeError {
     path: String,
@@ -72,7 +72,7 @@ impl<W: Into<Why>> From<W> for DecodeError {
 }
 
 impl DecodeError {
-    /// True if the bytes may well be sound, and their JSON is past the limit.
+    /// True if the bytes may be valid, but their JSON exceeds the limit.
     pub fn is_too_large(&self) -> bool {
         matches!(self.why, Why::TooLarge(_))
     }
@@ -146,7 +146,7 @@ impl<'a> Found<'a> {
         let number = self.field.number;
         std::iter::from_fn(move || {
             while left > 0 {
-                // What is read here was read without error before.
+                // Cannot fail: these bytes were already read once.
                 let (found, value) = reader.next().ok()??;
                 if found == number {
                     left -= 1;
@@ -182,8 +182,8 @@ fn survey(of: Message, bytes: &[u8]) -> Result<Vec<Found<'_>>> {
 }
 
 impl Decoder {
-    /// What a field that should occur once stands for. Messages are merged, which is what
-    /// putting their bytes one behind the other means; of other values the last one counts.
+    /// The value of a singular field that occurs repeatedly. Messages are merged by concatenating
+    /// their bytes; for other types the last value wins.
     fn merged<'b, 'a: 'b>(
         &mut self,
         found: &Found<'a>,
@@ -467,7 +467,7 @@ impl Decoder {
     }
 
     fn json<T: serde::Serialize + ?Sized>(&mut self, value: &T) {
-        // Neither strings and numbers nor a Vec give it anything to fail at.
+        // Cannot fail for strings and numbers written to a `Vec`.
         let written = serde_json::to_writer(&mut self.out, value);
         debug_assert!(written.is_ok());
     }

@@ -13,7 +13,7 @@ use crate::forms;
 use crate::table::{Field, Form, Message, Shape};
 use crate::wire::{put_bytes, put_delimited, put_double, put_number};
 
-/// Why JSON is no object of a type.
+/// Why JSON is not a valid object of a type.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct EncodeError(#[from] serde_json::Error);

@@ -1,6 +1,6 @@
-//! What stands around a message: four bytes and `runtime.Unknown` in a body; a length and a
-//! `WatchEvent` in a stream. Follows `k8s.io/apimachinery/pkg/runtime/serializer/protobuf`,
-//! `pkg/runtime/generated.proto` and `pkg/util/framer`.
+//! The framing of a message: a four-byte prefix and `runtime.Unknown` in a body; a length and a
+//! `WatchEvent` in a stream. Follows
+//! `k8s.io/apimachinery/pkg/runtime/serializer/protobuf`, `pkg/runtime/generated.proto` and `pkg/util/framer`.
 
 use crate::forms::pick;
 use crate::wire::{Value, WireError, put_bytes, put_delimited, put_length};
@@ -14,7 +14,7 @@ pub const STREAM_MEDIA_TYPE: &str = "application/vnd.kubernetes.protobuf;stream=
 /// Every body begins with it.
 pub const MAGIC: [u8; 4] = *b"k8s\0";
 
-/// A body, opened.
+/// A parsed body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Envelope<'a> {
     /// `apps/v1`; may be empty, where the receiver knows.
@@ -25,10 +25,10 @@ pub struct Envelope<'a> {
     pub raw: &'a [u8],
 }
 
-/// Why bytes are no body.
+/// Why bytes are not a valid body.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeError {
-    /// Something else altogether.
+    /// The magic prefix is missing.
     #[error("it does not begin with \"k8s\\0\"")]
     NoMagic,
     /// Broken protobuf.
@@ -42,10 +42,10 @@ pub enum EnvelopeError {
     Encoded(String),
 }
 
-/// Opens a body.
+/// Parses a body.
 ///
 /// # Errors
-/// If it is none, or what it holds is no plain protobuf.
+/// If it is invalid, or its content is not plain protobuf.
 pub fn open(body: &[u8]) -> Result<Envelope<'_>, EnvelopeError> {
     let unknown = body.strip_prefix(&MAGIC).ok_or(EnvelopeError::NoMagic)?;
     let [type_meta, raw, encoding, content_type] = pick(unknown)?;
@@ -98,7 +98,8 @@ pub fn seal<E>(
     Ok(())
 }
 
-/// What stands before and behind a message of `length` bytes in a body, for those who have it in pieces.
+/// The bytes before and after a message of `length` bytes in a body, for callers that have the
+/// message in pieces.
 pub fn around(api_version: &str, kind: &str, length: usize) -> (Vec<u8>, Vec<u8>) {
     let mut before = MAGIC.to_vec();
     let mut type_meta = Vec::new();

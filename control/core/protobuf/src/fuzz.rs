@@ -26,10 +26,10 @@ fn message(choices: &mut Choices<'_>) -> Message {
     messages().nth(number % all).unwrap()
 }
 
-/// A body: what is opened is sealed and opened as the same.
+/// Checks that a parsed body survives a round trip.
 ///
 /// # Panics
-/// Where it is not.
+/// If it does not.
 pub fn protobuf_envelope(data: &[u8]) {
     for body in [data.to_vec(), [&envelope::MAGIC, data].concat()] {
         let Ok(opened) = envelope::open(&body) else {
@@ -45,10 +45,10 @@ pub fn protobuf_envelope(data: &[u8]) {
     }
 }
 
-/// A message from the wire: it becomes JSON, and that the same JSON again by way of protobuf.
+/// Checks that the JSON of a decoded message survives a round trip through protobuf.
 ///
 /// # Panics
-/// Where it is not so.
+/// If it does not.
 pub fn protobuf_to_json(data: &[u8]) {
     let mut choices = Choices::new(data);
     let of = message(&mut choices);
@@ -66,10 +66,10 @@ pub fn protobuf_to_json(data: &[u8]) {
     assert_eq!(again, read, "{}", of.name());
 }
 
-/// JSON that becomes a message: it is one that can be read, and stays what it is.
+/// Checks that JSON which encodes to a message can be decoded, and is stable from then on.
 ///
 /// # Panics
-/// Where it is not so.
+/// If it is not.
 pub fn protobuf_from_json(data: &[u8]) {
     let mut choices = Choices::new(data);
     let of = message(&mut choices);
@@ -78,7 +78,7 @@ pub fn protobuf_from_json(data: &[u8]) {
         return;
     }
     let Ok(json) = decode(of, None, &bytes, JSON_MAX) else {
-        // Deeper than what is read, or text that is none of the forms.
+        // Nested too deeply for the decoder, or text in an invalid format.
         return;
     };
     let mut again = Vec::new();

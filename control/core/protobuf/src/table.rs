@@ -158,7 +158,7 @@ fn table() -> &'static Table {
     static TABLE: OnceLock<Table> = OnceLock::new();
     TABLE.get_or_init(|| match parse(include_str!("messages.txt")) {
         Ok(table) => table,
-        // Part of the program: the tests parse this very text.
+        // The table is compiled in, and the tests parse it.
         Err(error) => unreachable!("the built-in table of messages is damaged: {error}"),
     })
 }

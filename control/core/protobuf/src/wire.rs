@@ -7,7 +7,7 @@ const VARINT_BYTES_MAX: usize = 10;
 /// Groups within groups, at most. Nothing in Kubernetes uses any; they are skipped as unknown.
 const GROUPS_MAX: usize = 64;
 
-/// Why bytes are no protobuf.
+/// Why bytes are not valid protobuf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// Something is longer than what is left.
@@ -155,7 +155,7 @@ pub fn put_double(out: &mut Vec<u8>, number: u32, value: f64) {
     out.extend_from_slice(&value.to_le_bytes());
 }
 
-/// What stands before a field that is so many bytes.
+/// Writes the key and length of a length-delimited field.
 pub fn put_length(out: &mut Vec<u8>, number: u32, length: usize) {
     put_varint(out, u64::from(number) << 3 | 2);
     put_varint(out, length as u64);
@@ -167,8 +167,8 @@ pub fn put_bytes(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A field whose bytes `write` appends. Their number is known only afterwards, and stands
-/// before them: one byte is kept for it, and what is longer moves up.
+/// Writes a field whose content `write` appends. Its length precedes it but is known only
+/// afterwards, so one byte is reserved, and the content is shifted if the length needs more.
 pub fn put_delimited<E>(
     out: &mut Vec<u8>,
     number: u32,

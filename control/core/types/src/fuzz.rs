@@ -22,11 +22,11 @@ pub const TARGETS: &[Target] = &[
     ("yaml_body", yaml_body),
 ];
 
-/// A text, and bytes that are encoded as tokens are: what is read stays in its namespace, and is written as what is read
-/// as the same.
+/// Decodes arbitrary text, and bytes encoded like tokens. A valid token must stay in its namespace
+/// and survive a round trip.
 ///
 /// # Panics
-/// Where it is not so.
+/// If it does not.
 pub fn continue_token(data: &[u8]) {
     let (namespace, data) = data.split_at(data.len().min(2));
     let within = String::from_utf8_lossy(namespace);
@@ -48,10 +48,11 @@ fn kind(choices: &mut Choices<'_>) -> TypeId {
     types().kinds().nth(number % all).unwrap().3
 }
 
-/// A body of any kind: what is decoded loses nothing but what may as well be absent, and then nothing more.
+/// Decodes a body of any kind. Decoding may drop only values that equal absence, and must be
+/// idempotent.
 ///
 /// # Panics
-/// Where it is not so.
+/// If it is not.
 pub fn json_body(data: &[u8]) {
     let mut choices = Choices::new(data);
     let of = kind(&mut choices);
@@ -102,11 +103,11 @@ pub fn manifest_file(data: &[u8]) {
     }
 }
 
-/// An object and a patch of each type: what comes out can be stored and read, has no directive left in it, and a merge
-/// patch does nothing the second time.
+/// Applies a patch of each type. The result must be storable and readable, and contain no
+/// directives; a merge patch must be idempotent.
 ///
 /// # Panics
-/// Where it is not so.
+/// If not.
 pub fn patches(data: &[u8]) {
     let mut choices = Choices::new(data);
     let of = kind(&mut choices);

@@ -1,6 +1,6 @@
-//! Where in a body a decoder stumbled, as a field's path.
+//! Converts the position of a decoding error to a field path.
 
-/// A list or object around the place, and how far into it.
+/// A list or object that encloses the position, and the place within it.
 enum Around {
     /// In an object, at the value of this key; at none while the key is being read.
     Key(Option<String>),
@@ -25,7 +25,7 @@ pub(crate) fn path_of(json: &[u8], error: &serde_json::Error) -> String {
     show(&around(json, start + error.column().saturating_sub(1)))
 }
 
-/// What is around the value that byte `place` belongs to.
+/// The lists and objects that enclose the value at byte `place`.
 fn around(json: &[u8], place: usize) -> Vec<Around> {
     let mut around = Vec::new();
     let mut at = 0;

@@ -216,7 +216,7 @@ mod tests {
             r#"{"spec":{"replicas":0,"paused":false,"minReadySeconds":0},"status":{"readyReplicas":0}}"#,
             r#"{"spec":{"replicas":0},"status":{"readyReplicas":0}}"#,
         );
-        // An empty class is a wish of its own.
+        // An empty class differs from an unset one.
         let claim = ("", "PersistentVolumeClaim");
         check(
             claim,

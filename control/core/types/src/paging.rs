@@ -1,4 +1,4 @@
-//! Continue tokens: where a list goes on. Opaque to clients; the form is Kubernetes' own.
+//! Continue tokens of paginated lists. They are opaque to clients, and have Kubernetes' format.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 const VERSION: &str = "meta.k8s.io/v1";
 
-/// The revision of a token for a client that accepts a page which does not fit the ones before.
+/// The revision of a token whose client accepts a page that is inconsistent with earlier ones.
 const WHATEVER_IS_NOW: i64 = -1;
 
-/// Where a list goes on.
+/// The position at which a list continues.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Continue {
     v: String,
@@ -19,7 +19,7 @@ pub struct Continue {
 }
 
 impl Continue {
-    /// Goes on at `start`, at `revision`; `None` for whatever is true then.
+    /// A token that continues at `start` and `revision`; `None` means the latest revision.
     pub fn encode(revision: Option<u64>, start: &str) -> String {
         let token = Continue {
             v: VERSION.to_owned(),
@@ -40,7 +40,7 @@ impl Continue {
         sound.then_some(token)
     }
 
-    /// The revision of the pages before, unless it is to be whatever is true now.
+    /// The revision of the earlier pages; `None` for the latest revision.
     pub fn revision(&self) -> Option<u64> {
         u64::try_from(self.rv).ok()
     }

@@ -14,7 +14,7 @@ use crate::schema::{Scalar, Shape, TypeId, types};
 /// Findings past this are not listed.
 pub(crate) const FINDINGS_MAX: usize = 32;
 
-/// What a look at a body found.
+/// The findings of a scan.
 pub(crate) struct Scanned {
     /// The keys that stand twice in one JSON object, by path.
     pub(crate) duplicates: Vec<String>,
@@ -83,7 +83,7 @@ impl<'a> Keys<'a> {
     }
 }
 
-/// A look at one value.
+/// Scans one value.
 struct Look<'a> {
     path: &'a mut String,
     found: &'a mut Scanned,

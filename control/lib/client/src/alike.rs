@@ -1,8 +1,9 @@
-//! Objects by the labels that they have.
+//! An index of objects by their labels.
 //!
-//! Replicas of a template have the same labels, so a selector is asked once for all of them, and a Service of ten pods
-//! does not look at the hundred thousand others of its namespace. Where each has labels of its own, as ten thousand small
-//! applications do, those with one of the wanted labels are found by it.
+//! Replicas of a template have the same labels, so a selector is evaluated once for all of them,
+//! and a Service of ten pods does not scan the hundred thousand others of its namespace. If every
+//! object has different labels, as with ten thousand small applications, candidates are found
+//! through one of the wanted labels.
 
 use std::collections::{BTreeMap, HashMap as StdHashMap, HashSet as StdHashSet};
 use std::sync::Arc;
@@ -29,7 +30,8 @@ type Group<K> = HashMap<Arc<str>, Arc<K>>;
 /// The objects of one namespace.
 struct Groups<K> {
     all: HashMap<Arc<Labels>, Group<K>>,
-    /// The labels that have a label, by the hash of its name and value: with two of the same hash, more are looked at.
+    /// The label sets that contain a label, by the hash of its name and value. A collision only
+    /// adds candidates.
     having: HashMap<u64, HashSet<Arc<Labels>>>,
     hasher: RandomState,
 }
@@ -46,7 +48,7 @@ impl<K> Default for Groups<K> {
 
 impl<K> Groups<K> {
     fn put(&mut self, labels: &Labels, name: &Arc<str>, object: &Arc<K>) {
-        // Nearly always there are others: no need to copy the labels.
+        // The group nearly always exists, which avoids copying the labels.
         if let Some(group) = self.all.get_mut(labels) {
             group.insert(name.clone(), object.clone());
             return;
@@ -86,7 +88,7 @@ impl<K> Groups<K> {
         wanted: impl Fn(&Labels) -> bool,
     ) -> Vec<Arc<K>> {
         let having = labels.map(|label| self.having.get(&self.hasher.hash_one(label)));
-        // Nobody has one of them: the fewest of all.
+        // A label that no object has gives the smallest set: none.
         let fewest = having.min_by_key(|having| having.map_or(0, HashSet::len));
         let objects = |group: &Group<K>| group.values().cloned().collect::<Vec<_>>();
         match fewest {
@@ -117,7 +119,7 @@ impl<K> Default for Alike<K> {
 }
 
 impl<K: Resource> Alike<K> {
-    /// Takes in an object, which was `old` before.
+    /// Adds an object, replacing `old`.
     pub(crate) fn put(&mut self, key: &ObjectKey, old: Option<&K>, new: &Arc<K>) {
         if let Some(old) = old
             && labels(old) != labels(&**new)
@@ -138,7 +140,8 @@ impl<K: Resource> Alike<K> {
         }
     }
 
-    /// Those of a namespace whose labels are `wanted`, which have all of `having`.
+    /// The objects of a namespace whose labels match `wanted`. Such labels must include all of
+    /// `having`.
     pub(crate) fn select<'a>(
         &self,
         namespace: &str,

@@ -9,8 +9,8 @@ use tokio::sync::Notify;
 
 use crate::key::ObjectKey;
 
-/// At most this many distinct changed keys wait for a slow subscriber (some 4 MB at worst). Beyond
-/// it the subscriber is told to look at everything instead, which costs it time and loses nothing.
+/// The most distinct keys that wait for a slow subscriber, about 4 MB at worst. Beyond it the
+/// subscriber must relist, which costs time but loses nothing.
 const PENDING_KEYS_MAX: usize = 65_536;
 
 /// What happened since the last batch.

@@ -1,23 +1,23 @@
-//! Waiting for a server that does not answer, and learning that one does again.
+//! Retry pauses that end early when a server is reachable again.
 //!
-//! After an outage of a minute, the pauses between attempts are long. The requests of a process go over connections that are
-//! shared: whoever gets one ends the pauses of all others, so that a node does not stand still for seconds beside a server that
-//! is back.
+//! After an outage of a minute, the pauses between attempts are long. A process shares its
+//! connections, so any new connection ends all pauses, and a node does not idle for seconds after a
+//! server is back.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
-/// What is waited in any case: a server that takes connections and serves nothing must not be asked without a pause.
+/// The minimum pause, so that a server which accepts connections but serves nothing is not retried
+/// in a tight loop.
 const LEAST: Duration = Duration::from_secs(1);
 
 static CONTACT: Contact = Contact(Notify::const_new());
 
 struct Contact(Notify);
 
-/// Waits before something is tried again that no server has answered: for `delay`, or until this process has got a new
-/// connection to one.
+/// Waits before a retry: for `delay`, or until this process has a new connection to a server.
 pub async fn pause(delay: Duration) {
     CONTACT.pause(delay).await;
 }
@@ -33,7 +33,7 @@ impl Contact {
         made.as_mut().enable();
         let least = delay.min(LEAST);
         tokio::time::sleep(least).await;
-        // Over, whichever comes first.
+        // Either the timeout or a new connection ends the pause.
         let _ = tokio::time::timeout(delay - least, made).await;
     }
 }

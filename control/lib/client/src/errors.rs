@@ -1,4 +1,4 @@
-//! Questions one asks of a failed API call.
+//! Classifies the errors of API calls.
 
 use kube::core::Status;
 

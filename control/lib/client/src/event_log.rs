@@ -24,9 +24,9 @@ const SIMILAR_WINDOW_SECONDS: i64 = 600;
 const BURST: f64 = 25.0;
 const SECONDS_PER_TOKEN: f64 = 300.0;
 
-/// A map that forgets what was not used lately: two generations, the older one dropped when the
-/// younger is full. Its keys are hashes, as what they are made of would be most of its size; two things
-/// with the same hash would share a count, once in the life of a universe.
+/// An approximate LRU map with two generations; the older is dropped when the younger is full. Its
+/// keys are hashes, because the originals would dominate its size. A collision would merge two
+/// counts, which is negligibly rare.
 struct Recent<V> {
     young: HashMap<u64, V>,
     old: HashMap<u64, V>,
@@ -138,7 +138,7 @@ impl EventLog {
             similar.messages.clear();
         }
         similar.last = at;
-        // Full lists are not added to: the list is bounded and stays "many".
+        // A full list is not extended, which bounds it.
         if similar.messages.len() < SIMILAR_MAX && !similar.messages.contains(&said) {
             similar.messages.push(said);
         }

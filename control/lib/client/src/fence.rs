@@ -15,12 +15,12 @@ use crate::key::revision_of;
 /// only if the object was created and deleted again while the watch was broken.
 const WAIT_MOST: Duration = Duration::from_secs(5);
 
-/// Remembers, per key, the newest resourceVersion written, so that a reconciler can hold back until
-/// its informer has caught up. The answer to the question that client-go's expectations ask, but
-/// exact: revisions compare, so nothing is counted and nothing can be miscounted.
+/// Remembers the newest resourceVersion written for each key, so that a reconciler can wait until
+/// its informer has caught up. It replaces client-go's expectations, and is exact: it compares
+/// revisions instead of counting events.
 ///
-/// Holds an entry only from a write until the cache has seen it, so it is bounded by the number of
-/// keys with writes in flight.
+/// An entry exists only from a write until the cache has seen it, so the size is bounded by the
+/// number of keys with writes in flight.
 pub struct WriteFence<Key> {
     written: Mutex<HashMap<Key, (u64, Instant), RandomState>>,
 }
@@ -34,7 +34,7 @@ impl<Key> Default for WriteFence<Key> {
 }
 
 impl<Key: Hash + Eq> WriteFence<Key> {
-    /// Notes that `meta` is what the server answered to a write made for `key`.
+    /// Records the metadata that the server returned for a write made for `key`.
     pub fn wrote(&self, key: Key, meta: &ObjectMeta) {
         if let Some(revision) = revision_of(meta) {
             let mut written = self.written.lock();
@@ -56,9 +56,9 @@ impl<Key: Hash + Eq> WriteFence<Key> {
         Some(left)
     }
 
-    /// Whether a write made for `key` has not come back in the time that it should take. Who can, looks at the API itself
-    /// then, and says by [`wrote`](Self::wrote) or [`forget`](Self::forget) what is there; otherwise the next
-    /// [`behind`](Self::behind) gives the write up.
+    /// Whether a write made for `key` is overdue in the cache. The caller can then read the API,
+    /// and report the result with [`wrote`](Self::wrote) or [`forget`](Self::forget). Otherwise the
+    /// next [`behind`](Self::behind) stops waiting for the write.
     pub fn is_overdue(&self, key: &Key, seen: u64) -> bool {
         let written = self.written.lock();
         let late =

@@ -1,4 +1,4 @@
-//! A client whose answers leave out what nobody here reads.
+//! A client whose responses omit managed fields.
 
 use http::HeaderValue;
 use http::header::ACCEPT;
@@ -16,9 +16,9 @@ const WHOLE: &str = "application/json";
 pub const LEAN: &str =
     "application/json;as=WithoutManagedFields;v=v1;g=euston.dev,application/json";
 
-/// The same client, but objects come without `metadata.managedFields`. Those often outweigh the rest of an object and take
-/// longer to decode, and who follows all pods of a cluster would read them with every change of each. For informers:
-/// each request goes through one more queue.
+/// The same client, but objects come without `metadata.managedFields`. Those are often larger than
+/// the rest of an object and slower to decode, and a watch of all pods would decode them with every
+/// change. Use it for informers: each request goes through one more queue.
 #[must_use]
 pub fn lean(client: &Client) -> Client {
     let (inner, namespace) = (client.clone(), client.default_namespace().to_owned());
@@ -34,8 +34,8 @@ pub fn lean(client: &Client) -> Client {
     Client::new(service, namespace)
 }
 
-/// Patches an object's status like [`kube::Api::patch_status`], for those who do not read the answer: it is not decoded, which
-/// would take as long as making the patch did.
+/// Patches an object's status like [`kube::Api::patch_status`], but does not decode the response,
+/// which would take as long as building the patch.
 ///
 /// # Errors
 /// As there.

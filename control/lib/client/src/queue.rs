@@ -159,7 +159,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
         }
     }
 
-    /// Asks for `key` after `delay`. Of several such wishes for a key the earliest counts.
+    /// Adds `key` after `delay`. If it is scheduled several times, the earliest wins.
     pub fn add_after(&self, key: K, delay: Duration) {
         if delay.is_zero() {
             return self.add(key);
@@ -233,7 +233,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
                 let now = Instant::now();
                 state.promote(now);
                 if state.closed {
-                    // Pass the news on to the next waiting worker.
+                    // Wake the next waiting worker, so that it also sees the close.
                     self.inner.wake.notify_one();
                     return None;
                 }

@@ -52,7 +52,7 @@ impl<K> Index<K> {
         }
     }
 
-    /// Takes in an object, which was `old` before.
+    /// Indexes an object, replacing `old`.
     fn put(&mut self, key: &ObjectKey, old: Option<&K>, new: &Arc<K>) {
         let values = (self.values_of)(new);
         if let Some(old) = old
@@ -70,7 +70,7 @@ impl<K> Index<K> {
 pub(crate) struct Store<K> {
     namespaces: HashMap<Arc<str>, HashMap<Arc<str>, Arc<K>>>,
     indexes: StdHashMap<&'static str, Index<K>>,
-    /// Kept where it was asked for.
+    /// The label index, if it was requested.
     alike: Option<Alike<K>>,
     len: usize,
     revision: u64,
@@ -126,7 +126,8 @@ impl<K: Resource> Store<K> {
             .unwrap_or_default()
     }
 
-    /// The objects of a namespace whose labels are `wanted`, which have all of `having`.
+    /// The objects of a namespace whose labels match `wanted`. Such labels must include all of
+    /// `having`.
     pub(crate) fn select<'a>(
         &self,
         namespace: &str,
@@ -295,7 +296,7 @@ mod tests {
         let mut bare = (*object("a", "bare", "1", "")).clone();
         bare.metadata.labels = None;
         let bare = Arc::new(bare);
-        // (what becomes of an object, who is red then, who has no colour at all)
+        // (the change to an object, the red objects afterwards, the objects without a colour)
         let red_two = object("a", "two", "4", "red");
         let steps = [
             (true, object("a", "one", "1", "red"), "one", ""),

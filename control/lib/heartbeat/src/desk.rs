@@ -1,4 +1,5 @@
-//! A server's end: takes heartbeats, alone or from other servers, and brings them before the leader.
+//! The server's side: receives heartbeats from agents and other servers, and forwards them to the
+//! leader.
 
 #[cfg(test)]
 mod tests;
@@ -31,45 +32,46 @@ use crate::{
     knock,
 };
 
-/// Heartbeats that wait for the next round: several of each of 5,000 nodes. One more is refused, and the agent asks
-/// another server.
+/// Heartbeats that may wait for the next round: several from each of 5,000 nodes. Further ones are
+/// rejected, and the agent tries another server.
 const QUEUE_MAX: usize = 16_384;
-/// For a round to gather: with 5,000 nodes a hundred heartbeats come in that time, and the group is asked about all of
-/// them at once. A lease is shorter by it.
+/// How long a round collects heartbeats. With 5,000 nodes a hundred arrive in this time, and share
+/// one leadership confirmation. It shortens the usable lease by as much.
 const GATHER: Duration = Duration::from_millis(10);
-/// Heartbeats of one round; what is more waits for the next, a moment later.
+/// The most heartbeats in one round; the rest wait for the next.
 const ROUND_MAX: usize = 8192;
 /// Rounds in flight: one per [`GATHER`] at a latency of 2.5 s. Beyond that, heartbeats wait and rounds grow larger.
 const ROUNDS_MAX: usize = 256;
 /// How often a round in flight checks whether the leader has changed.
 const LEADER_CHECK: Duration = Duration::from_millis(50);
-/// Lines that are open at one time: of 5,000 nodes, some of which are just changing from one to another. A node that
-/// finds no place sends requests.
+/// Open heartbeat streams: enough for 5,000 nodes, some of which are reconnecting. Further nodes
+/// send single requests instead.
 const LINES_MAX: usize = 8192;
-/// Between two heartbeats on a line. A node that is silent for so long was given up long before.
+/// The idle timeout of a heartbeat stream. Its node counts as lost long before.
 const LINE_SILENT: Duration = Duration::from_secs(30);
-/// Of a relayed round, with names of 253 bytes.
+/// The size limit of a relayed round, with names of 253 bytes.
 const BODY_BYTES_MAX: usize = 4 << 20;
-/// Of the answer to it.
+/// The size limit of the response to it.
 const ANSWER_BYTES_MAX: usize = 1024;
 
 const NODES: &str = "system:nodes";
 const NODE_PREFIX: &str = "system:node:";
 const MASTERS: &str = "system:masters";
 
-/// The group of servers, as far as heartbeats need it.
+/// The servers' Raft group, as heartbeats use it.
 #[async_trait]
 pub trait Group: Send + Sync + 'static {
     /// The term in which this server leads, as far as it knows.
     fn leads(&self) -> Option<u64>;
-    /// Where the API of the server that leads is, if another does.
+    /// The API URL of the leader, if that is another server.
     fn leader_url(&self) -> Option<String>;
     /// Whether it has no other members, as of the last call of [`Group::confirm`] or later.
     fn is_alone(&self) -> bool;
-    /// Asks the group. If this server leads in the same term before and after, it did when this was called.
+    /// Confirms leadership with a quorum. If this server leads in the same term before and after
+    /// the call, it was the leader when the call began.
     ///
     /// # Errors
-    /// Why the group did not answer.
+    /// Why the group did not respond.
     async fn confirm(&self) -> Result<(), String>;
     /// Whether every server waits for a pod's [`FencingDelay`](crate::FencingDelay) when it leads. Older versions do not.
     fn honours_fencing_delays(&self) -> bool {
@@ -77,22 +79,22 @@ pub trait Group: Send + Sync + 'static {
     }
 }
 
-/// Whether a node has stopped running what must not run twice.
+/// Whether a node has suspended its fenced pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fence {
     /// It has.
     Certain,
     /// Not before that time has passed.
     In(Duration),
-    /// This server cannot tell: it does not lead, or the group does not answer.
+    /// This server cannot tell: it is not the leader, or the group does not respond.
     Unknown,
 }
 
-/// Takes heartbeats. Clones are the same.
+/// The heartbeat service. Clones share its state.
 #[derive(Clone)]
 pub struct Desk(Arc<Inner>);
 
-/// Too many heartbeats wait at a server. Another one may have time.
+/// The server's heartbeat queue is full. Another server may have capacity.
 #[derive(Debug)]
 pub struct Busy;
 
@@ -101,17 +103,17 @@ struct Inner {
     terms: Terms,
     others: Option<HttpsClient>,
     began: Instant,
-    /// Of the term in which this server leads or led last.
+    /// The ledger of this server's current or last term as leader.
     ledger: Mutex<Option<(u64, Ledger)>>,
     queue: mpsc::Sender<News>,
     lines: Arc<Semaphore>,
 }
 
-/// What is to be brought before the leader.
+/// An event to forward to the leader.
 enum News {
-    /// A node's heartbeat, and who waits for the lease.
+    /// A node's heartbeat, and the channel for its lease.
     Beat(String, oneshot::Sender<Option<Granted>>),
-    /// A node's line broke.
+    /// A node's heartbeat stream broke.
     Break(String),
 }
 
@@ -122,7 +124,8 @@ impl fmt::Debug for Desk {
 }
 
 impl Desk {
-    /// Begins to take heartbeats; `others` is what other servers are called with, as one of them, if there can be any.
+    /// Starts the service. `others` is the client for calling other servers, with a server's
+    /// identity; `None` if there can be none.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -160,7 +163,7 @@ impl Desk {
         match &mut *ledger {
             Some((known, ledger)) if *known == term => Some(work(ledger, now)),
             ledger => {
-                // Before this process began it may have been the only server.
+                // It may have been the only server before this process started.
                 let alone = ledger.as_ref().map_or(Duration::ZERO, |(_, l)| l.alone());
                 let (_, new) = ledger.insert((term, Ledger::new(self.0.terms, now, alone)));
                 Some(work(new, now))
@@ -168,10 +171,11 @@ impl Desk {
         }
     }
 
-    /// Takes a heartbeat, and returns the lease that the leader gives; `None` if it gives none, or does not answer.
+    /// Handles a heartbeat and returns the leader's lease; `None` if the leader grants none or does
+    /// not respond.
     ///
     /// # Errors
-    /// When too many wait here.
+    /// The queue is full.
     pub async fn hear(&self, node: String) -> Result<Option<Granted>, Busy> {
         let (answer, granted) = oneshot::channel();
         let news = News::Beat(node, answer);
@@ -179,29 +183,29 @@ impl Desk {
         Ok(granted.await.ok().flatten())
     }
 
-    /// This server was elected just now. Nodes of which nothing is known here have certainly stopped what must not run twice
-    /// when a lease has passed since; without this call, since it first had to do with nodes.
+    /// Call this when the server is elected. Unknown nodes then count as fenced one lease after the
+    /// election; without the call, one lease after the ledger is first used.
     pub fn lead(&self) {
         self.ledger(|_, _| {});
     }
 
-    /// From now on the node is missed when it is silent.
+    /// Starts expecting heartbeats from a node.
     pub fn expect(&self, node: &str) {
         self.ledger(|ledger, now| ledger.expect(node, now));
     }
 
-    /// The node is registered no more.
+    /// Stops tracking a node that was deleted.
     pub fn forget(&self, node: &str) {
         self.ledger(|ledger, _| ledger.forget(node));
     }
 
-    /// Judges all nodes, to be called every [`SWEEP`](crate::SWEEP).
+    /// Checks all nodes. Call it every [`SWEEP`](crate::SWEEP).
     pub fn sweep(&self) -> Judged {
         let judged = self.ledger(|ledger, now| ledger.sweep(now));
         judged.unwrap_or_default()
     }
 
-    /// Somebody [knocked](crate::knock()) at a node that is late.
+    /// Records the result of a [TCP probe](crate::knock()) of a late node.
     pub fn knocked(&self, node: &str, answer: Knock) {
         self.ledger(|ledger, now| ledger.knocked(node, answer, now));
     }
@@ -230,14 +234,14 @@ impl Desk {
         self.ledger(|ledger, _| ledger.is_silent(node)).flatten()
     }
 
-    /// Whether most nodes are late at once, so that their pods had better stay.
+    /// Whether most nodes are late at once, in which case their pods should not be replaced.
     pub fn is_doubtful(&self) -> bool {
         self.ledger(|ledger, _| ledger.is_doubtful())
             .unwrap_or(true)
     }
 
-    /// Whether the node has stopped running what must not run twice. Whoever removes a pod on the strength of it
-    /// must have read the pod before, and do it on the condition that it is unchanged.
+    /// Whether the node has suspended its fenced pods. A caller that then removes a pod must have
+    /// read it before this call, and must make the removal conditional on the pod being unchanged.
     pub async fn fence(&self, node: &str) -> Fence {
         self.fence_with_delay(node, Duration::ZERO).await
     }
@@ -258,7 +262,8 @@ impl Desk {
         }
     }
 
-    /// Notes heartbeats as the leader, and gives a lease. `None` if this server does not lead, or may not.
+    /// Records heartbeats as the leader, and grants a lease. `None` if this server is not the
+    /// leader or cannot confirm that it is.
     async fn take(&self, nodes: &[String]) -> Option<Granted> {
         let term = self.0.group.leads();
         let noted = self.ledger(|ledger, now| {
@@ -268,7 +273,8 @@ impl Desk {
                 }
             }
         });
-        // Noted before it is confirmed, never the other way round: a lease counts from here.
+        // Record before confirming, never after: the leader counts the lease from the time recorded
+        // here.
         noted?;
         let began = Instant::now();
         self.0.group.confirm().await.ok()?;
@@ -284,12 +290,12 @@ impl Desk {
         (self.0.group.leads() == term).then_some(Granted { lease_millis })
     }
 
-    /// Notes as the leader that the lines of these nodes broke.
+    /// Records as the leader that these nodes' heartbeat streams broke.
     fn note_breaks(&self, nodes: &[String]) {
         self.ledger(|ledger, _| nodes.iter().for_each(|node| ledger.broke(node)));
     }
 
-    /// Sends names of nodes to the server that leads, and returns its answer.
+    /// Sends node names to the leader, and returns its response.
     async fn pass_on(&self, path: &str, nodes: &[String]) -> Result<Bytes, String> {
         let url = self.0.group.leader_url().ok_or("no server leads")?;
         let others = self.0.others.as_ref().ok_or("no other server is known")?;
@@ -312,7 +318,7 @@ impl Desk {
         Ok(body.to_bytes())
     }
 
-    /// Brings what came before the leader.
+    /// Forwards one batch of events to the leader.
     async fn round(&self, news: Vec<News>) {
         let (mut nodes, mut breaks, mut waiting) = (HashSet::new(), HashSet::new(), Vec::new());
         for news in news {
@@ -368,7 +374,7 @@ impl Desk {
             None => None,
         };
         for answer in waiting {
-            // Fails where the agent has gone elsewhere.
+            // Fails if the agent has moved to another server.
             let _ = answer.send(granted);
         }
     }
@@ -382,13 +388,13 @@ impl Desk {
         }
         let told = self.under_this_leader(self.pass_on(BREAK_PATH, &nodes));
         if let Some(Err(why)) = told.await {
-            // The leader finds them by their silence then.
+            // The leader then detects them by their missing heartbeats.
             tracing::debug!(%why, "that nodes' lines broke could not be passed on");
         }
     }
 }
 
-/// Heartbeats that come soon after each other are brought before the leader together.
+/// Batches heartbeats into rounds.
 async fn run(desk: Weak<Inner>, mut beats: mpsc::Receiver<News>) {
     let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));
     loop {
@@ -419,7 +425,7 @@ fn refusal(status: StatusCode, why: &str) -> Response {
     (status, format!("{why}\n")).into_response()
 }
 
-/// Which node asks; who it is says its certificate. `None` for any other client.
+/// The node that the client certificate names; `None` for any other client.
 fn node_of(request: &Request) -> Option<String> {
     let peer = request.extensions().get::<PeerIdentity>();
     let node = peer
@@ -451,7 +457,7 @@ async fn beat(State(desk): State<Desk>, request: Request) -> Response {
     }
 }
 
-/// An agent that keeps a line for its heartbeats.
+/// Opens an agent's heartbeat stream.
 async fn open_line(State(desk): State<Desk>, mut request: Request) -> Response {
     let Some(node) = node_of(&request) else {
         return no_node();
@@ -483,13 +489,13 @@ async fn open_line(State(desk): State<Desk>, mut request: Request) -> Response {
     (StatusCode::SWITCHING_PROTOCOLS, upgraded).into_response()
 }
 
-/// Takes a node's heartbeats until its line breaks, or the desk is gone.
+/// Serves a node's heartbeat stream until it breaks or the service is dropped.
 async fn attend(desk: Weak<Inner>, node: String, mut line: impl AsyncRead + AsyncWrite + Unpin) {
     while let Ok(true) = tokio::time::timeout(LINE_SILENT, line::beaten(&mut line)).await {
         let Some(desk) = desk.upgrade().map(Desk) else {
             return;
         };
-        // When too many wait here, the agent learns that there is no lease, and asks another server.
+        // If the queue is full, the agent gets no lease and tries another server.
         let granted = desk.hear(node.clone()).await.ok().flatten();
         let lease = granted.map(|granted| Duration::from_millis(granted.lease_millis));
         let told = tokio::time::timeout(REQUEST_TIMEOUT, line::grant(&mut line, lease)).await;
@@ -498,7 +504,7 @@ async fn attend(desk: Weak<Inner>, node: String, mut line: impl AsyncRead + Asyn
         }
     }
     if let Some(desk) = desk.upgrade() {
-        // When too much waits, the node is found by its silence.
+        // If the queue is full, the node is detected by its missing heartbeats.
         let _ = desk.queue.try_send(News::Break(node));
     }
 }
@@ -518,7 +524,7 @@ async fn names(request: Request) -> Result<Vec<String>, Response> {
     }
 }
 
-/// Heartbeats that another server took.
+/// Heartbeats that another server relays.
 async fn relayed(State(desk): State<Desk>, request: Request) -> Response {
     let nodes = match names(request).await {
         Ok(nodes) => nodes,
@@ -533,7 +539,7 @@ async fn relayed(State(desk): State<Desk>, request: Request) -> Response {
     }
 }
 
-/// Nodes whose lines to another server broke.
+/// Nodes whose heartbeat streams to another server broke.
 async fn relayed_breaks(State(desk): State<Desk>, request: Request) -> Response {
     match names(request).await {
         Ok(nodes) => {

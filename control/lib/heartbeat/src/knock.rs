@@ -1,4 +1,4 @@
-//! Tells a node that is slow from one that is gone.
+//! A TCP probe that distinguishes a slow node from a dead one.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -22,18 +22,19 @@ pub fn agent_address(node: &Node) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, u16::try_from(port).ok()?))
 }
 
-/// What came of a knock.
+/// The result of a TCP probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Knock {
-    /// Something takes connections there: the agent's process lives, though it may hang.
+    /// The connection was accepted: the agent's process is alive, though it may hang.
     Opened,
-    /// The machine is there, and says that nothing listens: the agent's process is gone.
+    /// The machine is up, but nothing listens: the agent's process is gone.
     Refused,
-    /// Nobody said anything: the machine is gone, or cannot be reached.
+    /// No response: the machine is down or unreachable.
     Unanswered,
 }
 
-/// Tries to connect. Nothing is said: that it is the agent who opens is not certain, nor need it be.
+/// Tries to connect, and sends nothing. It does not verify that the listener is the agent, and need
+/// not.
 pub async fn knock(agent: SocketAddr) -> Knock {
     tcp_probe(agent, TIMEOUT).await
 }
@@ -78,7 +79,7 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         assert_eq!(knock(address).await, Knock::Opened);
-        // Nobody listens there.
+        // Nothing listens on this port.
         let nobody = ([127, 0, 0, 1], 1).into();
         assert_eq!(knock(nobody).await, Knock::Refused);
     }

@@ -1,13 +1,17 @@
-//! The leader's side: which nodes were heard when, and what follows from that.
+//! The leader's failure detector: tracks each node's heartbeats, and decides when it is silent.
 //!
-//! A node is silent when it was not heard for longer than its own habits explain. Four things keep that from
-//! being wrong: a judge that was asleep itself does not count that time against others; a node that is often late is
-//! given more time; one whose agent still takes connections is given much more; and when most nodes are late at once,
-//! the fault is taken to be on this side, as with Kubernetes' zones.
+//! A node is silent when its heartbeats stop for longer than its usual delays explain. Four rules
+//! prevent false positives:
 //!
-//! One thing shortens it: where the machine itself says that nothing listens on the agent's port any more, the agent's
-//! process has ended, and its pods with it. So whoever may have gone is asked at once: a node whose connection for
-//! heartbeats broke, and one that a new leader knows by its registration only.
+//! - time in which the leader itself was paused does not count;
+//! - a node that is often late gets more time;
+//! - a node whose agent still accepts connections gets much more;
+//! - if most nodes are late at once, the fault is assumed to be on the leader's side, as with
+//!   Kubernetes' zones.
+//!
+//! One rule speeds detection up: if a machine refuses connections to the agent's port, the agent
+//! and its pods are gone. So suspect nodes are probed immediately: those whose heartbeat stream
+//! broke, and those that a new leader has not heard from yet.
 
 use std::time::Duration;
 
@@ -18,57 +22,59 @@ use crate::{EVERY, Knock, Terms, fenced_after, knock};
 
 /// How often [`Ledger::sweep`] is to be called.
 pub const SWEEP: Duration = Duration::from_millis(100);
-/// A sweep that comes this much later was held up, and so were heartbeats.
+/// A sweep that is this late means that the process was paused, which also delayed heartbeats.
 const HELD_UP: Duration = Duration::from_millis(50);
-/// Silence after which a node counts as late, though nothing is done about it yet: nodes that were lost at one moment
-/// are noticed over the time between two heartbeats.
+/// Silence after which a node counts as late, though it is not lost yet. Nodes that fail together
+/// are noticed up to one heartbeat interval apart.
 const LATE: Duration = Duration::from_millis(750);
-/// How many late nodes are too many to believe, with the part that they are: as in Kubernetes.
+/// The number and the share of late nodes that suggest a fault on the leader's side, as in
+/// Kubernetes.
 const DOUBTFUL_COUNT: usize = 3;
 const DOUBTFUL_PERCENT: usize = 55;
-/// How long nodes may be silent that fell silent together.
+/// How long nodes that fell silent together may stay silent.
 const DOUBTFUL_PATIENCE: Duration = Duration::from_secs(40);
-/// How often somebody knocks at a node that is late.
+/// How often a late node is probed.
 const KNOCK_EVERY: Duration = Duration::from_millis(250);
-/// How long an agent may be silent that takes connections: it is there, on a machine that is too busy, or it hangs. Its
-/// heartbeats have a thread of their own, which does next to nothing: one that does not come to run in that time cannot
-/// serve requests either.
+/// How long an agent that accepts connections may be silent. It either hangs or runs on an
+/// overloaded machine. Heartbeats have their own, nearly idle thread; an agent that cannot run it
+/// in this time cannot serve requests either.
 const HANGS: Duration = Duration::from_secs(5);
-/// For agents to find a new leader, or to begin.
+/// Time for agents to find a new leader, or to start.
 const SETTLE: Duration = Duration::from_secs(1);
-/// While this process is younger, agents that were not heard yet may be starting too, as after a restart of everything.
+/// For this long after the process starts, agents without a heartbeat may be starting too, as after
+/// a restart of the whole cluster.
 const YOUNG: Duration = Duration::from_secs(10);
-/// The most delay of a node that is remembered. It is forgotten by 2 % with each heartbeat.
+/// The cap on a node's remembered delay, which decays by 2 % with each heartbeat.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 struct Heard {
-    /// By the time that this ledger was awake.
+    /// When the node was last heard, not counting the leader's pauses.
     at: Duration,
-    /// How late it has been lately.
+    /// Its recent delay.
     delay: Duration,
     latency: Latency,
     silent: bool,
-    /// It fell silent, and that was believed: it says nothing about the others.
+    /// It was declared lost, so it does not count among the late nodes.
     lost: bool,
-    /// It may have gone, for all that is known: its connection broke, or it was never heard in this term.
+    /// It is suspect: its heartbeat stream broke, or it has sent no heartbeat in this term.
     dubious: bool,
-    /// When somebody was last sent to knock, since it was last heard.
+    /// When a probe was last requested, since its last heartbeat.
     knocked: Option<Duration>,
-    /// What came of the last knock since it was last heard.
+    /// The result of the last probe since its last heartbeat.
     answer: Option<Knock>,
-    /// Since when all knocks were refused.
+    /// Since when all probes have been refused.
     refused: Option<Duration>,
-    /// When its last heartbeat came, by the same time; none did in this term if `None`.
+    /// When its last heartbeat arrived, on the same clock; `None` if none has in this term.
     beat: Option<Duration>,
 }
 
 /// What [`Ledger::sweep`] found.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Judged {
-    /// Those that have fallen silent; and when whether that is to be believed has changed, all that are.
+    /// Nodes that have become silent; all silent nodes if the ledger's doubt has changed.
     pub fallen: Vec<String>,
-    /// Those that are late: the caller is to knock at them, and to say what came of it by [`Ledger::knocked`].
+    /// Late nodes. The caller probes them and reports the results to [`Ledger::knocked`].
     pub late: Vec<String>,
 }
 
@@ -78,9 +84,10 @@ pub struct Ledger {
     terms: Terms,
     began: Duration,
     swept: Duration,
-    /// Time in which this process did not run when it should have.
+    /// The total time for which this process was paused.
     asleep: Duration,
-    /// When this server was last the only one, or may have been; time asleep is not left out here.
+    /// The last time at which this server was, or may have been, the only one. Pauses are not
+    /// subtracted here.
     alone: Duration,
     nodes: AHashMap<String, Heard>,
     doubtful: bool,
@@ -104,7 +111,7 @@ impl Ledger {
         now.saturating_sub(self.asleep)
     }
 
-    /// A node that is registered, from now on to be heard.
+    /// Starts expecting heartbeats from a registered node.
     pub fn expect(&mut self, node: &str, now: Duration) {
         if !self.nodes.contains_key(node) {
             let now = self.awake(now);
@@ -124,15 +131,15 @@ impl Ledger {
         }
     }
 
-    /// A node that is registered no more. Its lease goes on, and it may be registered again before that has ended: nobody's fence
-    /// is any shorter until then.
+    /// Stops tracking a deleted node. Its lease is still running, and it may register again before
+    /// that expires, so no node's fence may end sooner.
     pub fn forget(&mut self, node: &str) {
         if let Some(beat) = self.nodes.remove(node).and_then(|heard| heard.beat) {
             self.began = self.began.max(beat);
         }
     }
 
-    /// A heartbeat came. Returns whether the node was silent before.
+    /// Records a heartbeat. Returns whether the node was silent before.
     pub fn heard(&mut self, node: &str, now: Duration) -> bool {
         self.expect(node, now);
         let now = self.awake(now);
@@ -177,7 +184,7 @@ impl Ledger {
         Duration::from_secs(seconds).max(self.terms.patience.saturating_sub(lease))
     }
 
-    /// The connection broke over which the node's heartbeats came.
+    /// Records that the node's heartbeat stream broke.
     pub fn broke(&mut self, node: &str) {
         if let Some(heard) = self.nodes.get_mut(node) {
             heard.dubious = true;
@@ -189,7 +196,7 @@ impl Ledger {
         self.nodes.get(node).is_some_and(|heard| heard.dubious)
     }
 
-    /// Somebody knocked at a late node.
+    /// Records the result of probing a late node.
     pub fn knocked(&mut self, node: &str, answer: Knock, now: Duration) {
         let now = self.awake(now);
         if let Some(heard) = self.nodes.get_mut(node)
@@ -201,7 +208,7 @@ impl Ledger {
         }
     }
 
-    /// Judges all nodes.
+    /// Checks all nodes.
     pub fn sweep(&mut self, now: Duration) -> Judged {
         let late = now.saturating_sub(self.swept).saturating_sub(SWEEP);
         if late > HELD_UP {
@@ -235,7 +242,7 @@ impl Ledger {
             let allowed = match heard.answer {
                 _ if doubtful => DOUBTFUL_PATIENCE.max(patience),
                 Some(Knock::Refused | Knock::Unanswered) => patience + heard.delay.max(allowance),
-                // Also while nobody has knocked yet.
+                // This also applies before the first probe.
                 Some(Knock::Opened) | None => HANGS.max(patience) + allowance,
             };
             let is_gone = !doubtful && heard.refused.is_some_and(|since| now >= since + gone);
@@ -259,18 +266,19 @@ impl Ledger {
         self.doubtful
     }
 
-    /// This server is the only one, and gives long leases.
+    /// Records that this server is the only one, and therefore grants long leases.
     pub fn note_alone(&mut self, now: Duration) {
         self.alone = now;
     }
 
-    /// When it last was, for the ledger of its next term.
+    /// When this server was last the only one, for the ledger of its next term.
     pub fn alone(&self) -> Duration {
         self.alone
     }
 
-    /// How long until a node has certainly stopped running what must not run twice; zero if it has. A node that was
-    /// never heard here may have been heard by the leader before, up to the last moment.
+    /// How long until a node has certainly suspended its fenced pods; zero if it has. A node
+    /// without a heartbeat in this term may have got a lease from the previous leader just before
+    /// the election.
     pub fn fenced_in(&self, node: &str, now: Duration) -> Duration {
         self.fenced_with_delay_in(node, Duration::ZERO, now)
     }
@@ -296,13 +304,13 @@ mod tests {
 
     const LONG_AGO: Duration = Duration::ZERO;
 
-    /// Nobody says anything.
+    /// Reports an unanswered probe.
     fn knocked(ledger: &mut Ledger, node: &str, now: u64) {
         ledger.knocked(node, Knock::Unanswered, ms(now));
     }
 
-    /// Lets nodes live until the time given for each (all beat at `offset + n * 500`), and returns when each was
-    /// found silent. Nobody opens.
+    /// Simulates nodes that die at the given times, and returns when each was found silent.
+    /// Heartbeats are sent at `offset + n * 500`, and probes get no response.
     fn play(lives: &[u64], until: u64, mut stalls: impl FnMut(u64) -> bool) -> Vec<Option<u64>> {
         let mut ledger = Ledger::new(Terms::default(), ms(0), LONG_AGO);
         let names: Vec<String> = (0..lives.len()).map(|n| format!("n{n}")).collect();
@@ -348,7 +356,7 @@ mod tests {
         // Two of three can be lost.
         let two = play(&[5000, 5000, u64::MAX], 30_000, |_| false);
         assert!(two[0].is_some() && two[1].is_some(), "{two:?}");
-        // Those that were lost one after the other do not speak for the rest.
+        // Nodes that were lost one after another cast no doubt on the rest.
         let each = play(&[5000, 9000, 13_000, u64::MAX, u64::MAX], 15_000, |_| false);
         assert!(each[..3].iter().all(Option::is_some), "{each:?}");
         let long = play(&[5000, 5000, 5000, u64::MAX], 60_000, |_| false);
@@ -382,7 +390,8 @@ mod tests {
 
     #[test]
     fn a_node_that_opens_is_slow_and_not_lost() {
-        // Whether somebody opens by the time since the last heartbeat, and when the node is found silent.
+        // `opens` is whether a probe connects, by the time since the last heartbeat. `expect` is
+        // when the node is found silent.
         let check = |opens: fn(u64) -> bool, expect: std::ops::RangeInclusive<u64>| {
             let mut ledger = Ledger::new(Terms::default(), ms(0), LONG_AGO);
             let found = (0..30_000).step_by(100).find(|now| {
@@ -412,8 +421,9 @@ mod tests {
 
     #[test]
     fn a_node_whose_agent_is_gone_is_found_before_its_time() {
-        // Of two nodes one is heard until 20 s, or never; then its connection breaks, and this comes of knocks by the
-        // time since. When it is found silent, if it is.
+        // One of two nodes sends heartbeats until 20 s, or never, and then its stream breaks.
+        // `answer` gives the probe result by the time since. `expect` is when the node is found
+        // silent, if ever.
         let check = |was_heard: bool, answer: fn(u64) -> Knock, expect: Option<u64>| {
             let mut ledger = Ledger::new(Terms::default(), ms(20_000), LONG_AGO);
             ledger.expect("n", ms(20_000));
@@ -434,20 +444,20 @@ mod tests {
         };
         for was_heard in [true, false] {
             check(was_heard, |_| Knock::Refused, Some(500));
-            // It still closed its port when it was first asked.
+            // The port was still open at the first probe.
             let closing = |since: u64| match since {
                 0 => Knock::Opened,
                 _ => Knock::Refused,
             };
             check(was_heard, closing, Some(800));
-            // It is back, and will be heard.
+            // The agent has restarted and will send heartbeats.
             let restarts = |since: u64| match since {
                 0..200 => Knock::Refused,
                 _ => Knock::Opened,
             };
             check(was_heard, restarts, None);
         }
-        // A machine that is gone says nothing.
+        // A machine that is down does not respond.
         check(true, |_| Knock::Unanswered, Some(1300));
         check(false, |_| Knock::Unanswered, Some(2300));
     }
@@ -501,7 +511,7 @@ mod tests {
         assert_eq!(ledger.fenced_in("n", ms(20_000)), short);
         ledger.note_alone(ms(20_000));
         assert_eq!(ledger.fenced_in("n", ms(20_000)), long);
-        // It has company again, and gives short ones.
+        // With other servers again, it grants short leases.
         ledger.heard("n", ms(21_000));
         assert_eq!(ledger.fenced_in("n", ms(21_000)), long - ms(1000));
         // The next term begins with what this one knows.

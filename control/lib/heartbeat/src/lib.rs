@@ -1,28 +1,32 @@
-//! Whether nodes live, and how it is made certain that a pod does not run twice.
+//! Node failure detection, and fencing, which ensures that a pod does not run twice.
 //!
-//! Agents send a heartbeat every [`EVERY`] to any server, over a [`Line`] that they keep to it or as a request of its own
-//! ([`BEAT_PATH`]); the server passes it on to the leader of the servers. The
-//! leader notes it in memory ([`Ledger`]) and answers with a lease ([`Tenure`]): for that long after it *sent* the
-//! heartbeat, the agent may run pods that must not run twice ([`runs_once`]). Then it holds them still.
+//! Agents send a heartbeat every [`EVERY`] to any server, over a persistent [`Line`] or as a single
+//! request ([`BEAT_PATH`]). The server forwards it to the leader. The leader records it in memory
+//! ([`Ledger`]) and responds with a lease ([`Tenure`]): for that long after it *sent* the
+//! heartbeat, the agent may run fenced pods, which must not run twice ([`runs_once`]). When the
+//! lease expires, it suspends them.
 //!
-//! Three rules make the fence certain:
+//! Three rules make fencing safe:
 //!
-//! 1. The leader answers only after the group of servers has confirmed that it led when the heartbeat came. So no
-//!    lease is given by a leader that was replaced; and a new one waits as if every node had been heard when it was
-//!    elected.
-//! 2. A lease counts from when the heartbeat was sent, by a clock that goes on while the machine sleeps; the leader
-//!    counts from when it came, and waits for a margin on top.
-//! 3. An agent that was out of touch writes to each such pod before it runs again. The control plane removes a pod
-//!    of a lost node on the condition that nobody has written to it since it was found lost. So one of the two fails.
+//! 1. The leader responds only after a quorum has confirmed that it was the leader when the
+//!    heartbeat arrived. So a deposed leader grants no lease, and a new one waits as if every node
+//!    had sent a heartbeat at its election.
+//! 2. The agent counts a lease from when it sent the heartbeat, on a clock that includes suspend.
+//!    The leader counts from when it arrived, and adds a margin.
+//! 3. An agent whose lease has expired writes to each fenced pod before it resumes it. The control
+//!    plane removes a lost node's pod only if the pod has not changed since the node was found
+//!    lost. So one of the two writes fails.
 //!
-//! A node that is merely slow is not lost: before its pods are replaced, the leader [knocks](knock()) at its agent's port.
-//! That takes connections as long as the agent's process is there, however busy its machine is. When the process is gone
-//! the machine refuses them, and the node is lost at once.
+//! A node that is merely slow is not lost: before its pods are replaced, the leader
+//! [probes](knock()) its agent's port. The port accepts connections as long as the agent's process
+//! exists, however busy the machine is. Once the process is gone, the machine refuses them, and the
+//! node is lost immediately.
 //!
-//! Timeouts follow the latency of each node's heartbeats (`latency`, [`Hedger`]). The lease itself is fixed, because a new
-//! leader must know how long to wait; a pod that needs more has a [`FencingDelay`].
+//! Timeouts follow the latency of each node's heartbeats (`latency`, [`Hedger`]). The lease itself
+//! is fixed, because a new leader must know how long to wait; a pod that needs more has a
+//! [`FencingDelay`].
 //!
-//! [`desk`] is the server's end, with its I/O; `line` and `knock` are I/O too, all else is pure.
+//! [`desk`] is the server's side, with its I/O. `line` and `knock` also do I/O; the rest is pure.
 
 mod delay;
 pub mod desk;
@@ -49,22 +53,22 @@ pub use once::{HEARTBEAT_ANNOTATION, has_claims, runs_once};
 pub use stop::{SHUTTING_DOWN, announced_stop};
 pub use tenure::{Moment, Pass, Renewed, Tenure};
 
-/// Between two heartbeats of a node.
+/// The interval between a node's heartbeats.
 pub const EVERY: Duration = Duration::from_millis(500);
 /// For one heartbeat, at the agent and at each server: three round trips and two fsyncs, with a wide margin.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What is agreed on between servers and nodes. All servers of a cluster must have the same.
+/// Timing that servers and nodes share. It must be the same on all servers of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// How long after a heartbeat an agent may run pods that must not run twice.
+    /// How long after a heartbeat an agent may run fenced pods.
     pub lease: Duration,
-    /// The same, as given by a server that is the only one: nobody replaces pods while it restarts, so that they may well
-    /// run on for so long.
+    /// The lease in a cluster with one server. It is longer, because no pods are replaced while
+    /// that server restarts.
     pub lone_lease: Duration,
     /// How long a node that is usually punctual may be silent before its pods are replaced.
     pub patience: Duration,
-    /// The same, while its machine says that the agent's process is gone. It may be starting again.
+    /// The same if its machine refuses connections to the agent, which may be restarting.
     pub gone: Duration,
 }
 
@@ -91,8 +95,8 @@ impl Terms {
         }
     }
 
-    /// For nodes in the process of their only server: neither can be lost without the other, and whoever is late is
-    /// merely busy.
+    /// For nodes that run in the process of their only server. They cannot fail separately, so a
+    /// late node is merely busy.
     pub fn one_process() -> Self {
         Self {
             lease: Duration::from_secs(40),
@@ -103,23 +107,23 @@ impl Terms {
     }
 }
 
-/// So long after the last heartbeat that was answered with this lease, an agent has certainly stopped running what must
-/// not run twice: clocks that differ by less than 2 % are allowed for, and a tick of the guests' scheduler.
+/// How long after a heartbeat with this lease an agent has certainly suspended its fenced pods. The
+/// margin covers clock drift below 2 % and one tick of the guests' scheduler.
 pub(crate) fn fenced_after(lease: Duration) -> Duration {
     lease + lease / 50 + Duration::from_millis(100)
 }
 
 /// Where agents send heartbeats.
 pub const BEAT_PATH: &str = "/euston/v1/heartbeat";
-/// Where servers pass them on.
+/// Where servers relay them.
 pub(crate) const RELAY_PATH: &str = "/euston/v1/heartbeats";
-/// Where they say whose lines broke.
+/// Where servers report broken heartbeat streams.
 pub(crate) const BREAK_PATH: &str = "/euston/v1/heartbeats/broken";
 
-/// The answer to a heartbeat.
+/// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Granted {
-    /// For so long after it was sent.
+    /// The lease, counted from when the heartbeat was sent.
     pub lease_millis: u64,
 }

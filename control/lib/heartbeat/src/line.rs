@@ -1,8 +1,9 @@
-//! A connection that an agent keeps to one server for its heartbeats. It costs somewhat less than requests, and either end
-//! notices at once when the other's process is gone.
+//! An agent's persistent heartbeat stream to one server. It is somewhat cheaper than requests, and
+//! each end notices immediately when the other's process exits.
 //!
-//! The agent writes one byte, and the server answers with the milliseconds of the lease, in four bytes of network order;
-//! 0 if the group of servers gives none just now. The next heartbeat comes after that.
+//! The agent writes one byte. The server responds with the lease in milliseconds, as four bytes in
+//! network order, or 0 if it cannot grant one now. Only then does the agent send the next
+//! heartbeat.
 
 use std::io;
 use std::time::Duration;
@@ -15,22 +16,22 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Where servers take such connections.
+/// The path that opens a heartbeat stream.
 pub(crate) const LINE_PATH: &str = "/euston/v1/heartbeat/line";
-/// What they are upgraded to.
+/// The protocol name for the HTTP upgrade.
 pub(crate) const LINE_PROTOCOL: &str = "euston-heartbeat";
-/// What a heartbeat is.
+/// The byte that is sent as a heartbeat.
 const BEAT: u8 = 1;
 
-/// An agent's end.
+/// The agent's end of a heartbeat stream.
 #[derive(Debug)]
 pub struct Line<S = TokioIo<Upgraded>>(S);
 
 impl Line {
-    /// Connects to a server, given as `https://HOST:PORT`. For how long is for the caller to bound.
+    /// Connects to a server, given as `https://HOST:PORT`. The caller applies the timeout.
     ///
     /// # Errors
-    /// Why there is no connection.
+    /// Why connecting failed.
     pub async fn open(client: &HttpsClient, server: &str) -> Result<Self, String> {
         let body = Empty::<Bytes>::new().map_err(|never| match never {});
         let request = Request::get(format!("{server}{LINE_PATH}"))
@@ -49,8 +50,9 @@ impl Line {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Line<S> {
-    /// Sends a heartbeat, and returns the lease that it is answered with; `None` if the server has none to give. Whoever
-    /// does not wait for the answer must drop the line: the next one would be taken for it.
+    /// Sends a heartbeat and returns the lease; `None` if the server grants none. Not cancel-safe:
+    /// after a cancellation, drop the stream, or the late response would be matched to the next
+    /// heartbeat.
     ///
     /// # Errors
     /// When the connection is broken.
@@ -61,20 +63,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Line<S> {
         Ok((millis > 0).then(|| Duration::from_millis(millis.into())))
     }
 
-    /// Returns when the line is broken, which it is too when the server speaks without having been asked. Between
-    /// heartbeats only.
+    /// Resolves when the stream breaks or the server sends unrequested data. Call it only between
+    /// heartbeats.
     pub async fn broken(&mut self) {
-        // Of one byte none is lost when this is dropped.
+        // Reading a single byte is cancel-safe.
         let _ = self.0.read_u8().await;
     }
 }
 
-/// A server's end: waits for the next heartbeat. False if the line is broken.
+/// On the server: waits for the next heartbeat. Returns `false` if the stream is broken.
 pub(crate) async fn beaten(line: &mut (impl AsyncRead + Unpin)) -> bool {
     matches!(line.read_u8().await, Ok(BEAT))
 }
 
-/// A server's end: answers a heartbeat. False if the line is broken.
+/// On the server: responds to a heartbeat. Returns `false` if the stream is broken.
 pub(crate) async fn grant(line: &mut (impl AsyncWrite + Unpin), lease: Option<Duration>) -> bool {
     let millis = lease.map_or(0, |lease| {
         u32::try_from(lease.as_millis()).unwrap_or(u32::MAX)

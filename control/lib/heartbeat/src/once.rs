@@ -1,4 +1,4 @@
-//! Which pods must not run twice, and who answers for them.
+//! Which pods need fencing, and which nodes send heartbeats.
 
 use euston_api::owners;
 use euston_api::volumes::pod_claims;
@@ -14,8 +14,8 @@ pub fn has_claims(pod: &Pod) -> bool {
     spec.is_some_and(|spec| !pod_claims(name, spec).is_empty())
 }
 
-/// Whether a pod is replaced under its own name while it must not run any more: pods of StatefulSets. Those with
-/// claims are not replaced, and so need not be held still.
+/// Whether a pod needs fencing: a StatefulSet's pod is replaced under the same name, and must not
+/// run twice. Pods with claims are not replaced, so they need no fencing.
 pub fn runs_once(pod: &Pod) -> bool {
     owners::controller_of(&pod.metadata).is_some_and(|owner| owner.kind == "StatefulSet")
         && !has_claims(pod)

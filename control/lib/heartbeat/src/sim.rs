@@ -1,6 +1,7 @@
-//! One StatefulSet pod, a few agents and servers, under a seed: messages are lost and late, agents and servers pause
-//! and are cut off, leaders change and do not know it. At no moment does the pod run on two agents.
-//! The pod's fencing delay grows at random times, and its agent learns of that late.
+//! A seeded simulation of one StatefulSet pod, a few agents and servers. Messages are lost and
+//! delayed, agents and servers pause and are partitioned, and deposed leaders do not notice. The
+//! pod must never run on two agents. Its fencing delay grows at random times, and its agent learns
+//! of that late.
 
 mod latency;
 
@@ -16,14 +17,14 @@ use crate::{EVERY, Knock, Ledger, Moment, Pass, SWEEP, Tenure, Terms};
 const AGENTS: usize = 4;
 const SERVERS: usize = 3;
 const STEP: u64 = 10;
-/// Every agent's clock goes wrong by up to so many thousandths.
+/// The largest relative drift of an agent's clock.
 const DRIFT: f64 = 0.008;
 
 /// A message, and when it arrives.
 enum Mail {
-    /// From an agent: when it was sent, by its clock, and to which server.
+    /// A heartbeat: the agent, the send time on its clock, and the server.
     Beat(usize, Moment, usize),
-    /// To an agent: its own time from the heartbeat.
+    /// A lease: the agent, and the send time of its heartbeat.
     Grant(usize, Moment),
     /// An agent confirms the pod with this uid, in this episode.
     Confirm(usize, u64, u64),
@@ -107,7 +108,7 @@ impl World {
         self.leader = server;
         let mut ledger = Ledger::new(Terms::default(), ms(self.now), Duration::ZERO);
         (0..AGENTS).for_each(|agent| ledger.expect(&agent.to_string(), ms(self.now)));
-        // The one before goes on to believe that it leads.
+        // The previous leader still believes that it leads.
         self.servers[server].believes = Some((self.term, ledger));
     }
 
@@ -133,7 +134,7 @@ impl World {
                     return;
                 };
                 ledger.heard(&agent.to_string(), ms(now));
-                // The group confirms only who leads.
+                // The group confirms only the current leader.
                 if *believed == term {
                     self.send(Mail::Grant(agent, sent));
                 }
@@ -200,13 +201,14 @@ impl World {
     }
 
     fn server(&mut self, server: usize) {
-        // Read first, then judged, then confirmed, then removed.
+        // Read the pod, check the fence, confirm leadership, then remove the pod.
         let (_, version, at) = self.pod;
         let now = ms(self.now);
         let Some((believed, ledger)) = &mut self.servers[server].believes else {
             return;
         };
-        // Nobody opens, and some answers are lies: most pods are replaced so, and most could run twice.
+        // Probes never connect, and some results are false. That maximizes replacements, and with
+        // them the risk of running twice.
         for late in ledger.sweep(now).late {
             let answer = match self.random.random_ratio(1, 2) {
                 true => Knock::Refused,
@@ -286,7 +288,8 @@ impl World {
         }
     }
 
-    /// Where the pod runs: a paused agent runs nothing, and one that is cut off does by its lease.
+    /// The agents that run the pod. A paused agent runs nothing; a partitioned one runs it while
+    /// its lease lasts.
     fn runs(&self) -> Vec<usize> {
         let runs = |agent: &usize| {
             let here = &self.agents[*agent];

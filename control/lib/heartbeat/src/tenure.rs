@@ -1,15 +1,15 @@
-//! The agent's side: the lease that it has, and which pods may run by it.
+//! The agent's side: its lease, and which pods may run under it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A time by the clock that leases are measured with: since the machine started, its sleep included.
+/// An instant on the clock of leases: the time since boot, including suspend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(u64);
 
 impl Moment {
-    /// The present one.
+    /// The current time.
     pub fn now() -> Self {
         Self::at(euston_platform::clock::since_boot())
     }
@@ -20,27 +20,28 @@ impl Moment {
     }
 }
 
-/// What an answer to a heartbeat did.
+/// The effect of a heartbeat response on the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewed {
-    /// The lease never ran out.
+    /// The lease was extended without a gap.
     Goes,
-    /// It had run out, or there was none: everything that runs by it has to be confirmed again.
+    /// A new lease begins after a gap, so every fenced pod must be confirmed again.
     Begins,
-    /// The answer came after the time that it gave.
+    /// The granted lease had already expired when the response arrived.
     TooLate,
 }
 
-/// The lease of one agent. Whoever asks whether it holds pays for reading a clock.
+/// One agent's lease. Checking it costs one clock read.
 #[derive(Debug, Default)]
 pub struct Tenure {
     until: AtomicU64,
-    /// Counts the times that the lease began anew; 0 before the first.
+    /// Counts how often a new lease began after a gap; 0 before the first.
     episode: AtomicU64,
 }
 
 impl Tenure {
-    /// Takes note of an answer that came `now`, to a heartbeat that was `sent` then. One task does this.
+    /// Records a lease that arrived `now`, for the heartbeat that was sent at `sent`. Only one task
+    /// may call this.
     pub fn renew(&self, sent: Moment, lease: Duration, now: Moment) -> Renewed {
         let lease = u64::try_from(lease.as_nanos()).unwrap_or(u64::MAX);
         let until = sent.0.saturating_add(lease);
@@ -50,7 +51,8 @@ impl Tenure {
         let before = self.until.load(Ordering::SeqCst);
         let goes = now.0 < before;
         if !goes {
-            // Before the new time is seen, so that nobody goes on by what was confirmed earlier.
+            // Increment before publishing the new expiry, so that no pod runs on an earlier
+            // confirmation.
             self.episode.fetch_add(1, Ordering::SeqCst);
         }
         self.until.store(until.max(before), Ordering::SeqCst);
@@ -59,7 +61,7 @@ impl Tenure {
 
     /// The episode of the lease, while it holds.
     pub fn episode(&self, now: Moment) -> Option<u64> {
-        // In this order: whoever sees a new time sees its episode too.
+        // In this order, so that a reader that sees a new expiry also sees its episode.
         let until = self.until.load(Ordering::SeqCst);
         let episode = self.episode.load(Ordering::SeqCst);
         (now.0 < until).then_some(episode)
@@ -88,7 +90,7 @@ impl Pass {
         (episode != self.confirmed.load(Ordering::SeqCst)).then_some(episode)
     }
 
-    /// The pod was written to, by a request that began in that episode.
+    /// Records a successful write to the pod, by a request that began in `episode`.
     pub fn confirm(&self, episode: u64) {
         self.confirmed.store(episode, Ordering::SeqCst);
     }
@@ -122,7 +124,7 @@ mod tests {
         assert_eq!(tenure.renew(at(510), LEASE, at(520)), Renewed::Goes);
         assert!(pass.holds(at(1509)));
         assert!(!pass.holds(at(1510)), "it ran out");
-        // An answer that was under way while the agent slept is worth nothing.
+        // A response that was in flight while the agent was paused grants nothing.
         assert_eq!(tenure.renew(at(1010), LEASE, at(2010)), Renewed::TooLate);
         assert_eq!(tenure.renew(at(2500), LEASE, at(2600)), Renewed::Begins);
         assert!(!pass.holds(at(2700)), "it may have been replaced meanwhile");

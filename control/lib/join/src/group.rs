@@ -1,4 +1,4 @@
-//! The group of servers, as this crate needs it. Whoever runs the store implements it.
+//! The group of servers, as this crate needs it. The owner of the store implements it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -49,7 +49,7 @@ impl<'de> Deserialize<'de> for GroupId {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// Given once and never again.
+    /// Never reused.
     pub id: GroupId,
     /// The server's name; empty until it has started for the first time.
     pub name: String,
@@ -57,10 +57,10 @@ pub struct Member {
     pub peer_urls: Vec<String>,
     /// Where the API is reached on it (`https://HOST:PORT`); empty until it has started for the first time.
     pub client_urls: Vec<String>,
-    /// Whether it follows without having a vote.
+    /// Whether it is a learner, without a vote.
     pub learner: bool,
-    /// Whether it ever ran. One that did may have promised things to the group that only its data
-    /// directory remembers, so nobody else may take its id.
+    /// Whether it has ever run. Only its data directory then holds its Raft state, so no other
+    /// machine may take its ID.
     pub started: bool,
     /// Whether it can be reached now, where that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -88,20 +88,20 @@ pub struct MemberStatus {
     pub round_trip_micros: Option<u64>,
 }
 
-/// Why the group did not do what was asked. Each holds a sentence for people.
+/// Why a request to the group failed. Each variant holds a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
     /// There is no such member.
     #[error("{0}")]
     NotFound(String),
-    /// The group will not do it as things stand: it would lose its quorum, a learner is not ready, a member
-    /// exists already.
+    /// The group rejects it: it would lose its quorum, a learner is not ready, or the member
+    /// already exists.
     #[error("{0}")]
     Refused(String),
     /// There is no leader, or no quorum. Nothing has changed; it may work later or at another server.
     #[error("{0}")]
     Unavailable(String),
-    /// Whether it happened is unknown; ask for the members.
+    /// The outcome is unknown; list the members to find out.
     #[error("{0}")]
     Unknown(String),
 }
@@ -112,7 +112,7 @@ pub trait Group: Send + Sync + 'static {
     /// The group's id.
     fn cluster_id(&self) -> GroupId;
 
-    /// All members, as of now: not what a member that lags behind believes.
+    /// All members, from a linearizable read.
     ///
     /// # Errors
     /// [`GroupError::Unavailable`] where the group cannot confirm it.
@@ -147,10 +147,10 @@ pub trait Group: Send + Sync + 'static {
         self.alarms().await.map(drop)
     }
 
-    /// Who leads, as far as this member knows.
+    /// The leader, as far as this member knows.
     fn leader(&self) -> Option<GroupId>;
 
-    /// Tells the group of a new member without a vote. The id was never used before.
+    /// Adds a learner with a new ID.
     ///
     /// # Errors
     /// See [`GroupError`]; `Refused` where a member with this URL exists.
@@ -162,7 +162,7 @@ pub trait Group: Send + Sync + 'static {
     /// See [`GroupError`].
     async fn promote(&self, id: GroupId) -> Result<(), GroupError>;
 
-    /// Removes a member for good.
+    /// Removes a member permanently.
     ///
     /// # Errors
     /// See [`GroupError`].

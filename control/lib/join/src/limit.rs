@@ -1,17 +1,17 @@
-//! How many wrong tokens are looked at.
+//! Rate-limits attempts with wrong tokens.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Wrong tokens in a window, from all sides together, and tokens that are being looked at. Nobody guesses 128
-/// bits; this bounds the reads and log lines that somebody can cause who tries. A cluster that starts has
-/// that many nodes joining at one moment.
+/// The most wrong tokens per window from all clients, including tokens that are being checked. 128
+/// bits cannot be guessed; this bounds the reads and log lines that an attacker can cause. A
+/// starting cluster has this many nodes joining at once.
 const WRONG_MAX: u32 = 32;
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// Counts wrong tokens. Where there were too many, all joins of the rest of that second are told to come
-/// back, which the joining side does by itself.
+/// Counts wrong tokens. Above the limit, all joins are rejected for the rest of that second, and
+/// clients retry automatically.
 pub(crate) struct WrongTokens(Mutex<Window>);
 
 struct Window {
@@ -27,8 +27,8 @@ impl WrongTokens {
         }))
     }
 
-    /// Whether a token may be looked at. It counts as wrong until it is found [`right`](Self::right), so that
-    /// many at the same moment are not looked at all together.
+    /// Whether a token may be checked. It counts as wrong until it is found [`right`](Self::right),
+    /// so that concurrent attempts cannot exceed the limit.
     pub(crate) fn may_try(&self, now: Instant) -> bool {
         let mut window = self.0.lock();
         if now.duration_since(window.since) >= WINDOW {
@@ -44,7 +44,7 @@ impl WrongTokens {
         true
     }
 
-    /// One that was looked at was not wrong.
+    /// Records that a checked token was valid.
     pub(crate) fn right(&self) {
         let mut window = self.0.lock();
         // The window that counted it may be over.

@@ -1,4 +1,4 @@
-//! What is decided about a join: pure functions of what is asked and what is there.
+//! The decisions about a join, as pure functions of the request and the members.
 
 use std::net::IpAddr;
 
@@ -9,14 +9,14 @@ use crate::group::{GroupId, Member};
 use crate::refusal::{Refusal, Result};
 use crate::token::Role;
 
-/// A certificate names them all. A machine has a few.
+/// The most addresses in a node's certificate. A machine has only a few.
 const ADDRESSES_MAX: usize = 16;
 
-/// What the certificate of a node is good for: its addresses and its name.
+/// The subject alternative names of a node's certificate: its addresses and its name.
 ///
-/// Refuses a name that cannot be a node's, and names and addresses of the API itself: with those, a node could
-/// pose as a server. A server's token may ask for its address too, as a server has a node of its own; and on
-/// a loopback address nobody is reached from another machine.
+/// Rejects an invalid node name, and the names and addresses of the API itself, with which a node
+/// could impersonate a server. A server token may request its own address, because a server has a
+/// node too. Loopback addresses are allowed, because other machines cannot reach them.
 pub(crate) fn node_names(
     name: &str,
     addresses: &[IpAddr],
@@ -50,7 +50,7 @@ pub(crate) fn node_names(
         .filter_map(|url| url.parse().ok())
         .collect();
     let of_api = |host: &str| of_servers.iter().any(|server| server.host() == host);
-    // 0: of the loopback addresses there is no need to know.
+    // With 0, because only the names matter here, not the loopback addresses.
     if euston_tls::loopback_sans(0).iter().any(|n| n == name) || of_api(name) {
         return Err(Refusal::invalid(format!(
             "{name:?} cannot be the name of a node, because it is a name of the API server; choose another with --name"
@@ -80,10 +80,10 @@ fn node_name_problems(name: &str) -> Vec<String> {
     problems
 }
 
-/// Where a server that joins finds its place.
+/// The membership of a joining server.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// It was announced before and never started: asked again, or announced by a replacement.
+    /// It was added before but never started: the join is a retry, or a replacement added it.
     Waiting(GroupId),
     /// The group does not know it yet.
     New,
@@ -131,7 +131,7 @@ pub(crate) fn peer_url(text: &str) -> Result<String> {
     Ok(format!("https://{address}"))
 }
 
-/// The member that somebody means: by name, or by id.
+/// Finds a member by name or ID.
 pub(crate) fn find<'a>(which: &str, members: &'a [Member]) -> Result<&'a Member> {
     let named: Vec<&Member> = members.iter().filter(|m| m.name == which).collect();
     match named.as_slice() {
@@ -333,7 +333,7 @@ mod tests {
     fn a_member_is_found_by_name_or_id() {
         let mut all = members();
         all.push(member(0xa4, "s3", "10.0.0.4", true));
-        // A name that reads as the id of another: names are what people type.
+        // A name that equals another member's ID: the name wins.
         all.push(member(0xa5, "a1", "10.0.0.5", true));
         for (which, expect) in [
             ("s1", Ok(0xa1)),

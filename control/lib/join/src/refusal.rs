@@ -1,4 +1,4 @@
-//! A request that is not granted, as Kubernetes' `Status` says it.
+//! A rejected request, as a Kubernetes `Status`.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 
 use crate::group::GroupError;
 
-/// Why, for machines (code and reason) and for people.
+/// A status code, a reason and a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) code: u16,
@@ -18,7 +18,7 @@ pub(crate) struct Refusal {
 /// What every handler returns.
 pub(crate) type Result<T> = std::result::Result<T, Refusal>;
 
-/// When to come back, said with 429 and 503.
+/// The `Retry-After` of 429 and 503 responses.
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 
 impl Refusal {
@@ -79,7 +79,7 @@ impl Refusal {
         Self::new(504, "Timeout", message)
     }
 
-    /// The cluster's own API, which this service is a client of, did not do what was needed.
+    /// The error for a failed call to the cluster's own API.
     pub(crate) fn api(attempted: &str, error: &kube::Error) -> Self {
         let message = format!("cannot {attempted}: {error}");
         match error {

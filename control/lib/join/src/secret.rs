@@ -1,4 +1,4 @@
-//! Random bits that prove something, and what is kept to recognise them.
+//! Random secrets, and the hashes that are stored to verify them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,8 +17,8 @@ impl Secret {
         Self(rand::random())
     }
 
-    /// What the cluster keeps. It needs no salt and no slow function: nobody finds 128 random bits by
-    /// trying, whoever may read this.
+    /// The hash that the cluster stores. It needs no salt and no slow function, because 128 random
+    /// bits cannot be found by brute force.
     pub fn hash(&self) -> SecretHash {
         SecretHash(Sha256::digest(self.0).into())
     }
@@ -52,7 +52,7 @@ impl FromStr for Secret {
 pub struct SecretHash([u8; 32]);
 
 impl SecretHash {
-    /// Whether this is the hash of `secret`. Takes the same time whatever the answer.
+    /// Whether this is the hash of `secret`, in constant time.
     pub fn matches(&self, secret: &Secret) -> bool {
         let other = secret.hash();
         let difference = self.0.iter().zip(other.0);

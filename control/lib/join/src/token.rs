@@ -1,4 +1,4 @@
-//! The text that lets a machine into a cluster.
+//! Join tokens.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +7,7 @@ use euston_tls::Fingerprint;
 
 use crate::secret::Secret;
 
-/// What a token is good for.
+/// The role that a token grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// Joining as a worker.
@@ -44,7 +44,7 @@ impl FromStr for Role {
     }
 }
 
-/// What tells tokens apart, also when they are listed: 10 hexadecimal digits. Not secret.
+/// A token's public ID: 10 hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TokenId(String);
 
@@ -89,11 +89,11 @@ impl FromStr for TokenId {
 /// sent anywhere. `Display` shows all of it, `Debug` leaves the secret out.
 #[derive(Clone, Debug)]
 pub struct JoinToken {
-    /// What the holder was told that it is good for. The cluster goes by what it noted itself.
+    /// The role, for the holder's information. The cluster uses its own record.
     pub role: Role,
     /// Which token this is.
     pub id: TokenId,
-    /// What proves it.
+    /// The secret that authenticates it.
     pub secret: Secret,
     /// The CA of the cluster that it is for.
     pub ca: Fingerprint,
@@ -125,7 +125,7 @@ impl fmt::Display for JoinToken {
 
 const PREFIX: &str = "euston-";
 
-/// A text that is no join token. It does not repeat the text, which may be nearly one.
+/// An invalid join token. The message omits the text, which may be almost a valid token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this is not a join token: {why}; a token looks like euston-agent.ID.SECRET.CAFINGERPRINT, and `euston token create --role agent` on a server creates one"

@@ -1,4 +1,4 @@
-//! The tokens that a cluster knows: a Secret for each, with the hash of what only the holder has.
+//! A cluster's join tokens. Each is a Secret with the hash of the token's secret.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ pub(crate) const NAMESPACE: &str = "kube-system";
 const TYPE: &str = "euston.dev/join-token";
 const NAME_PREFIX: &str = "euston-token-";
 
-/// Longer than any plan, and small enough that no sum with it leaves the calendar.
+/// The longest lifetime: more than is ever needed, and small enough not to overflow a timestamp.
 const TTL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
-/// A note for people.
+/// The size limit of a description.
 const NOTE_BYTES_MAX: usize = 1024;
 /// On a token's Secret: the only node that may join with it.
 const NODE_LABEL: &str = "euston.dev/join-node";
@@ -26,52 +26,52 @@ const NODE_LABEL: &str = "euston.dev/join-node";
 /// A token to be made.
 #[derive(Clone, Debug)]
 pub struct NewToken {
-    /// What it is good for.
+    /// The role that it grants.
     pub role: Role,
-    /// How long; for ever if `None`.
+    /// Its lifetime; unlimited if `None`.
     pub ttl: Option<Duration>,
-    /// For people; may be empty.
+    /// A description; may be empty.
     pub description: String,
-    /// Who made it; may be empty.
+    /// Its creator; may be empty.
     pub created_by: String,
 }
 
-/// What the cluster knows of a token. The token itself it does not know.
+/// A token's metadata. The cluster does not store the token itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenInfo {
-    /// Which.
+    /// Its ID.
     pub id: TokenId,
-    /// What it is good for.
+    /// The role that it grants.
     pub role: Role,
-    /// For people.
+    /// Its description.
     pub description: String,
-    /// Who made it.
+    /// Its creator.
     pub created_by: String,
     /// When it was made.
     pub created: Option<Timestamp>,
-    /// When it ends, if it does.
+    /// When it expires, if ever.
     pub expires: Option<Timestamp>,
 }
 
 impl TokenInfo {
-    /// Whether it is over.
+    /// Whether it has expired.
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|end| end <= now)
     }
 }
 
-/// Why something about tokens failed.
+/// Why a token operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
-    /// The cluster's API did not do it.
+    /// An API call failed.
     #[error("cannot {action}: {source}")]
     Api {
         /// What was attempted, on which token.
         action: String,
-        /// The API's answer.
+        /// The API's error.
         source: kube::Error,
     },
-    /// A wish that cannot be met.
+    /// The requested token is invalid.
     #[error("cannot create a token: {0}")]
     Wish(String),
     /// There is no such token.
@@ -79,24 +79,25 @@ pub enum TokenError {
     NotFound(TokenId),
 }
 
-/// Why a token does not let anybody in.
+/// Why a token is rejected.
 #[derive(Debug)]
 pub(crate) enum CheckError {
-    /// Unknown, or with another secret: one answer for both, so that ids cannot be guessed.
+    /// Unknown, or the secret does not match. Both give the same error, so that IDs cannot be
+    /// probed.
     Wrong,
-    /// It was right once.
+    /// It has expired.
     Expired(Timestamp),
-    /// Somebody changed its Secret.
+    /// Its Secret was modified.
     Damaged(String),
-    /// The cluster cannot look.
+    /// Its Secret cannot be read.
     Api(kube::Error),
 }
 
-/// Makes a token, for the cluster whose CA has the fingerprint `ca`. This is the only time that its
-/// secret is seen. Tokens that are over are removed on the way, since nothing else does that.
+/// Creates a token for the cluster whose CA has the fingerprint `ca`. Its secret is available only
+/// now. Also removes expired tokens, because nothing else does.
 ///
 /// # Errors
-/// [`TokenError::Wish`] for a time or text out of bounds; [`TokenError::Api`].
+/// [`TokenError::Wish`] for a lifetime or text out of bounds; [`TokenError::Api`].
 pub async fn create(
     client: &Client,
     new: &NewToken,
@@ -215,7 +216,7 @@ pub async fn list(client: &Client) -> Result<Vec<TokenInfo>, TokenError> {
     Ok(infos)
 }
 
-/// Makes a token good for nothing. Who joined with it stays.
+/// Deletes a token. Machines that have already joined are not affected.
 ///
 /// # Errors
 /// [`TokenError::NotFound`], [`TokenError::Api`].
@@ -283,7 +284,7 @@ fn encode(info: &TokenInfo, hash: &SecretHash) -> SecretObject {
         },
         type_: Some(TYPE.to_owned()),
         string_data: Some(data.into_iter().map(|(k, v)| (k.to_owned(), v)).collect()),
-        // A token is made, used and deleted; nobody has a reason to change one.
+        // Tokens are created, used and deleted, but never changed.
         immutable: Some(true),
         ..SecretObject::default()
     }

@@ -1,4 +1,4 @@
-//! What a connection is doing: whether a request ever came, and how many are under way.
+//! Tracks a connection's requests: whether there has been one, and how many are in flight.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(crate) struct Activity(Mutex<State>);
 struct State {
     seen: bool,
     under_way: usize,
-    /// When the last one ended; of no meaning while one is under way.
+    /// When the last request ended; meaningless while one is in flight.
     idle_since: Instant,
 }
 
@@ -37,7 +37,7 @@ impl Activity {
         change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// A request is under way until what this returns is dropped.
+    /// Counts a request as in flight until the result is dropped.
     pub(crate) fn begin(self: &Arc<Self>) -> Busy {
         self.change(|state| {
             state.seen = true;
@@ -46,7 +46,7 @@ impl Activity {
         Busy(Arc::clone(self))
     }
 
-    /// How long no request has been under way; `None` if there never was one.
+    /// How long no request has been in flight; `None` if there never was one.
     pub(crate) fn idle_for(&self) -> Option<Duration> {
         self.change(|state| match (state.seen, state.under_way) {
             (false, _) => None,
@@ -56,11 +56,11 @@ impl Activity {
     }
 }
 
-/// A request that is under way.
+/// An in-flight request.
 pub(crate) struct Busy(Arc<Activity>);
 
 impl Busy {
-    /// Keeps the request under way until its answer's body is sent.
+    /// Keeps the request in flight until its response body is sent.
     pub(crate) fn until_sent(self, body: Body) -> Body {
         Body::new(Sending {
             body: Outward::new(body),

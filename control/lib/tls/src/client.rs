@@ -26,10 +26,10 @@ use crate::{Identity, TlsError};
 /// A request body: any stream of bytes.
 pub type ClientBody = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
-/// Bytes of answers that a client may not have read yet: of one stream, and of all on a connection. h2 ends a connection on which
-/// too many small pieces wait, and lets as many wait as half of its window has room for. Watches and answers that are streamed come in
-/// small pieces, and with the 64 KiB that a connection begins with, a hundred of them ended everybody's requests whenever a
-/// client was busy.
+/// The flow control windows of one stream and of a connection. h2 closes a connection on which too
+/// many small frames are buffered, and allows as many as fit half its window. Watches and streamed
+/// responses come in small frames; with the default 64 KiB, a hundred of them fail all requests
+/// whenever a client is busy.
 pub const H2_STREAM_WINDOW: u32 = 1 << 20;
 /// See [`H2_STREAM_WINDOW`].
 pub const H2_CONNECTION_WINDOW: u32 = 32 << 20;
@@ -86,7 +86,7 @@ impl Service<Uri> for BoundedConnect {
     }
 }
 
-/// The name that a server's certificate must be for: this one, or else the one that it is reached by.
+/// The name that a server's certificate must have: this one, or else the host that was dialled.
 #[derive(Clone)]
 struct Expected(Option<ServerName<'static>>);
 
@@ -99,7 +99,7 @@ impl ResolveServerName for Expected {
     }
 }
 
-/// A request that got no answer.
+/// A request that got no response.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {method} {uri}: {}", chain(source))]
 pub struct SendError {
@@ -140,8 +140,8 @@ impl HttpsClient {
         Ok(Self::with(config, Expected(Some(expected))))
     }
 
-    /// A client that takes any server for the one that is meant, for those whose administrator wants it so: whoever is in between
-    /// can read and change everything.
+    /// A client that does not verify the server's certificate, for administrators who opt in. A man
+    /// in the middle can read and change everything.
     ///
     /// # Errors
     /// When a PEM text is not usable.
@@ -149,7 +149,7 @@ impl HttpsClient {
         Ok(Self::with(trusting_config(identity)?, Expected(None)))
     }
 
-    /// A client that trusts whom this machine trusts. Reads its certificates, which takes a while.
+    /// A client that trusts the system's CAs. Reading them takes a while.
     ///
     /// # Errors
     /// When rustls refuses the configuration.

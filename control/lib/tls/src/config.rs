@@ -122,7 +122,8 @@ pub fn client_config(ca_pem: &str, identity: Option<&Identity>) -> Result<Client
     shown(builder, identity)
 }
 
-/// The same towards a server whose certificate may be any: whoever is in between can read and change everything.
+/// The same without verifying the server's certificate. A man in the middle can read and change
+/// everything.
 pub(crate) fn trusting_config(identity: Option<&Identity>) -> Result<ClientConfig, TlsError> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()

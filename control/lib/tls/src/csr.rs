@@ -1,4 +1,4 @@
-//! Certificates for keys that somebody else holds: the request, and the signing of it.
+//! Certificate signing requests, for keys that stay with the requester.
 
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, KeyPair, PKCS_ECDSA_P256_SHA256,
@@ -23,8 +23,8 @@ impl std::fmt::Debug for SigningRequest {
 }
 
 impl SigningRequest {
-    /// Makes a key and a request for it. The request names no subject: who asks is for the
-    /// authority to decide.
+    /// Generates a key and a request for it. The request has no subject, because the authority
+    /// chooses that.
     ///
     /// # Errors
     /// When the system has no random numbers.

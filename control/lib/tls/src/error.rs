@@ -13,7 +13,7 @@ pub enum TlsError {
         action: &'static str,
         /// The file or folder.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// A file or string holds no usable certificate or key.
@@ -45,7 +45,7 @@ pub enum TlsError {
     Accept {
         /// The listener's address.
         address: String,
-        /// The operating system's answer.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::TlsError;
 
-/// Who may read a file.
+/// The permissions of a file.
 #[derive(Clone, Copy, Debug)]
 pub enum Access {
     /// Keys: the owner alone.

@@ -14,11 +14,11 @@ use crate::identity::certificates;
 pub struct Fingerprint([u8; 32]);
 
 impl Fingerprint {
-    /// The fingerprint of the one certificate in a PEM text.
+    /// The fingerprint of the single certificate in a PEM text.
     ///
     /// # Errors
-    /// When there is no certificate, or more than one: what would be trusted beside the first is
-    /// not what the fingerprint speaks for.
+    /// If there is no certificate or more than one, because the fingerprint would not cover the
+    /// others.
     pub fn of_ca(ca_pem: &str) -> Result<Self, TlsError> {
         let what = "the CA certificate";
         match certificates(ca_pem, what)?.as_slice() {

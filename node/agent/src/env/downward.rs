@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::IpAddr;
 
-/// Characters of a label of a host name, and of a whole one as Linux takes it.
+/// The length limits of a host name's label and, on Linux, of a whole host name.
 const HOST_LABEL_MAX: usize = 63;
 const HOST_NAME_MAX: usize = 64;
 
@@ -16,8 +16,8 @@ pub(crate) struct Fields<'a> {
     pod: &'a core::Pod,
     ip: Option<IpAddr>,
     host_ip: &'a str,
-    /// CPU in thousandths and memory in bytes that the node offers: what a container without limits
-    /// may use.
+    /// The node's allocatable millicores and bytes of memory, which apply to a container without
+    /// limits.
     node: (i64, i64),
 }
 
@@ -120,12 +120,12 @@ fn lines(map: &Option<BTreeMap<String, String>>) -> String {
     list.join("\n")
 }
 
-/// The text as a literal of Go, which readers of these lines take apart again.
+/// Quotes the text as a Go string literal, which is what readers of these lines parse.
 fn quoted(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
     for letter in text.chars() {
-        // A string takes all that is written to it.
+        // Writing to a `String` cannot fail.
         let _ = match letter {
             '"' | '\\' => write!(quoted, "\\{letter}"),
             '\n' => quoted.write_str("\\n"),
@@ -143,7 +143,7 @@ fn quoted(text: &str) -> String {
 /// A limit or request of a container, in units of the divisor, rounded up.
 ///
 /// # Errors
-/// When the resource or the divisor makes no sense.
+/// The resource or the divisor is invalid.
 pub(crate) fn resource(
     fields: &Fields<'_>,
     container: &core::Container,
@@ -206,8 +206,8 @@ pub(crate) fn resource(
     Ok(((milli + divisor - 1) / divisor).to_string())
 }
 
-/// What a pod calls itself: its host name, and the same with its domain, if it has a subdomain. `hostnameOverride` takes the
-/// place of both, whatever the pod is to others.
+/// The pod's own host name and, if it has a subdomain, its fully qualified name. `hostnameOverride`
+/// replaces both, without affecting the name that other pods resolve.
 pub(crate) fn host_names(pod: &core::Pod) -> (&str, Option<String>) {
     fn given(text: &Option<String>) -> Option<&str> {
         text.as_deref().filter(|text| !text.is_empty())

@@ -13,10 +13,10 @@ use std::path::Path;
 /// Bytes of one file, as in Kubernetes.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// What one file says.
+/// The variables of one file.
 type Variables = HashMap<String, String>;
 
-/// The files that a container takes variables from, by volume and path. Those that are not there are not here.
+/// A container's environment files, by volume and path. Missing files have no entry.
 #[derive(Default)]
 pub(crate) struct EnvFiles(HashMap<(String, String), Variables>);
 
@@ -27,10 +27,10 @@ impl EnvFiles {
     }
 }
 
-/// Reads them as they are now; most containers have none.
+/// Reads a container's environment files; most containers have none.
 ///
 /// # Errors
-/// A sentence about the first that cannot be read. It has nothing of what the file says.
+/// A message about the first unreadable file. It never includes the file's contents.
 pub(crate) async fn read(pod_dir: &Path, container: &Container) -> Result<EnvFiles, String> {
     let sources = container.env.iter().flatten();
     let wanted: Vec<(String, String)> = sources
@@ -68,7 +68,7 @@ fn read_all(pod_dir: &Path, wanted: Vec<(String, String)>) -> Result<EnvFiles, S
 /// The file's text, if it is there.
 fn read_text(volume: &Path, path: &str) -> io::Result<Option<String>> {
     let mut bytes = Vec::new();
-    // Guests may have put links there: what leaves the volume is refused.
+    // Guests may have created symlinks, so paths that leave the volume are rejected.
     let file = Dir::open_ambient_dir(volume, ambient_authority()).and_then(|dir| dir.open(path));
     match file {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -83,8 +83,8 @@ fn read_text(volume: &Path, path: &str) -> io::Result<Option<String>> {
         .map_err(|_| io::Error::new(ErrorKind::InvalidData, "it is not UTF-8 text"))
 }
 
-/// Reads lines of the form `NAME='value'`, which mean the same to a shell. A value is taken as it stands between its quotes,
-/// where it may have several lines. The last one of a name counts.
+/// Parses `NAME='value'` lines, a subset of shell syntax. A value is taken literally and may span
+/// lines. The last assignment of a name wins.
 fn parse(text: &str) -> Result<Variables, String> {
     let mut variables = Variables::new();
     let mut rest = text;

@@ -9,10 +9,10 @@ use std::fmt::Write;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Names in lower case, with what they stand for.
+/// Lower-case names and their addresses.
 pub(crate) type Hosts = Arc<[(String, IpAddr)]>;
 
-/// Those of a pod with this address.
+/// The host names of a pod with this address.
 pub(crate) fn of_pod(pod: &Pod, ip: IpAddr) -> Hosts {
     let (host, full) = downward::host_names(pod);
     let own = full.into_iter().chain([host.to_ascii_lowercase()]);
@@ -31,13 +31,13 @@ pub(crate) fn of_pod(pod: &Pod, ip: IpAddr) -> Hosts {
         .collect()
 }
 
-/// The file that says so: a line for each address, its names behind it.
+/// The contents of `/etc/hosts`: one line per address, followed by its names.
 pub(crate) fn file(hosts: &[(String, IpAddr)]) -> String {
     let mut text = "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost".to_owned();
     let mut line = None;
     for (name, ip) in hosts {
         if line != Some(ip) {
-            // A string takes all that is written to it.
+            // Writing to a `String` cannot fail.
             let _ = write!(text, "\n{ip}");
             line = Some(ip);
         }

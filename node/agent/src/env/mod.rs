@@ -13,7 +13,7 @@ use euston_sandbox::SharedEnv;
 use k8s_openapi::api::core::v1 as core;
 use std::collections::HashMap;
 
-/// What has been fetched for a container: an object, or the fact that there is none.
+/// The ConfigMaps and Secrets that were fetched for a container, including those found missing.
 pub(crate) type Sources = HashMap<ConfigKey, Found>;
 
 /// The ConfigMaps and Secrets that a container's environment refers to.
@@ -49,10 +49,10 @@ pub(crate) fn needs(namespace: &str, container: &core::Container) -> Vec<ConfigK
     keys
 }
 
-/// Puts the environment together. What comes later wins: Services, the host name, then `envFrom`, then `env`.
+/// Builds the environment. Later sources win: Services, the host name, `envFrom`, then `env`.
 ///
 /// # Errors
-/// A sentence that names the object or key that is missing. No value of a Secret is ever in it.
+/// A message that names the missing object or key. It never includes a Secret's value.
 pub(crate) fn resolve(
     fields: &Fields<'_>,
     container: &core::Container,
@@ -189,7 +189,8 @@ impl Env {
         }
     }
 
-    /// Tells guests of WASI 0.1 where they begin, who have no other way to learn it.
+    /// Sets `PWD` unless it is set. WASI 0.1 guests have no other way to learn their working
+    /// directory.
     pub(crate) fn begin_in(&mut self, work_dir: &str) {
         if self.get("PWD").is_none() {
             self.set("PWD", work_dir.to_owned());

@@ -7,15 +7,15 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Namespaces whose variables are kept. A Service makes about a KiB of them; what is dropped is made again for the next
-/// container.
+/// Namespaces whose variables are cached, at about 1 KiB per Service. Evicted ones are rebuilt for
+/// the next container.
 const NAMESPACES_MAX: usize = 1024;
 
 /// The variables of each namespace.
 #[derive(Default)]
 pub(crate) struct ServiceLinks(Mutex<AHashMap<String, Made>>);
 
-/// Variables by the name of their Service, and what they were made of.
+/// Variables by Service name, and the Service definitions that they came from.
 #[derive(Default)]
 struct Made {
     defs: Vec<Arc<ServiceDef>>,
@@ -23,8 +23,9 @@ struct Made {
 }
 
 impl Made {
-    /// Makes them those of these Services. What has not changed stays as it is: applications are mostly created one by
-    /// one, each with a Service and pods, and every pod keeps the variables of its start.
+    /// Updates the variables for these Services, and shares the unchanged ones with earlier
+    /// versions. That saves memory: applications are usually created one by one, each with a
+    /// Service, and every pod keeps the variables from its start.
     fn follow(&mut self, services: &[Arc<Service>]) {
         let pairs = self.defs.iter().zip(services);
         let same = pairs.filter(|(old, new)| Arc::ptr_eq(old, &new.def));

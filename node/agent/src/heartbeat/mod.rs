@@ -27,11 +27,12 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// The condition that is written to a pod before it runs.
 const IN_TOUCH: &str = "euston.dev/InTouch";
-/// For that write, which takes seconds on slow disks. A late one is safe: it counts only for the lease in which it began.
+/// The timeout of that write, which takes seconds on slow disks. A late one is safe: it counts only
+/// for the lease in which it began.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(20);
-/// After it failed.
+/// The pause after a failed write.
 const CONFIRM_AGAIN: Duration = Duration::from_millis(100);
-/// After it found the pod removed.
+/// The pause after a write found the pod removed.
 const GONE_PAUSE: Duration = Duration::from_secs(2);
 /// How often a suspended guest's request checks whether it may proceed.
 const HELD_PAUSE: Duration = Duration::from_millis(10);
@@ -58,7 +59,7 @@ impl Permission for PodPass {
 }
 
 impl PodPass {
-    /// Waits until the pod may run: for what its guests do to the world outside.
+    /// Waits until the pod may run. Guards its guests' external effects.
     pub(crate) async fn given(&self) {
         while !self.is_given() {
             tokio::time::sleep(HELD_PAUSE).await;
@@ -94,14 +95,15 @@ struct Leases {
     /// When the last heartbeat that got a lease was sent, and the lease.
     last: Option<(Moment, Duration)>,
     latency: Duration,
-    /// By uid. As many as there are fenced pods on this node.
+    /// By uid. Bounded by the number of fenced pods on this node.
     pods: AHashMap<Arc<str>, Fenced>,
 }
 
-/// The lease of this node, and the pods that run by it.
+/// This node's lease, and the pods that depend on it.
 #[derive(Default)]
 pub(crate) struct HeartbeatClient {
-    /// The lease with an allowance for latency. No pod runs by it.
+    /// The lease plus an allowance for latency, to tell whether the servers are reachable. No pod
+    /// depends on it.
     contact: Tenure,
     leases: Mutex<Leases>,
     /// Whether a heartbeat was ever acknowledged.
@@ -136,7 +138,7 @@ impl Offline {
 }
 
 impl HeartbeatClient {
-    /// A heartbeat got a lease. Returns whether the node was out of touch before.
+    /// Records a new lease. Returns whether the node had lost contact before.
     fn renew(&self, sent: Moment, lease: Duration, latency: Duration) -> bool {
         let mut leases = self.leases.lock();
         (leases.last, leases.latency) = (Some((sent, lease)), latency);
@@ -149,7 +151,7 @@ impl HeartbeatClient {
         self.contact.renew(sent, lease + 3 * latency, Moment::now()) == Renewed::Begins
     }
 
-    /// Whether the servers answer.
+    /// Whether the servers are responding.
     pub(crate) fn is_on(&self) -> bool {
         self.contact.episode(Moment::now()).is_some()
     }
@@ -179,13 +181,13 @@ impl HeartbeatClient {
         self.pass(uid).is_some_and(|pass| !pass.is_given())
     }
 
-    /// A pod has ended here.
+    /// Forgets a pod that has terminated.
     pub(crate) fn forget(&self, uid: &str) {
         self.leases.lock().pods.remove(uid);
     }
 }
 
-/// Takes the current version of a pod. If it must not run twice, it gets a pass with the delay that it records.
+/// Handles a new version of a pod. A fenced pod gets a pass with its recorded fencing delay.
 pub(crate) fn follow(node: &Node, id: &PodId, pod: &BoundPod) {
     if node.config.heartbeat.is_none() || !pod.runs_once() {
         return;
@@ -214,7 +216,7 @@ pub(crate) fn follow(node: &Node, id: &PodId, pod: &BoundPod) {
     }
 }
 
-/// Has the pod confirmed whenever its lease begins.
+/// Confirms the pod with a write whenever a new lease begins.
 async fn keep_confirmed(client: kube::Client, id: PodId, pass: Arc<PodPass>) {
     let (namespace, name) = (&*id.namespace, &*id.name);
     loop {
@@ -233,7 +235,8 @@ async fn keep_confirmed(client: kube::Client, id: PodId, pass: Arc<PodPass>) {
         let write = patch_status::<Pod>(&client, namespace, name, &patch);
         match Box::pin(tokio::time::timeout(CONFIRM_TIMEOUT, write)).await {
             Ok(Ok(())) => pass.pass.confirm(episode),
-            // It was removed, or replaced: its worker learns of it too, and ends it and this.
+            // The pod was removed or replaced. Its worker sees that too, and stops the pod and this
+            // task.
             Ok(Err(error)) if errors::is_not_found(&error) || errors::is_conflict(&error) => {
                 tracing::info!(
                     pod = name,

@@ -1,4 +1,5 @@
-//! A pod as far as hollow nodes read it: decoding all of a pod a hundred thousand times over would be most of their work.
+//! The fields of a pod that hollow nodes read. Decoding a hundred thousand whole pods would
+//! dominate their work.
 
 use std::borrow::Cow;
 
@@ -54,7 +55,7 @@ impl SeenPod {
         &self.spec.node_name
     }
 
-    /// Whether its node has anything to do about it.
+    /// Whether its node has to act on it.
     pub(super) fn needs_care(&self) -> bool {
         let ready = || {
             let mut conditions = self.status.conditions.iter();
@@ -65,7 +66,7 @@ impl SeenPod {
     }
 }
 
-/// Keeps of a pod what is still needed; of most, that is where they are.
+/// Drops the fields that are no longer needed. For most pods, only the node remains.
 pub(super) fn trim(pod: &mut SeenPod) {
     let meta = &mut pod.metadata;
     meta.labels = None;

@@ -1,5 +1,5 @@
-//! Probes and hooks by a command: a program of the image, in the container's own
-//! files, environment, network and limits.
+//! Exec probes and hooks: a program of the image runs with the container's files, environment,
+//! network and limits.
 
 use super::{Asked, Bad};
 use crate::remote::exec;
@@ -11,7 +11,7 @@ use std::time::Duration;
 /// As much of the output as is kept for the event, as in Kubernetes.
 const OUTPUT_BYTES_MAX: usize = 10 << 10;
 
-/// Runs it; 0 is good.
+/// Runs the command. Exit code 0 is success.
 pub(super) async fn run(
     asked: Asked<'_>,
     command: &[String],
@@ -27,8 +27,8 @@ pub(super) async fn run(
     }
 }
 
-/// Runs it and returns its exit code and the beginning of what it printed. It is killed when the
-/// time is over.
+/// Runs the command, and returns its exit code and the start of its output. It is killed at the
+/// timeout.
 pub(super) async fn exit_code(
     asked: Asked<'_>,
     command: &[String],
@@ -51,7 +51,7 @@ pub(super) async fn exit_code(
             _ = asked.container.wait() => None,
         }
     };
-    // Whatever still runs when this returns ends with its last handle.
+    // A command that is still running is killed when its last handle is dropped.
     match tokio::time::timeout(timeout, ended).await {
         Ok(Some(exit)) => {
             let text = String::from_utf8_lossy(&head.0.lock()).into_owned();

@@ -82,7 +82,7 @@ async fn ask(net: Arc<PodNet>, to: SocketAddr, service: String) -> Result<i32, S
     Ok(answer.into_inner().status)
 }
 
-/// A port of a pod of this node, as tonic's client wants a server.
+/// A port of a local pod, as a transport for tonic's client.
 struct Local {
     net: Arc<PodNet>,
     to: SocketAddr,

@@ -7,8 +7,7 @@ use http_body_util::BodyExt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// As much of an answer as is read, as in Kubernetes: a longer one is good too, but nobody
-/// needs its end.
+/// How much of a response is read, as in Kubernetes. A longer one still succeeds.
 const BODY_BYTES_MAX: usize = 10 << 10;
 
 /// A request.
@@ -19,10 +18,10 @@ pub(super) struct Get<'a> {
     pub(super) headers: &'a [(String, String)],
 }
 
-/// Sends it; any status from 200 to 399 is good.
+/// Sends the request. Any status from 200 to 399 is success.
 ///
 /// # Errors
-/// What was wrong, for the event.
+/// The message for the event.
 pub(super) async fn get(
     net: &PodNet,
     to: SocketAddr,
@@ -65,7 +64,7 @@ async fn ask(net: &PodNet, to: SocketAddr, request: Request<Body>) -> Result<Sta
     }
 }
 
-/// Reads an answer, so that the guest can finish it.
+/// Reads the response body, so that the guest can finish it.
 async fn finish(answer: Response<Body>) -> Result<StatusCode, String> {
     let status = answer.status();
     let mut body = answer.into_body();
@@ -87,8 +86,8 @@ mod tests {
     use http_body::Frame;
     use http_body_util::StreamBody;
 
-    /// Reads an answer of so many kilobytes, which is whole or breaks off there; returns
-    /// how many of them were taken.
+    /// Checks a response of this size that is complete or fails at its end. `taken` is the expected
+    /// number of kilobytes read.
     fn check(kilobytes: usize, whole: bool, expect: Result<u16, &str>, taken: usize) {
         let (count, counted) = std::sync::mpsc::channel();
         let chunks = stream::iter(0..kilobytes).map(move |_| {

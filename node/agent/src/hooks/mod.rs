@@ -1,5 +1,4 @@
-//! Probes and life-cycle hooks: what the node itself asks of a container, over the pod's network or by
-//! a command in the container.
+//! Probes and lifecycle hooks, over the pod's network or as a command in the container.
 
 mod command;
 mod grpc;
@@ -13,7 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The container that is asked.
+/// The container that a probe or hook targets.
 #[derive(Clone, Copy)]
 pub(crate) struct Asked<'a> {
     pub(crate) net: &'a Arc<PodNet>,
@@ -22,12 +21,12 @@ pub(crate) struct Asked<'a> {
     pub(crate) programs: Option<&'a crate::images::Programs>,
 }
 
-/// Why an answer is not good.
+/// Why a probe did not succeed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Bad {
-    /// The container said so, or nothing.
+    /// The container reported a failure or did not respond.
     Failed(String),
-    /// It could not be asked, which says nothing about the container.
+    /// The probe could not run, which says nothing about the container.
     Errored(String),
 }
 
@@ -40,13 +39,13 @@ impl Bad {
     }
 }
 
-/// How often it is looked whether somebody listens by now.
+/// How often a TCP probe checks for a listener.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// Asks once, for at most this long.
+/// Runs a probe once, with a timeout.
 ///
 /// # Errors
-/// What was wrong, for the event.
+/// The message for the event.
 pub(crate) async fn check(asked: Asked<'_>, check: &Check, timeout: Duration) -> Result<(), Bad> {
     let at = |port: u16| match asked.ip {
         Some(ip) => Ok(SocketAddr::new(ip, port)),
@@ -56,13 +55,14 @@ pub(crate) async fn check(asked: Asked<'_>, check: &Check, timeout: Duration) ->
         Check::Exec(command) => command::run(asked, command, timeout).await,
         Check::Listening { port } => {
             let to = at(*port)?;
-            // Who has just started listens in a moment, and is ready then instead of at its next probe.
+            // Wait for a container that is about to listen, so that it becomes ready now instead of
+            // at its next probe.
             let listens = async {
                 while !asked.net.is_listening(to) && asked.container.exit().is_none() {
                     tokio::time::sleep(LOOK_AGAIN).await;
                 }
             };
-            // Whatever it ended by, what counts is how it is now.
+            // Only the state after the wait matters.
             let _ = tokio::time::timeout(timeout, listens).await;
             match asked.net.is_listening(to) {
                 true => Ok(()),
@@ -94,10 +94,10 @@ pub(crate) async fn check(asked: Asked<'_>, check: &Check, timeout: Duration) ->
     }
 }
 
-/// Runs a hook, at most this long.
+/// Runs a hook, with a timeout.
 ///
 /// # Errors
-/// What was wrong, for the event. What a command printed is not in it: hooks handle secrets.
+/// The message for the event. It omits a command's output, because hooks handle secrets.
 pub(crate) async fn run(asked: Asked<'_>, hook: &Hook, at_most: Duration) -> Result<(), String> {
     match hook {
         Hook::Sleep(time) => {

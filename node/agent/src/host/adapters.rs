@@ -22,12 +22,12 @@ const STILL_MAX: Duration = Duration::from_secs(2);
 
 const SUSPENDED: &str = "the pod is suspended: its node has lost contact with the control plane";
 
-/// How long answers may take, where that has bounds besides the whole time of a request.
+/// Optional response timeouts, in addition to the request timeout.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Pace {
-    /// Until an answer begins.
+    /// Until the response begins.
     pub(crate) start: Option<Duration>,
-    /// Between two parts of it.
+    /// Between two frames of its body.
     pub(crate) silence: Option<Duration>,
 }
 
@@ -73,7 +73,7 @@ impl Listener {
         }
     }
 
-    /// The same for a container that answers in the place of this one.
+    /// A listener with the same timeouts for the container that replaces this one.
     pub(crate) fn again(&self, container: Container) -> Self {
         Self::new(container, None, self.pace)
     }
@@ -95,7 +95,7 @@ impl Listener {
             }
         };
         let answer = match self.pace.start {
-            // Who is not waited for any more is told so, and ends.
+            // The timeout drops the future, which cancels the guest's request.
             Some(after) => tokio::time::timeout(after, answering)
                 .await
                 .unwrap_or(Err(HandleError::Timeout(after)))?,
@@ -134,9 +134,8 @@ impl Listener {
         }))
     }
 
-    /// Refuses new requests from now on, so that their senders go elsewhere, and waits at most this
-    /// long until those that were taken have their response's head. Bodies are the container's own
-    /// business when it stops.
+    /// Refuses new requests, so that senders retry elsewhere, and waits up to `at_most` until
+    /// accepted ones have their response head. Stopping the container drains their bodies.
     pub(crate) async fn drain(&self, at_most: Duration) {
         self.draining.store(true, Ordering::SeqCst);
         let wait = async {
@@ -150,12 +149,12 @@ impl Listener {
                 idle.await;
             }
         };
-        // What is not answered in time is ended by the container's own stop.
+        // Stopping the container aborts any remaining requests.
         let _ = tokio::time::timeout(at_most, wait).await;
     }
 }
 
-/// Counts a request; also when its future is dropped.
+/// Counts an in-flight request until it is dropped.
 struct Counted<'a>(&'a Listener);
 
 impl<'a> Counted<'a> {
@@ -178,8 +177,8 @@ impl Drop for Counted<'_> {
 #[async_trait]
 impl HttpHandler for Listener {
     async fn handle(&self, request: Request<Body>) -> Result<Response<Body>, Undelivered> {
-        // Counted before looking: `drain` sets the mark and then reads the count, so that either
-        // the mark is seen here or this request is seen there.
+        // Count before checking the flag. `drain` sets the flag and then reads the count, so at
+        // least one side sees the other.
         let _counted = Counted::new(self);
         if self.draining.load(Ordering::SeqCst) {
             return Err(Undelivered::Refused {
@@ -219,7 +218,7 @@ impl HttpHandler for Listener {
     }
 }
 
-/// A body that breaks off when nothing comes for too long.
+/// Wraps a body so that it fails after `silence` without a frame.
 fn steady(body: Body, silence: Duration) -> Body {
     interruptible(body, move || async move {
         tokio::time::sleep(silence).await;
@@ -246,7 +245,7 @@ where
     StreamBody::new(parts).boxed_unsync()
 }
 
-/// What a client sees of a guest that did not answer.
+/// The response for a request that the guest failed.
 fn answer(error: &HandleError) -> Response<Body> {
     let status = match error {
         HandleError::Busy { .. } | HandleError::NoMemory { .. } => StatusCode::SERVICE_UNAVAILABLE,
@@ -268,8 +267,8 @@ fn answer(error: &HandleError) -> Response<Body> {
     response
 }
 
-/// The reason as the client may know it. What a guest says of itself, and the names of its functions, are for those who may read
-/// its log, where they stand.
+/// The reason that the client may see. The guest's own messages and function names appear only in
+/// its log.
 fn told(error: &HandleError) -> String {
     let what = match error {
         HandleError::Trap(_) => "it failed",

@@ -26,17 +26,18 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// Calls of all guests of a node under way at a time. The API server takes 1,000 streams on a connection, of which the node's own
-/// watches need some; at some milliseconds each this is more than 10,000 calls a second. More of them wait.
+/// Concurrent calls of all guests of a node; further ones wait. The API server allows 1,000 streams
+/// per connection, and the node's watches need some. At a few milliseconds each, this allows more
+/// than 10,000 calls a second.
 const CALLS_MAX: usize = 64;
-/// How long a guest waits for the answer to a call, with all that is tried for it.
+/// The timeout of a call, including retries.
 const CALL_TIMEOUT: Duration = Duration::from_secs(25);
 /// Between two attempts.
 const RETRY: Duration = Duration::from_millis(100);
-/// The largest answer: what the server sends at most, and what belongs to it.
+/// The largest response: the server's limit plus overhead.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
-/// The node's way to the API server's buckets.
+/// The node's client for the API server's buckets.
 pub(crate) struct Calls {
     client: kube::Client,
     places: Semaphore,
@@ -87,7 +88,7 @@ struct Buckets {
     told: AtomicBool,
 }
 
-/// What is left of a `Status` that the API server refuses with.
+/// The part of the API server's error `Status` that is needed.
 #[derive(Default, Deserialize)]
 struct Refusal {
     #[serde(default)]
@@ -96,11 +97,11 @@ struct Refusal {
 
 /// How an attempt failed.
 enum Failed {
-    /// The server had no room for it: nothing has happened.
+    /// The server was overloaded and did not start the call.
     NotBegun(String),
-    /// It may have happened.
+    /// The call may have been applied.
     Unknown(String),
-    /// It is refused, and would be again.
+    /// The call was rejected, and a retry would be too.
     Refused(String),
 }
 

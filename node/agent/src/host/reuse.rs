@@ -16,7 +16,7 @@ pub(crate) fn is_requested(pod: &Pod) -> bool {
 /// Reads the pod's annotations.
 ///
 /// # Errors
-/// A sentence for the pod's status, with the value and its bounds.
+/// A message for the pod's status, with the value and its bounds.
 pub(crate) fn of(pod: &Pod) -> Result<Reuse, String> {
     let read = |name: &str, default| {
         let Some(text) = pod

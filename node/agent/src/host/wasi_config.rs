@@ -12,23 +12,23 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Names of ConfigMaps, with commas between them; where two have a key, the later one's value counts.
+/// A comma-separated list of ConfigMaps. If two have the same key, the later one wins.
 pub(crate) const ANNOTATION: &str = "euston.dev/config";
 
 /// One of the ConfigMaps.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     name: String,
-    /// What stands before its keys, as in `envFrom`.
+    /// The prefix of its keys, as in `envFrom`.
     prefix: String,
-    /// It need not be there.
+    /// The ConfigMap may be missing.
     optional: bool,
 }
 
 /// The ConfigMaps of a container.
 ///
 /// # Errors
-/// A sentence for the pod's status: the annotation names one that the pod does not refer to.
+/// A message for the pod's status, if the annotation names one that the pod does not refer to.
 pub(crate) fn sources(pod: &Pod, container: &Container) -> Result<Vec<Source>, String> {
     let annotations = pod.metadata.annotations.as_ref();
     let Some(names) = annotations.and_then(|all| all.get(ANNOTATION)) else {
@@ -101,7 +101,7 @@ impl PodSettings {
         Ok(self)
     }
 
-    /// The data of each, the one that counts most first.
+    /// The data of each ConfigMap, highest precedence first.
     async fn each(&self) -> Result<Vec<(&Source, Arc<ConfigData>)>, String> {
         let mut each = Vec::with_capacity(self.0.len());
         for (source, key, values) in self.0.iter().rev() {
@@ -134,7 +134,7 @@ impl Settings for PodSettings {
         let mut all = BTreeMap::new();
         for (source, data) in self.each().await? {
             for (key, value) in data.iter() {
-                // A binary value is no setting, as it is no variable.
+                // Binary values are skipped, as in the environment.
                 if let Ok(value) = std::str::from_utf8(value) {
                     let key = format!("{}{key}", source.prefix);
                     all.entry(key).or_insert_with(|| value.to_owned());

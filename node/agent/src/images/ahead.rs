@@ -1,5 +1,6 @@
-//! Code belongs to the engine that made it: a node that starts with another version has the images, and no code. So it is made
-//! ahead, or the first request to each application that sleeps would wait for a compiler.
+//! Precompiles stored images. Compiled code is specific to its engine, so after an upgrade a node
+//! has images but no code. The first request to each application that is scaled to zero would
+//! otherwise wait for the compiler.
 
 use super::store::{BUNDLE, FILES};
 use super::unpacked::Program;
@@ -10,11 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// What the pods that are there need is compiled first, as they start.
+/// The delay before precompiling, so that running pods get their code first.
 const AFTER: Duration = Duration::from_secs(10);
 
 impl Images {
-    /// Compiles what is here and has no code, unless there is a shutdown first.
+    /// Compiles the stored images that have no code. Stops at shutdown.
     pub(crate) async fn compile_ahead(self, shutdown: CancellationToken) {
         let work = async {
             tokio::time::sleep(AFTER).await;
@@ -25,7 +26,7 @@ impl Images {
 }
 
 impl Shared {
-    /// One after the other, what was used last first.
+    /// Compiles one image at a time, most recently used first.
     async fn compile_all(self: &Arc<Self>) {
         let mut stored = self.store.list();
         stored.retain(|stored| !stored.content.ends_with(FILES));
@@ -47,7 +48,7 @@ impl Shared {
                 continue;
             };
             if let Err(error) = self.runtime.compile_ahead(wasm).await {
-                // Whoever starts it is told the same.
+                // A pod that uses the image gets the same error.
                 tracing::debug!(images = ?stored.names, %error, "cannot precompile an image");
             }
         }

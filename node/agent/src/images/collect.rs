@@ -1,5 +1,5 @@
-//! Keeping images within their part of the disk: what was not used for longest goes first, and what a pod of
-//! this node wants stays. As in Kubernetes
+//! Image garbage collection. The least recently used images are removed first, and those that this
+//! node's pods need are kept. Follows Kubernetes
 //! (<https://kubernetes.io/docs/concepts/architecture/garbage-collection/#container-image-lifecycle>).
 
 use super::Images;
@@ -14,15 +14,15 @@ use std::path::Path;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Above this part of the disk, or of the images' budget, images are removed until the other is reached:
-/// the kubelet's `imageGCHighThresholdPercent` and `imageGCLowThresholdPercent`.
+/// Collection starts above the first share of the disk or of the images' budget, and stops at the
+/// second: the kubelet's `imageGCHighThresholdPercent` and `imageGCLowThresholdPercent`.
 const HIGH_PERCENT: u64 = 85;
 const LOW_PERCENT: u64 = 80;
 /// An image that was used this recently stays: its pod may be on the way (`imageMinimumGCAge`).
 const AGE_MIN: Duration = Duration::from_secs(120);
-/// How often to look; pulls are followed by a look of their own.
+/// The interval of collection. It also runs after each pull.
 const EVERY: Duration = Duration::from_secs(300);
-/// After a pull, others mostly follow.
+/// The delay after a pull, because pulls come in bursts.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Images in the node's status, and names of each: the kubelet's `nodeStatusMaxImages` and its bound for names.
 const SHOWN_MAX: usize = 50;
@@ -37,7 +37,7 @@ pub(crate) struct Disk {
     pub(crate) free: u64,
 }
 
-/// What images and their compiled code may take where nobody says it: a tenth of the disk, and enough for some
+/// The default budget for images and their compiled code: a tenth of the disk, but enough for a few
 /// hundred images on a small one.
 pub(crate) fn default_budget(dir: &Path) -> u64 {
     const LEAST: u64 = 2 << 30;
@@ -52,12 +52,12 @@ fn measure(dir: &Path) -> (u64, u64) {
             fs.f_blocks.saturating_mul(fs.f_frsize),
             fs.f_bavail.saturating_mul(fs.f_frsize),
         ),
-        // Unknown is taken for empty: the budget still holds.
+        // Treat an unknown disk as empty; the budget still applies.
         Err(_) => (u64::MAX, u64::MAX),
     }
 }
 
-/// How much has to go for `used` of `whole` to be as little as is wanted.
+/// The bytes to free to reach the low threshold; 0 unless `used` is above the high one.
 fn excess(used: u64, whole: u64) -> u64 {
     if used > whole / 100 * HIGH_PERCENT {
         used - whole / 100 * LOW_PERCENT
@@ -66,7 +66,8 @@ fn excess(used: u64, whole: u64) -> u64 {
     }
 }
 
-/// Which of the images (with whether they are in use) have to go, and how many bytes still lack then.
+/// The images to remove, and the bytes that still have to be freed afterwards. Each image is paired
+/// with whether it is in use.
 fn plan(mut stored: Vec<(Stored, bool)>, disk: Disk, now: u64) -> (Vec<String>, u64) {
     let taken = stored.iter().map(|(stored, _)| stored.bytes).sum();
     let on_disk = disk.total.saturating_sub(disk.free);
@@ -88,7 +89,7 @@ fn plan(mut stored: Vec<(Stored, bool)>, disk: Disk, now: u64) -> (Vec<String>, 
 }
 
 impl Images {
-    /// Tells whenever what is stored has changed.
+    /// Notifies when the stored images change.
     pub(crate) fn changes(&self) -> tokio::sync::watch::Receiver<u64> {
         self.shared.changes.subscribe()
     }
@@ -122,7 +123,8 @@ impl Images {
         stored.into_iter().map(show).collect()
     }
 
-    /// Removes every image that no pod of this node wants: it is short of disk. Returns whether there was any.
+    /// Under disk pressure, removes every image that no pod of this node needs. Returns whether
+    /// there was any.
     pub(crate) async fn reclaim(&self, pods: &Informer<BoundPod>) -> bool {
         const NONE: Disk = Disk {
             budget: 0,
@@ -133,7 +135,8 @@ impl Images {
         removed > 0
     }
 
-    /// Removes what is too much, but nothing that is `wanted` by name. Returns how many images, and how many bytes lack.
+    /// Removes excess images, except those named in `wanted`. Returns their number, and the bytes
+    /// that could not be freed.
     pub(super) async fn collect(&self, wanted: &HashSet<String>, disk: Disk) -> (usize, u64) {
         let shared = &self.shared;
         let running = |name: &String| {
@@ -142,7 +145,7 @@ impl Images {
             slot.is_some_and(|slot| slot.try_lock().map_or(true, |slot| slot.runs()))
         };
         let pods = shared.pods.clone();
-        // If nobody can say it, all that is linked stays.
+        // If the links cannot be listed, keep everything that might be linked.
         let linked = on_disk(move || volumes::linked(&pods)).await;
         let linked = linked.map_err(|error| error.to_string()).and_then(|found| {
             found.map_err(|error| format!("cannot read the volumes of pods: {error}"))
@@ -194,7 +197,7 @@ impl Images {
         (gone.len(), lacking)
     }
 
-    /// Looks after the disk until shutdown. `pods` are those of this node.
+    /// Collects images until shutdown. `pods` are those of this node.
     pub(crate) async fn keep_tidy(
         self,
         pods: Informer<BoundPod>,
@@ -203,7 +206,7 @@ impl Images {
         shutdown: CancellationToken,
     ) {
         let work = async {
-            // Before that, nothing is known to be wanted.
+            // The images in use are unknown until the pods are listed.
             if !pods.synced().await {
                 return;
             }
@@ -278,12 +281,12 @@ mod tests {
             (106, 10_000, 9_000, "", 0),
             (105, 10_000, 9_000, "2", 0),
             (80, 10_000, 9_000, "20", 0),
-            // Not even all that may go are enough.
+            // Removing all eligible images is not enough.
             (40, 10_000, 9_000, "20", 8),
-            // The disk is fuller than it may be, whoever filled it.
+            // The disk is above its threshold because of other files.
             (200, 1000, 151, "", 0),
             (200, 1000, 149, "20", 1),
-            // Whatever nobody uses.
+            // With no budget, every unused image is removed.
             (0, 0, 0, "20", 40),
         ] {
             let stored = images.iter().enumerate().map(|(number, image)| {

@@ -1,4 +1,4 @@
-//! Volumes with the files of an image (KEP-4639): each image's are once on disk, however many pods have them.
+//! Image volumes (KEP-4639). An image's files are stored once, however many pods use them.
 
 use super::pull::{download, image_id};
 use super::secrets::PullSecrets;
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 impl Images {
-    /// The directory with the files of an image. Nobody may write into it.
+    /// The directory with an image's files. It must not be written to.
     pub(crate) async fn files(
         &self,
         name: &str,
@@ -28,7 +28,7 @@ impl Images {
         let (shared, key) = (&self.shared, files_of(name));
         let keys = secrets.keyring.find(&reference);
         let keys: Vec<String> = keys.iter().map(|key| shared.store.hash(key)).collect();
-        // Whoever comes second waits here and finds what the first has brought.
+        // Concurrent callers wait here and reuse the first one's result.
         let _turn = shared.slot(&key).lock_owned().await;
         let open = secrets.unreadable || shared.store.opens(&key, &keys);
         let here = shared.store.find(&key).filter(|_| open);

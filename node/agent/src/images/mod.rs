@@ -1,10 +1,12 @@
-//! Images on this node: pulled once however many containers wait, compiled once, kept on disk.
+//! This node's images: each is pulled once however many containers wait, compiled once, and kept on
+//! disk.
 //!
-//! [`Images::ensure`] decides by pull policy whether a registry is asked, [`files`] does so for volumes; [`pull`] downloads;
-//! [`store`] has what was pulled; [`unpacked`] and [`spin`] compile the programs of images that are more than one file;
-//! [`collect`] keeps that within its budget; [`ahead`] compiles what a new version has no code of; [`secrets`] has what opens
-//! private registries; [`turns`] sees to it that a slow registry holds up its own images only, and [`room`] that images which take long to
-//! compile hold up few others.
+//! - [`Images::ensure`] applies the pull policy for containers, and [`files`] for volumes.
+//! - [`pull`] downloads into the [`store`], with credentials from [`secrets`].
+//! - [`unpacked`] and [`spin`] compile the programs of images with more than one file.
+//! - [`collect`] keeps the store within its budget, and [`ahead`] precompiles after an upgrade.
+//! - [`turns`] keeps a slow registry from delaying other registries' images, and [`room`] keeps
+//!   slow compilations from delaying small images.
 
 mod ahead;
 pub(crate) mod collect;
@@ -44,8 +46,8 @@ use store::{Access, BUNDLE, Store};
 use tokio::sync::{OwnedMutexGuard, watch};
 use turns::Turns;
 
-/// A pull that takes longer has failed; a registry that says nothing for a minute fails earlier. The largest
-/// image comes in that time at half a megabyte per second.
+/// The timeout of a pull: enough for the largest image at half a megabyte per second. A registry
+/// that stalls for a minute fails earlier.
 const PULL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Images from this size on take long to compile, and their pods are told that they wait for it.
 const LONG_BYTES: u64 = 4 << 20;
@@ -81,7 +83,7 @@ pub(crate) enum Loaded {
     Bundle(Arc<Unpacked>),
 }
 
-/// The pod that an image is for, which is told what becomes of it.
+/// The pod that needs an image, and receives the events about it.
 #[derive(Clone, Copy)]
 pub(crate) struct For<'a> {
     pub(crate) events: &'a EventRecorder,
@@ -118,7 +120,7 @@ impl NoImage {
     }
 }
 
-/// Where the images of one node are. Clones share everything.
+/// A node's images. Clones share everything.
 #[derive(Clone)]
 pub(crate) struct Images {
     shared: Arc<Shared>,
@@ -143,9 +145,9 @@ struct Shared {
 struct Slot {
     /// The ID and the code of a single-file image.
     program: Option<(String, Arc<Image>)>,
-    /// When a registry was last asked: nobody who came before that has to ask again.
+    /// When the registry was last queried. Callers that arrived before that reuse the result.
     asked: Option<Instant>,
-    /// What came of it, for those who would ask with the same credentials.
+    /// That query's failure, for callers with the same credentials.
     failed: Option<(Vec<String>, NoImage)>,
 }
 
@@ -178,7 +180,8 @@ impl Images {
         self.shared.store.mark_suspect(name);
     }
 
-    /// The image of that name by that policy, for a container that wants it since `since`.
+    /// Provides the named image under a pull policy, for a container that has needed it since
+    /// `since`.
     pub(crate) async fn ensure(
         &self,
         name: &str,
@@ -198,7 +201,7 @@ impl Images {
             .iter()
             .map(|key| shared.store.hash(key))
             .collect();
-        // Whoever comes second waits here and finds the result of the first.
+        // Concurrent callers wait here and reuse the first one's result.
         let mut slot = shared.slot(name).lock_owned().await;
         let asked_since = slot.asked.is_some_and(|asked| asked >= since);
         if asked_since
@@ -207,7 +210,7 @@ impl Images {
         {
             return Err(failed.clone());
         }
-        // An image that only some may pull is theirs also when it is here.
+        // A private image requires credentials even if it is already stored.
         let open = secrets.unreadable || shared.store.opens(name, &keys);
         let if_not_present = open && policy == PullPolicy::IfNotPresent;
         if if_not_present && slot.program.is_none() && shared.store.is_legacy(name) {
@@ -233,7 +236,7 @@ impl Images {
             });
         }
         pod.tell("Pulling", format!("Pulling image {name:?}"));
-        // A task of its own: others wait for it, whatever becomes of the pod that came first.
+        // A separate task, so that other pods still get the image if this one is deleted.
         let (shared, secrets, pulled) = (shared.clone(), secrets.clone(), name.to_owned());
         let (events, about) = (pod.events.clone(), pod.about.clone());
         let pull = async move {
@@ -296,7 +299,7 @@ impl Shared {
                 return None;
             }
         };
-        // A file that changed on disk is another image; the registry has the right one.
+        // A file that changed on disk fails the digest check, and is pulled again.
         (image.digest() == content).then_some(Loaded::Program(image))
     }
 

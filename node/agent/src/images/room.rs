@@ -1,14 +1,14 @@
-//! How many images may be in memory as a whole at one time, while they are compiled or wait for that. Large ones may take minutes, and
-//! leave the small ones their room.
+//! Limits the memory of images that are being compiled or wait for that. Large ones may take
+//! minutes, so small ones have a separate budget.
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 const MIB: u64 = 1 << 20;
 /// Images below this size are small.
 const SMALL_BYTES: u64 = 4 * MIB;
-/// All small ones together: some hundred, so that whoever brings some that take long holds up nobody.
+/// The budget of small images: a few hundred, so that some slow ones block no others.
 const SMALL_MIB: u32 = 256;
-/// All others together: two of the largest that there may be.
+/// The budget of other images: two of the maximum size.
 const LARGE_MIB: u32 = 1_024;
 
 pub(super) struct Room {
@@ -26,14 +26,14 @@ impl Default for Room {
 }
 
 impl Room {
-    /// Waits for the room that an image of this size takes, until the permit is dropped.
+    /// Reserves memory for an image of this size, until the permit is dropped.
     pub(super) async fn take(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
         let (room, most) = match bytes < SMALL_BYTES {
             true => (&self.small, SMALL_MIB),
             false => (&self.large, LARGE_MIB),
         };
         let mib = u32::try_from(bytes.div_ceil(MIB)).map_or(most, |mib| mib.clamp(1, most));
-        // Never closed, so that there is always a permit.
+        // The semaphore is never closed, so this cannot fail.
         room.acquire_many(mib).await.ok()
     }
 }
@@ -43,9 +43,9 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
-    /// The room for one, if there is any now.
+    /// Reserves memory if it is available now.
     fn take(room: &Room, bytes: u64) -> Option<SemaphorePermit<'_>> {
-        // Else tokio would have it wait at some time, for others' sake.
+        // Otherwise tokio's cooperative scheduling would eventually return `Pending`.
         let take = tokio::task::unconstrained(room.take(bytes));
         take.now_or_never().flatten()
     }

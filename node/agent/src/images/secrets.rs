@@ -1,5 +1,5 @@
-//! What a pod has to open private registries with: its `imagePullSecrets`, which are its service account's
-//! where it names none (admission puts those into the pod).
+//! A pod's credentials for private registries: its `imagePullSecrets`. If it names none, admission
+//! has added its service account's.
 
 use crate::configs::{ConfigData, ConfigKey, ConfigKind};
 use crate::node::Node;
@@ -9,7 +9,7 @@ use euston_images::Keyring;
 use k8s_openapi::api::core::v1::ObjectReference;
 use std::time::{Duration, Instant};
 
-/// The API server answers in milliseconds, or something is wrong with it.
+/// A healthy API server responds in milliseconds.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The keys of the two types of Secrets.
 const CONFIG_JSON: &str = ".dockerconfigjson";
@@ -19,14 +19,14 @@ const DOCKERCFG: &str = ".dockercfg";
 #[derive(Clone, Default)]
 pub(crate) struct PullSecrets {
     pub(super) keyring: Keyring,
-    /// What is wrong with the Secrets, in a sentence each.
+    /// One message for each problem with the Secrets.
     problems: Vec<String>,
     /// The API server did not answer. Pods of this node keep the images that they had.
     pub(super) unreadable: bool,
 }
 
 impl PullSecrets {
-    /// The end of a sentence about a failed pull.
+    /// A suffix for the message about a failed pull.
     pub(super) fn note(&self) -> String {
         match self.problems.as_slice() {
             [] => String::new(),
@@ -68,7 +68,7 @@ pub(crate) async fn of_pod(
     }
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let named = pod.spec().image_pull_secrets.as_deref();
-    // Charts name an empty one where there is none.
+    // Helm charts use an empty name for no Secret.
     let named = named.unwrap_or_default().iter();
     for secret in named.filter(|secret| !secret.name.is_empty()) {
         let name = &secret.name;

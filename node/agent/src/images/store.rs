@@ -25,10 +25,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tempfile::{NamedTempFile, TempDir};
 
 const INDEX: &str = "index.json";
-/// At the end of contents that are directories, and of the names that point to them: an image may be both a program and
-/// a volume. No name of an image has it.
+/// The suffix of directory contents and of the names that point to them, because an image may be
+/// both a program and a volume. No image name contains it.
 pub(super) const FILES: &str = "#files";
-/// At the end of contents that are bundles.
+/// The suffix of bundle contents.
 pub(super) const BUNDLE: &str = "#bundle";
 
 pub(super) fn bundle_of(digest: Digest) -> String {
@@ -39,12 +39,12 @@ fn is_directory(content: &str) -> bool {
     content.ends_with(FILES) || content.ends_with(BUNDLE)
 }
 
-/// What the files of an image are called, by its name; and by its digest, their content.
+/// The store's name for an image's files. Given a digest, their content key.
 pub(super) fn files_of(image: &str) -> String {
     format!("{image}{FILES}")
 }
 
-/// The image's name, whatever of it is meant.
+/// The image's name without the suffix.
 pub(super) fn image_of(name: &str) -> &str {
     name.strip_suffix(FILES).unwrap_or(name)
 }
@@ -59,13 +59,13 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Who may use an image that is here, without asking its registry again. What a registry shows only to some must
-/// not become everybody's because one pod of the node has pulled it (KEP-2535).
+/// The credentials that may use a stored image without asking its registry again. A private image
+/// must not become public because one pod of the node has pulled it (KEP-2535).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Access {
     Everybody,
-    /// Whoever has a credential with one of these hashes.
+    /// Pods with a credential that has one of these hashes.
     Keys(BTreeSet<String>),
 }
 
@@ -111,13 +111,13 @@ struct Content {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     programs: BTreeSet<String>,
     bytes: u64,
-    /// Seconds since 1970. A clock that was set changes what is removed first, and nothing else.
+    /// Unix seconds. A clock change affects only the order of removal.
     used: u64,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 struct Index {
-    /// What credentials are hashed with: their hashes are worth nothing without it.
+    /// The salt for hashing credentials.
     salt: String,
     names: BTreeMap<String, Named>,
     contents: BTreeMap<String, Content>,
@@ -150,7 +150,7 @@ pub(crate) fn seconds() -> u64 {
 impl Store {
     pub(super) fn open(dir: PathBuf) -> io::Result<Self> {
         std::fs::create_dir_all(&dir)?;
-        // An index that cannot be read is as good as none: images are pulled again.
+        // An unreadable index is treated as empty, so images are pulled again.
         let mut index: Index = match std::fs::read(dir.join(INDEX)) {
             Ok(text) => serde_json::from_slice(&text).unwrap_or_else(|error| {
                 tracing::warn!(%error, dir = %dir.display(), "the image index is damaged; images will be pulled again");
@@ -176,7 +176,8 @@ impl Store {
                     there.insert(content.to_owned());
                 }
                 _ if path.ends_with(INDEX) => {}
-                // Left over from a pull that was cut off, or from an older version. What stays costs disk only.
+                // Left by an interrupted pull or an older version. A failure only wastes disk
+                // space.
                 _ => drop(remove(&path)),
             }
         }
@@ -200,7 +201,7 @@ impl Store {
         hasher.finalize().to_hex().to_string()
     }
 
-    /// Whether somebody with these credentials may have it as it is here. What is not here is closed to nobody.
+    /// Whether these credentials may use the stored image. True if it is not stored.
     pub(super) fn opens(&self, name: &str, keys: &[String]) -> bool {
         let index = self.index.lock();
         let named = index.names.get(name);
@@ -229,7 +230,7 @@ impl Store {
         read.ok().map(Bytes::from)
     }
 
-    /// Notes that a container wants it now.
+    /// Marks an image as used now.
     pub(super) fn touch(&self, name: &str) {
         let mut index = self.index.lock();
         let Index {
@@ -241,7 +242,7 @@ impl Store {
         }
     }
 
-    /// A file to pull into; it is gone if it is not kept.
+    /// A temporary file to pull into; it is removed unless it is kept.
     pub(super) fn begin(&self) -> io::Result<NamedTempFile> {
         NamedTempFile::new_in(&self.dir)
     }
@@ -257,7 +258,7 @@ impl Store {
         index.contents.get(content).map(|content| content.bytes)
     }
 
-    /// Takes note of a content that is in its place.
+    /// Records a content that has been moved into place.
     fn note(&self, content: &str, bytes: u64) {
         let used = seconds();
         let kept = Content {
@@ -268,7 +269,7 @@ impl Store {
         self.index.lock().contents.insert(content.to_owned(), kept);
     }
 
-    /// Keeps a file that is whole.
+    /// Moves a complete file into place.
     pub(super) fn keep(&self, file: NamedTempFile, content: &str, bytes: u64) -> io::Result<()> {
         // Not synced: after a power cut its hash does not fit, and it is pulled again.
         file.persist(self.path(content))
@@ -337,7 +338,7 @@ impl Store {
         {
             let mut index = self.index.lock();
             let access = match index.names.remove(name) {
-                // The same image, opened in another way.
+                // The same image, pulled with other credentials.
                 Some(before) if before.id == id => before.access.or(access),
                 _ => access,
             };
@@ -426,7 +427,7 @@ impl Store {
 mod tests {
     use super::*;
 
-    /// With a space in the password, which nothing that is written as text here has by chance.
+    /// The password contains a space, so that it cannot occur in the index by chance.
     fn password(name: &str) -> Credential {
         Credential::Password {
             user: "u".into(),

@@ -1,15 +1,15 @@
-//! Who may pull now. Each registry has turns of its own, so that one that is slow, or made to be slow by a
-//! tenant, holds up its own images only.
+//! Limits concurrent pulls per registry, so that a slow registry, perhaps a tenant's, delays only
+//! its own images.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Pulls from one registry at a time. More would share the same line.
+/// Concurrent pulls from one registry. More would only share the same bandwidth.
 const OF_ONE_MAX: usize = 4;
-/// Pulls from all registries of others at a time. Further ones wait for their turn; the cluster's own registry
-/// is not among them. Each holds a connection, a thread and a file, and next to no memory.
+/// Concurrent pulls from all external registries; further ones wait. Each holds a connection, a
+/// thread and a file, and almost no memory.
 const ELSEWHERE_MAX: usize = 32;
 
 pub(super) struct Turns {
@@ -26,7 +26,7 @@ impl Default for Turns {
     }
 }
 
-/// Given back when dropped.
+/// Permission to pull; released on drop.
 pub(super) struct Turn {
     _one: Option<OwnedSemaphorePermit>,
     _all: Option<OwnedSemaphorePermit>,
@@ -36,7 +36,7 @@ impl Turns {
     /// Waits for a turn at the registry of that host; `None` is the cluster's.
     pub(super) async fn take(&self, host: Option<&str>) -> Turn {
         let registry = self.registry(host.unwrap_or_default());
-        // Never closed, so that there is always a permit.
+        // The semaphores are never closed, so this cannot fail.
         let one = registry.acquire_owned().await.ok();
         let all = match host {
             Some(_) => self.elsewhere.clone().acquire_owned().await.ok(),
@@ -53,7 +53,7 @@ impl Turns {
         if let Some(registry) = registries.get(host).and_then(Weak::upgrade) {
             return registry;
         }
-        // As many are left as are waited for.
+        // Keep only the registries that are in use.
         registries.retain(|_, registry| registry.strong_count() > 0);
         let registry = Arc::new(Semaphore::new(OF_ONE_MAX));
         registries.insert(host.to_owned(), Arc::downgrade(&registry));

@@ -33,7 +33,7 @@ pub(crate) fn part(dir: &Path, restart: i32, age: u32) -> PathBuf {
 pub(crate) fn forget_before(dir: &Path, restart: i32) {
     for old in (0..restart).rev().take(2) {
         for age in 0..=OLDER_PARTS {
-            // Most of them do not exist, and a leftover costs disk only.
+            // Most of them do not exist, and a leftover only wastes disk space.
             let _ = std::fs::remove_file(part(dir, old, age));
         }
     }

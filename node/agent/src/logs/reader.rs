@@ -1,4 +1,4 @@
-//! Reads a container's log: its last lines, from a time on, and whatever comes.
+//! Reads a container's log: its last lines, lines since a time, and new lines as they are written.
 
 use super::format::{self, Line, Stream};
 use super::writer::Log;
@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 const BLOCK_BYTES: usize = 64 * 1024;
 /// Blocks that wait for a slow client; the reader then waits too, and the files keep the rest.
 const BLOCKS_WAITING: usize = 4;
-/// A follower looks for itself this often, should a notice have been missed.
+/// A follower also polls this often, in case it missed a notification.
 const FOLLOW_LOOK: Duration = Duration::from_secs(5);
 
 /// What is to be read.
@@ -31,7 +31,7 @@ pub(crate) struct Query {
     pub(crate) tail_lines: Option<u64>,
     /// Only lines from this time on.
     pub(crate) since: Option<Timestamp>,
-    /// Only what was written there.
+    /// Only lines of this stream.
     pub(crate) only: Option<Stream>,
     /// No more than so many bytes.
     pub(crate) limit_bytes: Option<u64>,
@@ -59,7 +59,7 @@ pub(crate) fn stream(
 }
 
 enum Stop {
-    /// Enough was sent, or nobody takes it any more.
+    /// The limit is reached, or the client has disconnected.
     Done,
     Failed(io::Error),
 }
@@ -86,7 +86,7 @@ async fn run(
     // The file that is read, to see whether it has been rotated away.
     let mut last: Option<Start> = None;
     loop {
-        // Looked at before reading: what is written in between is then found the next time.
+        // Checked before reading, so that the next iteration finds anything written in between.
         let finished = live.as_ref().is_none_or(|log| log.finished());
         let notified = live.as_ref().map(|log| log.notified());
         tokio::pin!(notified);
@@ -124,7 +124,7 @@ async fn blocking<T: Send + 'static>(
 struct Start {
     file: File,
     offset: u64,
-    /// Where to end; `None` for a follower, who takes whatever is there.
+    /// Where to stop; `None` when following.
     end: Option<u64>,
 }
 
@@ -146,8 +146,8 @@ fn open(path: &Path) -> io::Result<Option<File>> {
     }
 }
 
-/// The files to read, oldest first, and where the last `tail` lines begin. Who does not follow gets what is there now:
-/// a container may print faster than its log is read.
+/// The files to read, oldest first, and where the last `tail` lines begin. Without `follow`,
+/// reading stops at the current end, because a container may print faster than its log is read.
 fn plan_reading(
     dir: &Path,
     restart: i32,
@@ -163,7 +163,7 @@ fn plan_reading(
         };
         let meta = file.metadata()?;
         if newer.replace(meta.ino()) == Some(meta.ino()) {
-            // It was rotated between two looks, and is there already.
+            // The file was rotated since the previous iteration, and is already in the list.
             continue;
         }
         let (mut offset, mut end) = (0, meta.len());
@@ -187,18 +187,18 @@ struct Tail {
     /// How many there are, up to the number that was asked for.
     lines: u64,
     begin: u64,
-    /// Behind the last one. What follows is being written.
+    /// The offset after the last complete line.
     end: u64,
 }
 
-/// Finds the last `lines` lines of a file that has `length` bytes. Reads from the end, so that the tail of a large file
-/// costs what the tail is.
+/// Finds the last `lines` lines of a file of `length` bytes. Reads backwards, so the cost depends
+/// only on the size of the tail.
 fn tail_of(file: &mut File, length: u64, lines: u64) -> io::Result<Tail> {
     let mut block = vec![0; BLOCK_BYTES];
     let (mut found, mut end) = (0, None);
     let mut before = length;
-    // Pieces of a long line end in a line feed too; only the tag tells. Tails are counted in file
-    // lines therefore, which errs towards showing less of a line of more than 16 KiB.
+    // The pieces of a long line also end in a line feed, and differ only in their tag. So the tail
+    // counts file lines, and may show only part of a line of more than 16 KiB.
     while before > 0 {
         let length = BLOCK_BYTES.min(usize::try_from(before).unwrap_or(BLOCK_BYTES));
         let start = before - length as u64;
@@ -246,7 +246,7 @@ fn continue_reading(
     Ok(starts)
 }
 
-/// Reads a file to where it is to end, or to its present end, and returns where that is.
+/// Sends a file up to its `end`, or else its current length, and returns the position reached.
 async fn send_file(mut start: Start, output: &mut Output, sender: &Sender) -> Result<Start, Stop> {
     loop {
         let (next, block) = blocking(move || {
@@ -462,7 +462,7 @@ mod tests {
     fn a_log_that_grows_is_read_to_where_it_ended() {
         let dir = tempfile::tempdir().unwrap();
         let path = part(dir.path(), 0, 0);
-        // The last line is on its way to the disk.
+        // The last line is only partly written.
         std::fs::write(&path, line(1, "a") + &line(2, "b") + "1970").unwrap();
         let length = line(1, "a").len() as u64;
         for (tail, follow, begin, end) in [

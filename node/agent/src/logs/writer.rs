@@ -1,7 +1,7 @@
-//! Takes what a guest prints and brings it to disk without ever making the guest wait.
+//! Writes a guest's output to disk without ever blocking the guest.
 //!
-//! A container's output is gathered in memory, at most [`PENDING_BYTES_MAX`], and written by one
-//! thread for the whole node. What does not fit is dropped and counted, and the log says so. A
+//! A container's output is buffered in memory, up to [`PENDING_BYTES_MAX`], and one thread writes
+//! it for the whole node. Excess output is dropped and counted, and the log reports that. A
 //! container that prints nothing has no file, no buffer and no thread.
 
 use super::format::{self, PIECE_BYTES_MAX, Stream};
@@ -19,8 +19,8 @@ use tokio::sync::Notify;
 
 /// Output of one container that waits for the disk: a few tens of thousands of short lines.
 const PENDING_BYTES_MAX: usize = 512 * 1024;
-/// What one container may log on average, and at once: a container that prints in a loop must not
-/// wear out the disk or push everybody's logs out of the page cache.
+/// A container's log rate limit and burst. A container that prints in a loop must not wear out the
+/// disk or push other logs out of the page cache.
 const BYTES_PER_SECOND: f64 = 4.0 * 1024.0 * 1024.0;
 const BURST_BYTES: f64 = 16.0 * 1024.0 * 1024.0;
 
@@ -28,8 +28,7 @@ const BURST_BYTES: f64 = 16.0 * 1024.0 * 1024.0;
 /// gone.
 #[derive(Clone)]
 pub(crate) struct LogDisk {
-    /// Every log stands in the queue at most once, so that it is as long as there are containers
-    /// that print.
+    /// Each log is queued at most once, which bounds the queue by the number of containers.
     queue: mpsc::Sender<Arc<Log>>,
 }
 
@@ -87,9 +86,9 @@ struct Inner {
     budget: Option<(f64, Instant)>,
     closed: bool,
     made_dir: bool,
-    /// The disk did not take the last bytes; that is said once, and not for each line.
+    /// The last write failed. This is logged once, not for each line.
     failing: bool,
-    /// Why bytes were dropped that no note has told about yet.
+    /// Whether the dropped bytes that are not reported yet were lost to a disk error.
     disk_failed: bool,
     /// The container, if its lines are also exported over OTLP.
     exported_as: Option<Source>,
@@ -167,8 +166,8 @@ impl LogWriter {
         self.enqueue(inner);
     }
 
-    /// Writes what is left, lines without an end too, and returns when it is on its way to the disk
-    /// and readable. Nothing is taken afterwards.
+    /// Flushes the rest, including unterminated lines, and returns when it is readable. Later
+    /// output is ignored.
     pub(crate) async fn close(&self, at_most: Duration) {
         {
             let at = Timestamp::now();
@@ -282,7 +281,7 @@ fn write_out(dir: &Path, restart: i32, bytes: &[u8], make_dir: bool) -> std::io:
     let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
     let before = file.metadata()?.len();
     if let Err(error) = file.write_all(bytes) {
-        // Half a line would become one with the next that fits. If that fails too, so be it.
+        // Remove a partial line, which would merge with the next one. This is best effort.
         let _ = file.set_len(before);
         return Err(error);
     }
@@ -307,7 +306,7 @@ fn rotate(dir: &Path, restart: i32) -> std::io::Result<()> {
 mod tests {
     use super::*;
 
-    /// A busy machine may keep a file from being made for many seconds.
+    /// On a busy machine, creating a file can take many seconds.
     const LONG: Duration = Duration::from_secs(120);
 
     async fn logged(writes: &[(Stream, &str)]) -> Vec<String> {

@@ -6,9 +6,9 @@ use euston_sandbox::{Recent, Window};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// The machine, watched over time.
+/// Samples the machine's usage over time.
 pub(crate) struct Machine {
-    /// CPU time when the watch began: the window counts from there.
+    /// The CPU time when sampling began; the window counts from there.
     before: Duration,
     window: Mutex<Window>,
 }
@@ -22,7 +22,7 @@ pub(crate) struct MachineMetrics {
     /// Memory in use that the kernel cannot reclaim immediately.
     pub(crate) memory_bytes: u64,
     pub(crate) available_bytes: u64,
-    /// How long it has been watched.
+    /// How long it has been sampled.
     pub(crate) age: Duration,
 }
 

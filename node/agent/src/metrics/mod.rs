@@ -30,7 +30,8 @@ use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
 use std::time::{Duration, Instant};
 
-/// How often marks are set: what is shown covers one to two of these. A mark of 10,000 pods takes some milliseconds.
+/// The interval between marks; recent usage covers one to two intervals. Marking 10,000 pods takes
+/// a few milliseconds.
 const MARK_EVERY: Duration = Duration::from_secs(10);
 
 /// What one pod uses.
@@ -90,11 +91,12 @@ async fn resources(State(api): State<Api>, peer: Peer) -> Response {
     }
 }
 
-/// The query of the kubelet's endpoint of the same name. There is nothing beyond CPU and memory that would be left out.
+/// The query of the kubelet's endpoint of the same name. Only CPU and memory are reported in any
+/// case.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct StatsParams {
-    /// Ours: the pods of one namespace alone.
+    /// Euston's extension: only the pods of this namespace.
     namespace: Option<String>,
 }
 
@@ -142,7 +144,7 @@ fn in_text(text: Result<String, prometheus::Error>) -> Response {
     }
 }
 
-/// When something began that has this age.
+/// The start time of something with this age.
 pub(crate) fn since(now: Timestamp, age: Duration) -> Timestamp {
     now.checked_sub(age).unwrap_or(now)
 }

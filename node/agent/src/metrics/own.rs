@@ -19,7 +19,7 @@ pub(crate) struct Counters {
 
 impl Counters {
     /// # Errors
-    /// None: the names are fixed.
+    /// Never: the names are fixed.
     pub(crate) fn new() -> prometheus::Result<Self> {
         let opts = HistogramOpts::new(
             "kubelet_pod_start_duration_seconds",
@@ -29,7 +29,7 @@ impl Counters {
         Ok(Self { pod_starts })
     }
 
-    /// All containers of a pod run, so long after the agent first saw it.
+    /// Records the time from first seeing a pod until all its containers run.
     pub(crate) fn pod_started(&self, after: Duration) {
         self.pod_starts.observe(after.as_secs_f64());
     }

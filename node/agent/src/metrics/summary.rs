@@ -1,5 +1,5 @@
-//! `/stats/summary`, in the kubelet's form (`k8s.io/kubelet/pkg/apis/stats/v1alpha1`), as far as there is something to
-//! say: a Wasm pod has no interfaces, and its files are measured only where limits ask for it.
+//! `/stats/summary` in the kubelet's format (`k8s.io/kubelet/pkg/apis/stats/v1alpha1`), where it
+//! applies: a Wasm pod has no network interfaces, and its files are measured only if it has limits.
 
 use super::machine::MachineMetrics;
 use super::{PodMetrics, since};
@@ -55,7 +55,7 @@ struct Cpu {
     time: Timestamp,
     usage_nano_cores: u64,
     usage_core_nano_seconds: u64,
-    /// Ours: what `usageNanoCores` is the average over.
+    /// Euston's extension: the window over which `usageNanoCores` is averaged.
     window_nano_seconds: u64,
 }
 

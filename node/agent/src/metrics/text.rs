@@ -31,7 +31,8 @@ impl<V> Sample<V> {
 }
 
 impl Text {
-    /// Adds a gauge. `at` is when it was read, in milliseconds since 1970, for those who compute rates; 0 for now.
+    /// Adds a gauge. `at` is the sample's time in Unix milliseconds, for computing rates; 0 means
+    /// now.
     pub(crate) fn gauge(
         &mut self,
         name: &str,
@@ -96,7 +97,7 @@ impl Text {
                 metric
             })
             .collect();
-        // The encoder takes a family without samples for a mistake.
+        // The encoder rejects a family without samples.
         if metrics.is_empty() {
             return Ok(());
         }

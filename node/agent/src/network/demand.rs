@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep_until};
 
 /// Between two lines that are not urgent.
 const EVERY: Duration = Duration::from_secs(1);
-/// Lines without a change are left out, but for one in this time.
+/// The keep-alive interval: lines without changes are sent only this often.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) fn routes() -> Router<Api> {
@@ -33,9 +33,9 @@ pub(crate) fn routes() -> Router<Api> {
 struct Reader {
     table: Arc<ServiceTable>,
     held: watch::Receiver<u64>,
-    /// What was said last.
+    /// The loads that were last sent.
     said: HashMap<(Arc<str>, Arc<str>), Load>,
-    /// When the next line is due, and when one without news.
+    /// When the next line is due, and when the next keep-alive is.
     next: Instant,
     silence: Instant,
 }

@@ -26,7 +26,7 @@ pub(crate) struct Transport {
 struct Agent {
     /// `ADDRESS:PORT`.
     address: Arc<str>,
-    /// Ends what waits for it when it is found dead.
+    /// Cancels pending requests when the node is lost.
     dead: CancellationToken,
 }
 
@@ -38,7 +38,7 @@ impl Transport {
         }
     }
 
-    /// Takes note of a node's agent, or of its end.
+    /// Sets or removes the address of a node's agent.
     pub(crate) fn set(&self, node: &str, agent: Option<String>) {
         let agent = agent.map(|address| Agent {
             address: address.into(),
@@ -57,8 +57,8 @@ impl Transport {
         }
     }
 
-    /// Tells whoever waits for a node that it is lost: a machine that is switched off says nothing, and TCP would wait for
-    /// half a minute.
+    /// Fails the pending requests to a lost node. A machine that is switched off sends nothing, and
+    /// TCP would wait for half a minute.
     pub(crate) fn lost(&self, node: &str) {
         let agent = self.agents.load().get(node).map(|a| a.address.to_string());
         self.set(node, agent);

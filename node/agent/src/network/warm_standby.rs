@@ -39,11 +39,11 @@ const OUTPUT_BYTES_MAX: usize = 16 * 1024;
 pub(crate) enum Needs {
     /// Its code and its variables.
     Nothing,
-    /// Its address too, by which others know it.
+    /// Also its address, which other pods see.
     Address,
     /// Its address, configuration, buckets and token.
     Grant,
-    /// More than can be kept.
+    /// State that a standby cannot keep, so only a pod can serve.
     Pod,
 }
 
@@ -123,7 +123,7 @@ fn can_recreate(volume: &Volume) -> bool {
 
 /// A pod's address, shared with its warm standby. It is released with the last reference.
 pub(crate) struct Address {
-    /// The node is not kept by what it keeps itself.
+    /// Weak, because the node owns the standby.
     node: Weak<Node>,
     pub(crate) ip: IpAddr,
 }
@@ -248,19 +248,19 @@ impl StandbyLog {
 pub(crate) struct StandbyLogs(Mutex<AHashMap<SetKey, Weak<StandbyLog>>>);
 
 impl StandbyLogs {
-    /// Where a new stand-in says something.
+    /// Creates the log of a new standby.
     pub(crate) fn begin(&self, key: &SetKey) -> Arc<StandbyLog> {
         let words = Arc::new(StandbyLog::default());
         let mut all = self.0.lock();
         if all.len() == all.capacity() {
-            // Before it grows: those of stand-ins that are gone.
+            // Remove the logs of dropped standbys before the map grows.
             all.retain(|_, words| words.strong_count() > 0);
         }
         all.insert(key.clone(), Arc::downgrade(&words));
         words
     }
 
-    /// A pod of the ReplicaSet has a log.
+    /// Moves a standby's output to the log of the ReplicaSet's new pod.
     pub(crate) fn hand_over(&self, key: &SetKey, log: &Arc<LogWriter>) {
         let words = self.0.lock().remove(key);
         if let Some(words) = words.and_then(|words| words.upgrade()) {

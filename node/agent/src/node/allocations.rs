@@ -6,8 +6,8 @@ use ahash::AHashMap;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// The requests of the pods that run here. What the scheduler has sent is let in always; it has
-/// counted.
+/// The requests of this node's pods. Scheduled pods are always admitted, because the scheduler has
+/// checked that they fit.
 pub(crate) struct Allocations {
     room: Requests,
     book: Mutex<Book>,
@@ -19,7 +19,7 @@ struct Book {
     sum: Requests,
 }
 
-/// Why a pod cannot have more now, in the words of the condition `PodResizePending`.
+/// Why a resize cannot be applied now, as the condition `PodResizePending` reports it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     /// `Deferred` or `Infeasible`.
@@ -48,7 +48,7 @@ impl Allocations {
         self.book.lock().put(uid, None);
     }
 
-    /// Gives a pod other requests than it had, if the node has them.
+    /// Changes a pod's requests, if they fit the node.
     pub(crate) fn resize(&self, uid: &Arc<str>, requests: Requests) -> Result<(), Refusal> {
         let of = |name: &str, requests: Requests| match name {
             "cpu" => requests.cpu_millis,
@@ -68,7 +68,7 @@ impl Allocations {
         let mut book = self.book.lock();
         let had = book.given.get(uid).copied().unwrap_or_default();
         let others = book.sum.minus(had);
-        // Less of one thing is never refused, however full the node is of it.
+        // Lowering a request always succeeds, even on an overcommitted node.
         let wants = others.plus(requests);
         let room = Requests {
             cpu_millis: self.room.cpu_millis.max(book.sum.cpu_millis),
@@ -135,7 +135,7 @@ mod tests {
         }
         allocations.leave(&b);
         assert_eq!(allocations.resize(&a, asks(1000, 100)), Ok(()));
-        // Scheduled in spite of that: whoever is there may still have less.
+        // The scheduler overcommits the node; existing pods may still shrink.
         allocations.enter(&b, asks(400, 40));
         assert_eq!(allocations.resize(&a, asks(900, 100)), Ok(()));
         assert!(allocations.resize(&a, asks(901, 100)).is_err());

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Node as ApiNode;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
-/// How the node is.
+/// The node's state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Health {
     /// It has addresses for pods.
@@ -16,12 +16,12 @@ pub(crate) struct Health {
     pub(crate) disk_pressure: bool,
 }
 
-/// Since when each condition is as it is.
+/// Each condition's status and last transition time.
 #[derive(Debug, Default)]
 pub(crate) struct Times(AHashMap<String, (String, String)>);
 
 impl Times {
-    /// As the API has them: an agent that was restarted changes nothing by that.
+    /// Reads them from the Node, so that an agent restart does not reset them.
     pub(crate) fn of(node: &ApiNode) -> Self {
         let status = node.status.as_ref();
         let conditions = status.and_then(|status| status.conditions.as_ref());

@@ -1,4 +1,4 @@
-//! How long to wait before trying again.
+//! Exponential back-off.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use std::time::Duration;
 const FIRST: Duration = Duration::from_secs(10);
 /// The longest.
 const MOST: Duration = Duration::from_secs(300);
-/// After this long without a failure the next one counts as the first again.
+/// The back-off resets after this long without a failure.
 const FORGET: Duration = Duration::from_secs(600);
 
 /// Waits that double from 10 s to 300 s, as the kubelet's for restarts and image pulls do.
@@ -17,8 +17,8 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// The wait before a container that ended is started again. The first restart is immediate;
-    /// `ran` is how long it ran, and ten minutes clear its name.
+    /// The delay before restarting a container that ran for `ran`. The first restart is immediate,
+    /// and ten minutes of running reset the back-off.
     pub(crate) fn restart(&mut self, ran: Duration) -> Duration {
         if ran >= FORGET {
             self.next = None;

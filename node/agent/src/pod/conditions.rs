@@ -1,4 +1,4 @@
-//! A pod's conditions, as far as its node says them.
+//! The pod conditions that the node reports.
 
 use super::Now;
 use super::desire::{ContainerDesire, Desire, Role};
@@ -14,7 +14,7 @@ const READY_TO_START: &str = "PodReadyToStartContainers";
 const INITIALIZED: &str = "Initialized";
 const CONTAINERS_READY: &str = "ContainersReady";
 pub(crate) const READY: &str = "Ready";
-/// Those that are there only while they are true.
+/// Conditions that are present only while they are true.
 pub(crate) const RESIZE_PENDING: &str = "PodResizePending";
 pub(crate) const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
 const DISRUPTION_TARGET: &str = "DisruptionTarget";
@@ -22,7 +22,7 @@ const DISRUPTION_TARGET: &str = "DisruptionTarget";
 /// Why a pod with ready containers is not ready: it leaves the endpoints before its node stops.
 pub(crate) const NODE_STOPPING: &str = "NodeShuttingDown";
 
-/// Those that a status of this node always has.
+/// The conditions that this node always reports.
 const ALWAYS: [&str; 5] = [
     SCHEDULED,
     READY_TO_START,
@@ -30,15 +30,15 @@ const ALWAYS: [&str; 5] = [
     CONTAINERS_READY,
     READY,
 ];
-/// Those that it has now and then. Others may write them too.
+/// The conditions that it reports only at times. Other components may write them too.
 const AT_TIMES: [&str; 3] = [RESIZE_PENDING, RESIZE_IN_PROGRESS, DISRUPTION_TARGET];
 
-/// Whether what the API has of this type is what this node last wrote.
+/// Whether only this node writes conditions of this type.
 pub(crate) fn is_always_ours(type_: &str) -> bool {
     ALWAYS.contains(&type_)
 }
 
-/// A condition as the API was told of it, in few bytes: what is needed to keep its time.
+/// A compact record of a reported condition, enough to keep its transition time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Told {
     type_: &'static str,
@@ -57,12 +57,12 @@ impl Told {
         })
     }
 
-    /// Whether it says that the pod is of this type.
+    /// Whether the condition has this type and is true.
     pub(crate) fn says(self, type_: &str) -> bool {
         self.is && self.type_ == type_
     }
 
-    /// The condition again, without its words.
+    /// The condition, without its reason and message.
     pub(crate) fn condition(self) -> core::PodCondition {
         core::PodCondition {
             type_: self.type_.to_owned(),
@@ -172,7 +172,7 @@ pub(super) fn conditions(
 
 type Condition = (bool, Option<&'static str>, Option<String>);
 
-/// Whether some container does not have the resources yet that it was given.
+/// The condition for a resize that some container has not applied yet, if any.
 fn resizing(desire: &Desire, observed: &Observed) -> Option<Condition> {
     let of = |(desired, view): (&ContainerDesire, &ContainerView)| {
         let begun = view.begun.as_ref()?;

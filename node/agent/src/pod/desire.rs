@@ -1,5 +1,4 @@
-//! What a pod's spec asks of this node, read once for each version of it, with what this node
-//! cannot do named.
+//! A pod's desired state: its spec, parsed once per version, with unsupported features identified.
 
 use super::handlers::Handlers;
 use super::probe::{ProbeKind, ProbeSpec};
@@ -13,18 +12,18 @@ pub(crate) const DEFAULT_PORT: u16 = 80;
 /// The API's default for `terminationGracePeriodSeconds`.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// What a pod is to be.
+/// A pod's desired state.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Desire {
     /// Init containers first, in order, then the main ones, then ephemeral ones. A later version
     /// of the spec only adds to the end.
     pub(crate) containers: Vec<ContainerDesire>,
     pub(crate) active_deadline: Option<Duration>,
-    /// What its containers get for their ends where nobody chose otherwise.
+    /// The default grace period of its containers.
     pub(crate) grace: Duration,
 }
 
-/// A container's part in its pod.
+/// A container's role in its pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     /// Runs to completion before what comes after it.
@@ -32,11 +31,11 @@ pub(crate) enum Role {
     /// An init container that restarts: it runs beside the others.
     Sidecar,
     Main,
-    /// Added to a running pod by somebody who looks for a fault; the pod does not depend on it.
+    /// Added to a running pod for debugging; the pod does not depend on it.
     Ephemeral,
 }
 
-/// When an image is asked for at the registry.
+/// When an image is pulled from its registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PullPolicy {
     Always,
@@ -45,7 +44,7 @@ pub(crate) enum PullPolicy {
 }
 
 impl PullPolicy {
-    /// Reads the API's word.
+    /// Parses the API's value.
     pub(crate) fn parse(text: Option<&str>) -> Self {
         match text {
             Some("Always") => Self::Always,
@@ -55,7 +54,7 @@ impl PullPolicy {
     }
 }
 
-/// What a container is to be.
+/// A container's desired state.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ContainerDesire {
     pub(crate) name: String,
@@ -63,13 +62,13 @@ pub(crate) struct ContainerDesire {
     pub(crate) role: Role,
     pub(crate) restart: RestartRules,
     pub(crate) pull: PullPolicy,
-    /// The manifest chose the command of an image that is an HTTP server as well.
+    /// The manifest selects the command of an image that is also an HTTP server.
     pub(crate) chosen: bool,
-    /// Where it listens if it is an HTTP server; the first one is what it is known by.
+    /// Its ports if it is an HTTP server; the first is the primary one.
     pub(crate) ports: Box<[u16]>,
     pub(crate) handlers: Handlers,
     pub(crate) resources: Resources,
-    /// What of the spec this node cannot do; the container is not started, and this says why.
+    /// Why this node cannot run the container, if so. It is then not started.
     pub(crate) unsupported: Option<String>,
 }
 
@@ -80,7 +79,7 @@ impl Desire {
             match container.restart_policy.as_deref() {
                 Some("Always") => ContainerDesire::of(container, Role::Sidecar, Restart::Always),
                 Some(own) => ContainerDesire::of(container, Role::Init, Restart::parse(Some(own))),
-                // A pod that restarts always still wants its init containers to end.
+                // Init containers must complete even if the pod's policy is `Always`.
                 None if pod_restart == Restart::Always => {
                     ContainerDesire::of(container, Role::Init, Restart::OnFailure)
                 }
@@ -178,7 +177,7 @@ pub(crate) fn as_container(added: &core::EphemeralContainer) -> core::Container 
         volume_devices: added.volume_devices,
         volume_mounts: added.volume_mounts,
         working_dir: added.working_dir,
-        // The API lets it have neither ports nor probes nor resources.
+        // The API forbids ports, probes and resources on ephemeral containers.
         ..core::Container::default()
     }
 }

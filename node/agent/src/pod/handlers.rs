@@ -13,7 +13,7 @@ pub(crate) enum Hook {
     Check(Check),
 }
 
-/// What a container is asked, and what is done around its life.
+/// A container's probes and lifecycle hooks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Handlers {
     pub(crate) startup: Option<ProbeSpec>,
@@ -25,7 +25,7 @@ pub(crate) struct Handlers {
 
 impl Handlers {
     /// # Errors
-    /// The first that cannot be read, in the words of a sentence about the container.
+    /// A message about the first invalid probe or hook.
     pub(crate) fn of(container: &core::Container) -> Result<Self, String> {
         let probe = |probe: &Option<core::Probe>, what: &str| match probe {
             None => Ok(None),
@@ -100,7 +100,7 @@ fn read_hook(hook: &core::LifecycleHandler, container: &core::Container) -> Resu
         let command = exec.command.clone().unwrap_or_default();
         Ok(Hook::Check(Check::Exec(command)))
     } else {
-        // Kubernetes takes tcpSocket here and fails when it is to run.
+        // Kubernetes accepts `tcpSocket` here, and fails when the hook runs.
         Err("uses tcpSocket, which has no meaning for a hook; use exec, httpGet or sleep".into())
     }
 }

@@ -1,5 +1,5 @@
-//! The life of one pod as pure functions: what is wanted ([`desire`]), what is the case
-//! ([`state`]), what to do next ([`plan`]), and what to tell the API ([`status`]). Nothing here
+//! A pod's lifecycle as pure functions: the desired state ([`desire`]), the observed state
+//! ([`state`]), the next actions ([`plan`]), and the status for the API ([`status`]). Nothing here
 //! reads a clock, sends a request or starts a task.
 
 pub(crate) mod backoff;
@@ -19,12 +19,12 @@ pub(crate) mod wishes;
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;
 
-/// The time, twice: what people read, and what waits are measured by, since a wall clock may jump.
+/// The current time on two clocks. Waits use the monotonic one, because the wall clock may jump.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Now {
     /// Since the agent started.
     pub(crate) mono: Duration,
-    /// What goes into the API.
+    /// For timestamps in the API.
     pub(crate) wall: Timestamp,
 }
 

@@ -10,16 +10,16 @@ use super::state::{
 };
 use std::time::Duration;
 
-/// Something to do; each ends in a [`super::state::News`].
+/// An action for the worker. Each results in a [`super::state::News`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Action {
     /// Give the pod an address and its volumes.
     SetUp,
-    /// Bring image, configuration and sandbox together. `attempt` names the log file.
+    /// Prepare the image and configuration, and start the sandbox. `attempt` names the log file.
     Start { index: usize, attempt: i32 },
-    /// Give up a start.
+    /// Cancel a start.
     Abort { index: usize },
-    /// Ask a container how it is.
+    /// Run a probe.
     Probe { index: usize, kind: ProbeKind },
     /// Stop a container: its hook, then up to `grace` for what is in flight.
     Stop {
@@ -27,13 +27,13 @@ pub(crate) enum Action {
         grace: Duration,
         why: StopReason,
     },
-    /// End a container at once that is being stopped.
+    /// Kill a container that is being stopped.
     Kill { index: usize },
     /// Give a running container the resources that its spec has now.
     Resize { index: usize },
     /// Wait until Services no longer send requests, at most this long.
     Withdraw { at_most: Duration },
-    /// Give back address, volumes and everything else.
+    /// Release the address, volumes and all other resources.
     Release,
 }
 
@@ -44,17 +44,17 @@ pub(crate) enum StopReason {
     PodEnds,
     /// A probe failed too often.
     Unhealthy(ProbeKind),
-    /// The containers that it ran beside have ended.
+    /// It is a sidecar, and the main containers have finished.
     NoLongerNeeded,
     /// Its spec names another image.
     Changed,
     /// Its resources have changed, and its policy wants a restart for that.
     Resized,
-    /// A rule of another container begins the whole pod anew.
+    /// Another container's restart rule restarts the whole pod.
     PodRestarts,
 }
 
-/// What to do now, and when to look again if nothing happens before.
+/// The actions to take now, and when to plan again if nothing happens before.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) actions: Vec<Action>,
@@ -68,12 +68,12 @@ impl Plan {
     }
 }
 
-/// A pod that ends keeps serving while Services still point to it, at most for half of its grace
-/// period and no longer than this: the rest is for requests in flight. Tables follow within a few
-/// hundred milliseconds; this is what a slow API server may take of it.
+/// A terminating pod keeps serving while Services still list it, for at most this long and half of
+/// its grace period; the rest is for in-flight requests. Tables catch up within a few hundred
+/// milliseconds, and this allows for a slow API server.
 const WITHDRAW_MAX: Duration = Duration::from_secs(5);
 
-/// How the pod as a whole stands.
+/// The result of the pod as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Going,
@@ -103,7 +103,7 @@ pub(crate) fn outcome(desire: &Desire, observed: &Observed) -> Outcome {
     }
 }
 
-/// How a container ended, if it stays so.
+/// A container's termination, if it will not be restarted.
 fn over<'a>(desired: &ContainerDesire, view: &'a ContainerView) -> Option<&'a Terminated> {
     match &view.stage {
         Stage::Exited(ended) if !view.again && !desired.again(ended.exit_code) => Some(ended),
@@ -111,7 +111,7 @@ fn over<'a>(desired: &ContainerDesire, view: &'a ContainerView) -> Option<&'a Te
     }
 }
 
-/// Decides, and notes in `observed` what has been set going.
+/// Decides the next actions, and records in `observed` that they have started.
 pub(crate) fn plan(desire: &Desire, observed: &mut Observed, now: Now) -> Plan {
     let mut plan = Plan::default();
     if observed.released {
@@ -154,13 +154,13 @@ pub(crate) fn plan(desire: &Desire, observed: &mut Observed, now: Now) -> Plan {
     if begin_anew(desire, observed, now, &mut plan) {
         return plan;
     }
-    // Once a main container runs, a sidecar that has to begin again holds nobody up.
+    // Once a main container has started, a restarting sidecar blocks no other container.
     let begun = desire
         .containers
         .iter()
         .zip(&observed.containers)
         .any(|(desired, view)| desired.role == Role::Main && view.running().is_some());
-    // What comes before the main containers, one after the other.
+    // Init containers and sidecars start in order.
     let mut initialized = true;
     for index in 0..desire.containers.len() {
         match desire.containers[index].role {
@@ -176,7 +176,8 @@ pub(crate) fn plan(desire: &Desire, observed: &mut Observed, now: Now) -> Plan {
                     .is_some_and(|r| r.started());
             }
             Role::Main if initialized || begun => drive(desire, observed, index, now, &mut plan),
-            // Whoever looks for a fault may find it in what comes first.
+            // Ephemeral containers start even during initialization, which may be what is being
+            // debugged.
             Role::Ephemeral => drive(desire, observed, index, now, &mut plan),
             // A sidecar whose turn has come is kept going while others still initialize.
             Role::Sidecar if observed.containers[index].stage != Stage::Waiting => {
@@ -188,7 +189,7 @@ pub(crate) fn plan(desire: &Desire, observed: &mut Observed, now: Now) -> Plan {
     plan
 }
 
-/// Moves one container forward that is to run.
+/// Advances one container that should be running.
 fn drive(desire: &Desire, observed: &mut Observed, index: usize, now: Now, plan: &mut Plan) {
     let desired = &desire.containers[index];
     let view = &mut observed.containers[index];
@@ -263,8 +264,8 @@ fn drive(desire: &Desire, observed: &mut Observed, index: usize, now: Now, plan:
     }
 }
 
-/// The spec names another image than the one that this start was made of: what runs is replaced,
-/// and what waits need not wait for the old one's faults.
+/// Handles a changed image: replaces a running container, and clears the back-off that the old
+/// image caused.
 fn change_image(desire: &Desire, view: &mut ContainerView, index: usize, plan: &mut Plan) {
     match &view.stage {
         Stage::Running(_) => {
@@ -284,7 +285,7 @@ fn change_image(desire: &Desire, view: &mut ContainerView, index: usize, plan: &
     }
 }
 
-/// What a container does that ended and is to run again: wait, or start at once.
+/// The next stage of a container that must restart: a back-off, or an immediate start.
 fn back_off(
     desired: &ContainerDesire,
     view: &mut ContainerView,
@@ -311,8 +312,8 @@ fn back_off(
     })
 }
 
-/// A rule of one container may end all the others, after which the pod begins anew (KEP-5532).
-/// Returns whether that is under way.
+/// Handles a container rule that restarts all containers of the pod (KEP-5532). Returns whether
+/// such a restart is in progress.
 fn begin_anew(desire: &Desire, observed: &mut Observed, now: Now, plan: &mut Plan) -> bool {
     let asks = |desired: &ContainerDesire, view: &ContainerView| {
         matches!(&view.stage, Stage::Exited(ended)
@@ -373,7 +374,7 @@ fn start(desired: &ContainerDesire, view: &mut ContainerView, index: usize, plan
     view.stage = Stage::Starting;
 }
 
-/// Stops what runs; nothing happens to what does not.
+/// Stops a container if it is running.
 fn stop(view: &mut ContainerView, index: usize, grace: Duration, why: StopReason, plan: &mut Plan) {
     if let Stage::Running(run) = &view.stage {
         view.stage = Stage::Stopping(run.clone());
@@ -381,7 +382,7 @@ fn stop(view: &mut ContainerView, index: usize, grace: Duration, why: StopReason
     }
 }
 
-/// The pod has ended by itself: sidecars go, then everything else of it.
+/// Finishes a pod that has completed: stops its sidecars, then releases its resources.
 fn finish(desire: &Desire, observed: &mut Observed, plan: &mut Plan) {
     begin_no_more(observed, plan);
     // There is nothing left to wait for but their own requests.
@@ -392,7 +393,7 @@ fn finish(desire: &Desire, observed: &mut Observed, plan: &mut Plan) {
     }
 }
 
-/// Nothing starts any more. What was to start again stays as it has ended.
+/// Cancels all starts. Containers that were waiting to restart stay terminated.
 fn begin_no_more(observed: &mut Observed, plan: &mut Plan) {
     for (index, view) in observed.containers.iter_mut().enumerate() {
         match view.stage {
@@ -434,8 +435,8 @@ fn stop_in_turn(
     }
 }
 
-/// The pod is to go: first Services stop sending to it, then the main containers stop together,
-/// then the sidecars, the last one first.
+/// Terminates a pod: withdraws it from Services, stops the main containers together, then the
+/// sidecars in reverse order.
 fn end(desire: &Desire, observed: &mut Observed, now: Now, plan: &mut Plan) {
     let Some(ending) = &mut observed.ending else {
         return;
@@ -453,7 +454,7 @@ fn end(desire: &Desire, observed: &mut Observed, now: Now, plan: &mut Plan) {
             });
         }
         Withdrawal::Needed => ending.withdrawal = Withdrawal::Done,
-        // A grace period that was cut short ends the courtesy too.
+        // A shortened grace period also ends the wait for Services.
         Withdrawal::Running if now.mono >= deadline => ending.withdrawal = Withdrawal::Done,
         _ => {}
     }
@@ -476,7 +477,8 @@ fn end(desire: &Desire, observed: &mut Observed, now: Now, plan: &mut Plan) {
 /// What a stop may take beyond the grace period, for a preStop hook that used it up.
 const OVERTIME: Duration = Duration::from_secs(3);
 
-/// Whoever deletes a pod again with less patience ends also what is being stopped with more.
+/// Kills containers that are still stopping at the deadline, which a second deletion may have
+/// brought forward.
 fn cut_off(observed: &mut Observed, at: Duration, now: Now, plan: &mut Plan) {
     for (index, view) in observed.containers.iter_mut().enumerate() {
         match &mut view.stage {

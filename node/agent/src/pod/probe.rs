@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-/// What a probe asks.
+/// What a probe checks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Check {
     /// `GET` on a port of the pod; any status from 200 to 399 is good.
     Http {
-        /// `http` or `https`. Nobody in a pod ends TLS, so it only says what was written.
+        /// `http` or `https`. Pods do not terminate TLS, so this only reflects the spec.
         scheme: &'static str,
         port: u16,
         path: String,
@@ -31,11 +31,11 @@ pub(crate) struct ProbeSpec {
     pub(crate) timeout: Duration,
     pub(crate) successes: u32,
     pub(crate) failures: u32,
-    /// For the container's end when the probe has failed; otherwise the pod's own.
+    /// The grace period for stopping the container after this probe fails; the pod's by default.
     pub(crate) grace: Option<Duration>,
 }
 
-/// The three questions.
+/// The three kinds of probes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum ProbeKind {
     Startup,
@@ -56,7 +56,7 @@ impl ProbeKind {
     }
 }
 
-/// The course of one probe of one running container.
+/// The state of one probe of one running container.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProbeRun {
     /// When the next one is due, since the agent started; `None` until the container runs.
@@ -77,7 +77,7 @@ impl ProbeRun {
         }
     }
 
-    /// When to look again; `None` while an answer is awaited.
+    /// When the next probe is due; `None` while one is in flight.
     pub(crate) fn due(&self) -> Option<Duration> {
         self.next.filter(|_| !self.in_flight)
     }
@@ -87,9 +87,9 @@ impl ProbeRun {
         self.in_flight = true;
     }
 
-    /// Takes an answer, or `None` if asking was not possible, which says nothing about the
-    /// container. The period is shortened by up to an eighth, by `seed`, so that the probes of
-    /// a thousand pods that started together drift apart.
+    /// Records a result; `None` if the probe could not run, which says nothing about the container.
+    /// `seed` shortens the period by up to an eighth, so that the probes of pods that started
+    /// together drift apart.
     pub(crate) fn answer(&mut self, spec: &ProbeSpec, ok: Option<bool>, now: Duration, seed: u32) {
         self.in_flight = false;
         self.next = Some(now + spec.period - spec.period / 64 * (seed % 8));
@@ -109,7 +109,7 @@ impl ProbeRun {
         }
     }
 
-    /// What the answers add up to so far.
+    /// The current verdict, once a threshold has been reached.
     pub(crate) fn verdict(&self) -> Option<bool> {
         self.verdict
     }

@@ -1,5 +1,4 @@
-//! A pod that this node ran before its agent restarted: what its status in the API says is all that
-//! is left of it.
+//! Recovers a pod's state from its status after the agent has restarted.
 
 use super::Now;
 use super::desire::{Desire, Role};
@@ -7,7 +6,7 @@ use super::state::{ContainerView, Observed, Stage, Terminated};
 use k8s_openapi::api::core::v1 as core;
 use std::time::Duration;
 
-/// How containers are said to have ended that ended together with the agent.
+/// The exit code reported for containers that stopped with the agent.
 const LOST_CODE: i32 = 137;
 const LOST_REASON: &str = "ContainerStatusUnknown";
 const LOST_MESSAGE: &str = "the container was terminated when the node's agent stopped";
@@ -23,7 +22,7 @@ pub(crate) fn recover(desire: &Desire, status: &core::PodStatus, now: Now) -> Ob
     if let Some(started) = &status.start_time {
         observed.started = started.0;
         let active = now.wall.duration_since(started.0);
-        // A clock that was set back makes it younger, never negative.
+        // If the clock was set back, the age is zero.
         observed.active_before = Duration::try_from(active).unwrap_or_default();
     }
     let find = |name: &str| {

@@ -1,4 +1,4 @@
-//! What a container asks for and may use, and what it takes to change that while it runs (KEP-1287).
+//! A container's requests and limits, and resizing them in place (KEP-1287).
 
 use euston_api::quantity;
 use k8s_openapi::api::core::v1 as core;
@@ -32,12 +32,12 @@ impl Resources {
         u64::try_from(milli / 1000).ok()
     }
 
-    /// Thousandths of a CPU that it was promised.
+    /// The CPU request in millicores.
     pub(crate) fn cpu_request(&self) -> Option<u32> {
         u32::try_from(milli(self.wanted.requests.as_ref(), "cpu")?).ok()
     }
 
-    /// Thousandths of a CPU that it may use.
+    /// The CPU limit in millicores.
     pub(crate) fn cpu_limit(&self) -> Option<u32> {
         let milli = milli(self.wanted.limits.as_ref(), "cpu").filter(|milli| *milli > 0)?;
         u32::try_from(milli).ok()
@@ -63,7 +63,7 @@ fn milli(amounts: Option<&Amounts>, name: &str) -> Option<i64> {
     quantity::parse_milli(amounts?.get(name)?)
 }
 
-/// What a pod asks of its node at the same time: thousandths of a CPU, and bytes.
+/// A pod's effective requests, in millicores and bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Requests {
     pub(crate) cpu_millis: i64,

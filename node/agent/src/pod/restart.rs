@@ -40,19 +40,19 @@ pub(crate) struct RestartRules {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Rule {
     next: Next,
-    /// Holds for these codes, or for all others.
+    /// The rule matches these exit codes or, with `others`, all other codes.
     codes: Vec<i32>,
     others: bool,
 }
 
-/// What follows a container's end.
+/// What happens after a container exits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Next {
     /// It stays as it ended.
     Rest,
     /// It is started again.
     Again,
-    /// All containers of the pod begin anew, init containers first.
+    /// All containers of the pod restart, init containers first.
     AllAgain,
 }
 
@@ -76,7 +76,7 @@ impl RestartRules {
         }
     }
 
-    /// The first rule that knows the exit code decides, otherwise the policy.
+    /// The first rule that matches the exit code decides, otherwise the policy.
     pub(crate) fn after(&self, exit_code: i32) -> Next {
         let rule = self
             .rules

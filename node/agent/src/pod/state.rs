@@ -1,4 +1,4 @@
-//! What is the case with a pod on this node, and how news change it.
+//! A pod's observed state on this node, and how events change it.
 
 use super::Now;
 use super::backoff::Backoff;
@@ -21,9 +21,9 @@ pub(crate) struct Observed {
     /// `activeDeadlineSeconds`.
     pub(crate) since: Duration,
     pub(crate) active_before: Duration,
-    /// A container's end makes all of them begin anew.
+    /// All containers are being restarted, because of one container's restart rule.
     pub(crate) anew: bool,
-    /// Everything of it on this node is being given back, or has been.
+    /// Its resources on this node are being released, or have been.
     pub(crate) releasing: bool,
     pub(crate) released: bool,
 }
@@ -46,11 +46,11 @@ pub(crate) struct ContainerView {
     pub(crate) ran: bool,
     /// Its next start repeats one that an agent restart interrupted, and does not count as a restart.
     pub(crate) repeats: bool,
-    /// How the one before ended.
+    /// The previous termination.
     pub(crate) last: Option<Terminated>,
     pub(crate) image_id: Option<String>,
     pub(crate) container_id: Option<String>,
-    /// What its present or last start was made of.
+    /// The image and resources of its current or last start.
     pub(crate) begun: Option<Begun>,
     /// It is started again whatever its policy says, since its spec has changed.
     pub(crate) again: bool,
@@ -58,8 +58,7 @@ pub(crate) struct ContainerView {
     pub(crate) attempts: Backoff,
 }
 
-/// What of a container's spec may change during its life, as it was when it was started, or as it
-/// has been changed since.
+/// The mutable parts of a container's spec, as currently applied.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Begun {
     pub(crate) image: String,
@@ -72,7 +71,7 @@ pub(crate) enum Stage {
     /// Its turn has not come.
     #[default]
     Waiting,
-    /// Image, configuration and sandbox are being brought together.
+    /// Its image, configuration and sandbox are being prepared.
     Starting,
     Running(Run),
     /// It is being stopped.
@@ -92,9 +91,9 @@ pub(crate) struct Run {
     /// Whether it has to pass a startup probe, or a readiness probe, at all.
     pub(crate) must_start: bool,
     pub(crate) must_be_ready: bool,
-    /// A change of its resources that is under way, or did not work.
+    /// A resize that is in progress or has failed.
     pub(crate) resize: Option<Resize>,
-    /// It was ended at once after it had been asked to stop.
+    /// It was killed while it was being stopped.
     pub(crate) killed: bool,
 }
 
@@ -163,38 +162,39 @@ pub(crate) struct Terminated {
     pub(crate) ran: Duration,
 }
 
-/// A container that may not be tried again yet.
+/// A container in back-off.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Hold {
     pub(crate) since: Duration,
     pub(crate) until: Duration,
     pub(crate) why: HoldReason,
     pub(crate) message: String,
-    /// How a container had ended before the end that it waits for now.
+    /// The termination before the one that caused this back-off.
     pub(crate) before: Option<Terminated>,
 }
 
 /// Why a container waits, in the words that `kubectl get pods` shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HoldReason {
-    /// It ended too often.
+    /// It exited too often.
     Crash,
-    /// Its image did not come.
+    /// Pulling its image failed.
     ImagePull,
-    /// The image's name is not a name.
+    /// The image name is invalid.
     InvalidImageName,
     /// The policy is Never, and the image is not here.
     ImageNeverPull,
-    /// The image came and cannot be run: not Wasm, or it imports what nothing provides.
+    /// The image cannot run: it is not Wasm, or has unsupported imports.
     ImageInspect,
-    /// Its configuration cannot be put together.
+    /// Its configuration cannot be built.
     Config,
     /// The sandbox cannot be made.
     Create,
 }
 
-/// How long a failed pull, or a container's end, is shown as such, before it is shown as waiting. Clients wait for the end of a
-/// container and take no notice of one that waits; the kubelet shows it until its next look at the pod.
+/// How long a failed pull or a termination is reported before the state changes to waiting. Clients
+/// watch for a container's termination and ignore a waiting one. The kubelet shows it until its
+/// next sync of the pod.
 const SHOWN: Duration = Duration::from_secs(2);
 
 impl Hold {
@@ -211,7 +211,7 @@ impl Hold {
         }
     }
 
-    /// When something is to be done or shown next.
+    /// The time of the next action or status change.
     pub(crate) fn next(&self, now: Duration) -> Duration {
         let shown = self.since + SHOWN;
         let changes = matches!(self.why, HoldReason::ImagePull | HoldReason::Crash);
@@ -228,7 +228,7 @@ impl Hold {
     }
 }
 
-/// A pod on its way out.
+/// The state of a terminating pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ending {
     pub(crate) cause: EndCause,
@@ -237,22 +237,22 @@ pub(crate) struct Ending {
     pub(crate) withdrawal: Withdrawal,
 }
 
-/// Why a pod ends before its containers do.
+/// Why a pod is terminated before its containers finish.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum EndCause {
-    /// Someone deleted it.
+    /// It was deleted.
     Deleted,
     /// It is over its `activeDeadlineSeconds`.
     Deadline,
-    /// The node is short of something; the message says of what, and what the pod had of it.
+    /// The node is under resource pressure. The message names the resource and the pod's usage.
     Evicted(String),
-    /// It cannot be on this node, where it came past the scheduler: a word for why, and a sentence.
+    /// The node rejects a pod that bypassed the scheduler, with this reason and message.
     Rejected(&'static str, String),
     /// The node shuts down.
     Shutdown,
 }
 
-/// Whether Services still send requests to the pod: it serves them until they no longer do.
+/// The progress of removing the pod from its Services. It keeps serving until that is done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Withdrawal {
     Needed,
@@ -260,7 +260,7 @@ pub(crate) enum Withdrawal {
     Done,
 }
 
-/// What happened.
+/// An event that changes a pod's state.
 #[derive(Debug)]
 pub(crate) enum News {
     SetUp {
@@ -288,11 +288,11 @@ pub(crate) enum News {
     Probed {
         index: usize,
         kind: ProbeKind,
-        /// `None` if asking was not possible.
+        /// `None` if the probe could not run.
         ok: Option<bool>,
         seed: u32,
     },
-    /// The container has these resources now, or has not, and why.
+    /// The result of applying these resources to a container.
     Resized {
         index: usize,
         resources: Resources,
@@ -319,12 +319,12 @@ impl Observed {
         }
     }
 
-    /// Begins the end, or brings it forward; a grace period never grows.
+    /// Starts termination, or shortens it. A grace period never grows.
     pub(crate) fn end(&mut self, cause: EndCause, grace: Duration, now: Now) {
         match &mut self.ending {
             Some(ending) => {
                 let left = (ending.since + ending.grace).min(now.mono + grace);
-                // The first cause stays: that is what it died of.
+                // Keep the first cause.
                 ending.grace = left.saturating_sub(ending.since);
             }
             None => {
@@ -338,7 +338,7 @@ impl Observed {
         }
     }
 
-    /// Takes news in.
+    /// Applies an event.
     pub(crate) fn apply(&mut self, desire: &Desire, news: News, now: Now) {
         match news {
             News::SetUp { ip } => {
@@ -464,7 +464,7 @@ impl Observed {
         }
     }
 
-    /// Makes room for what a new version of the spec has added.
+    /// Adds state for the containers that a new version of the spec has added.
     pub(crate) fn grow(&mut self, desire: &Desire) {
         let count = desire.containers.len().max(self.containers.len());
         self.containers.resize_with(count, ContainerView::default);
@@ -476,7 +476,7 @@ impl Observed {
     }
 }
 
-/// How soon a container is asked again to do with less memory than it holds.
+/// The retry delay for a memory limit below the container's usage.
 const RESIZE_RETRY: Duration = Duration::from_secs(5);
 /// How soon address and volumes are tried again.
 const SETUP_RETRY: Duration = Duration::from_secs(5);
@@ -500,7 +500,7 @@ impl ContainerView {
         }
     }
 
-    /// Whether there is nothing of it that has to be stopped.
+    /// Whether there is nothing to stop.
     pub(crate) fn at_rest(&self) -> bool {
         !matches!(
             self.stage,

@@ -1,5 +1,5 @@
-//! What the API is told about a pod: phase, conditions, and the states of its containers, by the
-//! rules of <https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/>.
+//! Builds a pod's status: phase, conditions and container states, by the rules of
+//! <https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/>.
 
 use super::Now;
 use super::conditions::conditions;
@@ -9,7 +9,7 @@ use super::state::{ContainerView, EndCause, Observed, Setup, Stage, Terminated};
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-/// What a status says besides what the pod itself is.
+/// The inputs to a status besides the pod's own state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Surroundings {
     pub(crate) host_ip: String,
@@ -19,7 +19,7 @@ pub(crate) struct Surroundings {
     pub(crate) readiness_gates: Vec<String>,
     /// The node is about to stop.
     pub(crate) node_stopping: bool,
-    /// Why resources that were asked for are not given yet: reason and message.
+    /// The reason and message of a pending resize.
     pub(crate) resize_pending: Option<(&'static str, String)>,
 }
 
@@ -31,7 +31,8 @@ pub(crate) fn status(
     now: Now,
 ) -> core::PodStatus {
     let phase = phase(desire, observed);
-    // Who was turned away has no containers to tell of. Clients would show what those wait for, instead of why the pod ended.
+    // A rejected pod reports no containers. Clients would show their waiting reasons instead of why
+    // the pod failed.
     let has_begun = |view: &ContainerView| !matches!(view.stage, Stage::Waiting);
     let is_turned_away = observed.ending.as_ref().is_some_and(|ending| {
         matches!(ending.cause, EndCause::Evicted(_) | EndCause::Rejected(..))
@@ -83,8 +84,7 @@ pub(crate) const DEADLINE_MESSAGE: &str =
 pub(super) const SHUTDOWN_MESSAGE: &str =
     "Pod was terminated in response to imminent node shutdown.";
 
-/// The pod in one word. A pod that was told to end is what its containers are: those that ended
-/// count by their exit codes.
+/// The pod's phase. For a pod that was terminated, it follows from its containers' exit codes.
 pub(crate) fn phase(desire: &Desire, observed: &Observed) -> &'static str {
     let over = observed.releasing || observed.released;
     if let Some(ending) = &observed.ending
@@ -147,7 +147,7 @@ pub(super) fn is_ready(view: &ContainerView) -> bool {
     matches!(&view.stage, Stage::Running(run) | Stage::Stopping(run) if run.ready())
 }
 
-/// Why a container that does not run waits, in the words of its state.
+/// The reason in a waiting container's state.
 pub(crate) fn waits_for(
     desire: &Desire,
     desired: &ContainerDesire,

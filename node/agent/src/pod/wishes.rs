@@ -1,4 +1,4 @@
-//! What a pod's annotations ask of its HTTP containers, where Kubernetes has no field for it.
+//! Annotations that set limits on a pod's HTTP containers, where Kubernetes has no field.
 
 use euston_api::quantity;
 use euston_api::scaling::REQUESTS_AT_ONCE;
@@ -9,17 +9,17 @@ use std::time::Duration;
 /// The time that a guest has for one request, in whole seconds.
 const TIMEOUT: &str = "euston.dev/request-timeout-seconds";
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
-/// A day: what takes longer is a job.
+/// One day. Longer work belongs in a Job.
 const TIMEOUT_SECONDS_MAX: u64 = 86_400;
-/// How long a guest may take to begin with its answer, and how long it may say nothing while it answers; in whole seconds. No
-/// bound of their own unless given.
+/// The timeouts for the start of a response and for a pause within it, in whole seconds. Unset by
+/// default.
 const START: &str = "euston.dev/response-start-timeout-seconds";
 const SILENCE: &str = "euston.dev/idle-timeout-seconds";
 /// The size of one answer, as a quantity of bytes.
 const RESPONSE: &str = "euston.dev/response-size-limit";
-/// More requests at a time are no bound.
+/// A higher concurrency would be no limit at all.
 const AT_ONCE_MAX: usize = 1_000_000;
-/// As much as a guest can hold in its memory: more than that is a stream that somebody forgot.
+/// The size of a guest's address space. A larger response is probably a runaway stream.
 const RESPONSE_DEFAULT: u64 = 4 << 30;
 
 /// The bounds of one request.
@@ -27,19 +27,19 @@ const RESPONSE_DEFAULT: u64 = 4 << 30;
 pub(crate) struct RequestLimits {
     pub(crate) timeout: Duration,
     pub(crate) response_bytes_max: u64,
-    /// Until the answer begins.
+    /// Until the response begins.
     pub(crate) start: Option<Duration>,
-    /// Between two parts of the answer.
+    /// Between two frames of its body.
     pub(crate) silence: Option<Duration>,
     /// Requests that a container works on at a time; others wait.
     pub(crate) at_once: Option<usize>,
 }
 
 impl RequestLimits {
-    /// Reads them.
+    /// Parses the annotations.
     ///
     /// # Errors
-    /// All values that are none, in a sentence with their bounds.
+    /// A message with all invalid values and their bounds.
     pub(crate) fn of(annotations: Option<&BTreeMap<String, String>>) -> Result<Self, String> {
         let get = |name: &str| annotations.and_then(|all| all.get(name));
         let mut wrong = Vec::new();

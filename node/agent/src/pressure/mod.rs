@@ -1,5 +1,5 @@
-//! Node pressure: watches what the node has left, tells the API, and evicts pods before others suffer.
-//! [`threshold`] says when a node is short of something, [`plan`] who goes.
+//! Node pressure: monitors the node's free resources, reports them to the API, and evicts pods.
+//! [`threshold`] detects a shortage, and [`plan`] chooses the pod to evict.
 
 pub(crate) mod plan;
 pub(crate) mod threshold;
@@ -16,11 +16,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use threshold::{Reading, Readings, Shortage, Signal};
 
-/// Between looks. Guests can fill hundreds of megabytes in a second, and a look costs microseconds.
+/// The monitoring interval. Guests can fill hundreds of megabytes in a second, and a check costs
+/// microseconds.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// What an evicted pod has for its end: the node cannot wait.
+/// The grace period of an evicted pod. It is short, because the node cannot wait.
 const GRACE: Duration = Duration::from_secs(1);
-/// A pod that has not ended by then is not waited for before the next one is chosen.
+/// How long an eviction is awaited before the next pod is chosen.
 const EVICTION_MAX: Duration = Duration::from_secs(10);
 
 /// Watches until the agent shuts down.
@@ -44,8 +45,8 @@ pub(crate) async fn watch(node: Arc<Node>, manager: Manager) {
     node.shutdown.run_until_cancelled(work).await;
 }
 
-/// Removes images that nobody uses; where there are none, evicts one pod, and waits for its end. What that gives back counts
-/// before another one goes
+/// Removes unused images or, if there are none, evicts one pod and waits for it. Usage is measured
+/// again before the next eviction
 /// (<https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/#reclaim-node-resources>).
 async fn relieve(node: &Node, manager: &Manager, shortage: &Shortage) {
     if shortage.signal != Signal::Memory && node.images.reclaim(manager.pods()).await {
@@ -64,7 +65,7 @@ async fn relieve(node: &Node, manager: &Manager, shortage: &Shortage) {
         .collect();
     let data_dir = node.config.data_dir.clone();
     let signal = shortage.signal;
-    // On a full disk this walks through all files of all pods, and nothing matters more then.
+    // Under disk pressure this walks all files of all pods, which is then worth its cost.
     let usages = tokio::task::spawn_blocking(move || {
         let usage = |(pod, memory): (Arc<BoundPod>, Vec<(String, u64)>)| {
             let usage = match signal {
@@ -90,7 +91,7 @@ async fn relieve(node: &Node, manager: &Manager, shortage: &Shortage) {
     );
     let uid = pod.metadata.uid.as_deref().unwrap_or_default();
     let ended = manager.end(uid, EndCause::Evicted(message), GRACE);
-    // The next look says whether that was enough.
+    // The next check shows whether that was enough.
     let _ = tokio::time::timeout(EVICTION_MAX, ended).await;
 }
 
@@ -98,7 +99,7 @@ fn priority(pod: &BoundPod) -> i32 {
     pod.spec().priority.unwrap_or(0)
 }
 
-/// What a container of the pod asked for, in whole units.
+/// A container's request, in whole units.
 fn asked(pod: &BoundPod, container: &str, resource: &str) -> u64 {
     let spec = pod.spec();
     spec.containers
@@ -147,7 +148,7 @@ fn disk_of(pod: &BoundPod, data_dir: &Path, signal: Signal) -> Usage {
     }
 }
 
-/// Taken to be used by whoever has made directories that cannot be measured: they could hold anything.
+/// The usage assumed for a directory that cannot be measured, because it could hold anything.
 const UNMEASURED: u64 = 1 << 50;
 
 /// Bytes or files below a folder.
@@ -160,7 +161,7 @@ fn size_of(dir: &Path, signal: Signal) -> u64 {
     }
 }
 
-/// What there is now. What cannot be read is never short.
+/// The current readings. A resource that cannot be read counts as plentiful.
 fn read(node: &Node) -> Readings {
     let plenty = Reading {
         available: u64::MAX,

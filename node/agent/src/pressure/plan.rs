@@ -1,4 +1,4 @@
-//! Who goes when a node is short of something, and how long the node says that it was.
+//! Chooses the pod to evict, and how long pressure is reported.
 
 use super::threshold::{Shortage, Signal, amount_of};
 use crate::node::health::Health;
@@ -6,20 +6,20 @@ use k8s_openapi::api::core::v1::Pod;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// After a shortage the node says so for this long, so that pods do not come and go with it: the
+/// How long pressure is reported after a shortage, so that the condition does not flap: the
 /// kubelet's `evictionPressureTransitionPeriod`.
 pub(super) const TRANSITION: Duration = Duration::from_secs(300);
 
 /// Pods of this priority are never evicted: the cluster does not work without them.
 const CRITICAL: i32 = 2_000_000_000;
-/// What the node gets from its controller while it is short of memory.
+/// The taint that the node controller sets under memory pressure.
 const MEMORY_TAINT: &str = "node.kubernetes.io/memory-pressure";
 
-/// What a pod has of the thing that is short.
+/// A pod's usage of the scarce resource.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Usage {
     pub(super) priority: i32,
-    /// Per container: its name, what it uses, and what it asked for.
+    /// Each container's name, usage and request.
     pub(super) containers: Vec<(String, u64, u64)>,
     /// What the pod uses beside its containers: volumes.
     pub(super) besides: u64,
@@ -35,9 +35,8 @@ impl Usage {
     }
 }
 
-/// The pod to evict: of those that use more than they asked for the least important, then of the
-/// others; among equals the one that is furthest beyond what it asked for. `None` if nobody has
-/// so much to give, or all are critical.
+/// The pod to evict. Pods above their requests come first, then those of lower priority, then those
+/// furthest above their requests. `None` if no pod uses at least `least`, or all are critical.
 pub(super) fn victim<K>(pods: &[(K, Usage)], least: u64) -> Option<&(K, Usage)> {
     pods.iter()
         .filter(|(_, usage)| usage.priority < CRITICAL && usage.used() >= least)
@@ -64,8 +63,8 @@ pub(super) fn message(shortage: &Shortage, usage: &Usage) -> String {
     message
 }
 
-/// Why a new pod is not taken while the node is short of something, if it is not: nobody new on a full
-/// disk; with little memory, nobody who does not say how much it needs. Pods that ran here before are not new.
+/// Why a new pod is rejected under pressure, if it is. In general, disk pressure rejects all new
+/// pods, and memory pressure those without requests. Pods that ran here before are not new.
 pub(crate) fn refusal(pod: &Pod, health: Health) -> Option<String> {
     let spec = pod.spec.as_ref()?;
     let status = pod.status.as_ref();
@@ -98,7 +97,7 @@ pub(crate) fn refusal(pod: &Pod, health: Health) -> Option<String> {
     ))
 }
 
-/// Since when the node was short of memory and of disk, most recently.
+/// When the node was last short of memory and of disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Seen {
     memory: Option<Duration>,

@@ -12,7 +12,7 @@ pub(crate) enum Signal {
     Memory,
     /// Room where logs, images and volumes are kept.
     Disk,
-    /// Files that can still be made there.
+    /// Free inodes on that file system.
     Inodes,
 }
 
@@ -35,8 +35,8 @@ impl Signal {
         }
     }
 
-    /// What a pod must have of it for its end to be of any help. Thousands of pods that hold a few small files each must not go
-    /// because somebody else has filled the disk.
+    /// The least usage for which evicting a pod helps. Thousands of pods with a few small files
+    /// each must not be evicted because something else has filled the disk.
     pub(super) fn least(self) -> u64 {
         match self {
             Self::Memory => 1,
@@ -46,14 +46,14 @@ impl Signal {
     }
 }
 
-/// What there is of something.
+/// A resource's available amount and capacity.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) available: u64,
     pub(crate) capacity: u64,
 }
 
-/// What there is of everything that has a threshold.
+/// The readings of all resources that have thresholds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Readings {
     pub(crate) memory: Reading,
@@ -78,7 +78,7 @@ enum Limit {
     Percent(f64),
 }
 
-/// The least that there must be of everything. Text as in the kubelet's flag:
+/// The minimum free amount of each resource, written as in the kubelet's flag:
 /// `memory.available<100Mi,nodefs.available<10%`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EvictionThresholds(Vec<(Signal, Limit)>);
@@ -143,7 +143,7 @@ impl FromStr for EvictionThresholds {
     }
 }
 
-/// Something that there is too little of.
+/// A resource that is below its threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Shortage {
     pub(crate) signal: Signal,
@@ -189,7 +189,7 @@ impl fmt::Display for Shortage {
     }
 }
 
-/// Bytes for people.
+/// Formats bytes as a quantity in Mi or Ki.
 pub(crate) fn amount_of(bytes: u64) -> String {
     match bytes {
         0 => "0".into(),

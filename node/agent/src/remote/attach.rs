@@ -30,7 +30,7 @@ pub(super) async fn run(mut session: CommandSession, live: Live, tap: Tap, tty: 
             pass_on(inbox, &stdin, &live).await;
             stdin.leave().await;
         }
-        // What is printed afterwards is still shown.
+        // Keep showing output after the input ends.
         std::future::pending::<()>().await
     };
     tokio::select! {
@@ -52,7 +52,7 @@ async fn pass_on(mut inbox: Inbox, stdin: &Stdin, live: &Live) {
             continue;
         };
         let typed = terminal.lock().take(&bytes);
-        // Everybody who is attached looks at the same screen.
+        // All attached clients share one screen.
         live.taps.offer(StdStream::Stdout, &typed.echo);
         if !typed.input.is_empty() && !stdin.write(&typed.input).await {
             return;

@@ -1,10 +1,14 @@
-//! `kubectl cp`, and what other clients copy files with. They run `tar` in the container, which a Wasm image has not: the node
-//! does what it would do, over the container's files.
+//! `kubectl cp` and similar clients. They run `tar` in the container, which a Wasm image does not
+//! have, so the node emulates it on the container's files.
 //!
-//! kubectl sends (`k8s.io/kubectl/pkg/cmd/cp`): `tar cf - PATH`, with `--retries` as `sh -c "tar cf - PATH | tail -c+N"`;
-//! `tar [--no-same-permissions --no-same-owner] -xmf - [-C DIR]`; and `test -d PATH`. Paths without a slash at the beginning are
-//! taken from the root. What guests made, links above all, cannot lead out of a volume: files are
-//! opened as the sandbox opens them.
+//! kubectl sends (`k8s.io/kubectl/pkg/cmd/cp`):
+//!
+//! - `tar cf - PATH`, or with `--retries`, `sh -c "tar cf - PATH | tail -c+N"`;
+//! - `tar [--no-same-permissions --no-same-owner] -xmf - [-C DIR]`;
+//! - `test -d PATH`.
+//!
+//! Relative paths start at the root. Files are opened as the sandbox opens them, so a guest's
+//! symlinks cannot lead out of a volume.
 
 use super::live::Live;
 use super::show;
@@ -24,19 +28,19 @@ use tar::{EntryType, Header};
 use tokio::runtime::Handle;
 use tokio_util::io::SyncIoBridge;
 
-/// Directories within directories; guests cannot make the node's stack overflow.
+/// The deepest directory nesting, so that guests cannot overflow the node's stack.
 const DEPTH_MAX: usize = 64;
 /// The exit code of tar when something went wrong.
 const TAR_FAILED: i32 = 2;
 
-/// A command that the node answers itself.
+/// A command that the node emulates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Task {
     /// `tar cf - PATH...`
     Pack {
         tar: Tar,
         paths: Vec<String>,
-        /// The client has as many bytes of it already.
+        /// Bytes to skip, because the client already has them.
         known: u64,
     },
     /// `tar xf -`
@@ -48,11 +52,11 @@ pub(super) enum Task {
 /// What making and reading an archive have in common.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Tar {
-    /// Where paths begin that do not begin with a slash (`-C`).
+    /// The base of relative paths (`-C`).
     dir: String,
     /// The archive is compressed (`z`).
     gzip: bool,
-    /// Names are told (`v`).
+    /// Names are listed (`v`).
     verbose: bool,
 }
 
@@ -86,7 +90,7 @@ fn parse_tar(arguments: &[&str]) -> Option<Task> {
         let letters = match word.strip_prefix('-') {
             Some("-no-same-permissions" | "-no-same-owner") => "",
             Some(letters) => letters,
-            // The old way to write them.
+            // The traditional syntax, without a dash.
             None if is_first => word,
             None => {
                 paths.push(word.to_owned());
@@ -106,7 +110,7 @@ fn parse_tar(arguments: &[&str]) -> Option<Task> {
                 'C' => rest.next()?.clone_into(&mut tar.dir),
                 'z' => tar.gzip = true,
                 'v' => tar.verbose = true,
-                // Files here have neither owners nor modes, and are as old as their copy.
+                // Ignored: owners, modes and modification times are not restored.
                 'm' | 'p' => {}
                 _ => return None,
             }
@@ -123,8 +127,8 @@ fn parse_tar(arguments: &[&str]) -> Option<Task> {
     }
 }
 
-/// A word of a shell's line as it is meant. Newer versions of kubectl put it into single quotes, where one of its own stands
-/// outside of them.
+/// Removes shell quoting. Newer versions of kubectl put a word in single quotes, and escape its own
+/// single quotes outside them.
 fn unquoted(word: &str) -> String {
     let inner = word
         .strip_prefix('\'')
@@ -135,17 +139,17 @@ fn unquoted(word: &str) -> String {
     )
 }
 
-/// Does it, and tells the client how it ended.
+/// Runs the task, and sends its exit status to the client.
 pub(super) async fn run(mut session: CommandSession, live: Live, task: Task) {
     let pipe = Pipe::default();
     let stdin = session.stdin.take();
     for mount in &*live.mounts {
-        // What is missing is found to be missing.
+        // A failure shows up later as missing files.
         let _ = mount.host.fill().await;
     }
     let work = {
         let (pipe, runtime) = (pipe.clone(), Handle::current());
-        // Ends when the client is gone: its input breaks off then, and its output is refused.
+        // Stops when the client disconnects, because its input and output then fail.
         tokio::task::spawn_blocking(move || {
             let done = perform(&task, &live.mounts, stdin, &pipe, &runtime);
             pipe.close();
@@ -208,14 +212,14 @@ fn perform(
     match done {
         Ok(()) => 0,
         Err(error) => {
-            // A client that is gone is told nothing.
+            // Fails only if the client has disconnected.
             let _ = writeln!(output(StdStream::Stderr), "tar: {error}");
             TAR_FAILED
         }
     }
 }
 
-/// Where names are told.
+/// The destination of the verbose listing.
 fn told(tar: &Tar, output: Printer) -> Box<dyn Write> {
     if tar.verbose {
         Box::new(output)
@@ -251,7 +255,7 @@ impl Write for Printer {
     }
 }
 
-/// Leaves out the first bytes of what is written.
+/// Skips the first bytes that are written.
 struct Later<W> {
     output: W,
     known: u64,
@@ -281,8 +285,9 @@ struct Packer<'a, W: Write> {
 }
 
 impl<W: Write> Packer<'_, W> {
-    /// Adds a file or directory of a volume, with the volumes that are mounted below it. What is neither, nor a link, is left
-    /// out. `path` is where it is in the container, `name` what it is called in the archive.
+    /// Adds a file, directory or symlink of a volume, with the volumes that are mounted below it.
+    /// Other file types are skipped. `path` is its path in the container, and `name` its name in
+    /// the archive.
     fn add(
         &mut self,
         dir: &Dir,
@@ -428,8 +433,8 @@ impl Volumes<'_> {
             // Without the slash at the beginning, as tar does; kubectl expects it so.
             places.push((place, full, normal(path)?));
         }
-        // Only when all are there: an archive gets its end when it is dropped, and one that is empty but whole is a success to
-        // kubectl, which may not wait for the exit code.
+        // Start only after all paths are found. Dropping an archive finishes it, and kubectl, which
+        // may not wait for the exit code, takes an empty but complete archive for success.
         let mut packer = Packer {
             volumes: self,
             archive: tar::Builder::new(output),
@@ -455,7 +460,7 @@ impl Volumes<'_> {
         found
     }
 
-    /// What cannot be unpacked is said in `faults`, and the rest follows nevertheless, as tar does it.
+    /// Unpacks an archive. Like tar, reports failed entries to `faults` and continues.
     fn unpack(
         &self,
         dir: &str,
@@ -477,7 +482,7 @@ impl Volumes<'_> {
                 }
             }
         }
-        // At the archive's end, not that of the input: clients of v4 cannot end it.
+        // Stop at the archive's end, not the input's: clients of protocol v4 cannot close it.
         if all_well {
             Ok(())
         } else {
@@ -520,7 +525,7 @@ impl Volumes<'_> {
             }
             EntryType::Symlink => {
                 let to = entry.link_name()?.unwrap_or_default().into_owned();
-                // Whatever it says: it is followed within the volume only.
+                // Any target is safe: symlinks are followed only within the volume.
                 dir.symlink_contents(to, &inner)
             }
             _ => Err(io::Error::other(
@@ -530,7 +535,7 @@ impl Volumes<'_> {
     }
 }
 
-/// So many bytes, whatever happens to the file meanwhile; what is missing is zeros.
+/// Reads exactly `left` bytes even if the file changes, padding with zeros.
 struct Exactly<R> {
     file: R,
     left: u64,

@@ -104,7 +104,7 @@ async fn end(command: &Container, container: &Container, gone: &CancellationToke
     command.wait().await
 }
 
-/// Why a command cannot be run in a container, for whoever asked for it.
+/// Explains to the user why a command cannot run in a container.
 fn explain(error: &StartError) -> String {
     match error {
         StartError::NoSuchEntry { .. } => format!(

@@ -1,6 +1,6 @@
 //! Port-forward: connections to ports of a pod.
 //!
-//! An HTTP container takes requests, not connections: here is who speaks HTTP in front of it.
+//! An HTTP container takes requests, not connections, so the node serves HTTP in front of it.
 
 use euston_network::PodNet;
 use euston_streams::{Forward, ForwardSession, Inbox, Outbox};
@@ -9,15 +9,15 @@ use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::task::JoinSet;
 
-/// Bytes under way in one direction of one connection. When it is full, who sends waits.
+/// The buffer of one direction of a connection. The sender waits when it is full.
 const CONNECTION_BYTES_MAX: usize = 64 << 10;
-/// Bytes of a piece of an answer.
+/// The size of one chunk sent to the client.
 const PIECE_BYTES: usize = 16 << 10;
 
 /// Serves the session until the client leaves.
 pub(super) async fn run(mut session: ForwardSession, net: Arc<PodNet>, ip: IpAddr, pod: String) {
     let gone = session.gone();
-    // As many as the session has streams; what a client opens beyond is refused there.
+    // Bounded by the session's limit on streams.
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -31,7 +31,8 @@ pub(super) async fn run(mut session: ForwardSession, net: Arc<PodNet>, ip: IpAdd
             Some(_) = connections.join_next(), if !connections.is_empty() => {}
         }
     }
-    // The connections that a WebSocket named are all there is; the session ends with the last.
+    // A WebSocket session has only the connections that it named at the start, and ends with the
+    // last.
     tokio::select! {
         () = gone.cancelled() => {}
         () = async { while connections.join_next().await.is_some() {} } => {}
@@ -50,7 +51,7 @@ async fn connect(forward: Forward, net: Arc<PodNet>, to: SocketAddr, pod: String
             "error forwarding port {port} to pod {pod}: nothing listens on it. An HTTP container \
              serves its containerPorts for TCP, or 80"
         );
-        // A client that is gone is told nothing.
+        // Fails only if the client has disconnected.
         let _ = error.send(why.into()).await;
         return;
     }
@@ -59,7 +60,7 @@ async fn connect(forward: Forward, net: Arc<PodNet>, to: SocketAddr, pod: String
     let answered = async { tokio::join!(net.serve_port(to, far), outward(read, &to_client)) };
     let asked = async {
         inward(from_client, write).await;
-        // The answer to what was asked may still come.
+        // The response may still arrive after the client stops sending.
         std::future::pending::<()>().await
     };
     tokio::select! {

@@ -1,4 +1,4 @@
-//! A container that runs, as clients may reach into it.
+//! A running container, as remote sessions access it.
 
 use super::pipe::Taps;
 use super::tty::Terminal;
@@ -17,7 +17,7 @@ pub(crate) struct Live {
     pub(crate) container: Container,
     /// The other programs of its image.
     pub(crate) programs: Option<Arc<Programs>>,
-    /// Who sees what it prints.
+    /// The attached clients.
     pub(crate) taps: Taps,
     /// Its standard input, if its spec says `stdin: true`.
     pub(crate) stdin: Option<Arc<Stdin>>,
@@ -33,12 +33,12 @@ pub(crate) struct Stdin {
     writer: Mutex<Option<DuplexStream>>,
     /// The first client that leaves closes it.
     once: bool,
-    /// What clients type passes through it if the container has one.
+    /// The line discipline for client input, if the container has a terminal.
     pub(super) terminal: Option<parking_lot::Mutex<Terminal>>,
 }
 
 impl Stdin {
-    /// An open one, and what the container reads.
+    /// Creates an open stdin, and the container's end of it.
     pub(crate) fn open(once: bool, tty: bool) -> (Arc<Self>, Input) {
         let (writer, reader) = tokio::io::duplex(STDIN_BYTES_MAX);
         let stdin = Self {
@@ -61,14 +61,14 @@ impl Stdin {
         }
     }
 
-    /// A client types nothing more.
+    /// Called when a client's input ends.
     pub(crate) async fn leave(&self) {
         if self.once {
             self.close().await;
         }
     }
 
-    /// Nobody types anything more.
+    /// Closes the container's stdin.
     pub(super) async fn close(&self) {
         self.writer.lock().await.take();
     }

@@ -1,13 +1,13 @@
-//! What clients do with pods of this node through the API server: commands, streams, ports, files.
+//! Remote access to this node's pods through the API server: exec, attach, port-forward, proxy and
+//! copy.
 //!
-//! The API server passes upgraded connections through, so this is where the client's protocol is
-//! spoken (`euston_streams`). Paths and queries are the kubelet's.
+//! The API server passes upgraded connections through, so the node implements the client's protocol
+//! (`euston_streams`). Paths and queries are the kubelet's.
 //!
-//! - [`exec`] runs a command beside a container, [`attach`] joins the one that runs, [`copy`] answers
-//!   the commands of `kubectl cp`, [`forward`] connects with ports, [`proxy`] passes requests on.
-//! - [`tty`] is the terminal that a guest does not have.
-//! - [`live`] is what can be reached of a container that runs; [`pipe`] is between a guest that
-//!   prints and a client that reads.
+//! - [`exec`] runs a command in a container, [`attach`] joins its main program, [`copy`] emulates
+//!   the commands of `kubectl cp`, [`forward`] connects to ports, and [`proxy`] forwards requests.
+//! - [`tty`] emulates a terminal for guests.
+//! - [`live`] is the handle to a running container; [`pipe`] buffers a guest's output for a client.
 
 // The errors here are the responses to send, made once per request that is refused.
 #![allow(clippy::result_large_err)]
@@ -40,13 +40,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Sessions of one node at one time; more are told to come back. Each may hold a message of 4 MiB
-/// and some hundred KiB of what is under way.
+/// Concurrent sessions per node; further ones get 429. Each may hold a message of 4 MiB and a few
+/// hundred KiB of buffers.
 const SESSIONS_MAX: usize = 256;
-/// How long the API server may take to take up an upgrade.
+/// How long the API server may take to complete an upgrade.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The places for sessions.
+/// Limits concurrent sessions.
 #[derive(Clone)]
 pub(crate) struct Sessions(Arc<Semaphore>);
 
@@ -151,7 +151,7 @@ async fn attach_to(
         let asked = wanted.asked()?;
         let live = api.manager.live(&namespace, &pod, &container);
         let live: Live = live.map_err(IntoResponse::into_response)?;
-        // Joined before the client is answered, so that it sees what is printed from then on.
+        // Attach before responding, so that the client sees all later output.
         let tap = live.taps.join().ok_or_else(|| {
             let why = format!("too many clients are attached to container {container:?} already");
             (StatusCode::TOO_MANY_REQUESTS, why).into_response()
@@ -198,12 +198,12 @@ async fn forward_to(
     begun.unwrap_or_else(|refused: Response| refused)
 }
 
-/// The API server and administrators may.
+/// Allows only the API server and administrators.
 fn check(peer: Option<&Extension<PeerIdentity>>) -> Result<(), Response> {
     refusal(peer, MASTERS).map_or(Ok(()), Err)
 }
 
-/// A place among the sessions.
+/// Takes a session permit.
 fn place(api: &Api) -> Result<OwnedSemaphorePermit, Response> {
     api.sessions.0.clone().try_acquire_owned().map_err(|_| {
         let why = format!("{SESSIONS_MAX} sessions are open on this node already");
@@ -219,7 +219,7 @@ struct Door {
 }
 
 impl Door {
-    /// Agrees with the client on a protocol, and answers so.
+    /// Negotiates a protocol with the client, and builds the upgrade response.
     fn open(
         api: &Api,
         mut request: Request,
@@ -294,7 +294,7 @@ async fn show(session: &CommandSession, pipe: &Pipe, tty: bool) {
         };
         let bytes = if tty { tty::on_screen(bytes) } else { bytes };
         if session.output(channel, bytes).await.is_err() {
-            // Whoever prints must not wait for a reader that is gone.
+            // The guest must not block on a client that has disconnected.
             pipe.close();
             return;
         }

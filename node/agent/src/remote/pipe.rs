@@ -1,4 +1,4 @@
-//! What a guest prints, on its way to one client: bounded, in the order of both streams.
+//! A bounded buffer of a guest's output for one client. It keeps the order of both streams.
 
 use bytes::Bytes;
 use euston_sandbox::{Output, StdStream};
@@ -10,8 +10,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Bytes that wait for the client. A command that is run for the client waits when it is full; what
-/// a container prints beside its attached clients is dropped then, and counted.
+/// Bytes that are buffered for the client. When it is full, an exec command waits, while an
+/// attached container's output is dropped and counted.
 const PIPE_BYTES_MAX: usize = 256 << 10;
 /// What each piece costs beside its bytes, so that many short ones are bounded too.
 const PIECE_COST: usize = 64;
@@ -22,7 +22,7 @@ pub(crate) struct Pipe(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// The client looks at it on a terminal.
+    /// The client uses a terminal.
     terminal: bool,
     inner: Mutex<Inner>,
     filled: Notify,
@@ -40,7 +40,7 @@ struct Inner {
 impl Inner {
     fn room(&self) -> usize {
         if self.closed {
-            // What comes now is dropped, and nobody waits.
+            // Output is discarded now, so writers never wait.
             return usize::MAX;
         }
         PIPE_BYTES_MAX.saturating_sub(self.cost + PIECE_COST)
@@ -82,14 +82,14 @@ impl Pipe {
         self.0.filled.notify_one();
     }
 
-    /// Nothing more comes, or nothing more is wanted.
+    /// Closes the pipe, from either end.
     pub(crate) fn close(&self) {
         self.0.inner.lock().closed = true;
         self.0.filled.notify_one();
         self.0.drained.notify_waiters();
     }
 
-    /// Whether nothing that is put in would be taken out any more.
+    /// Whether the pipe is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.0.inner.lock().closed
     }
@@ -152,24 +152,25 @@ pub(crate) struct Taps(Arc<Mutex<Joined>>);
 #[derive(Default)]
 struct Joined {
     pipes: Vec<Pipe>,
-    /// What the first client will see of the time before it, and until when it may come.
+    /// Buffered output for the first client, and the deadline for it to attach.
     early: Option<(Pipe, Instant)>,
 }
 
 /// Clients that may be attached to one container: everything it prints is copied for each.
 const TAPS_MAX: usize = 16;
-/// How long after a container's start its first client is still shown the beginning. `kubectl run -i` learns that the pod runs
-/// and attaches then, which takes tenths of a second; a program may have said all by that time.
+/// How long after a container's start its first client still gets the initial output.
+/// `kubectl run -i` attaches only after it sees the pod running, which takes tenths of a second; a
+/// program may have finished by then.
 const EARLY: Duration = Duration::from_secs(10);
 
-/// A client's place; it leaves when this is dropped.
+/// An attached client. It detaches on drop.
 pub(crate) struct Tap {
     pub(crate) pipe: Pipe,
     taps: Taps,
 }
 
 impl Taps {
-    /// Those of a container that begins now and is made to be talked to: its first client sees what it says until then.
+    /// For a starting interactive container: buffers its output for the first client.
     pub(crate) fn awaited() -> Self {
         let early = Some((Pipe::default(), Instant::now() + EARLY));
         Self(Arc::new(Mutex::new(Joined {
@@ -178,7 +179,8 @@ impl Taps {
         })))
     }
 
-    /// Joins from now on, or from the start if it is the first in time; `None` if there are too many.
+    /// Attaches a client. The first one also gets the buffered output if it is in time. `None` if
+    /// there are too many clients.
     pub(crate) fn join(&self) -> Option<Tap> {
         let mut joined = self.0.lock();
         if joined.pipes.len() >= TAPS_MAX {
@@ -194,7 +196,7 @@ impl Taps {
         })
     }
 
-    /// Offers everybody what the container printed.
+    /// Offers the container's output to every client.
     pub(crate) fn offer(&self, stream: StdStream, bytes: &[u8]) {
         let mut joined = self.0.lock();
         for pipe in &joined.pipes {

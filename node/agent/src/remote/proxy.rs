@@ -20,14 +20,14 @@ use std::time::Duration;
 /// Segments of the path before what the pod sees.
 const SEGMENTS: usize = 4;
 
-/// Bytes under way in one direction of a connection that became something else. When it is full, who sends waits.
+/// The buffer of one direction of an upgraded connection. The sender waits when it is full.
 const CONNECTION_BYTES_MAX: usize = 64 << 10;
-/// How long a pod may take to say whether it changes the protocol.
+/// How long a pod may take to respond to an upgrade request.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 static MARK: HeaderName = HeaderName::from_static(UNDELIVERED);
 
-/// Which port of which pod; what the path says behind that is the pod's.
+/// The target pod and port. The rest of the path is passed to the pod.
 #[derive(serde::Deserialize)]
 pub(super) struct Port {
     namespace: String,
@@ -55,7 +55,7 @@ pub(super) async fn pass_on(
         (Err(why), _) => return undelivered(why.into_response()),
         (_, Err(_)) => return bad_request(format!("invalid port {port:?}")),
     };
-    // The API server is to policies what any other address is.
+    // Policies see the API server as an ordinary address.
     let server = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let server = server.map_or(api.node.config.address, |ConnectInfo(at)| at.ip());
     let server = PolicyPeer::Address(server.to_canonical());
@@ -75,7 +75,7 @@ pub(super) async fn pass_on(
     match api.node.net.deliver(to, request).await {
         Ok(mut response) => {
             tunnel::strip_hop_by_hop(response.headers_mut());
-            // That is for this node to say.
+            // Only this node may set this header.
             response.headers_mut().remove(&MARK);
             response.map(axum::body::Body::new)
         }
@@ -89,9 +89,9 @@ pub(super) async fn pass_on(
     }
 }
 
-/// Passes on a request that asks for another protocol, such as WebSocket, over a connection of its own. Once the pod agrees,
-/// what is spoken on it is between client and pod; it ends with either, with the agent, and when policies no longer allow
-/// it. An HTTP component answers as always: it takes requests, not connections.
+/// Forwards an upgrade request, such as for WebSocket, over its own connection. Once the pod
+/// accepts, bytes are relayed until either side closes, the agent stops, or policies no longer
+/// allow it. An HTTP component responds as usual, because it takes requests, not connections.
 async fn switch(
     api: &Api,
     mut request: Request,
@@ -135,7 +135,7 @@ async fn switch(
     tokio::spawn(net.clone().serve_port(to, far));
     let begun = http1::handshake(TokioIo::new(near)).await;
     let (mut sender, connection) = begun.map_err(|error| broken(&error))?;
-    // What breaks is seen by who reads the answer.
+    // The reader of the response sees any error.
     tokio::spawn(connection.with_upgrades());
     let answer = tokio::time::timeout(SWITCH_TIMEOUT, sender.send_request(request)).await;
     let answer = answer.map_err(|_| {
@@ -154,7 +154,7 @@ async fn switch(
         let joined = async {
             let (client, pod) = tokio::try_join!(client, pod)?;
             let (mut client, mut pod) = (TokioIo::new(client), TokioIo::new(pod));
-            // Either side may simply go.
+            // An error only means that one side disconnected.
             let _ = tokio::io::copy_bidirectional(&mut client, &mut pod).await;
             Ok::<_, hyper::Error>(())
         };

@@ -1,6 +1,6 @@
-//! A terminal for guests, which have none: what Linux's line discipline does in its usual mode. What
-//! is typed is shown, can be corrected until the line ends, and Ctrl-C ends the program. The client's
-//! own terminal is raw meanwhile, so all of this is up to us.
+//! Emulates Linux's line discipline in canonical mode, because guests have no terminal. Input is
+//! echoed and can be edited until the line ends, and Ctrl-C terminates the program. The client's
+//! own terminal is in raw mode and does none of this.
 
 use bytes::Bytes;
 
@@ -22,7 +22,7 @@ pub(crate) struct Terminal {
     line: Vec<u8>,
 }
 
-/// What comes of some keys.
+/// The result of processing some keys.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Typed {
     /// For the screen.
@@ -32,7 +32,7 @@ pub(crate) struct Typed {
     pub(crate) end: Option<End>,
 }
 
-/// What ends by a key. What was typed behind it is dropped.
+/// What a key terminates. Input after that key is dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
     /// The program's input.
@@ -97,7 +97,7 @@ impl Terminal {
         typed
     }
 
-    /// Takes the last character back; `false` if there is none.
+    /// Erases the last character; `false` if there is none.
     fn erase(&mut self, echo: &mut Vec<u8>) -> bool {
         let Some(mut last) = self.line.pop() else {
             return false;
@@ -120,7 +120,7 @@ fn is_control(byte: u8) -> bool {
     byte.is_ascii_control() && byte != b'\t'
 }
 
-/// Control characters are shown as `^C`. A tab takes one column, so that it can be taken back.
+/// Control characters are shown as `^C`. A tab takes one column, so that it can be erased.
 fn show(byte: u8, echo: &mut Vec<u8>) {
     match byte {
         b'\t' => echo.push(b' '),
@@ -129,7 +129,7 @@ fn show(byte: u8, echo: &mut Vec<u8>) {
     }
 }
 
-/// Output as a raw terminal needs it: each line begins at the left.
+/// Adds a carriage return to each line feed, as a raw terminal needs.
 pub(crate) fn on_screen(bytes: Bytes) -> Bytes {
     if !bytes.contains(&b'\n') {
         return bytes;

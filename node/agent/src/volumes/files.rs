@@ -1,7 +1,8 @@
-//! Volumes whose files this node writes: all of them are replaced at once.
+//! Writes a volume's files, replacing all of them atomically.
 //!
-//! They lie in a directory of their own that `..data` points to, and the pointer is swapped, as Kubernetes'
-//! `AtomicWriter` does it. A reader that goes through `..data` sees one state or the next, never a mixture.
+//! They are in a directory that the symlink `..data` points to, and the symlink is swapped, as in
+//! Kubernetes' `AtomicWriter`. A reader that goes through `..data` sees one version or the next,
+//! never a mixture.
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,7 @@ pub(super) const DATA: &str = "..data";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct File {
     pub(crate) bytes: Bytes,
-    /// Who may do what with it, as `chmod` has it.
+    /// Its permission bits.
     pub(crate) mode: u32,
 }
 
@@ -131,7 +132,7 @@ mod tests {
             (read("a").as_deref(), read("sub/b").as_deref()),
             (Some("1"), Some("2"))
         );
-        // Who holds the old set open still has all of it, until it looks again.
+        // A reader that has the old set open still sees all of it.
         let now = files(&[("a", "3", 0o644), ("c", "4", 0o400)]);
         write(root.path(), &now).unwrap();
         assert_eq!(
@@ -164,7 +165,7 @@ mod tests {
                 }
             });
             while !writer.is_finished() {
-                // As a program does that wants both: it opens the state once.
+                // A program that needs both files resolves the symlink once.
                 let Ok(data) = fs::read_link(root.path().join(DATA)) else {
                     panic!("the pointer was gone for a moment");
                 };

@@ -33,15 +33,15 @@ pub(crate) struct Base {
     pub(crate) work_dir: Option<String>,
 }
 
-/// What a root has from its beginning.
+/// The initial contents of a root.
 struct Contents {
     base: Base,
     read_only: bool,
     /// Held while the root is created, so that concurrent requests copy the image once.
     making: Mutex<()>,
-    /// The paths at which volumes are mounted: whoever lists the directories around them finds them there.
+    /// Mount points, created so that they appear in directory listings.
     points: Box<[String]>,
-    /// Single files of volumes, each with the others of its directory.
+    /// Single-file mounts, grouped by directory.
     files: Vec<Mount>,
 }
 
@@ -189,13 +189,13 @@ pub(crate) async fn make_now(root: &Mount) -> Result<(), String> {
 /// Removes what the `attempt`th start of a container has left.
 pub(crate) async fn remove(container_dir: &Path, attempt: i32) {
     let layer = place(container_dir, attempt);
-    // Mostly there is none, which is quicker to see here than on another thread.
+    // Usually there is none, and checking here is faster than on another thread.
     if fs::symlink_metadata(&layer).is_err() {
         return;
     }
     let removal = on_disk(move || (image_files::remove(&layer), layer));
     if let Ok((Err(error), layer)) = removal.await {
-        // It goes with the pod.
+        // It is removed with the pod.
         tracing::warn!(dir = %layer.display(), %error, "cannot remove the files of a terminated container");
     }
 }
@@ -238,13 +238,13 @@ mod tests {
         check(Value::Null, &[], true);
         let root = check(json!({}), &at("/data"), true).unwrap();
         assert!(!root.host.path().exists());
-        // As often as there are sandboxes.
+        // Called once for each sandbox.
         for _ in 0..2 {
             assert!(root.host.ready().unwrap().join("tmp").is_dir());
         }
         let file = root.host.path().join("etc/hosts");
         assert!(fs::read_to_string(&file).unwrap().contains("\tdb-0\n"));
-        // What a guest makes of its files stays so, and leads nowhere.
+        // A guest's changes are kept, and its symlinks are not followed.
         fs::remove_dir_all(root.host.path().join("etc")).unwrap();
         std::os::unix::fs::symlink(dir.path(), root.host.path().join("etc")).unwrap();
         root.host.ready().unwrap();
@@ -307,7 +307,7 @@ mod tests {
                 text
             );
         }
-        // What may be written is the volume's own.
+        // A writable file is the volume's own, not a copy.
         fs::write(root.join("srv/app/shared"), "changed").unwrap();
         let shared = fs::read_to_string(dir.path().join("shared/shared"));
         assert_eq!(shared.unwrap(), "changed");

@@ -10,7 +10,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Between two looks at what a pod has, as the kubelet's.
+/// The measuring interval, as in the kubelet.
 const EVERY: Duration = Duration::from_secs(10);
 const STORAGE: &str = "ephemeral-storage";
 
@@ -19,13 +19,13 @@ const STORAGE: &str = "ephemeral-storage";
 enum Part {
     /// An `emptyDir` volume.
     Volume(String),
-    /// The logs of a container, and what it writes beside volumes.
+    /// A container's logs, and what it writes outside volumes.
     Container(String),
     /// All that a pod has on the disk.
     Pod,
 }
 
-/// How much it may be.
+/// A size limit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Limit {
     part: Part,
@@ -33,7 +33,7 @@ struct Limit {
 }
 
 impl Limit {
-    /// The bytes in its place that are files of images.
+    /// The bytes of this part that came from images.
     fn image_bytes(&self, pod_dir: &Path) -> u64 {
         match &self.part {
             Part::Volume(_) => 0,
@@ -56,7 +56,7 @@ impl Limit {
     }
 }
 
-/// That it was passed, in Kubernetes' words.
+/// The eviction message, as Kubernetes words it.
 impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let most = &self.most;
@@ -111,8 +111,8 @@ fn limits(spec: &PodSpec) -> Vec<Limit> {
     all
 }
 
-/// Those of `emptyDir` volumes. One in memory is bound by the memory limits of the pod's containers as well, if all have
-/// one: on Linux it counts against those.
+/// The limits of `emptyDir` volumes. One in memory is also bounded by the containers' memory
+/// limits, if all have one, because on Linux it counts against those.
 fn volumes(spec: &PodSpec) -> Vec<Limit> {
     let memory = spec
         .containers
@@ -147,7 +147,7 @@ impl Limits {
         (!limits.is_empty()).then_some(Self(limits))
     }
 
-    /// Waits until the pod has passed one of them, and says so in Kubernetes' words.
+    /// Waits until the pod exceeds a limit, and returns the eviction message.
     pub(crate) async fn passed(&self, pod_dir: &Path) -> String {
         loop {
             let (pod_dir, limits) = (pod_dir.to_owned(), self.0.clone());

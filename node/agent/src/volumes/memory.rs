@@ -1,5 +1,5 @@
-//! `emptyDir` with `medium: Memory`: a directory of the machine's shared memory, as mounting a file system of one's own
-//! takes root. Where the machine has none, the volume lies on disk like any other.
+//! `emptyDir` with `medium: Memory`: a directory in the machine's shared memory, because mounting a
+//! file system needs root. Without shared memory, the volume is on disk.
 
 use super::tree;
 use euston_platform::files::shared_memory;
@@ -10,8 +10,8 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// Where volumes in memory of the pods in `pods` lie. Agents of one machine share the memory and not the place; it is
-/// the same for an agent that comes back.
+/// The directory for the memory volumes of the pods in `pods`. It differs between agents on one
+/// machine, and is stable across restarts.
 fn root(pods: &Path) -> io::Result<PathBuf> {
     let meta = fs::metadata(pods)?;
     let name = format!("euston-{:x}-{:x}", meta.dev(), meta.ino());
@@ -23,7 +23,7 @@ fn of_pod(pod_dir: &Path) -> io::Result<PathBuf> {
     Ok(root(pods)?.join(pod_dir.file_name().unwrap_or_default()))
 }
 
-/// Anybody may make directories there, also one that has our name.
+/// Checks the directory's owner and mode, because any user could have created one with this name.
 fn is_ours(root: &Path) -> io::Result<()> {
     let meta = fs::symlink_metadata(root)?;
     let private = meta.mode() & 0o077 == 0;
@@ -54,7 +54,7 @@ pub(super) fn place(pod_dir: &Path, volume: &str) -> io::Result<Option<PathBuf>>
     }
 }
 
-/// Removes all of a pod.
+/// Removes a pod's memory volumes.
 pub(super) fn remove(pod_dir: &Path) -> io::Result<()> {
     match of_pod(pod_dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -62,7 +62,7 @@ pub(super) fn remove(pod_dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes what pods left that have no directory in `pods` any more.
+/// Removes the memory volumes of pods that no longer have a directory in `pods`.
 pub(crate) fn sweep(pods: &Path) -> io::Result<()> {
     if shared_memory().is_none() {
         return Ok(());

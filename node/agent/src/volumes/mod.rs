@@ -1,13 +1,17 @@
 //! Volumes: directories of the host that containers see.
 //!
-//! Each has its place in the pod's directory, `volumes~/NAME`: a directory, or a link to one that outlives the pod.
-//! [`files`] writes those of ConfigMaps, Secrets and the like; [`claims`] finds what stands behind a
-//! PersistentVolumeClaim; [`local_path`] keeps the volumes that are directories of this node; [`mounts`] is what a
-//! container sees of all that; [`layer`] is what it has beside them; [`successor`] keeps both for who stands in for a pod.
-//! [`limits`] ends pods that keep too much.
+//! Each is at `volumes~/NAME` in the pod's directory: a directory, or a link to one that outlives
+//! the pod.
 //!
-//! [`populate`] writes the contents of volumes and keeps them current, including service account [`tokens`].
-//! [`orphans`] removes the directories of deleted pods.
+//! - [`files`] writes the files of ConfigMaps, Secrets and the like.
+//! - [`populate`] provides their contents and keeps them current, including service account
+//!   [`tokens`].
+//! - [`claims`] resolves a PersistentVolumeClaim, and [`local_path`] manages this node's local
+//!   volumes.
+//! - [`mounts`] is a container's view of the volumes, and [`layer`] its root directory.
+//!   [`successor`] keeps both for a warm standby.
+//! - [`limits`] evicts pods that store too much, and [`orphans`] removes the directories of deleted
+//!   pods.
 
 pub(crate) mod claims;
 mod files;
@@ -43,7 +47,7 @@ pub(crate) use successor::{StandbyDir, again};
 
 /// Where a pod's volumes lie in its directory; no container can have this name.
 const VOLUMES: &str = "volumes~";
-/// The mode of files whose volume says nothing about it.
+/// The default file mode.
 const MODE_DEFAULT: i32 = 0o644;
 
 /// The objects that volumes are made from.
@@ -94,7 +98,7 @@ pub(crate) enum Content {
     Memory,
     /// Files that this node writes and keeps current.
     Files(Files),
-    /// Something of the host that outlives the pod.
+    /// A host path that outlives the pod.
     Elsewhere(PathBuf),
 }
 
@@ -215,7 +219,7 @@ fn file_of(bytes: &Bytes, own: Option<i32>, of_volume: Option<i32>) -> File {
     let mode = own.or(of_volume).unwrap_or(MODE_DEFAULT);
     File {
         bytes: bytes.clone(),
-        // The API lets nothing else through.
+        // The API rejects negative modes.
         mode: u32::try_from(mode).unwrap_or_default() & 0o777,
     }
 }
@@ -299,7 +303,7 @@ pub(crate) fn file(pod_dir: &Path, volume: &str, path: &str) -> PathBuf {
     dir(pod_dir, volume).join(DATA).join(path)
 }
 
-/// Makes a volume's place be what it should; called again when its files change.
+/// Creates or updates a volume's directory. Called again when its files change.
 pub(crate) fn write(pod_dir: &Path, volume: &str, content: &Content) -> io::Result<()> {
     let dir = dir(pod_dir, volume);
     match content {
@@ -326,7 +330,7 @@ fn link(from: &Path, to: &Path) -> io::Result<()> {
     symlink(to, from)
 }
 
-/// What volumes of pods are links to; `pods` has the pods' directories.
+/// The targets of all volume symlinks. `pods` contains the pods' directories.
 pub(crate) fn linked(pods: &Path) -> io::Result<HashSet<PathBuf>> {
     let mut linked = HashSet::new();
     for pod in fs::read_dir(pods)? {

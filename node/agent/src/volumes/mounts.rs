@@ -1,10 +1,12 @@
-//! What a container sees of its pod's volumes.
+//! A container's view of its pod's volumes.
 //!
-//! Guests are given directories. A part of a volume is opened the way guests open files, so that no link which a guest
-//! has made leads out of the volume, and stays open: what is put in its place later does not matter. A single file is
-//! put into a private directory that stands for the one around it, as a hard link: so it is the volume's own file, whatever
-//! takes its name later, as with the bind mounts of Kubernetes. Where a container has a root of its own, such files are in
-//! that (`super::layer`), and others may be beside them.
+//! Guests are given directories. A `subPath` is opened as guests open files, so that no symlink of
+//! a guest leads out of the volume. It stays open, so replacing the path later has no effect.
+//!
+//! A single file is hard-linked into a private directory that is mounted as its parent. As with
+//! Kubernetes' bind mounts, it remains the volume's original file even if the name is reused. If
+//! the container has its own root, such files are placed there (`super::layer`), beside other
+//! files.
 
 use super::dir;
 use crate::env::{self, Env};
@@ -39,7 +41,7 @@ impl Private {
 
 impl Drop for Private {
     fn drop(&mut self) {
-        // What remains goes with the pod's directory.
+        // Anything left is removed with the pod's directory.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
@@ -87,16 +89,16 @@ pub(crate) fn expanded<'a>(
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
     pub(crate) mounts: Vec<Mount>,
-    /// Directories with nothing but single files, which can as well be in the container's own root: what may not be written is
-    /// a copy that nobody else reads.
+    /// Directories that hold only single files, which can also be placed in the container's root.
+    /// Their read-only files are private copies.
     pub(crate) files: Vec<Mount>,
     /// Guest paths of the `mounts` that hold only read-only single files of writable volumes.
     pub(crate) live_files: Vec<String>,
 }
 
-/// A file to be shown, and where.
+/// A single-file mount.
 struct Single {
-    /// The directory around it in the guest, and its name there.
+    /// Its parent directory in the guest, and its name there.
     parent: String,
     name: String,
     volume: String,
@@ -107,10 +109,10 @@ struct Single {
     is_generated: bool,
 }
 
-/// What a container sees.
+/// Resolves a container's mounts.
 ///
 /// # Errors
-/// When a mount names no volume, or a part of one that is not there or not in it.
+/// A mount names no volume, or its `subPath` is missing or outside the volume.
 pub(crate) fn mounts(
     pod_dir: &Path,
     spec: &core::PodSpec,
@@ -137,7 +139,7 @@ enum Shown {
     File(Single),
 }
 
-/// Whether the node writes the volume's files, and nobody else.
+/// Whether only the node writes the volume's files.
 fn is_generated(volume: &core::Volume) -> bool {
     volume.config_map.is_some()
         || volume.secret.is_some()
@@ -153,7 +155,7 @@ fn never_written(volume: &core::Volume) -> bool {
         || claim.is_some_and(|claim| claim.read_only == Some(true))
 }
 
-/// A part of a volume, as `subPath` names it. In Kubernetes' words.
+/// Validates a `subPath`, with Kubernetes' error messages.
 fn part_of_volume(sub: &str) -> Result<PathBuf, String> {
     let mut path = PathBuf::new();
     for part in Path::new(sub).components() {
@@ -179,7 +181,7 @@ fn mount_one(
     let fail = |what: &str, error: &dyn std::fmt::Display| {
         format!("cannot {what} the volume {:?}: {error}", volume.name)
     };
-    // Not so for a file of the host, which is mounted as a whole.
+    // False for a single file of the host.
     let whole = !host.is_file();
     let sub = sub.map(part_of_volume).transpose()?.unwrap_or_default();
     if whole && sub.as_os_str().is_empty() {
@@ -216,8 +218,8 @@ fn mount_one(
         }));
     }
     if root.is_dir(&path) {
-        // The node replaces this volume's directories when its files change; a part of it stays as it is, as in
-        // Kubernetes.
+        // The node replaces this volume's directories when its files change. A `subPath` keeps its
+        // contents, as in Kubernetes.
         let private = Private::new(pod_dir).map_err(|e| part(&e))?;
         let to = Dir::open_ambient_dir(&private.0, ambient_authority()).map_err(|e| part(&e))?;
         let from = root.open_dir(&path).map_err(|e| part(&e))?;
@@ -284,7 +286,7 @@ fn add_files(pod_dir: &Path, singles: Vec<Single>, seen: &mut Seen) -> Result<()
         let read_only = files.iter().all(|file| file.read_only);
         for file in &files {
             let copy = || file.from.copy(&file.path, &to, &file.name).map(drop);
-            // Beside files that are written to, one that may not be has to be another file.
+            // A read-only file in a writable directory must be a copy.
             let shown = if file.read_only && !read_only {
                 copy()
             } else {
@@ -300,7 +302,7 @@ fn add_files(pod_dir: &Path, singles: Vec<Single>, seen: &mut Seen) -> Result<()
             guest,
             read_only,
         };
-        // Somebody else may write into such a file, and it may be large: no copy stands for it.
+        // Such a file may be large, and other writers may change it, so a copy cannot replace it.
         if read_only && files.iter().any(|file| !file.is_generated) {
             seen.live_files.push(mount.guest.clone());
             seen.mounts.push(mount);
@@ -323,7 +325,8 @@ mod tests {
     }
 
     impl Pod {
-        /// With the volumes `work` (a guest's own), `config` (the node's), and a file beside the pod that nobody may see.
+        /// Has the volumes `work` (written by guests) and `config` (written by the node), and a
+        /// file outside the pod that must stay hidden.
         fn new() -> Self {
             let root = tempfile::tempdir().unwrap();
             fs::write(root.path().join("secret"), "the host's own").unwrap();
@@ -394,7 +397,7 @@ mod tests {
             let got = pod.one("work", sub);
             assert!(got.is_err(), "{sub}: {got:?}");
         }
-        // Links that stay inside are as good as what they lead to.
+        // Symlinks within the volume are followed.
         assert!(pod.one("work", "inside/deep").is_ok());
         assert!(!fs::exists(pod.root.path().join("etc")).unwrap());
         assert_eq!(

@@ -1,7 +1,7 @@
-//! The files of a server that goes on without its pod (`crate::network::warm_standby`), as the pod had them at its start.
+//! The files of a warm standby (`crate::network::warm_standby`), as its pod had them at its start.
 //!
-//! Its own root is a new one, as that of the next pod will be. What the node has written for it are links to the pod's files,
-//! which outlive the pod that way.
+//! It gets a new root, as the next pod will. Files that the node wrote are hard links to the pod's,
+//! so they outlive the pod.
 
 use super::tree;
 use euston_sandbox::{HostDir, Mount};
@@ -10,7 +10,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Beside the directories of pods, where an agent removes at its start what belongs to none of them.
+/// The prefix of standby directories. They are beside those of pods, so a starting agent removes
+/// them as orphans.
 const PLACE: &str = "standin~";
 
 /// The directory of a warm standby. It is removed when this is dropped.
@@ -35,7 +36,7 @@ impl Drop for StandbyDir {
                 tracing::warn!(dir = %dir.display(), %error, "cannot remove the files of a warm standby");
             }
         };
-        // Guests may have filled it.
+        // On a blocking thread, because guests may have created many files.
         match tokio::runtime::Handle::try_current() {
             Ok(runtime) => drop(runtime.spawn_blocking(remove)),
             Err(_) => remove(),
@@ -43,10 +44,10 @@ impl Drop for StandbyDir {
     }
 }
 
-/// The directories once more. Other than the root, there may only be such that nobody but the node writes into.
+/// Recreates the mounts. Apart from the root, only the node may write to them.
 ///
 /// # Errors
-/// The system's.
+/// An I/O error.
 pub(crate) fn again(pods: &Path, mounts: &[Mount]) -> io::Result<Arc<[Mount]>> {
     if mounts.is_empty() {
         return Ok(Arc::default());
@@ -75,7 +76,7 @@ fn link_files(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let name = entry.file_name();
-        // By which the node replaces all files at once.
+        // Skip the entries that the node uses for atomic updates.
         let is_own = name.as_encoded_bytes().starts_with(b"..");
         if !is_own {
             fs::hard_link(fs::canonicalize(entry.path())?, to.join(name))?;

@@ -17,18 +17,20 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// What is asked for if the pod does not say, in seconds.
+/// The default lifetime in seconds.
 const SECONDS_DEFAULT: i64 = 3_600;
-/// A token is renewed after so much of its life, as the kubelet does; and a day after it was made at the latest.
+/// A token is renewed after this share of its lifetime, as in the kubelet, and after a day at the
+/// latest.
 const RENEW_AFTER: f64 = 0.8;
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
-/// How much of a token's life renewals of tokens that were made together are spread over.
+/// The share of the lifetime over which renewals are spread.
 const SPREAD: f64 = 0.1;
 /// A renewal that failed is tried again after this long: the old token is still good for a while.
 pub(crate) const RETRY: Duration = Duration::from_secs(30);
 
-/// Requests for tokens under way at one time. Thousands of pods may want one at once, and all requests of a node go over one
-/// connection, which takes a thousand: statuses and heartbeats would wait behind them until nobody believes in the node.
+/// Concurrent token requests. Thousands of pods may need one at once, and all requests of a node
+/// share one connection with a thousand streams. Statuses and heartbeats would queue behind them
+/// until the node counted as lost.
 const ASKED_AT_ONCE: usize = 32;
 
 static TURNS: Semaphore = Semaphore::const_new(ASKED_AT_ONCE);
@@ -83,8 +85,8 @@ struct Warning {
 /// How far the clocks of servers and nodes may differ, in seconds; servers allow for a minute.
 const LEEWAY: i64 = 30;
 
-/// When a token is used, in seconds since 1970: from when it was made until it is renewed. `None` for what is no token. `seed`
-/// spreads renewals.
+/// The period in which a token is used, in Unix seconds: from its issue to its renewal. `None` if
+/// it cannot be parsed. `seed` spreads renewals.
 fn used(token: &[u8], seed: u64) -> Option<Range<i64>> {
     let token = std::str::from_utf8(token).ok()?;
     let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
@@ -97,16 +99,17 @@ fn used(token: &[u8], seed: u64) -> Option<Range<i64>> {
     Some(times.iat..times.iat + after.min(most))
 }
 
-/// Whether a token is to be used now. One from the future is not: somebody has set the clock back, and servers refuse it.
+/// Whether a token is usable now. One from the future is not: the clock was set back, and servers
+/// reject it.
 fn is_good(token: &[u8], seed: u64, now: i64) -> bool {
     used(token, seed).is_some_and(|used| used.start - LEEWAY <= now && now < used.end)
 }
 
-/// The tokens that volumes of a pod want: those that are there already, and new ones where those are missing or old.
-/// And how long until the next one is due.
+/// The tokens for a pod's volumes, and how long until the next is due. Existing ones are reused
+/// unless they are due.
 ///
 /// # Errors
-/// A sentence for the pod's status, if the API gives none.
+/// A message for the pod's status, if the API issues none.
 pub(crate) async fn get(
     client: &kube::Client,
     pod: &Pod,
@@ -165,7 +168,7 @@ async fn request(
         }),
         ..TokenRequest::default()
     };
-    // It is never closed.
+    // The semaphore is never closed.
     let _turn = TURNS.acquire().await;
     let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), namespace);
     let made = accounts

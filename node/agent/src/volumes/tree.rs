@@ -1,32 +1,32 @@
-//! Directories that guests have filled: measured and removed whatever they hold.
+//! Measures and removes directories with untrusted contents.
 //!
-//! A guest can nest directories deeper than any path is long and any stack is high. So nothing here calls itself, and no
-//! link is followed.
+//! A guest can nest directories beyond any path length or stack size. So nothing here is recursive,
+//! and no symlink is followed.
 
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-/// Directories within directories that are measured; each level holds a descriptor open.
+/// The deepest nesting that is measured; each level holds a descriptor open.
 const DEPTH_MAX: usize = 128;
 
 /// What everything below a directory takes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Size {
-    /// Of the disk.
+    /// Bytes on disk.
     pub(crate) bytes: u64,
-    /// Directories and links are some too.
+    /// Includes directories and links.
     pub(crate) files: u64,
 }
 
-/// Measures what is below a directory.
+/// Measures the contents of a directory.
 ///
 /// # Errors
-/// The system's; and where directories are nested too deeply.
+/// An I/O error, or directories are nested too deeply.
 pub(crate) fn size(dir: &Path) -> io::Result<Size> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    // The place itself may be a link, which the node has made.
+    // The top directory may be a symlink that the node created.
     let top = rustix::fs::open(dir, flags, Mode::empty())?;
     let mut open = vec![Dir::new(top)?];
     let mut size = Size::default();
@@ -41,7 +41,7 @@ pub(crate) fn size(dir: &Path) -> io::Result<Size> {
             continue;
         }
         let here = dir.fd()?;
-        // What goes meanwhile takes no space.
+        // An entry that was removed meanwhile takes no space.
         let Ok(stat) = rustix::fs::statat(here, name, AtFlags::SYMLINK_NOFOLLOW) else {
             continue;
         };
@@ -67,7 +67,7 @@ pub(crate) fn size(dir: &Path) -> io::Result<Size> {
     Ok(size)
 }
 
-/// What is gone already is as good as removed.
+/// Treats "not found" as success.
 fn gone(outcome: io::Result<()>) -> io::Result<()> {
     match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -75,17 +75,17 @@ fn gone(outcome: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// How often something may come into a directory that has just been emptied. Each of those who remove the same can move a
-/// directory that late, once; more is somebody who writes.
+/// How often an emptied directory may gain new entries. Each concurrent removal can cause that
+/// once; more means that something is writing to it.
 const REFILLED_MAX: usize = 100;
 
-/// Removes a directory with everything in it; one that is not there is fine. Nobody may be writing into it, but others may
-/// be removing it, or what is around it.
+/// Removes a directory and its contents; a missing one is fine. Nothing may be writing to it, but
+/// it or its parent may be removed concurrently.
 ///
-/// Directories within directories are first moved to the top, so that every path stays short.
+/// Nested directories are first moved to the top, so that every path stays short.
 ///
 /// # Errors
-/// The system's.
+/// An I/O error.
 pub(crate) fn remove(dir: &Path) -> io::Result<()> {
     let mut moved = 0_u64;
     let mut refilled = 0;
@@ -120,7 +120,8 @@ pub(crate) fn remove(dir: &Path) -> io::Result<()> {
                     gone(fs::remove_file(inner.path()))?;
                     continue;
                 }
-                // Guests may have used the name. An empty directory of that name is replaced, which is as good.
+                // Guests may have used the name. An empty directory with it is replaced, which is
+                // harmless.
                 while let Err(error) = fs::rename(inner.path(), dir.join(format!(".{moved}"))) {
                     match error.kind() {
                         ErrorKind::DirectoryNotEmpty

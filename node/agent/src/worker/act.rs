@@ -1,4 +1,4 @@
-//! Does what was decided for a pod. Whatever takes time becomes an operation that ends in news.
+//! Performs a pod's planned actions. Slow ones become operations that end in an event.
 
 use super::news::Done;
 use super::standby;
@@ -70,7 +70,7 @@ impl Worker {
                     slot.turn += 1;
                 }
                 match (self.address.take(), self.observed.ip) {
-                    // Somebody else may go on with it.
+                    // A warm standby may keep the address.
                     (Some(shared), _) => drop(shared),
                     (None, Some(ip)) => self.node.release_address(ip),
                     (None, None) => {}
@@ -136,7 +136,7 @@ impl Worker {
         });
     }
 
-    /// Gives up a start. If there is a container already, its postStart hook has not ended.
+    /// Cancels a start. If there is a container already, its postStart hook has not finished.
     fn abort(&mut self, index: usize) {
         let slot = &mut self.slots[index];
         slot.turn += 1;
@@ -161,7 +161,7 @@ impl Worker {
         let programs = running.live.programs.clone();
         let (container, turn) = (running.live.container.clone(), slot.turn);
         if node.heartbeat.holds_still(&self.id.uid) {
-            // It cannot answer, and that is not its fault.
+            // A suspended container cannot respond, which is not a failure.
             let ok = None;
             return self.op(async move {
                 Done::Probed {
@@ -190,7 +190,7 @@ impl Worker {
                     (None, Some(message))
                 }
             };
-            // What ends while it is asked has nothing to answer for.
+            // Do not report a container that exited during the probe.
             if let Some(message) = message
                 && container.exit().is_none()
             {
@@ -288,7 +288,7 @@ impl Worker {
             } else if let (StopReason::PodEnds, Some(ip)) = (why, ip) {
                 node.net.quiet(ip, left()).await;
             }
-            // Its end is reported by whoever waits for it.
+            // The operation that waits for the container reports its exit.
             container.stop(left()).await;
             Done::Nothing
         });

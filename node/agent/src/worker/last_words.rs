@@ -1,8 +1,8 @@
-//! What a command says about its own end: `terminationMessagePath` and `terminationMessagePolicy`
+//! A command's termination message: `terminationMessagePath` and `terminationMessagePolicy`
 //! (<https://kubernetes.io/docs/tasks/debug/debug-application/determine-reason-pod-failure/>).
 //!
-//! The file is one of the container's own, or of the volume that is mounted around it. A container without a root of its
-//! own sees a directory at that path with only this file in it.
+//! The file is in the container's root, or in the volume that contains its path. A container
+//! without its own root gets a directory with only this file.
 
 use crate::disk::on_disk;
 use crate::logs::reader;
@@ -18,10 +18,10 @@ const PATH: &str = "/dev/termination-log";
 const FILE_BYTES_MAX: u64 = 4096;
 const LOG_BYTES_MAX: usize = 2048;
 const LOG_LINES_MAX: u64 = 80;
-/// Where the directory lies in the container's own, beside its logs.
+/// The name of that directory in the container's own, beside its logs.
 const OWN_DIR: &str = "message";
 
-/// Where to look when the container has ended.
+/// Where to read the message after the container exits.
 pub(super) struct LastWords {
     /// A directory of the host, and the file in it. None for a container that opens no files.
     file: Option<(HostDir, PathBuf)>,
@@ -30,11 +30,12 @@ pub(super) struct LastWords {
 }
 
 impl LastWords {
-    /// Makes an empty file, and mounts its directory if nothing is mounted there; nothing of that without `mounts`, for a
-    /// container that opens no files. `log_dir` is the container's, `attempt` the number of its start.
+    /// Creates an empty file, and mounts its directory if nothing is mounted there. Does neither
+    /// without `mounts`, for a container that opens no files. `log_dir` is the container's, and
+    /// `attempt` the number of its start.
     ///
     /// # Errors
-    /// A sentence about the path that cannot be used.
+    /// A message about the unusable path.
     pub(super) fn prepare(
         container: &Container,
         mounts: Option<&mut Vec<Mount>>,
@@ -50,8 +51,8 @@ impl LastWords {
         })
     }
 
-    /// What the container left, or the end of its log if it failed without a word and its policy says
-    /// so.
+    /// The container's message or, if it failed without one and its policy allows, the end of its
+    /// log.
     pub(super) async fn read(&self, exit_code: i32) -> Option<String> {
         if let Some((dir, file)) = self.file.clone()
             && let Ok(Ok(said)) = on_disk(move || read_file(dir.path(), &file)).await
@@ -95,7 +96,7 @@ fn make_file(
             let rest = absolute.strip_prefix(&mount.guest).ok()?;
             Some((mount.host.clone(), rest.to_owned(), mount.read_only))
         })
-        // A volume in the place of the file itself holds no message.
+        // A volume that is mounted at the file's own path holds no message.
         .filter(|(_, rest, _)| !rest.as_os_str().is_empty())
         .min_by_key(|(_, rest, _)| rest.as_os_str().len());
     let (dir, file, read_only) = match volume {
@@ -116,7 +117,7 @@ fn make_file(
         }
     };
     if !read_only {
-        // The guest may have put links there: what leaves the directory is refused.
+        // The guest may have created symlinks, so paths that leave the directory are rejected.
         let root = dir.ready().map_err(failed)?;
         let root = Dir::open_ambient_dir(root, ambient_authority()).map_err(failed)?;
         if let Some(parent) = file.parent().filter(|p| !p.as_os_str().is_empty()) {

@@ -26,12 +26,12 @@ use std::sync::Arc;
 
 /// Requests that one HTTP container works on at a time; four times as many may wait.
 const REQUESTS_MAX: usize = 256;
-/// Where a pod sets its own bound, so many more may wait for each request that it works on, as in Knative; and at least so
-/// many, as every node of a large cluster may send one.
+/// With a pod's own concurrency limit, the queue holds this many requests per concurrent one, as in
+/// Knative. It also has a minimum, because every node of a large cluster may send a request.
 const QUEUED_PER_PLACE: usize = 10;
 const QUEUED_MIN: usize = 100;
 
-/// What the container waits for now, and the message about it.
+/// The container's waiting reason and message.
 pub(super) type Failed = (HoldReason, String);
 
 /// A container that is about to start.
@@ -151,7 +151,8 @@ impl Launcher<'_> {
             cpu_request_millis: desired.resources.cpu_request(),
             cpu_limit_millis: desired.resources.cpu_limit(),
             max_concurrent_requests: limits.at_once.unwrap_or(REQUESTS_MAX),
-            // Nodes keep more requests than that to themselves. What others send waits here as long as it may.
+            // Each node holds its excess requests itself. Those that several nodes send together
+            // wait here for as long as they may.
             queue: limits.at_once.map(|at_once| Queue {
                 length: at_once.saturating_mul(QUEUED_PER_PLACE).max(QUEUED_MIN),
                 patience: limits.timeout,

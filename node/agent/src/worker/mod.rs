@@ -1,10 +1,11 @@
-//! One task per pod: it takes news, lets [`plan`] decide, does what was decided, and reports.
+//! One task per pod: it applies events, lets [`plan`] decide, performs the actions, and reports.
 //!
-//! - [`spec`] takes new versions of the pod's spec; [`act`] does what was decided; [`news`] turns what
-//!   came of it into news for the plan.
-//! - [`start`] and [`launch`] put a container together; [`last_words`] is what it leaves behind; [`confine`] applies
-//!   the capability policy.
-//! - [`report`] tells others; [`end`] is how a worker leaves; [`standby`] keeps a pod's server after the pod.
+//! - [`spec`] handles new versions of the pod's spec; [`act`] performs actions; [`news`] turns
+//!   their results into events.
+//! - [`start`] and [`launch`] start a container; [`last_words`] reads its termination message;
+//!   [`confine`] applies the capability policy.
+//! - [`report`] publishes the pod's state; [`end`] cleans up; [`standby`] keeps a pod's server
+//!   after the pod.
 
 mod act;
 mod confine;
@@ -53,26 +54,26 @@ use tokio::sync::watch;
 /// A pod that starts within this time is reported once, as running; a slower one is reported as
 /// being created first.
 const FIRST_REPORT: Duration = Duration::from_millis(100);
-/// A pod that ran under an earlier agent is said to run, and does so again within moments: of thousands
-/// that come back together most need one report and not two.
+/// The first report's delay for a pod that ran under an earlier agent. Its status says that it
+/// runs, and it soon does again, so most such pods need one report instead of two.
 const BACK_REPORT: Duration = Duration::from_secs(1);
 /// Output that is not on disk after this time does not keep an exit from being reported.
 const LOG_CLOSE: Duration = Duration::from_secs(2);
 
-/// What a worker is told about its pod.
+/// A worker's input.
 #[derive(Clone)]
 pub(crate) struct Input {
     /// As the API has it.
     pub(crate) pod: Arc<BoundPod>,
-    /// It is no longer there.
+    /// The pod is deleted from the API.
     pub(crate) gone: bool,
-    /// The node wants it to end: why, and the time it has.
+    /// The node terminates the pod, for this cause and with this grace period.
     pub(crate) told: Option<(EndCause, Duration)>,
     /// The node is about to stop: the pod reports that it is not ready, and keeps running.
     pub(crate) node_stopping: bool,
 }
 
-/// What others may ask a worker's pod for.
+/// The state that a worker publishes.
 #[derive(Clone, Default)]
 pub(crate) struct Shown {
     /// Of every container.
@@ -83,7 +84,7 @@ pub(crate) struct Shown {
     pub(crate) ip: Option<IpAddr>,
     /// When this node took the pod first.
     pub(crate) started: Option<Timestamp>,
-    /// Everything of it has ended for good, and the API is being told.
+    /// The pod has terminated permanently, and its final status is being written.
     pub(crate) over: bool,
     /// What the checkpoint keeps of its status, in JSON.
     pub(crate) progress: Option<Arc<[u8]>>,
@@ -105,13 +106,13 @@ pub(crate) struct ShownLog {
 #[derive(Default)]
 struct Slot {
     running: Option<Running>,
-    /// The news that it runs, while its postStart hook does.
+    /// The start event, held back while its postStart hook runs.
     begins: Option<News>,
-    /// Why it is being ended by us, for its last state.
+    /// Why the agent is stopping it, for its last state.
     fault: Option<String>,
-    /// The wait that an event has told about.
+    /// The back-off for which an event has been recorded.
     noted: Option<Duration>,
-    /// Counts what was begun for it, so that late results of what was given up are known.
+    /// Numbers the container's starts, so that late results of a cancelled one are recognized.
     turn: u32,
 }
 
@@ -121,12 +122,12 @@ struct Worker {
     pod: Arc<BoundPod>,
     desire: Arc<Desire>,
     deletion: Option<Deletion>,
-    /// Resources that were asked for and are not given yet.
+    /// A resize that does not fit the node yet.
     deferred: Option<Deferred>,
     dir: PathBuf,
     observed: Observed,
     before: Option<IpAddr>,
-    /// The pod's address, if somebody may go on with it after its end.
+    /// The pod's address, if a warm standby may keep it.
     address: Option<Arc<Address>>,
     slots: Vec<Slot>,
     ops: FuturesUnordered<BoxFuture<'static, Done>>,
@@ -164,7 +165,7 @@ pub(crate) async fn run(
         worker.enforce_capabilities();
         let wake = worker.step(latest.gone);
         if worker.observed.released {
-            // Only now: whoever waits for it counts on the last status being on its way.
+            // Only now, because waiters assume that the final status has been submitted.
             worker
                 .shown
                 .send_if_modified(|shown| !std::mem::replace(&mut shown.over, true));
@@ -177,7 +178,7 @@ pub(crate) async fn run(
         let sleep = wake.map(|at| at.saturating_sub(worker.node.now().mono));
         tokio::select! {
             biased;
-            // Boxed, as what is rarely done: there are ten thousand of these tasks, and they mostly wait.
+            // Rare paths are boxed to keep the task small: there are ten thousand, mostly idle.
             () = shutdown.cancelled() => return Box::pin(worker.leave()).await,
             changed = input.changed() => if changed.is_err() { return Box::pin(worker.leave()).await },
             Some(done) = worker.ops.next(), if !worker.ops.is_empty() => Box::pin(worker.take(done)).await,
@@ -187,8 +188,8 @@ pub(crate) async fn run(
 }
 
 impl Worker {
-    /// Begins with a pod, or goes on with it where an earlier agent left it. Not a part of [`run`]: what is read here
-    /// would stay there for as long as the pod lives.
+    /// Creates the worker for a new pod, or recovers one from an earlier agent. Separate from
+    /// [`run`], whose future would keep these temporaries for the pod's lifetime.
     fn new(node: Arc<Node>, id: PodId, pod: Arc<BoundPod>, shown: watch::Sender<Shown>) -> Self {
         node.allocations.enter(&id.uid, Requests::of(pod.spec()));
         let desire = pod.desire();
@@ -233,7 +234,7 @@ impl Worker {
         worker
     }
 
-    /// Decides and acts; returns when to look again.
+    /// Plans and acts. Returns when to plan again.
     fn step(&mut self, gone: bool) -> Option<Duration> {
         let now = self.node.now();
         let asks_again = self.ask_again(now);

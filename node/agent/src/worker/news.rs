@@ -1,4 +1,4 @@
-//! What came of the things that a worker set going, as news for the plan.
+//! Turns the results of a worker's operations into events for the plan.
 
 use super::last_words::LastWords;
 use super::start::Running;
@@ -14,11 +14,11 @@ use euston_sandbox::{Exit, ExitReason};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// A postStart hook has no grace period to bound it, and Kubernetes lets it run for ever. So long, a
-/// pod that waits for one is more than slow.
+/// The timeout of a postStart hook. It has no grace period, and Kubernetes lets it run forever; one
+/// that takes this long is stuck.
 const POST_START_MAX: Duration = Duration::from_secs(3600);
 
-/// An operation has ended. Results for a turn that is over are of a container that was given up.
+/// The result of an operation. One with an old `turn` belongs to a cancelled start.
 pub(super) enum Done {
     News(News),
     Started {
@@ -44,7 +44,7 @@ pub(super) enum Done {
         index: usize,
         turn: u32,
         kind: ProbeKind,
-        /// `None` if asking was not possible.
+        /// `None` if the probe could not run.
         ok: Option<bool>,
     },
     Exited {
@@ -84,7 +84,7 @@ impl Worker {
                 image_id,
             } => {
                 if self.slots[index].turn != turn {
-                    // Given up while it started.
+                    // The start was cancelled meanwhile.
                     self.unlisten(&running);
                     running.live.container.kill();
                     running.log.close(LOG_CLOSE).await;
@@ -106,7 +106,7 @@ impl Worker {
                     let reason = "FailedPostStartHook";
                     self.event(EventType::Warning, reason, message.clone());
                     let slot = &mut self.slots[index];
-                    // One that has ended by itself meanwhile keeps its own end.
+                    // A container that has exited meanwhile keeps its own exit status.
                     if let Some(running) = &slot.running
                         && running.live.container.exit().is_none()
                     {
@@ -206,7 +206,7 @@ impl Worker {
         });
     }
 
-    /// Says that a container runs, once.
+    /// Reports a container as running, once.
     fn begins(&mut self, index: usize) {
         if let Some(news) = self.slots[index].begins.take() {
             self.hear(news);
@@ -252,7 +252,8 @@ impl Worker {
     }
 }
 
-/// How a container ended. `fault` is why it was ended by us, `said` what it left behind.
+/// The event for a container's exit. `fault` is why the agent stopped it, and `said` its
+/// termination message.
 fn exited(index: usize, exit: Exit, fault: Option<String>, said: Option<String>) -> News {
     let (mut exit_code, mut reason) = (
         exit.code,
@@ -265,7 +266,8 @@ fn exited(index: usize, exit: Exit, fault: Option<String>, said: Option<String>)
     let mut message = said.unwrap_or(exit.message);
     if let Some(fault) = fault {
         if exit_code == 0 {
-            // It drained well, but it did not end of its own will: policies must see a failure.
+            // It drained cleanly, but was stopped for a fault, so restart policies must see a
+            // failure.
             (exit_code, reason) = (137, "Error");
         }
         message = fault;

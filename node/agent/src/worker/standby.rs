@@ -158,7 +158,7 @@ pub(super) fn keep(
         true => &running.live.mounts[..],
         false => &[],
     };
-    // A few links at most, once in a pod's life.
+    // Blocking is acceptable: this creates a few links, once in a pod's life.
     let mounts = volumes::again(&node.config.data_dir.join("pods"), mounts);
     let again = mounts
         .map_err(|error| error.to_string())

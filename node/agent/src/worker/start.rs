@@ -1,4 +1,4 @@
-//! Starting one container: its image, what it is given, where it listens.
+//! Starts one container: its image, configuration and listeners.
 
 use super::last_words::LastWords;
 use super::launch::{Connections, Failed, Launched, Launcher};
@@ -31,13 +31,13 @@ pub(super) struct Running {
     pub(super) live: Live,
     pub(super) listener: Option<(Box<[u16]>, Arc<Listener>)>,
     pub(super) log: Arc<LogWriter>,
-    /// What of the pod it would need to go on answering without it.
+    /// What a warm standby of it would need from the pod.
     pub(super) needs: Needs,
     /// Its program, if a warm standby would run that in a new container.
     pub(super) ready: Option<Arc<Ready>>,
     /// Commands only: an HTTP container does not end by itself.
     pub(super) last_words: Option<LastWords>,
-    /// It may look at its files.
+    /// Its program can open files.
     pub(super) opens_files: bool,
     pub(super) confinement: Arc<Confinement>,
     /// It is being stopped because the capability policy changed.
@@ -82,18 +82,19 @@ pub(super) async fn start_container(
             filler = Some(Arc::new(Awaited::new(node, uid)));
         } else {
             let which = (uid.clone(), Part::Tokens);
-            // Boxed, here and below: thousands that wait for an image or their turn must not hold room for all that is to come.
+            // Boxed, here and below, to keep the futures of thousands of waiting containers small.
             let there = Box::pin(node.volume_manager.there(node, &which));
             there.await.map_err(config)?;
         }
     }
-    // After all that: a slow registry or API server must not keep others from starting. The semaphore is never closed.
+    // Take the permit only now, so that a slow registry or API server does not block other starts.
+    // The semaphore is never closed.
     let permit = node
         .starts
         .acquire()
         .await
         .map_err(|e| (HoldReason::Create, e.to_string()))?;
-    // Only now: thousands may be waiting, and a whole pod is some 18 KiB.
+    // Decode the pod only now: thousands may be waiting, and a whole pod takes about 18 KiB.
     let pod = &bound.whole();
     let built = setup::container(node, pod, &desired.name, dir, ip, since, opens_files);
     let mut built = Box::pin(built).await.map_err(config)?;
@@ -106,7 +107,7 @@ pub(super) async fn start_container(
     let log_dir = dir.join(&desired.name);
     if attempt > 1 {
         let old = log_dir.clone();
-        // Old logs cost disk only; a failed task costs nothing else.
+        // A failure only leaves old logs on disk.
         let _ = on_disk(move || logs::forget_before(&old, attempt - 1)).await;
     }
     // An agent that was killed has left these.

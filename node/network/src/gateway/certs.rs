@@ -79,8 +79,8 @@ impl Certificates {
     }
 
     /// Replaces the certificates of an Ingress: hosts, chain and key in PEM. Invalid pairs are
-    /// skipped and returned as errors. An entry without hosts applies to the hosts of the Ingress's
-    /// rules.
+    /// skipped and returned as errors. For a TLS entry without hosts, the caller passes the hosts
+    /// of the Ingress's rules.
     pub fn set(
         &self,
         (namespace, name): (&str, &str),

@@ -1,4 +1,4 @@
-//! The gateway on real connections: what it hands on, what it refuses, and protocols that it lets through.
+//! The gateway on real connections: forwarding, rejections and protocol upgrades.
 
 // A test crate: the exemption of tests in clippy.toml does not reach its helpers.
 #![allow(clippy::unwrap_used)]
@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Answers with the request as it came: URI, headers, body.
+/// Echoes the request's URI, headers and body.
 struct Mirror;
 
 #[async_trait]
@@ -38,7 +38,7 @@ impl HttpHandler for Mirror {
     }
 }
 
-/// Answers with more than it may.
+/// Responds with a body that exceeds its size limit.
 struct TooMuch;
 
 #[async_trait]
@@ -129,7 +129,7 @@ async fn pod() -> Shop {
 /// All that comes back until the connection closes.
 async fn raw(to: SocketAddr, request: &str) -> String {
     let mut stream = TcpStream::connect(to).await.unwrap();
-    // The other side may have had enough before it has everything.
+    // The server may close before it has read everything.
     let _ = stream.write_all(request.as_bytes()).await;
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer).await;
@@ -229,7 +229,8 @@ async fn what_smuggles_or_floods_is_refused() {
         assert!(answer.starts_with(&expect), "{name}: {answer}");
         assert_eq!(answer.matches("HTTP/1.1 ").count(), 1, "{name}: {answer}");
     }
-    // Whoever goes by the length sees one request here, who goes by the chunks two. The second is not answered.
+    // This is one request by `Content-Length` and two by the chunks. The second must get no
+    // response.
     let smuggled = "GET /admin HTTP/1.1\r\nhost: a\r\n\r\n";
     let length = smuggled.len() + 5;
     let request = format!(
@@ -240,7 +241,7 @@ async fn what_smuggles_or_floods_is_refused() {
     assert!(!answer.contains("/admin"), "{answer}");
 }
 
-/// A frame of HTTP/2 (RFC 9113, 4.1) on a stream, which says that it has `length` bytes.
+/// An HTTP/2 frame (RFC 9113, 4.1) whose header declares `length` bytes.
 fn frame(length: usize, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(length).unwrap().to_be_bytes();
     let head = [&length[1..], &[kind, flags], &stream.to_be_bytes()].concat();
@@ -274,11 +275,11 @@ async fn who_abuses_frames_loses_the_connection() {
         let begin = frame(0, SETTINGS, 0, 0, &[]);
         let all = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &begin, &frames].concat();
         let ended = async {
-            // It may have had enough before it has everything.
+            // The server may close before it has read everything.
             let _ = stream.write_all(&all).await;
             let _ = stream.read_to_end(&mut Vec::new()).await;
         };
-        // Sooner than it would end for want of requests.
+        // Shorter than the idle timeout.
         let ended = tokio::time::timeout(Duration::from_secs(45), ended).await;
         assert!(ended.is_ok(), "{name}: the connection goes on");
         let answer = raw(
@@ -306,7 +307,7 @@ async fn turn_into_echo(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     let _ = tokio::io::copy(&mut read, &mut write).await;
 }
 
-/// A program outside that turns every connection into an echo.
+/// An external server that upgrades every connection to an echo protocol.
 async fn echo() -> SocketAddr {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

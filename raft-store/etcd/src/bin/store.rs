@@ -46,12 +46,12 @@ async fn run() -> Result<()> {
     Ok(())
 }
 
-/// A parent that dies takes its end of the pipe with it.
+/// Resolves when standard input closes, which happens when the parent dies.
 async fn input_ends() {
     let (ended, end) = tokio::sync::oneshot::channel();
-    // A thread of its own, and not one of the runtime's, which would wait for it at the end.
+    // A plain thread, because the runtime would wait for one of its own at shutdown.
     std::thread::spawn(move || {
-        // Whether it ended or broke; and whether somebody still wants to know.
+        // A read error counts as the end too, and the receiver may be gone.
         let _ = std::io::stdin().read_to_end(&mut Vec::new());
         let _ = ended.send(());
     });

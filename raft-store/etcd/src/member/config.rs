@@ -15,14 +15,14 @@ pub enum InitialState {
     /// As one of the first members of a new group, which are all started with the same list.
     #[default]
     New,
-    /// As a member of a running group that was told of it before.
+    /// As a member that has already been added to a running group.
     Existing,
 }
 
 /// A member and its place in a group. [`MemberConfig::new`] fills in defaults.
 #[derive(Clone, Debug)]
 pub struct MemberConfig {
-    /// The store; how it starts is overwritten by what is said here.
+    /// The store's configuration. Its `start` is overridden by the fields below.
     pub store: raft_store::Config,
     /// Where to serve clients.
     pub listen_client: SocketAddr,
@@ -30,13 +30,13 @@ pub struct MemberConfig {
     pub listen_peer: SocketAddr,
     /// Name and peer urls of each member, this one among them; see [`initial_cluster`].
     pub initial_cluster: Vec<(String, Vec<String>)>,
-    /// Tells apart groups that are started with the same list.
+    /// Distinguishes groups that are started with the same list.
     pub token: String,
     /// Whether the list is that of a new group, or of a running one.
     pub state: InitialState,
-    /// What a new group begins with instead of nothing: a snapshot, which all its first members are given.
+    /// A snapshot to initialize a new group from. All its initial members get the same one.
     pub snapshot: Option<PathBuf>,
-    /// Where clients reach this member, as the others tell them; empty for where it listens.
+    /// The client URLs to advertise; the listen address if empty.
     pub advertise_client: Vec<String>,
     /// TLS towards clients and members; without it, both addresses must be loopback ones.
     pub tls: Option<MemberTls>,
@@ -47,7 +47,7 @@ pub struct MemberConfig {
 /// TLS of a member.
 #[derive(Clone)]
 pub struct MemberTls {
-    /// Towards clients; says whether they must show a certificate.
+    /// For clients. It decides whether they need a certificate.
     pub clients: Arc<rustls::ServerConfig>,
     /// Between members.
     pub peer: PeerTls,
@@ -92,7 +92,7 @@ impl MemberConfig {
         own.map_or(&[], |(_, urls)| urls)
     }
 
-    /// Refuses what cannot be meant, before anything is begun.
+    /// Rejects an inconsistent configuration before anything starts.
     pub(super) fn check(&self) -> Result<(), MemberError> {
         let name = &self.store.name;
         let what = if self.own_peer_urls().is_empty() {
@@ -121,11 +121,11 @@ impl MemberConfig {
     }
 }
 
-/// Reads a list of members, `N1=IP:PORT,N2=http://HOST:PORT,...`: names and peer urls as etcd has them, of which the
-/// scheme may be left out. A name that comes twice has two urls.
+/// Parses a list of members, `N1=IP:PORT,N2=http://HOST:PORT,...`: names and peer URLs as in etcd,
+/// with an optional scheme. A repeated name has several URLs.
 ///
 /// # Errors
-/// A sentence that says which part cannot be read, and what is expected.
+/// A message that names the invalid part and the expected form.
 pub fn initial_cluster(text: &str, tls: bool) -> Result<Vec<(String, Vec<String>)>, String> {
     let mut members: Vec<(String, Vec<String>)> = Vec::new();
     for part in text

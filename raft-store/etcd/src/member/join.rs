@@ -1,4 +1,4 @@
-//! What a new member asks the others: who it is, or whether it is new at all.
+//! A new member queries the others for its ID, and to check that it has not run before.
 
 use std::time::Duration;
 
@@ -9,13 +9,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{MemberConfig, MemberError};
 
-/// How long to go on asking: what was told to the group just now may not have come to the members that are asked.
+/// How long to retry: a recent `member add` may not have reached the queried members yet.
 const ASK_FOR: Duration = Duration::from_secs(30);
-/// Between rounds of questions.
+/// The pause between rounds of queries.
 const ASK_PAUSE: Duration = Duration::from_millis(250);
 
-/// Refuses to begin as a member of a new group that another one has seen serve before: its data directory was lost, and with it what
-/// it voted and confirmed, so that an acknowledged write could be lost if it went on as who it was.
+/// Refuses to bootstrap a member that another one has seen running before. Its data directory was
+/// lost, with its votes and acknowledged entries, so rejoining under the same ID could lose an
+/// acknowledged write.
 pub(super) async fn check_unseen(
     peer: &PeerConfig,
     config: &MemberConfig,
@@ -89,7 +90,7 @@ fn myself<'a>(group: &'a Group, own: &[String]) -> Option<&'a Member> {
     })
 }
 
-/// A slash at the end makes no other url.
+/// Compares URLs, ignoring a trailing slash.
 fn same(a: &str, b: &str) -> bool {
     a.trim_end_matches('/') == b.trim_end_matches('/')
 }

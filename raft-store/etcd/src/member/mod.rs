@@ -24,8 +24,8 @@ pub use config::{InitialState, MemberConfig, MemberTls, initial_cluster};
 
 use crate::{EtcdError, EtcdServer};
 
-/// Between attempts to tell the group this member's name and where its clients reach it. Until there is a leader, none
-/// succeeds.
+/// The pause between attempts to publish this member's name and client URLs, which fail until there
+/// is a leader.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a member could not be started, or ended.
@@ -55,7 +55,7 @@ pub enum MemberError {
     NotAdded {
         /// This member's peer urls.
         own: String,
-        /// What came of the last question.
+        /// The result of the last query.
         last: String,
     },
     /// The group has seen this member before, and its data directory is new.
@@ -63,11 +63,11 @@ pub enum MemberError {
         "the member at {by} reports that the member at {own} has run before, but its data directory is new: its Raft state is lost, so it cannot rejoin with the same member ID; remove it from the cluster (etcdctl member remove {id:x}), add it again, and start it with --initial-cluster-state existing"
     )]
     Forgotten {
-        /// Who this member was.
+        /// This member's former ID.
         id: u64,
         /// This member's peer urls.
         own: String,
-        /// Who says so.
+        /// The URL of the member that reported it.
         by: String,
     },
     /// The store cannot be opened.
@@ -81,7 +81,7 @@ pub enum MemberError {
     Stopped(StopCause),
 }
 
-/// A running member. Dropped, it stops at once; [`Member::shutdown`] stops it in good order.
+/// A running member. Dropping it stops it immediately; [`Member::shutdown`] stops it gracefully.
 pub struct Member {
     store: Store,
     network: PeerNetwork,
@@ -92,11 +92,13 @@ pub struct Member {
 }
 
 impl Member {
-    /// Starts a member. When this returns, clients are served, as far as they can be without a leader.
+    /// Starts a member. When this returns, clients are served, as far as that is possible without a
+    /// leader.
     ///
-    /// A new data directory begins as `config` says; an existing one goes on as what it is. A member that is to join a
-    /// running group asks the other members that [`MemberConfig::initial_cluster`] lists, at their peer urls, who belongs to
-    /// the group, and finds its own id by its peer url; so the group must have been told of it before.
+    /// A new data directory is initialized as `config` says; an existing one keeps its identity. To
+    /// join a running group, the member fetches the member list from the peer URLs in
+    /// [`MemberConfig::initial_cluster`], and finds its ID by its own peer URL. So it must have
+    /// been added to the group before.
     ///
     /// # Errors
     /// See [`MemberError`].
@@ -105,7 +107,7 @@ impl Member {
     /// Outside a tokio runtime with I/O and time enabled.
     pub async fn start(mut config: MemberConfig) -> Result<Self, MemberError> {
         config.check()?;
-        // First of all: a port that is taken is the commonest of mistakes, and nothing is begun yet.
+        // Bind first: a port in use is the most common mistake, and nothing needs undoing yet.
         let failed = |source| MemberError::Listen {
             address: config.listen_client,
             source,
@@ -120,7 +122,7 @@ impl Member {
         };
         peer.allow_for(&config.store);
         if config.state == InitialState::New && !config.store.is_begun() {
-            // Before others can find this one and wait for its answer.
+            // Before listening, so that other members do not connect and wait for a response.
             join::check_unseen(&peer, &config).await?;
         }
         let network = PeerNetwork::listen(peer.clone()).await?;
@@ -178,12 +180,12 @@ impl Member {
         self.client_address
     }
 
-    /// Where other members are, with the port that was chosen.
+    /// The address that serves other members, with the chosen port.
     pub fn peer_address(&self) -> SocketAddr {
         self.network.local_addr()
     }
 
-    /// Runs until `shutdown` is ready, then stops in good order.
+    /// Runs until `shutdown` resolves, then stops gracefully.
     ///
     /// # Errors
     /// [`MemberError::Stopped`] if the member stops by itself: its disk failed, or it was removed from the group.
@@ -196,8 +198,8 @@ impl Member {
         cause.map_or(Ok(()), |cause| Err(MemberError::Stopped(cause)))
     }
 
-    /// Stops in good order: hands leadership to another member, answers the calls that are under way, and lets go of the
-    /// data directory and the ports.
+    /// Stops gracefully: transfers leadership, finishes in-flight calls, and releases the data
+    /// directory and the ports.
     ///
     /// # Errors
     /// [`MemberError::Serve`] if clients could not be served.
@@ -225,7 +227,7 @@ impl std::fmt::Debug for Member {
     }
 }
 
-/// Makes the empty data directory that of a member of a group which begins with a snapshot.
+/// Initializes the empty data directory from a snapshot.
 async fn restore(snapshot: PathBuf, config: raft_store::Config) -> Result<(), MemberError> {
     let restored = tokio::task::spawn_blocking(move || {
         raft_store::restore(&snapshot, &config, SKIPPED_REVISIONS)
@@ -241,7 +243,7 @@ async fn restore(snapshot: PathBuf, config: raft_store::Config) -> Result<(), Me
     Ok(())
 }
 
-/// Tells the group this member's name and where its clients reach it, until it knows.
+/// Publishes this member's name and client URLs, retrying until that succeeds.
 async fn publish(store: Store, client_urls: Vec<String>) {
     loop {
         match store.publish(client_urls.clone()).await {

@@ -1,9 +1,9 @@
-//! Errors, in the words and codes of etcd: its clients tell them apart by the text.
+//! Errors with etcd's messages and codes. Its clients distinguish them by the text.
 
 use raft_store::{Error, WatchError};
 use tonic::{Code, Status};
 
-/// Why etcd refuses a request, as far as the store has no error of that kind, or is not asked.
+/// etcd's errors, including those that the store has no equivalent for.
 ///
 /// Source: `etcdserver/api/v3rpc/rpctypes` of etcd 3.4, whose texts are part of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl Refused {
                 Code::FailedPrecondition,
                 "etcdserver: bad leader transferee",
             ),
-            // Of elections among clients: errors of Go, which have no code of their own.
+            // The election service returns plain Go errors, which have no gRPC code.
             Self::LeaderKeyMissing => (Code::Unknown, r#""leader" field must be provided"#),
             Self::NotElected => (Code::Unknown, "election: not leader"),
             Self::NobodyElected => (Code::Unknown, "election: no leader"),
@@ -128,7 +128,7 @@ impl From<Refused> for Status {
     }
 }
 
-/// A store's error, as etcd would say it.
+/// Converts a store error to etcd's status.
 pub(crate) fn status_of(error: &Error) -> Status {
     let refused = match error {
         Error::Compacted { .. } => Refused::Compacted,
@@ -152,7 +152,8 @@ pub(crate) fn status_of(error: &Error) -> Status {
         Error::Unavailable { .. } => Refused::Unhealthy,
         Error::Overloaded { .. } => Refused::TooManyRequests,
         Error::Timeout { .. } => Refused::Timeout,
-        // etcd's followers forward too, and say this where what they had forwarded is lost with a leader.
+        // etcd's followers also forward, and return this if a forwarded request is lost with the
+        // leader.
         Error::NotLeader { .. } => Refused::LeaderChanged,
         Error::Stopped { .. } => Refused::Stopped,
     };

@@ -6,7 +6,7 @@ use tonic::Status;
 use super::Refused;
 use crate::etcdserverpb as pb;
 
-/// Urls of one member, and the length of one; what the network between members takes.
+/// The limits on a member's URLs and their length, as in the peer network.
 const URLS_MAX: usize = 16;
 const URL_BYTES_MAX: usize = 512;
 
@@ -41,7 +41,7 @@ pub(crate) fn peer_urls(urls: Vec<String>) -> Result<Vec<String>, Status> {
     Ok(urls)
 }
 
-/// An alarm by its number; `None` stands for no certain one.
+/// Parses an alarm type; `None` means any alarm.
 pub(crate) fn alarm_of(alarm: i32) -> Result<Option<Alarm>, Status> {
     match pb::AlarmType::try_from(alarm) {
         Ok(pb::AlarmType::None) => Ok(None),

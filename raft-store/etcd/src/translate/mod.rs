@@ -1,4 +1,4 @@
-//! Between etcd's messages and the store's types: pure, and all there is to know of either side's rules.
+//! Pure conversions between etcd's messages and the store's types.
 
 mod error;
 mod group;
@@ -18,7 +18,7 @@ pub(crate) use range::range;
 pub(crate) use response::{delete_response, event, key_value, put_response, range_response};
 pub(crate) use txn::{delete, put, txn, txn_response};
 
-/// How etcd says "and all keys behind it" in the place of a range's end.
+/// The range end with which etcd means "all following keys".
 const NO_END: &[u8] = &[0];
 
 /// The keys that a request means by a key and the end of a range.
@@ -38,7 +38,7 @@ pub(crate) fn key_range(key: Bytes, range_end: Bytes) -> Result<KeyRange, Status
     })
 }
 
-/// The keys of a watch. Other than in a read, no key at all is the first one there can be; as in etcd.
+/// The keys of a watch. Unlike in a read, an empty key means the smallest possible key, as in etcd.
 pub(crate) fn watch_range(key: Bytes, range_end: Bytes) -> Result<KeyRange, &'static str> {
     let key = if key.is_empty() {
         Bytes::from_static(NO_END)
@@ -51,7 +51,7 @@ pub(crate) fn watch_range(key: Bytes, range_end: Bytes) -> Result<KeyRange, &'st
     key_range(key, range_end).map_err(|_| "mvcc: watcher range is empty")
 }
 
-/// A revision as etcd has it on the wire. The store counts up by one for each write, so it never comes near the bound.
+/// A revision as etcd's signed integer. It grows by one per write, so it never nears the limit.
 pub(crate) fn wire(revision: Revision) -> i64 {
     i64::try_from(revision).unwrap_or(i64::MAX)
 }

@@ -1,5 +1,5 @@
-//! Reads. The store knows ranges, revisions and limits; what etcd has on top (filters by revision, orders other than the
-//! keys') is done here with what was read, as etcd does it.
+//! Reads. The store implements ranges, revisions and limits. etcd's revision filters and sort
+//! orders are applied here to the result, as etcd does.
 
 use std::cmp::Ordering;
 
@@ -10,7 +10,7 @@ use super::key_range;
 use crate::etcdserverpb as pb;
 use crate::etcdserverpb::range_request::{SortOrder, SortTarget};
 
-/// What is left to do with what the store read.
+/// The post-processing of a read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Finish {
     limit: usize,
@@ -62,7 +62,7 @@ pub(crate) fn range(request: pb::RangeRequest) -> Result<(RangeRequest, Option<F
     if read.count_only || !(finish.order.is_some() || finish.filters()) {
         return Ok((read, None));
     }
-    // What comes first, or is left, is known when all was seen; and values may be what is sorted by.
+    // Filtering and sorting need all keys, and possibly their values.
     read.limit = 0;
     read.keys_only = false;
     Ok((read, Some(finish)))
@@ -98,7 +98,7 @@ impl Finish {
     }
 }
 
-/// Whether a revision is within bounds, of which 0 is none.
+/// Whether a revision is within bounds; 0 means unbounded.
 fn within(revision: u64, min: i64, max: i64) -> bool {
     let revision = super::wire(revision);
     (min == 0 || revision >= min) && (max == 0 || revision <= max)

@@ -1,4 +1,4 @@
-//! What the store answered, as messages. Keys and values are shared, not copied.
+//! Converts the store's results to messages. Keys and values are shared, not copied.
 
 use raft_store::{Event, EventKind, KeyValue, RangeResponse};
 

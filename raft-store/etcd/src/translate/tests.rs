@@ -209,7 +209,7 @@ fn most_reads_leave_nothing_to_do_afterwards() {
     let check = |change: fn(&mut pb::RangeRequest), finishes: bool| {
         let (read, finish) = read(change);
         assert_eq!(finish.is_some(), finishes, "{read:?}");
-        // What is done afterwards is done with all keys and their values.
+        // Post-processing needs all keys and their values.
         let all = (0, false);
         let asked = (3, true);
         let expect = if finishes { all } else { asked };
@@ -400,7 +400,8 @@ fn comparisons_are_those_of_etcd_down_to_what_is_not_given() {
         Some(Given::Lease(-3)),
         (CompareTarget::Lease(-3), CompareOp::Less),
     );
-    // Nothing stored is below 0, so these never hold, and those always do.
+    // Stored numbers are never negative, so the first operators never hold and the others always
+    // do.
     for never in [Equal, Less] {
         check(
             Target::Create,

@@ -11,10 +11,10 @@ use crate::etcdserverpb::compare::{CompareResult, CompareTarget as Target, Given
 use crate::etcdserverpb::request_op::Request;
 use crate::etcdserverpb::response_op::Response;
 
-/// What a step's answer needs that the store does not keep for us.
+/// The request options that are needed to build an operation's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum After {
-    /// Whether the key before is wanted.
+    /// Whether the previous key-value is requested.
     Put {
         prev_kv: bool,
     },
@@ -56,8 +56,8 @@ pub(crate) fn delete(request: pb::DeleteRangeRequest) -> Result<Op, Status> {
     })
 }
 
-/// Translates a transaction of which no level has more than `ops_max` conditions or steps in a branch, less what the
-/// levels around it have; that is how etcd counts.
+/// Translates a transaction. As in etcd, each level may have `ops_max` conditions, or operations
+/// per branch, minus those of the enclosing levels.
 pub(crate) fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<(Txn, Branches), Status> {
     let ops = request
         .compare
@@ -105,7 +105,7 @@ fn branch(ops: Vec<pb::RequestOp>, ops_max: usize) -> Result<(Vec<Op>, Vec<After
                 let (nested, branches) = txn(request, ops_max)?;
                 (Op::Txn(nested), After::Txn(branches))
             }
-            // What etcd says to a step that is nothing.
+            // etcd's error for an empty operation.
             None => return Err(Refused::KeyNotFound.into()),
         };
         steps.push(step);
@@ -125,7 +125,7 @@ fn compare(compare: pb::Compare) -> Result<Compare, Status> {
         Ok(CompareResult::Less) => CompareOp::Less,
         Err(_) => return Err(unknown("result", compare.result)),
     };
-    // Where what is given is of another kind than what is compared, etcd takes it for 0 or empty.
+    // If the operand's type does not match the target, etcd treats it as 0 or empty.
     let (target, op) = match (target, compare.given) {
         (Target::Mod, Some(Given::ModRevision(given))) => {
             counted(given, op, CompareTarget::ModRevision)
@@ -151,7 +151,8 @@ fn compare(compare: pb::Compare) -> Result<Compare, Status> {
     })
 }
 
-/// What is stored is never negative, so a comparison with what is has one outcome, whatever is stored.
+/// Translates a numeric comparison. Stored numbers are never negative, so a negative operand gives
+/// a constant result.
 fn counted(
     given: i64,
     op: CompareOp,
@@ -168,7 +169,7 @@ fn counted(
     }
 }
 
-/// The answer to a transaction. Within each other, answers carry the revision alone, as in etcd.
+/// The response to a transaction. As in etcd, nested headers carry only the revision.
 pub(crate) fn txn_response(
     answer: TxnResponse,
     branches: &Branches,

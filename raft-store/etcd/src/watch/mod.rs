@@ -3,9 +3,9 @@
 //! ```text
 //! hub of the store -> bounded queue of a watch --wakes--> ready list -> stream -> HTTP/2, as fast as the client takes it
 //! ```
-//! A stream has no task and no queue of its own: what serves the call polls it, and it polls those watches that have
-//! something. When the client takes nothing, nothing is polled, the queues fill up to their bound, and the store lets
-//! these watches read on from history when their turn comes.
+//! A stream has no task or queue of its own: the call's handler polls it, and it polls the watches
+//! that are ready. While the client does not read, nothing is polled and the queues fill up. Those
+//! watches later resume from the store's history.
 
 mod one;
 mod ready;

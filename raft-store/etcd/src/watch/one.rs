@@ -1,4 +1,4 @@
-//! One watch: what of the store's changes it shows, and how much at a time.
+//! One watch: filters the store's changes and batches them into messages.
 
 use std::task::{Context as Task, Poll};
 
@@ -10,13 +10,13 @@ use crate::etcdserverpb::watch_create_request::FilterType;
 use crate::mvccpb;
 use crate::translate;
 
-/// Bytes of keys and values after which no more changes are put into a message: more would gain nothing, and the
-/// message is memory that a slow client costs.
+/// A message is closed at this many bytes of keys and values. Larger ones gain nothing, and use
+/// more memory for a slow client.
 const MESSAGE_BYTES: usize = 64 << 10;
 /// Revisions looked at for one message, for the same reason where their events are small, or not wanted.
 const MESSAGE_REVISIONS: usize = 256;
 
-/// What a watch shows.
+/// A watch's filters and options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Wants {
     puts: bool,
@@ -24,7 +24,7 @@ pub(super) struct Wants {
     prev_kv: bool,
     /// Large messages may come in pieces.
     pub(super) fragments: bool,
-    /// It wants to hear from time to time up to which revision there was nothing.
+    /// Send periodic progress notifications.
     pub(super) progress: bool,
 }
 
@@ -54,7 +54,7 @@ pub(super) struct Found {
     pub(super) events: Vec<mvccpb::Event>,
     /// The last of the events' revisions.
     pub(super) revision: Revision,
-    /// Nobody will be woken for what may be there beyond.
+    /// More changes may be available without a wake-up.
     pub(super) more: bool,
 }
 
@@ -74,12 +74,13 @@ impl Watch {
         }
     }
 
-    /// Everything up to this revision was found before.
+    /// All changes up to this revision have been returned.
     pub(super) fn progress(&self) -> Revision {
         self.watcher.progress()
     }
 
-    /// Gathers the changes that are there, as far as they fit into a message: all those of a revision, whatever it takes.
+    /// Collects the available changes that fit into a message. A revision is never split, whatever
+    /// its size.
     pub(super) fn poll(&mut self, task: &mut Task<'_>) -> Poll<Result<Found, WatchError>> {
         let mut found = Found {
             events: Vec::new(),
@@ -103,7 +104,7 @@ impl Watch {
                 Poll::Ready(Err(error)) if found.events.is_empty() => {
                     return Poll::Ready(Err(error));
                 }
-                // It says so again when it is asked again.
+                // The next poll returns the error again.
                 Poll::Ready(Err(_)) => break,
                 Poll::Pending if found.events.is_empty() => return Poll::Pending,
                 Poll::Pending => {
@@ -113,7 +114,7 @@ impl Watch {
             }
         }
         if found.events.is_empty() {
-            // None of it was wanted: others get their turn.
+            // All changes were filtered out; yield to other watches.
             task.waker().wake_by_ref();
             return Poll::Pending;
         }
@@ -128,8 +129,8 @@ fn event_bytes(event: &mvccpb::Event) -> usize {
     kv.map(|kv| kv.key.len() + kv.value.len()).sum()
 }
 
-/// Splits events into pieces of less than `bytes_max`, as far as single events are: what etcd does where a client takes
-/// messages in fragments.
+/// Splits events into fragments below `bytes_max`, unless a single event is larger, as etcd does
+/// for clients that accept fragments.
 pub(crate) fn pieces(events: Vec<mvccpb::Event>, bytes_max: usize) -> Vec<Vec<mvccpb::Event>> {
     let mut pieces = vec![Vec::new()];
     let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! Which watches of a stream have something, so that a stream of thousands looks at those alone.
+//! Tracks which watches of a stream are ready, so that a stream with thousands polls only those.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 #[derive(Default)]
 pub(super) struct ReadyList {
     ids: Mutex<VecDeque<i64>>,
-    /// What polls the stream.
+    /// The waker of the stream's task.
     task: AtomicWaker,
 }
 
@@ -44,7 +44,7 @@ impl Flag {
         })
     }
 
-    /// To be called before the watch is polled: what happens from here on puts it on the list again.
+    /// Call before polling the watch, so that later wake-ups put it on the list again.
     pub(super) fn lower(&self) {
         self.raised.store(false, Ordering::Release);
     }

@@ -19,7 +19,7 @@ use crate::etcdserverpb::watch_request::Request;
 use crate::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::translate::{self, Refused, wire};
 
-/// The id in an answer that is about no certain watch.
+/// The ID of a response that belongs to no particular watch.
 const NO_WATCH: i64 = -1;
 
 struct Entry {
@@ -29,7 +29,7 @@ struct Entry {
     waker: Waker,
 }
 
-/// What a client watches on one stream, as the stream of what it is told.
+/// The watches of one gRPC stream, as a stream of responses.
 pub(super) struct Watches {
     context: Arc<Context>,
     requests: Fuse<Streaming<WatchRequest>>,
@@ -37,11 +37,11 @@ pub(super) struct Watches {
     ready: Arc<ReadyList>,
     /// The next id that may be given to a watch.
     next_id: i64,
-    /// To be sent before anything else happens, so it holds what one request, one message of a watch, or one report of
-    /// progress (a message for each watch) came to.
+    /// Responses to send before doing anything else. It holds at most the result of one request,
+    /// one message of a watch, or one round of progress notifications (one per watch).
     out: VecDeque<WatchResponse>,
     progress: Interval,
-    /// Watches that want to be told their progress.
+    /// The number of watches that request progress notifications.
     wanting_progress: usize,
 }
 
@@ -84,7 +84,8 @@ impl Watches {
             Some(Request::Create(create)) => self.create(create),
             Some(Request::Cancel(cancel)) => self.cancel(cancel.watch_id),
             Some(Request::Progress(_)) => {
-                // What every watch of the stream has seen: what they found before is sent before.
+                // The revision that every watch of the stream has reached. Their earlier events are
+                // already queued.
                 let seen = self.entries.values().map(|entry| entry.watch.progress());
                 let revision = seen.min().unwrap_or_else(|| self.context.store.revision());
                 self.out.push_back(self.response(NO_WATCH, revision));
@@ -94,7 +95,7 @@ impl Watches {
         }
     }
 
-    /// Ends a watch that its client wants no more. It is not told of one that there is not, as in etcd.
+    /// Cancels a watch. As in etcd, an unknown ID gets no response.
     fn cancel(&mut self, id: i64) {
         if self.remove(id) {
             let revision = self.context.store.revision();
@@ -122,7 +123,7 @@ impl Watches {
                 ..self.response(NO_WATCH, revision)
             }),
             Ok((id, Ok(watcher))) => {
-                // A watch from now on starts behind the revision that its client is told.
+                // A watch without a start revision begins after the revision in its response.
                 let told = if start == 0 {
                     watcher.progress()
                 } else {
@@ -158,8 +159,8 @@ impl Watches {
         });
     }
 
-    /// Ends a watch that wants what was compacted. It is told the first revision that a watch can start from, as the
-    /// documentation of etcd's API has it.
+    /// Cancels a watch whose start is compacted. The response has the first revision that a watch
+    /// can start from, as etcd's API documents.
     fn compacted(&mut self, id: i64, compacted: Revision) {
         let revision = self.context.store.revision();
         self.out.push_back(WatchResponse {
@@ -169,7 +170,8 @@ impl Watches {
         });
     }
 
-    /// The id of a new watch: the one that is asked for, or for 0 the next free one. Or why there can be none.
+    /// The ID of a new watch: the requested one, or for 0 the next free one. Otherwise the reason
+    /// for rejecting it.
     fn id_for(&mut self, asked: i64) -> Result<i64, String> {
         let max = self.context.config.watches_per_stream_max;
         if self.entries.len() >= max {
@@ -193,7 +195,7 @@ impl Watches {
         Ok(id)
     }
 
-    /// Looks at a watch that was woken. An error ends the stream.
+    /// Polls a watch that was woken. An error ends the stream.
     fn look(&mut self, id: i64) -> Result<(), Status> {
         let Some(entry) = self.entries.get_mut(&id) else {
             return Ok(());
@@ -240,7 +242,7 @@ impl Watches {
         }
     }
 
-    /// Tells those watches that want it, and have heard nothing, how far they are.
+    /// Sends progress notifications to the idle watches that request them.
     fn report_progress(&mut self) {
         let mut quiet = Vec::new();
         for (id, entry) in &mut self.entries {
@@ -283,7 +285,7 @@ impl Stream for Watches {
             if !this.out.is_empty() {
                 continue;
             }
-            // Nearly all streams have none who wants it, and need no timer.
+            // Most streams have no such watch, and need no timer.
             let wanted = this.wanting_progress > 0;
             if !wanted || this.progress.poll_tick(task).is_pending() {
                 return Poll::Pending;

@@ -29,7 +29,7 @@ pub fn tool(name: &str) -> PathBuf {
     }
 }
 
-/// The program of a member: cargo tells tests where it is; for others it is where they are.
+/// The member binary. Cargo gives tests its path; other programs find it beside themselves.
 fn store() -> PathBuf {
     option_env!("CARGO_BIN_EXE_store").map_or_else(
         || std::env::current_exe().unwrap().with_file_name("store"),
@@ -40,13 +40,13 @@ fn store() -> PathBuf {
 pub struct Group {
     kind: Kind,
     dir: PathBuf,
-    /// Tells apart groups that run at the same time: the second part of their addresses.
+    /// The second octet of its addresses, which separates concurrent groups.
     number: u8,
     users: Option<Users>,
     members: Vec<Option<Child>>,
 }
 
-/// Members that run as users of their own, so that the kernel can tell whose packets are whose.
+/// Members that run as separate users, so that routing rules can distinguish their packets.
 pub struct Users {
     /// A copy of the program, where all of them may run it.
     program: PathBuf,
@@ -65,7 +65,7 @@ impl Group {
         Self::start_as(kind, dir, number, size, None, more)
     }
 
-    /// Starts members of this store, each as a user of its own, from `first` on. Takes root.
+    /// Starts members of this store as separate users, from user ID `first` on. Requires root.
     pub fn start_apart(dir: &Path, number: u8, size: u8, first: u32) -> Self {
         let program = dir.join("store");
         std::fs::copy(store(), &program).unwrap();
@@ -106,7 +106,7 @@ impl Group {
         members.collect::<Vec<_>>().join(",")
     }
 
-    /// Addresses that nobody else in these tests has: a loopback address for each member.
+    /// A loopback address for each member, which no other test uses.
     pub fn ip(&self, at: usize) -> [u8; 4] {
         [127, self.number, 1, u8::try_from(at).unwrap() + 1]
     }
@@ -131,7 +131,7 @@ impl Group {
         format!("http://{address}")
     }
 
-    /// Starts a member that the group was told of.
+    /// Starts a member that has been added to the group.
     pub fn join(&mut self) {
         let at = self.members.len();
         self.members.push(None);
@@ -139,7 +139,7 @@ impl Group {
         self.spawn(at, &list, &["--initial-cluster-state", "existing"]);
     }
 
-    /// Starts a member of the first ones again, with what it has on its disk.
+    /// Restarts an initial member with its existing data.
     pub fn restart(&mut self, at: usize) {
         let list = self.list(u8::try_from(self.members.len()).unwrap());
         self.spawn(at, &list, &[]);

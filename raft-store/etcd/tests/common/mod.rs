@@ -1,4 +1,4 @@
-//! What tests and the benchmark call a server with: the generated clients, over one connection each.
+//! The generated gRPC clients, for tests and the benchmark.
 
 #![allow(dead_code, reason = "not every one of them needs all of it")]
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
@@ -112,7 +112,7 @@ pub async fn until<T>(what: &str, mut condition: impl AsyncFnMut() -> Option<T>)
     }
 }
 
-/// A future that must not take for ever.
+/// Awaits a future with a timeout.
 pub async fn soon<F: Future>(what: &str, future: F) -> F::Output {
     match tokio::time::timeout(PATIENCE, future).await {
         Ok(output) => output,

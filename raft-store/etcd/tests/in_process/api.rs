@@ -502,7 +502,7 @@ async fn a_store_that_outgrew_its_quota_takes_no_more() {
 async fn page(address: SocketAddr, path: &str) -> (u16, String) {
     let mut tcp = TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
-    // In two pieces, the first of which does not tell the protocol yet.
+    // In two pieces; the first is too short to identify the protocol.
     tcp.write_all(&request.as_bytes()[..2]).await.unwrap();
     tcp.flush().await.unwrap();
     tcp.write_all(&request.as_bytes()[2..]).await.unwrap();
@@ -578,7 +578,7 @@ async fn a_server_that_stops_tells_its_streams_and_lets_go_of_the_port() {
         .unwrap()
         .unwrap();
     TcpListener::bind(server.address).await.unwrap();
-    // The store is not the server's to stop.
+    // Stopping the server does not stop the store.
     assert_eq!(server.store.status().stopped, None);
 }
 

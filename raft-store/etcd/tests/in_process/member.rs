@@ -14,7 +14,7 @@ use raft_store_etcd::{InitialState, Member, MemberConfig, MemberError};
 use tempfile::TempDir;
 use tonic::Code;
 
-/// Addresses that nobody else in these tests has: a loopback address for each member.
+/// A loopback address for each member, which no other test uses.
 fn peer_address(group: u8, at: usize) -> SocketAddr {
     let at = u8::try_from(at).unwrap();
     SocketAddr::from(([127, 77, group, at + 1], 2380))
@@ -108,7 +108,7 @@ async fn members_find_each_other_publish_where_they_serve_and_hand_over_when_the
     })
     .await;
 
-    // On a busy machine they may elect somebody else at any time; then it begins anew.
+    // On a busy machine the leader may change at any time; retry then.
     let (follower, term) = until("leadership moves", async || {
         let leader = group.leader().await;
         let term = group.members[leader].store().term();
@@ -175,7 +175,7 @@ async fn a_member_that_the_group_was_told_of_joins_as_a_learner_and_is_promoted(
     let read = RangeRequest::new(KeyRange::key("a"));
     let found = soon("a read", async {
         loop {
-            // Until the snapshot has come, it knows of nobody to ask.
+            // It knows no other member until the snapshot arrives.
             if let Ok(found) = member.store().range(read.clone()).await {
                 return found;
             }
@@ -205,7 +205,7 @@ async fn a_member_that_the_group_was_told_of_joins_as_a_learner_and_is_promoted(
         "etcdserver: can only promote a learner member"
     );
 
-    // Started again, it goes on as who it is and asks nobody.
+    // After a restart it keeps its identity, without querying the others.
     soon("the end", member.shutdown()).await.unwrap();
     let member = soon("the start", Member::start(joining())).await.unwrap();
     assert_eq!(member.store().status().member_id, id);

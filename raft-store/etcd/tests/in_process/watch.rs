@@ -247,7 +247,7 @@ async fn progress_is_told_when_asked_and_when_nothing_happens() {
     let mut stream = server.stream().await;
     stream.create(key("a")).await;
     let revision = server.put("b", "1").await;
-    // Asked until it has come to what the watch has seen by now.
+    // Retry until the progress reaches the watch's revision.
     soon("progress", async {
         loop {
             let ask = Request::Progress(WatchProgressRequest {});
@@ -277,7 +277,7 @@ async fn progress_is_told_when_asked_and_when_nothing_happens() {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_messages_come_in_pieces_where_the_client_takes_them() {
     let server = Server::with(EtcdConfig {
-        // And half a MiB that is always added.
+        // The limit on messages adds half a MiB.
         request_bytes_max: 100_000,
         ..EtcdConfig::default()
     })

@@ -18,8 +18,8 @@ use crate::record::Record;
 
 /// How long a client waits before it goes to the next member: one that was stopped answers nothing.
 const CALL_MAX: Duration = Duration::from_secs(1);
-/// Calls after which a client goes to the next member all the same. Who has fled from one would otherwise stay where it is,
-/// until all are at one member; and if that is stopped, what is measured is how long they wait for it.
+/// A client also switches members after this many calls. Otherwise all clients would end up at one
+/// member, and stopping it would only measure their timeout.
 const CALLS_PER_MEMBER: u64 = 20;
 /// Keys that all clients share.
 const KEYS: usize = 8;
@@ -31,7 +31,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// `round` tells them apart from any before: what they write has it in it.
+    /// `round` makes their values differ from those of earlier clients.
     pub fn start(
         count: usize,
         value_bytes: usize,
@@ -92,7 +92,7 @@ impl One {
             if done.is_none() || calls % CALLS_PER_MEMBER == 0 {
                 self.client = None;
                 self.at += 1;
-                // Not for time to pass: so that nobody is kept from running while all members refuse.
+                // Yield, so that other tasks can run while all members refuse.
                 tokio::task::yield_now().await;
             }
         }
@@ -107,7 +107,7 @@ impl One {
         self.client.clone()
     }
 
-    /// A value that nobody else writes, nor this one again.
+    /// A value that is unique across all clients.
     fn value(&mut self) -> String {
         self.written += 1;
         let name = format!("{}-{}", self.name, self.written);
@@ -150,7 +150,7 @@ impl One {
         Some(revision)
     }
 
-    /// Writes if nobody else has since a read.
+    /// Writes a key if it is unchanged since a read.
     async fn swap(&mut self, key: &str) -> Option<()> {
         let over = self.read(key).await?;
         let mut client = self.client().await?;

@@ -83,6 +83,6 @@ async fn a_member_whose_disk_is_full_does_not_stop_the_others_and_catches_up_whe
     clients.stop().await;
     test.check().await;
     test.members_are_equal().await;
-    // Before its disk is.
+    // Stop the members before their disk is unmounted.
     drop(test);
 }

@@ -86,7 +86,8 @@ async fn killed_and_stopped_processes_lose_nothing_and_answer_as_one_store() {
             at(100),
         );
     }
-    // Past the harness, which keeps the output of tests that pass to itself: the figures are half of what this is for.
+    // Bypass the harness, which hides the output of passing tests: the measurements are half the
+    // purpose.
     std::io::stderr().write_all(said.as_bytes()).unwrap();
 }
 
@@ -122,7 +123,7 @@ impl Test {
             .ok()?
     }
 
-    /// Who leads, and in which term. All members are up.
+    /// The leader and its term. All members must be up.
     async fn leader(&self) -> (usize, u64) {
         until("all members know one leader", async || {
             let mut all = Vec::new();
@@ -143,7 +144,8 @@ impl Test {
         .await
     }
 
-    /// Strikes one member, waits until writes go on without it, and brings it back. Returns how long they paused.
+    /// Injects a fault into one member, waits until writes resume without it, and restores it.
+    /// Returns how long writes paused.
     async fn strike(&mut self, blow: Blow) -> Duration {
         let (leader, term) = self.leader().await;
         self.more_writes().await;
@@ -161,7 +163,7 @@ impl Test {
                 self.record.first_after(term)
             })
             .await;
-            // One of a term that began before the blow is no answer to it.
+            // A write from a term that began before the fault does not count.
             first.saturating_duration_since(struck)
         } else {
             Duration::ZERO
@@ -197,7 +199,7 @@ impl Test {
         answer.into_inner().header.unwrap().revision
     }
 
-    /// Holds what clients were told since the last time against what the store says has happened.
+    /// Checks the responses since the last check against the store's history.
     async fn check(&mut self) -> usize {
         let until = self.revision().await;
         let history = soon("the history", self.history(until)).await;

@@ -1,8 +1,8 @@
-//! Processes that cannot hear one another, while clients reach all of them.
+//! Network partitions between members, while clients reach all of them.
 //!
-//! The test runs itself again in a network namespace of its own. There, the members are different users, and routing rules drop
-//! what one user sends to another member's address. A member speaks on connections that it has opened itself, so a rule cuts
-//! one direction and leaves the other.
+//! The test runs itself again in its own network namespace. There, the members are different users,
+//! and routing rules drop what one user sends to another member's address. A member sends on
+//! connections that it opened itself, so a rule cuts only one direction.
 
 use std::process::{Command, Output};
 
@@ -15,16 +15,16 @@ const IN_NAMESPACE: &str = "EUSTON_OWN_NETWORK";
 /// The first member's user id. No account is needed for it.
 const FIRST_USER: u32 = 61_340;
 
-/// What becomes of the network, as seen by who leads.
+/// A partition, relative to the leader.
 #[derive(Clone, Copy, Debug)]
 enum Cut {
-    /// It neither hears nor is heard.
+    /// It can neither send nor receive.
     Alone,
-    /// It hears the others, and they do not hear it.
+    /// It receives, but cannot send.
     Mute,
-    /// It is heard, and hears nobody.
+    /// It sends, but cannot receive.
     Deaf,
-    /// It and one other do not hear each other; the third hears both.
+    /// It is cut off from one member; the third reaches both.
     OneLink,
 }
 
@@ -55,7 +55,7 @@ fn members_that_cannot_hear_one_another_lose_nothing_and_answer_as_one_store() {
 
 async fn in_namespace() {
     ip("link set lo up");
-    // Behind the rules to come: it is what delivers everything, and stands first.
+    // Move the local rule, which delivers everything, behind the rules to be added.
     ip("rule add pref 100 lookup local");
     ip("rule del pref 0");
     let dir = tempfile::tempdir().unwrap();
@@ -108,7 +108,7 @@ async fn in_namespace() {
     std::io::stderr().write_all(said.as_bytes()).unwrap();
 }
 
-/// Drops, or no longer, what one member sends on connections that it opened to another.
+/// Adds or deletes the rule that drops one member's outgoing connections to another.
 fn rule(change: &str, group: &Group, (from, to): (usize, usize)) {
     let user = FIRST_USER + u32::try_from(from).unwrap();
     let to = std::net::Ipv4Addr::from(group.ip(to));

@@ -1,7 +1,8 @@
-//! What clients did and were told, and whether the store's own history bears it out.
+//! Records clients' requests and responses, and checks them against the store's history.
 //!
-//! Every answer carries a revision, and the revisions are the order of everything. So it is enough to check that this order
-//! explains every answer, and that it agrees with real time: what began after something was answered comes behind it.
+//! Every response has a revision, and revisions order all operations. So it suffices to check that
+//! this order explains every response and agrees with real time: a request that began after a
+//! response is ordered after it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -20,10 +21,10 @@ pub struct Change {
     pub value: String,
 }
 
-/// What a client was told.
+/// A response that a client got.
 #[derive(Clone, Debug)]
 enum Told {
-    /// The value is written, at this revision; `over` the version that it was made to depend on.
+    /// The value was written, conditionally on the revision `over` if that is set.
     Written { value: String, over: Option<i64> },
     /// It was not written, since the key was not at the revision `over`.
     Refused { over: i64 },
@@ -45,7 +46,7 @@ pub struct Record {
     newest: AtomicI64,
     /// Since the last check.
     answers: Mutex<Vec<Answer>>,
-    /// Values that somebody tried to write and does not know what became of.
+    /// Values whose write has an unknown outcome.
     open: Mutex<HashSet<String>>,
     /// When the first write of each term was acknowledged.
     terms: Mutex<BTreeMap<u64, Instant>>,
@@ -111,7 +112,7 @@ impl Record {
             revision,
             told,
         });
-        // Last: whoever sees it began after this answer.
+        // Updated last, so that a request that sees it began after this response.
         self.newest.fetch_max(revision, Ordering::SeqCst);
     }
 
@@ -130,11 +131,12 @@ impl Record {
         written.count()
     }
 
-    /// Holds all answers since the last check against the changes since then, and returns how many there were. `before` is
-    /// what every key held, and is brought up to date. Nothing may be under way.
+    /// Checks all responses since the last check against the changes since then, and returns their
+    /// number. `before` holds every key's earlier state, and is updated. No request may be in
+    /// flight.
     ///
     /// # Panics
-    /// At the first answer that the history does not bear out.
+    /// At the first response that contradicts the history.
     pub fn check(&self, before: &mut HashMap<String, Version>, history: &[Change]) -> usize {
         let mut answers = std::mem::take(&mut *self.answers.lock());
         answers.sort_by_key(|answer| answer.revision);
@@ -150,7 +152,8 @@ impl Record {
         let mut overwritten = None;
         for answer in &answers {
             while let Some(change) = changes.next_if(|change| change.revision <= answer.revision) {
-                // Written once: a value that was acknowledged where it was, another one if its client does not know.
+                // Each value is written once: at its acknowledged revision, or at any if its
+                // outcome is unknown.
                 let expected = acknowledged.get(&change.value[..]) == Some(&change.revision)
                     || open.remove(&change.value);
                 assert!(expected, "nobody wrote {change:?}, or not again");
@@ -204,7 +207,7 @@ mod tests {
         }
     }
 
-    /// Whether a history bears out what a client was told.
+    /// Whether a history is consistent with the recorded responses.
     fn holds(told: impl Fn(&Record), history: &[Change]) -> bool {
         let checked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             let record = Record::default();
@@ -228,15 +231,15 @@ mod tests {
             write(record, "b", Some(2), 3);
         };
         assert!(holds(both, &history));
-        // Lost, or there twice, or never asked for.
+        // A write that is lost, duplicated or never requested.
         assert!(!holds(both, &history[..1]));
         let again = [history[0].clone(), history[1].clone(), change(4, "k", "a")];
         assert!(!holds(both, &again));
         assert!(!holds(|_| {}, &history));
-        // Its client does not know what became of it: both are right.
+        // With an unknown outcome, both histories are valid.
         let unknown = |record: &Record| record.tries("a");
         assert!(holds(unknown, &history[..1]) && holds(unknown, &[]));
-        // A swap over what was not there, or refused although it was.
+        // A swap that succeeded despite a mismatch, or failed despite a match.
         let swap = |over| {
             move |record: &Record| {
                 write(record, "a", None, 2);
@@ -251,7 +254,7 @@ mod tests {
             }
         };
         assert!(holds(refused(2), &history) && !holds(refused(3), &history));
-        // A read of what was not there at its revision, and one of before what its client could know.
+        // A read that contradicts its revision, and a stale read.
         let read = |revision: i64, found: Version| {
             move |record: &Record| {
                 both(record);

@@ -92,7 +92,7 @@ async fn a_stalled_receiver_costs_a_queue_and_no_time() {
     // One payload, shared: this test's own memory is not what is measured.
     let payload = vec![7; FRAME - 8];
     let reported = a.core.log.borrow().unreachable;
-    // Were the sender made to wait for room, it would wait for ever.
+    // A sender that waited for room would block forever.
     for number in first..first + 200 {
         let frame = [&numbered(number)[..], &payload].concat().into();
         a.transport.send(b.id(), vec![frame]);
@@ -123,7 +123,7 @@ async fn a_stalled_receiver_costs_a_queue_and_no_time() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frames_for_absent_and_unknown_members_are_dropped_and_counted() {
     let a = Node::new(0xa).await;
-    // A port that nobody listens at: taken and given back.
+    // A port that was just released, so nothing listens on it.
     let gone = Node::new(0xb).await;
     let member = gone.member();
     gone.network.shutdown().await;
@@ -212,7 +212,7 @@ async fn what_is_sent_before_serving_waits() {
     let transport = network.transport();
     let core = FakeCore::new(CLUSTER, 0xa);
     let own = member(0xa, &[&network.local_addr().to_string()]);
-    // The store says who the members are while it opens, before it is known which of them this is.
+    // The store sets the members while it opens, before its own ID is known.
     transport.set_members(vec![own.clone(), b.member()]);
     b.transport.set_members(vec![own, b.member()]);
     transport.send(b.id(), vec![numbered(1), numbered(2)]);
@@ -270,7 +270,7 @@ async fn a_member_that_calls_is_called_without_a_pause() {
     let address = gone.address();
     let core = Arc::clone(&gone.core);
     gone.network.shutdown().await;
-    // Left to itself, it would not try a second time before the test ends.
+    // The back-off is so long that it would not retry during the test.
     let a = Node::with(0xa, |config| {
         config.backoff_min = Duration::from_secs(3600);
         config.backoff_max = Duration::from_secs(3600);
@@ -284,7 +284,7 @@ async fn a_member_that_calls_is_called_without_a_pause() {
     a.send_until_received(&again.core, 0).await;
 }
 
-/// Passes connections on to a member, until told not to.
+/// A TCP proxy to a member, which can be switched off.
 async fn passing_on(to: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
     let listener = tokio::net::TcpListener::bind(local())
         .await
@@ -293,7 +293,7 @@ async fn passing_on(to: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
     let (open, _) = watch::channel(true);
     let gate = open.subscribe();
     tokio::spawn(async move {
-        // Held, not closed: a cut cable says nothing.
+        // Keep connections open, as after a cut cable.
         let mut held = Vec::new();
         while let Ok((mut near, _)) = listener.accept().await {
             let mut gate = gate.clone();

@@ -1,4 +1,4 @@
-//! Asking who the members are, before being one.
+//! Fetching the member list before joining.
 
 use tokio::net::{TcpListener, TcpStream};
 
@@ -11,7 +11,7 @@ async fn a_member_that_starts_does_not_call_itself() {
     let address = door.local_addr().expect("its address");
     let config = PeerConfig::new(own());
     let network = PeerNetwork::listen(config).await.expect("listening");
-    // As a store does when it begins, which is before the network knows who it is.
+    // A starting store does this before the network knows its ID.
     let me = member(0xa, &[&address.to_string()]);
     network.transport().set_members(vec![me]);
     tokio::task::yield_now().await;
@@ -41,13 +41,13 @@ async fn one_that_is_about_to_join_learns_who_the_members_are() {
             members
         }
     );
-    // It asked, and is no member for that.
+    // Fetching the list does not make the caller a peer.
     assert_eq!(b.network.counters().members.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_cannot_be_asked_is_named_with_the_reason() {
-    // Nobody listens at this address.
+    // Nothing listens at this address.
     let free = SocketAddr::new(own().ip(), 1);
     for (url, expect) in [
         (format!("http://{free}"), "refused"),

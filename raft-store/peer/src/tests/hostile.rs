@@ -1,4 +1,4 @@
-//! What must not hurt a member.
+//! Hostile input, which must not harm a member.
 
 use futures::stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -13,11 +13,11 @@ use crate::proto::{HelloRequest, snapshot_request};
 
 const MIB: usize = 1 << 20;
 
-/// What a member that is not to wait for long waits for who is silent.
+/// A short timeout for silent callers.
 const SHORT: Duration = Duration::from_millis(300);
 
-/// A member that has heard of member a, and waits so long for who is silent. Only where somebody is: a caller on a busy
-/// machine may be slow.
+/// A member that knows member a, with this timeout for silent callers. Use a short one only to test
+/// those: on a busy machine, any caller may be slow.
 async fn target(patience: Duration) -> Node {
     let node = Node::with(0xb, |config| {
         config.connect_timeout = patience;
@@ -30,7 +30,7 @@ async fn target(patience: Duration) -> Node {
     node
 }
 
-/// Shows that a member is still taken calls from.
+/// Checks that a member still accepts calls.
 async fn is_well(node: &Node) {
     let config = PeerConfig::new(local());
     let address = crate::address::Address {
@@ -144,7 +144,7 @@ async fn streams_that_make_no_sense_end_with_a_status() {
         ),
     ];
     for (messages, code) in cases {
-        // A connection for each: what was refused is not to be explained by what came before.
+        // A new connection for each case, so that earlier ones cannot cause the rejection.
         let link = link_to(node.address()).await;
         let count = messages.len();
         let messages = messages.into_iter().map(|what| FramesRequest { what });

@@ -1,4 +1,4 @@
-//! The network as a whole, on loopback addresses, with something in the place of the core.
+//! Tests of the whole network on loopback addresses, with a fake core.
 
 mod frames;
 mod group;
@@ -27,7 +27,7 @@ const CLUSTER: u64 = 0xc1;
 /// No condition takes nearly as long, however busy the machine is.
 const BOUND: Duration = Duration::from_secs(120);
 
-/// What came to a member.
+/// What a member has received.
 #[derive(Clone, Debug, Default)]
 struct Log {
     frames: Vec<(u64, Bytes)>,
@@ -238,7 +238,7 @@ impl Node {
         found.unwrap_or_default()
     }
 
-    /// Waits until a condition on the counters holds; they have no one to tell of a change.
+    /// Polls the counters until a condition holds.
     async fn until_counted(&self, to: u64, what: &str, wanted: impl Fn(&MemberCounters) -> bool) {
         let counted = async {
             while !wanted(&self.counters(to)) {
@@ -274,7 +274,8 @@ fn local() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 0))
 }
 
-/// Any port of a loopback address that nobody else has: a member that stops leaves its port to nobody but its successor.
+/// Any port of a loopback address that no other test uses, so that a restarted member gets its port
+/// back.
 fn own() -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(1);
     let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();

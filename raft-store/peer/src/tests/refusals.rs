@@ -1,4 +1,4 @@
-//! Who is refused, and told why.
+//! Rejected calls and their reasons.
 
 use tonic::Code;
 
@@ -23,7 +23,7 @@ pub(super) async fn link_to(address: SocketAddr) -> Link {
 /// What is wrong with a call, and how it is answered.
 type Case = (fn(&mut Handshake), Result<(), (Reason, Code)>);
 
-/// What member a says to member b.
+/// A valid handshake from member a to member b.
 pub(super) fn fitting() -> Handshake {
     Handshake {
         version: VERSION,

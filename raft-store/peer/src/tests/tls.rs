@@ -118,7 +118,7 @@ async fn callers_without_the_right_certificate_are_refused() {
     let authority = Authority::new();
     let other = Authority::new();
     let plain = "127.0.0.1:1";
-    // Who calls, whether the server itself insists on certificates.
+    // The caller, and whether the server's configuration requires certificates.
     let anonymous = |requires: bool| {
         let mut tls = authority.tls("a");
         tls.client = Arc::new(authority.client(None));

@@ -43,7 +43,7 @@ fn an_unknown_lease_fails_the_whole_transaction() {
     assert!(matches!(refused, Err(Error::LeaseNotFound { id: 2 })));
     assert_eq!((shown(&state, None), state.revision()), (String::new(), 1));
     assert!(state.attached.is_empty());
-    // What does not run does not matter.
+    // A branch that does not run is not checked.
     let ops = vec![nested(vec![Op::put_with_lease("c", "1", 2)], vec![])];
     state.apply(&does(ops)).unwrap();
 }
@@ -157,7 +157,8 @@ fn a_removed_member_is_remembered_and_stays_out() {
         ..one
     });
     state.set_member(member(2, "two", "p2", "c2"));
-    // A member that publishes, and somebody who moves it: neither undoes the other's change, nor makes it a voter.
+    // Publishing a name and changing an address do not undo each other, and neither makes the
+    // member a voter.
     state.apply_command(&Command::SetMember(member(1, "one", "", "c1")));
     state.apply_command(&Command::SetMember(member(1, "", "p9", "")));
     let mut expect = member(1, "one", "p9", "c1");

@@ -251,7 +251,7 @@ fn a_key_is_put_once_in_a_branch_with_all_that_is_nested_in_it() {
         vec![nested(vec![gone()], vec![]), nested(vec![gone()], vec![])],
         false,
     );
-    // The gap.
+    // The known gap in etcd's check.
     check(
         vec![nested(vec![a()], vec![]), nested(vec![gone()], vec![])],
         false,

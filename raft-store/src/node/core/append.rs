@@ -1,7 +1,7 @@
-//! Proposals on their way into the log of the member that leads.
+//! Appends proposals to the leader's log.
 //!
-//! Commands that come together are one step for Raft: one message to each of the others, one answer, and one time that it looks
-//! what is committed now.
+//! Commands that arrive together are one step for Raft: one message to each follower, one response,
+//! and one check of the commit index.
 
 use std::collections::HashSet;
 
@@ -12,15 +12,15 @@ use raft::eraftpb::{ConfChangeType, ConfChangeV2, Entry, Message, MessageType};
 use super::{Core, Disk, Forwarded, LEARNER_LAG, Outlet, SILENT_TICKS, WORKING_TICKS};
 use crate::node::frame::{Frame, Proposal, ProposalId, Refusal};
 
-/// Commands appended in one step have about so many bytes at most: they fit into one message to another member, and what did not
-/// would wait for its answer.
+/// The approximate size limit of one step. It fits into one message to a follower; any excess would
+/// wait for that message's response.
 const STEP_BYTES: usize = 512 << 10;
 
 /// Commands that are about to be appended.
 #[derive(Default)]
 pub(super) struct Commands {
     entries: Vec<Entry>,
-    /// Whose they are, in the same order.
+    /// Their origins, in the same order.
     origins: Vec<(ProposalId, Option<Origin>)>,
     bytes: usize,
 }
@@ -33,7 +33,7 @@ pub(super) struct Origin {
 }
 
 impl<D: Disk, O: Outlet> Core<D, O> {
-    /// Takes up what other members sent here, in the order in which it came.
+    /// Handles proposals that other members forwarded, in order of arrival.
     pub(super) fn take_up_forwarded(&mut self) {
         for forwarded in self.gathering.take() {
             let Forwarded {
@@ -67,7 +67,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             .inspect_err(|_| self.taken.give_back(id))
     }
 
-    /// Appends a proposal to the log of this member, which leads; a command only with [`Core::append_commands`].
+    /// Appends a proposal to this leader's log. Commands are only queued, until
+    /// [`Core::append_commands`].
     pub(super) fn append(
         &mut self,
         id: ProposalId,
@@ -77,7 +78,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         match proposal {
             Proposal::Command(command) => {
                 let raft = &self.raft.raft;
-                // Raft would not take it: this member is handing over, or is not in the group any more.
+                // Raft would reject it: this member is transferring leadership, or has been
+                // removed.
                 if raft.lead_transferee.is_some() || raft.prs().get(raft.id).is_none() {
                     return Err(Refusal::Again);
                 }
@@ -85,7 +87,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 if !self.has_space_to_lead() {
                     return Err(Refusal::Again);
                 }
-                // What was received is a part of a much larger buffer, which an entry is not to keep in memory.
+                // Copy a forwarded command, so that the entry does not keep the larger receive
+                // buffer alive.
                 let data = match origin {
                     Some(_) => Bytes::copy_from_slice(command),
                     None => command.clone(),
@@ -109,11 +112,11 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                     Refusal::Unhealthy
                 })?;
                 self.check_change(&change).map_err(|why| {
-                    // Who has just come to lead has not heard all members yet.
+                    // A new leader has not heard from all members yet.
                     let is_new = self.ticks - self.leads_since <= WORKING_TICKS;
                     if is_new { Refusal::Again } else { why }
                 })?;
-                // What was proposed before it.
+                // Append earlier commands first, to keep the order.
                 self.append_commands();
                 // From here on others may take part in decisions.
                 self.shared.set_sole_voter(false);
@@ -126,7 +129,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         }
     }
 
-    /// Appends the commands that were taken up.
+    /// Appends the queued commands.
     pub(super) fn append_commands(&mut self) {
         let commands = std::mem::take(&mut self.commands);
         if commands.entries.is_empty() {
@@ -165,7 +168,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 ConfChangeType::AddNode => {
                     if let Some(progress) = raft.prs().get(single.node_id)
                         && !voters.contains(&single.node_id)
-                        // While the log is short, one that never ran does not lag.
+                        // With a short log, even a learner that never ran would not seem to lag.
                         && (progress.matched == 0
                             || !self.is_working(single.node_id)
                             || progress.matched + LEARNER_LAG < raft.raft_log.committed)
@@ -195,7 +198,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         if is_majority_heard_within(WORKING_TICKS) {
             Ok(())
         } else if is_majority_heard_within(SILENT_TICKS) {
-            // Dead, or only slow: a moment will tell.
+            // Dead or only slow: that will be clear soon.
             Err(Refusal::Again)
         } else {
             Err(Refusal::Unhealthy)

@@ -1,4 +1,5 @@
-//! What the group has decided, done: commands, changes of the group, snapshots; and what a leader proposes by itself.
+//! Applies committed commands, membership changes and snapshots, and makes the leader's own
+//! proposals.
 
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry, Snapshot};
@@ -11,7 +12,7 @@ use crate::node::frame::ProposalId;
 use crate::node::log::Position;
 
 impl<D: Disk, O: Outlet> Core<D, O> {
-    /// Puts a snapshot that arrived into the place of log and state.
+    /// Replaces the log and the state with a received snapshot.
     pub(super) fn install(&mut self, snapshot: &Snapshot) -> Result<(), StopCause> {
         let metadata = snapshot.get_metadata();
         let position = Position {
@@ -29,7 +30,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 ))
             })?;
         let log = self.raft.mut_store();
-        // Whatever is on its way to the disk is about to be replaced.
+        // Pending writes are about to be replaced.
         log.wait()?;
         self.unwritten.forget_messages();
         (arrived.keep)(&mut || log.install(&arrived.meta))?;
@@ -93,7 +94,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         if !self.is_leader() && !answers.is_empty() {
             self.gathering.answered(answers.len(), self.now);
         }
-        // Only now: who has its answer must find its write in whatever it asks next.
+        // Respond only now, so that a client's next request sees its write.
         for (pending, outcome) in answers {
             pending.reply.answer(Ok(outcome));
         }
@@ -173,7 +174,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         self.outlet.members(members);
     }
 
-    /// Compaction that nobody asked for, memory that compaction left.
+    /// Automatic compaction, and freeing the memory of compacted history.
     pub(in crate::node) fn keep_house(&mut self) {
         if self.sweeping {
             self.sweeping = self.shared.state.write().sweep(SWEEP_REVISIONS);
@@ -208,7 +209,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         };
     }
 
-    /// Proposes what nobody waits for. Says whether Raft took it.
+    /// Proposes a command that has no waiting caller. Returns whether Raft accepted it.
     fn propose_unasked(&mut self, command: &Command) -> bool {
         self.raft.propose(Vec::new(), command.encode()).is_ok()
     }
@@ -218,7 +219,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             return;
         }
         for id in self.lessor.expired(self.now, EXPIRIES_PER_TICK) {
-            // What is dropped comes up again.
+            // A dropped revocation is reported again later.
             self.propose_unasked(&Command::LeaseRevoke { id });
         }
     }

@@ -1,4 +1,4 @@
-//! What was asked here: on its way to the leader, and answered.
+//! Sends local requests to the leader, and handles the responses.
 
 use raft::eraftpb::Message;
 
@@ -7,7 +7,7 @@ use crate::command;
 use crate::error::Error;
 use crate::node::frame::{Answer, Frame, Proposal, ProposalId, Question, Refusal};
 
-/// The member that asks, a number of its present life, and the round.
+/// A read's context: the member ID, its incarnation, and the round.
 const READ_CONTEXT_BYTES: usize = 3 * size_of::<u64>();
 
 impl<D: Disk, O: Outlet> Core<D, O> {
@@ -16,13 +16,13 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         (leader != 0).then_some(leader)
     }
 
-    /// Sends proposals, reads and questions that are not on their way, if there is a leader to send them to.
+    /// Sends unsent proposals, reads and queries, if there is a leader.
     pub(super) fn send_what_waits(&mut self) {
         if !std::mem::take(&mut self.retry) {
             return;
         }
         if self.leader().is_none() {
-            // Whoever sent them is to look for the leader.
+            // Reject forwarded proposals, so that their senders find the leader.
             self.take_up_forwarded();
             return;
         }
@@ -39,7 +39,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                     .begin(last, (last - before) as usize, self.now);
             }
         }
-        // First: some of them need a read.
+        // Queries first, because some of them need a read.
         self.send_questions();
         if let Some(round) = self.reads.begin(self.now) {
             self.raft.read_index(self.read_context(round));
@@ -91,10 +91,10 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         self.read_only()
     }
 
-    /// A leader did not take a proposal of this member's.
+    /// Handles the leader's rejection of a local proposal.
     pub(super) fn refuse(&mut self, id: ProposalId, why: Refusal) {
         let error = match why {
-            // With the next tick: whatever is in the way needs a moment.
+            // Retry at the next tick, to give the obstacle time to clear.
             Refusal::Again => return self.proposals.unsent(id.sequence),
             Refusal::ChangeUnderWay => Error::Unavailable {
                 what: "another membership change is still in progress",
@@ -114,10 +114,11 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             .collect()
     }
 
-    /// Makes another member's question for a read one of its own, should it arrive twice.
+    /// Makes a forwarded read's context unique, in case the request arrives twice.
     ///
-    /// With the answers to a question, Raft confirms all reads that were asked before it. The second copy stands behind younger reads,
-    /// and answers to the first one, given before another member came to lead, would confirm these.
+    /// When a read is acknowledged, Raft confirms all earlier ones too. A duplicate is queued
+    /// behind newer reads, so acknowledgements of the original, sent before a leader change, would
+    /// wrongly confirm those.
     pub(super) fn tell_apart(&mut self, question: &mut Message) {
         self.questions_confirmed += 1;
         for entry in question.mut_entries().iter_mut() {
@@ -179,7 +180,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         }
     }
 
-    /// A question of this member's has its answer.
+    /// Completes a local query.
     pub(super) fn answered(&mut self, id: u64, answer: Answer) {
         if let Some(asked) = self.questions.remove(&id) {
             drop(asked.reply.send(Ok(answer)));

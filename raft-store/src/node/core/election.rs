@@ -1,34 +1,34 @@
-//! When a member asks for votes.
+//! When a member starts an election.
 //!
-//! All members notice a leader's silence at about the same time. Were two of them to ask for votes at once, each would
-//! vote for itself, nobody would be elected, and the next attempt would come a whole silence later: with three members and
-//! random times, one death of a leader in ten would cost twice as much as the others. So they take turns, which depend on
-//! the term, and who comes later finds a leader when its turn comes.
+//! All members notice a dead leader at about the same time. If two campaigned at once, each would
+//! vote for itself, and the next attempt would come a whole timeout later. With three members and
+//! random timeouts, one failover in ten would take twice as long. So members campaign in turns that
+//! depend on the term, and the later ones usually find a leader by their turn.
 //!
-//! The ticks in this module are those of the election clock, which runs slower than the heartbeats' when
-//! [`super::timing`] asks for a longer timeout.
+//! The ticks in this module are those of the election clock, which runs slower than the heartbeats'
+//! when [`super::timing`] asks for a longer timeout.
 
 use std::time::Duration;
 
 use super::{Core, Disk, Outlet};
 
-/// Ticks since the last word from a leader during which members refuse to vote for another one, and after which a leader
-/// that hears no majority steps down.
+/// For this many ticks after hearing from a leader, members refuse to vote for another. A leader
+/// without a quorum steps down after as many.
 pub(crate) const LEASE_TICKS: usize = 8;
-/// The first turn: by then, that time is over for the others too, whose clocks tick at other moments.
+/// The first turn. By then that period has also ended for the others, whose ticks are not aligned.
 const FIRST_TURN_TICKS: usize = LEASE_TICKS + 1;
-/// From one turn to the next: time to be elected, or nearly so, on a busy machine.
+/// The time between turns: about enough for an election on a busy machine.
 const TURN_TICKS: usize = 3;
 /// Turns. In larger groups, the last ones share one.
 const TURNS: usize = 7;
 /// Beyond the last turn.
 pub(in crate::node) const TURNS_END_TICKS: usize = FIRST_TURN_TICKS + TURNS * TURN_TICKS;
 
-/// How many ticks a member waits for a word from the leader before it asks for votes. With the default tick and three
-/// members, that is after 225 or 300 ms.
+/// The ticks without a leader's message after which a member campaigns. With the default tick and
+/// three members, that is 225 or 300 ms.
 ///
-/// `leader` is who leads or was the last to, 0 if that is not known. Members that do not agree on term, leader or voters may
-/// have the same turn; they will not have it again in the next term.
+/// `leader` is the current or last leader, or 0 if unknown. Members that disagree on the term,
+/// leader or voters may get the same turn, but not again in the next term.
 pub(super) fn patience(
     member: u64,
     voters: impl Iterator<Item = u64>,
@@ -38,7 +38,7 @@ pub(super) fn patience(
     let mut others: Vec<u64> = voters.filter(|voter| *voter != leader).collect();
     others.sort_unstable();
     let place = others.iter().position(|other| *other == member);
-    // Who has no vote does not ask for any.
+    // A non-voter never campaigns, so its turn does not matter.
     let place = place.unwrap_or_default() as u64;
     let turn = (place + term) % (others.len() as u64).max(1);
     FIRST_TURN_TICKS + (turn as usize).min(TURNS - 1) * TURN_TICKS

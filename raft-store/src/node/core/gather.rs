@@ -1,24 +1,28 @@
-//! Proposals that wait for company.
+//! Batches proposals.
 //!
-//! What a batch of proposals costs a group hardly depends on how many they are: a write and a sync on each member, some
-//! messages, and two dozen times that a thread is woken. So proposals wait for others, but only for such as are likely to come:
-//! - while a leader has proposed what the group does not have yet, others gather. Where members are so far apart or so slow
-//!   that this would take longer than [`COMPANY`], they do not wait for it, and several batches are under way at a time; but
-//!   never before the leader's own disk has the last one, since it would only pile up there;
-//! - when many were answered a moment ago, those who asked are likely to ask again. Most of them are waited for, if they do not come
-//!   while the next batch is under way anyway, which is where the processors are the bottleneck.
+//! A batch's cost hardly depends on its size: a write and a sync on each member, some messages, and
+//! two dozen thread wake-ups. So proposals wait for others, but only for those that are likely to
+//! come:
+//! - While the leader's last batch is uncommitted, new proposals accumulate. If that takes longer
+//!   than [`COMPANY`], because members are distant or slow, several batches are in flight at once.
+//!   But a new batch never starts before the leader's own disk has the last one, since it would
+//!   only queue there.
+//! - When many proposals have just completed, their clients are likely to send more. Most of them
+//!   are awaited, unless they arrive during the next batch anyway, as they do when the CPUs are the
+//!   bottleneck.
 
 use std::time::Duration;
 
 use crate::node::frame::{Proposal, ProposalId};
 
-/// How long a proposal waits for company at most: some times what a group takes whose disks are good and whose
-/// members are near, and little of what it takes elsewhere.
+/// The longest that a proposal waits for others: several times a commit's latency with fast disks
+/// and nearby members, and a small part of it elsewhere.
 pub(in crate::node) const COMPANY: Duration = Duration::from_millis(3);
-/// How long it waits for the leader's disk at most: a leader whose disk hangs hands over in this time.
+/// The longest wait for the leader's disk. A leader with a stuck disk transfers leadership within
+/// this time.
 const DISK: Duration = Duration::from_secs(2);
-/// How long it waits for each that is likely to come: about what it spares the group to have one more in a batch, so that little
-/// is lost where nobody comes.
+/// The wait per expected proposal. It is about what batching one more saves, so little is lost if
+/// none comes.
 const COMPANY_EACH: Duration = Duration::from_micros(100);
 
 /// A proposal that another member sent here.
@@ -30,23 +34,23 @@ pub(super) struct Forwarded {
     pub(super) proposal: Proposal,
 }
 
-/// What is waited for.
+/// The condition that ends a batch's wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::node) struct Patience {
-    /// No longer than until then.
+    /// The deadline.
     pub(in crate::node) until: Duration,
-    /// So many more proposals are enough.
+    /// The number of further proposals that ends the wait early.
     pub(in crate::node) enough: usize,
 }
 
 /// See the module.
 #[derive(Default)]
 pub(super) struct Gathering {
-    /// In the order of their arrival. As many as other members let wait for their answers at a time.
+    /// In order of arrival. Bounded by the other members' limits on pending proposals.
     forwarded: Vec<Forwarded>,
-    /// What was proposed last, until the group has it.
+    /// The last batch, until it is committed.
     under_way: Option<Batch>,
-    /// How many were answered together, the last two times, and when that was.
+    /// The sizes of the last two completed batches, and when the last one completed.
     answered: [usize; 2],
     answered_at: Duration,
 }
@@ -67,7 +71,7 @@ impl Gathering {
         std::mem::take(&mut self.forwarded)
     }
 
-    /// So many proposals are at their end, and those who asked know it.
+    /// Records that `count` proposals have completed.
     pub(super) fn answered(&mut self, count: usize, now: Duration) {
         self.answered = [self.answered[1], count];
         self.answered_at = now;
@@ -82,7 +86,7 @@ impl Gathering {
         });
     }
 
-    /// The group has everything up to an entry. Says whether that is what was under way.
+    /// Records the commit index. Returns whether that completes the batch in flight.
     pub(super) fn committed(&mut self, entry: u64, now: Duration) -> bool {
         match self.under_way.take_if(|batch| batch.last <= entry) {
             Some(batch) => {
@@ -93,8 +97,8 @@ impl Gathering {
         }
     }
 
-    /// What those wait for that are here, forwarded ones and `own`; `None` if nothing is to be waited for. `writes` says whether this
-    /// member's disk is at work.
+    /// What the forwarded and `own` proposals should wait for; `None` if they should not wait.
+    /// `writes` is whether this member's disk is busy.
     pub(super) fn patience(&self, own: usize, writes: bool, now: Duration) -> Option<Patience> {
         let under_way = self.under_way.as_ref().map(|batch| Patience {
             until: batch.since + if writes { DISK } else { COMPANY },

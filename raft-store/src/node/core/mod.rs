@@ -1,8 +1,8 @@
-//! A member without its disk, its network and its clock: everything that decides.
+//! A member's logic, without its disk, network and clock.
 //!
-//! [`Core`] is driven from outside: it is told what time it is, what arrived and what is asked, and it writes through a
-//! [`Disk`] and sends through an [`Outlet`]. The thread of a real member drives it (see [`super::driver`]), and so does a
-//! simulation of many members with a seed.
+//! [`Core`] is driven from outside: it is given the time, frames and requests, writes through a
+//! [`Disk`] and sends through an [`Outlet`]. A real member's thread drives it (see
+//! [`super::driver`]), as does a seeded simulation of many members.
 
 mod append;
 mod apply;
@@ -52,7 +52,7 @@ use unwritten::Unwritten;
 const SWEEP_REVISIONS: usize = 256;
 /// Leases whose expiry is proposed per tick: each may delete many keys.
 const EXPIRIES_PER_TICK: usize = 256;
-/// What leases get on top when the leader changes.
+/// The extra time that leases get when the leader changes.
 const LEASE_ALLOWANCE: Duration = Duration::from_secs(1);
 /// Entries that a learner may lack and still be promoted.
 const LEARNER_LAG: u64 = 1_000;
@@ -82,11 +82,11 @@ pub(super) struct Core<D: Disk, O: Outlet> {
     /// The last entry whose effect is in the state.
     applied: Position,
     proposals: Proposals,
-    /// What other members sent here; kept while this one leads.
+    /// The proposals that other members have forwarded; kept while this one leads.
     taken: Taken,
     reads: Reads,
     read_salt: u64,
-    /// Questions of other members that this one was to confirm.
+    /// Counts the reads that other members have asked this one to confirm.
     questions_confirmed: u64,
     questions: BTreeMap<u64, Asked>,
     last_question: u64,
@@ -94,7 +94,7 @@ pub(super) struct Core<D: Disk, O: Outlet> {
     renewals: Vec<Renewal>,
     /// What was last seen of Raft's role, to notice changes.
     role: Role,
-    /// Ticks without a leader's word before an election, see [`election::patience`].
+    /// Ticks without a leader's message before an election, see [`election::patience`].
     election_ticks: usize,
     /// Time that the election clock has yet to count, multiplied by [`LEASE_TICKS`].
     election_credit: Duration,
@@ -109,18 +109,18 @@ pub(super) struct Core<D: Disk, O: Outlet> {
     arrived: Option<Arrived>,
     /// Unsent proposals and reads are worth another try.
     retry: bool,
-    /// Whether a leader lets proposals wait for company.
+    /// Batches a leader's proposals.
     gathering: Gathering,
     commands: Commands,
     sweeping: bool,
-    /// The point of the last compaction that was proposed unasked.
+    /// The revision of the last automatic compaction that was proposed.
     compacting_to: Revision,
     told_removed_by: HashSet<u64>,
     removed: bool,
     /// Raft's clock: ticks since the start.
     ticks: u64,
-    /// At which tick members last sent a message of Raft's. Raft's own mark is cleared at each check of the quorum, so
-    /// that for a moment nobody would seem to be there.
+    /// The tick of each member's last Raft message. Raft's own activity flag is cleared at each
+    /// quorum check, so all members would briefly seem inactive.
     heard: HashMap<u64, u64>,
 }
 
@@ -260,16 +260,17 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         Ok(())
     }
 
-    /// What time it is. Told with everything that happens, since a tick may be long ago: the process may have been stopped.
+    /// Sets the current time. Called with every event, because the last tick may be long ago if the
+    /// process was paused.
     pub(super) fn at(&mut self, now: Duration) {
         let waited = self.patience().is_some();
         self.now = now;
         self.retry |= waited && self.patience().is_none();
     }
 
-    /// What proposals wait for; `None` if those that come are to go on at once.
+    /// What proposals wait for; `None` if new ones proceed immediately.
     pub(super) fn patience(&self) -> Option<Patience> {
-        // A group of one saves nothing but syncs, and these are shared anyway.
+        // In a group of one, batching would save only syncs, which are shared anyway.
         let alone = self.raft.raft.prs().is_singleton();
         let patience = self.gathering.patience(
             self.proposals.unsent_count(),
@@ -316,19 +317,19 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         self.retry = true;
     }
 
-    /// Something is asked to be appended to the log.
+    /// Queues a proposal.
     pub(super) fn propose(&mut self, proposal: Proposal, reply: Reply, room: Option<Room>) {
         self.proposals.add(proposal, reply, room);
         self.retry = true;
     }
 
-    /// Someone wants to know a revision that a linearizable read must reach.
+    /// Queues a request for the revision that a linearizable read must reach.
     pub(super) fn read_index(&mut self, waiting: Waiting) {
         self.reads.add(waiting);
         self.retry = true;
     }
 
-    /// Someone asks what only the leader knows.
+    /// Queues a query that only the leader can answer.
     pub(super) fn ask(
         &mut self,
         question: Question,
@@ -378,7 +379,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             Frame::Probe { sent, report } => self.probe_received(from, sent, report),
             Frame::ProbeResponse { sent, report } => self.probe_answered(from, sent, report),
             Frame::Answer { id, answer } => {
-                // Asked again at a later tick otherwise.
+                // Otherwise it is retried at a later tick.
                 if answer != Answer::NotLeader {
                     self.answered(id, answer);
                 }
@@ -389,7 +390,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
 
     fn step(&mut self, from: u64, mut message: Message) -> Result<(), StopCause> {
         if message.get_msg_type() == MessageType::MsgReadIndex && message.from != from {
-            // Raft passes on what was asked of a member that has ceased to lead. Whoever asked asks again.
+            // Ignore requests that Raft forwards from a former leader; their origin retries.
             return Ok(());
         }
         if message.from != from || message.to != self.raft.raft.id {
@@ -402,7 +403,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         if message.get_msg_type() == MessageType::MsgReadIndex {
             self.tell_apart(&mut message);
         }
-        // The leader says that this member has confirmed what it does not have.
+        // The leader's commit index shows that this member has lost entries that it acknowledged.
         let last = self.raft.raft.raft_log.last_index();
         if message.get_msg_type() == MessageType::MsgHeartbeat
             && message.term >= self.raft.raft.term
@@ -431,18 +432,18 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         Ok(())
     }
 
-    /// A snapshot has arrived. Whether it was of use or not, nobody needs to hear of it again.
-    /// Returns whether it took the place of log and state.
+    /// Handles a received snapshot, which needs no response. Returns whether it replaced the log
+    /// and the state.
     pub(super) fn snapshot_arrived(&mut self, arrived: Arrived) -> Result<bool, StopCause> {
         let message = arrived.message.clone();
         self.arrived = Some(arrived);
         self.step(message.from, message)?;
         self.process()?;
-        // Taken away by installing it.
+        // Installing takes it out of `arrived`.
         Ok(self.arrived.take().is_none())
     }
 
-    /// What became of a snapshot that was sent.
+    /// Reports the result of sending a snapshot.
     pub(super) fn snapshot_sent(&mut self, to: u64, taken: bool) {
         let status = if taken {
             SnapshotStatus::Finish
@@ -472,11 +473,12 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         }
     }
 
-    /// Does what Raft wants done, until it wants nothing more, or waits for the disk or for others.
+    /// Handles Raft's ready work until there is none, or it waits for the disk or other members.
     pub(super) fn process(&mut self) -> Result<(), StopCause> {
         loop {
             self.take_written()?;
-            // Proposals that gathered meanwhile are next, and on their way while what was proposed before is applied.
+            // Send the proposals that accumulated meanwhile, so that they replicate while the
+            // previous batch is applied.
             let committed = self.raft.raft.raft_log.committed;
             self.retry |= self.gathering.committed(committed, self.now);
             self.send_what_waits();
@@ -524,8 +526,9 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         if let Some(first) = entries.first()
             && log.last_index().is_ok_and(|last| first.index <= last)
         {
-            // What is replaced may be on its way to the disk. Were it to be replaced by the same once more, as leaders come and go,
-            // Raft would take the end of the first write for that of the last.
+            // The entries being replaced may still be in a pending write. If leader changes later
+            // restored the same entries, Raft would mistake the end of the first write for that of
+            // the last.
             log.wait()?;
             self.unwritten.forget_messages();
         }
@@ -534,11 +537,11 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             .add(ready.number(), ready.must_sync(), later, self.now);
         self.raft.advance_append_async(ready);
         if installs {
-            // Raft must know that it is there before it hears that it is applied.
+            // Raft must learn that the snapshot is persisted before it is reported as applied.
             self.raft.mut_store().wait()?;
             self.take_written()?;
         }
-        // The others are to be at work while this member applies.
+        // Flush first, so that the others work while this member applies.
         self.outlet.flush();
         self.apply(committed)?;
         self.raft.advance_apply_to(self.applied.index);
@@ -554,7 +557,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                     self.snapshot_sent(to, false);
                 }
             } else if is_snapshot {
-                // Raft chose it when it wrote the message; what is applied now is as good, and at hand.
+                // Send the currently applied state, which is available and at least as new as the
+                // one that Raft chose.
                 let log = self.raft.store();
                 let conf_state = match log.initial_state() {
                     Ok(state) => state.conf_state,
@@ -596,7 +600,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             let state = self.shared.state.read();
             self.lessor.reset(self.now, LEASE_ALLOWANCE, state.leases());
         }
-        // Who loses its leader keeps the turn that all others reckon with.
+        // A member that loses its leader keeps its turn, which the others rely on.
         if role.term != before.term || role.leader != 0 {
             self.take_turn();
         }
@@ -624,15 +628,15 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         }
     }
 
-    /// Raft itself would draw it at random, from a source of its own.
+    /// Sets the election timeout by turn, instead of Raft's own random choice.
     fn take_turn(&mut self) {
         let raft = &self.raft.raft;
         let voters = raft.prs().conf().voters().ids();
         self.election_ticks = election::patience(raft.id, voters.iter(), raft.leader_id, raft.term);
     }
 
-    /// Asks once more whether there would be votes for this member, which binds nobody. Who heard the leader a moment later
-    /// than this one did not answer, and Raft itself would ask again only after another silence.
+    /// Repeats the pre-vote, which commits no member. One that heard the leader slightly later
+    /// ignored the first, and Raft would retry only after another timeout.
     fn ask_again(&mut self) {
         if let Err(error) = self.raft.campaign() {
             tracing::debug!(%error, "failed to restart the election");
@@ -654,7 +658,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         self.shared.set_status(status);
     }
 
-    /// Tells everyone who waits that the member has stopped.
+    /// Fails all pending requests, because the member has stopped.
     pub(super) fn fail_all(&mut self, error: &Error) {
         for Pending { reply, .. } in self.proposals.drain() {
             reply.fail(error.clone());
@@ -670,14 +674,14 @@ impl<D: Disk, O: Outlet> Core<D, O> {
 
 /// Ticks between a leader's heartbeats.
 pub(super) const HEARTBEAT_TICKS: usize = 2;
-/// A member that was heard within so many ticks works, as far as changes of the group are concerned. With the default
-/// tick 0.7 s: a busy machine may hold answers up for longer than an election waits.
+/// For membership changes, a member is healthy if it was heard within this many ticks: 0.7 s by
+/// default. A busy machine may delay responses for longer than the election timeout.
 const WORKING_TICKS: u64 = 28;
-/// A member that was not heard within so many ticks is taken for dead, as far as changes of the group are concerned. In
-/// between the change waits for one or the other to come true. With the default tick 3 s, well within a request's time.
+/// For membership changes, a member is dead if it was not heard within this many ticks: 3 s by
+/// default, well within a request's timeout. Between the two limits, a change waits.
 const SILENT_TICKS: u64 = 120;
 
-/// A snapshot as Raft wants it: what it is of, without its content.
+/// A snapshot's metadata for Raft, without its content.
 pub(super) fn snapshot_of(position: Position, conf_state: &ConfState) -> Snapshot {
     let mut snapshot = Snapshot::default();
     let metadata = snapshot.mut_metadata();
@@ -695,7 +699,7 @@ pub(super) fn broken(what: String) -> StopCause {
     StopCause::Broken { what: what.into() }
 }
 
-/// What a panic comes to that was caught around `what`.
+/// The stop cause for a panic that was caught around `what`.
 pub(super) fn panicked(what: &str, panic: &(dyn Any + Send)) -> StopCause {
     let said = panic
         .downcast_ref::<String>()

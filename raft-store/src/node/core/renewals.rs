@@ -1,8 +1,8 @@
-//! Renewals of leases, which a leader answers only once the group has confirmed that it leads.
+//! Lease renewals, which the leader grants only after a quorum has confirmed its leadership.
 //!
-//! A leader that was stopped for a while does not know what happened since. Were it to renew a lease at once, it would
-//! promise time that the next leader, elected long ago, does not give. A round of confirmation that begins after the question
-//! came shows that no other leader had begun to count by then.
+//! A leader that was paused may have been replaced. If it renewed a lease immediately, it would
+//! promise time that the new leader does not honour. A confirmation round that begins after the
+//! request shows that no other leader had started counting by then.
 
 use tokio::sync::oneshot;
 
@@ -12,20 +12,20 @@ use crate::kv::Revision;
 use crate::node::frame::{Answer, Frame, Question};
 use crate::node::reads::Waiting;
 
-/// Renewals that wait for a round, a few milliseconds each: as many as there are leases that a busy group renews in
-/// that time, and many more. What comes beyond is dropped and asked again by whoever asked.
+/// Renewals that may wait for a round of a few milliseconds: far more than a busy group gets in
+/// that time. Further ones are dropped, and their senders retry.
 const RENEWALS_MAX: usize = 100_000;
 
-/// Who asked.
+/// The origin of a query.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Asker {
-    /// This member, with a question of this number.
+    /// This member, with the query's ID.
     Here(u64),
-    /// Another member, with a question of this number of its own.
+    /// Another member, with its ID and that of its query.
     There(u64, u64),
 }
 
-/// One that waits to be confirmed.
+/// A renewal that waits for confirmation.
 pub(super) struct Renewal {
     asker: Asker,
     lease: i64,
@@ -64,7 +64,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         let leads = self.is_leader();
         let term = self.raft.raft.term;
         for mut renewal in std::mem::take(&mut self.renewals) {
-            // Whoever asked asks the next leader.
+            // Its origin retries with the next leader.
             if !leads || renewal.term != term {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! What a core works with and does not know: its log's disk, the way to other members, a snapshot that arrived.
+//! The core's interfaces to the outside: the log's disk, the transport, and received snapshots.
 
 use raft::eraftpb::{ConfState, Entry, HardState, Message};
 
@@ -9,13 +9,15 @@ use crate::error::StopCause;
 use crate::member::{DiskSpace, Member};
 use crate::mvcc::State;
 
-/// Where a member keeps its log. Everything else that is durable is written around the core.
+/// Stores a member's log. Other durable data is written outside the core.
 ///
-/// What is appended can be read back at once, and is durable later: when [`Disk::written`] says so. A real disk is written by a
-/// thread of its own, a simulated one when the scheduler has it so; the core knows no difference.
+/// Appended entries are readable immediately, and durable once [`Disk::written`] says so. A real
+/// disk is written by its own thread, and a simulated one by the scheduler; the core cannot tell
+/// them apart.
 pub(in crate::node) trait Disk: raft::Storage {
-    /// Takes up entries and the hard state, in the place of entries from the first one on. With `sync` they are to be made
-    /// durable, as write `number`; without it, there are no entries, and only the commit index is new, which may be lost.
+    /// Accepts entries and the hard state, replacing existing entries from the first one on. With
+    /// `sync`, they are made durable as write `number`. Without it, there are no entries and only
+    /// the commit index is new, which may be lost.
     fn append(
         &mut self,
         number: u64,
@@ -24,40 +26,40 @@ pub(in crate::node) trait Disk: raft::Storage {
         sync: bool,
     ) -> Result<(), StopCause>;
 
-    /// The number of the last write that is durable, and with it all before. An error if one failed: from then on, nobody knows
-    /// what the disk holds.
+    /// The number of the last durable write; all earlier ones are durable too. An error if a write
+    /// failed, after which the disk's content is unknown.
     fn written(&self) -> Result<u64, StopCause>;
 
-    /// Waits until all that was taken up is durable.
+    /// Waits until all accepted writes are durable.
     fn wait(&mut self) -> Result<(), StopCause>;
 
     /// Whether the disk has free space.
     fn space(&self) -> DiskSpace;
 
-    /// Notes what is applied, and who is in the group as of that.
+    /// Records the applied position, and the membership as of it.
     fn set_applied(&mut self, applied: Position, conf_state: Option<ConfState>);
 
-    /// Begins anew behind a snapshot that came from another member and is durable. So is this, when it
-    /// returns. Nothing waits to be written when it is called.
+    /// Resets the log to follow a received, durable snapshot. The reset is durable on return. No
+    /// write is pending when this is called.
     fn install(&mut self, snapshot: &Meta) -> Result<(), StopCause>;
 }
 
-/// Where a member's messages leave it. Nothing here waits.
+/// Sends a member's messages. No method blocks.
 pub(in crate::node) trait Outlet {
     /// Sends a frame, some time before [`Outlet::flush`] returns.
     fn frame(&mut self, to: u64, frame: Frame);
 
-    /// Sends a snapshot; [`Core::snapshot_sent`] is to be told what became of it.
+    /// Sends a snapshot. The result must be reported to [`Core::snapshot_sent`].
     fn snapshot(&mut self, to: u64, message: Message, meta: Meta, state: State);
 
     /// The group has changed.
     fn members(&mut self, members: Vec<Member>);
 
-    /// Nothing more comes for a while.
+    /// Sends all buffered frames.
     fn flush(&mut self);
 }
 
-/// See [`Arrived::keep`]; what it is given begins the log anew.
+/// See [`Arrived::keep`]. Its argument resets the log.
 pub(in crate::node) type Keep =
     Box<dyn FnOnce(&mut dyn FnMut() -> Result<(), StopCause>) -> Result<(), StopCause> + Send>;
 
@@ -67,6 +69,6 @@ pub(crate) struct Arrived {
     pub(in crate::node) meta: Meta,
     pub(in crate::node) state: State,
     pub(in crate::node) bytes: u64,
-    /// Makes it this member's snapshot for good, beginning the log anew in the middle of that.
+    /// Makes it this member's durable snapshot, and resets the log in the process.
     pub(in crate::node) keep: Keep,
 }

@@ -1,5 +1,5 @@
-//! What waits until the log's disk has written: messages that speak of it, and Raft itself, which counts a member's own copy
-//! and has entries applied only then.
+//! Work that waits for the log's disk: messages that depend on a write, and Raft itself, which
+//! counts a member's own copy and applies entries only after it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub(super) struct Unwritten {
 }
 
 struct Waiting {
-    /// Raft's number of it.
+    /// Its number in Raft's sequence of `Ready`s.
     number: u64,
     /// The write that it waits for: its own, or where it has none, the last one before.
     write: u64,
@@ -43,7 +43,7 @@ struct Waiting {
 }
 
 impl Unwritten {
-    /// Notes what Raft handed out under a number, and whether that is a write.
+    /// Records a numbered `Ready`, and whether it includes a write.
     pub(super) fn add(&mut self, number: u64, writes: bool, messages: Vec<Message>, now: Duration) {
         if writes {
             self.last_write = number;
@@ -58,7 +58,7 @@ impl Unwritten {
         });
     }
 
-    /// What need not wait any more: Raft's last number of it, and the messages.
+    /// Takes what no longer has to wait: the last such `Ready` number, and the messages.
     fn take(&mut self, written: u64, now: Duration) -> Option<(u64, Vec<Message>)> {
         let mut taken: Option<(u64, Vec<Message>)> = None;
         while let Some(first) = self.waiting.pop_front_if(|first| first.write <= written) {
@@ -85,7 +85,8 @@ impl Unwritten {
         self.sync_time.get().unwrap_or_default()
     }
 
-    /// What was written, or is about to be, is replaced by what another leader has: nobody needs to hear of it any more.
+    /// Drops the waiting messages, because another leader's entries replace the ones that they
+    /// refer to.
     pub(super) fn forget_messages(&mut self) {
         for waiting in &mut self.waiting {
             waiting.messages.clear();
@@ -97,10 +98,11 @@ impl Unwritten {
     }
 }
 
-/// Parts messages that speak of nothing written from those that do.
+/// Separates the messages that depend on no write from those that do.
 ///
-/// An answer to a heartbeat says that a member follows a leader, and a vote for another one does not leave before it is written; so
-/// neither reads nor the leader's term depend on how fast disks are. A pre-vote promises nothing.
+/// A heartbeat response says that a member follows a leader, and a vote for another one is not sent
+/// before it is written. So neither reads nor the leader's term depend on the speed of disks. A
+/// pre-vote promises nothing.
 pub(super) fn part(messages: Vec<Message>) -> (Vec<Message>, Vec<Message>) {
     messages.into_iter().partition(|message| {
         matches!(
@@ -126,8 +128,9 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         Ok(())
     }
 
-    /// Whether this member has to write first what it would begin to lead with. Who needs no other's vote leads at once, and Raft
-    /// takes for granted then that all of the log is written; who needs one asks for it after that.
+    /// Whether this member must finish its writes before it becomes the leader. A sole voter leads
+    /// immediately, and Raft then assumes that its whole log is persisted. Other members request
+    /// votes only after their writes.
     pub(super) fn must_write_before_it_leads(&self) -> bool {
         let raft = &self.raft.raft;
         raft.state != StateRole::Leader
@@ -135,12 +138,13 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             && raft.raft_log.persisted < raft.raft_log.last_index()
     }
 
-    /// A leader that cannot write cannot acknowledge anything, however well the others hear it.
+    /// Transfers leadership away from a stuck disk. A leader that cannot write cannot acknowledge
+    /// anything.
     pub(super) fn hand_over_if_stuck(&mut self) {
         if !self.is_leader() || !self.unwritten.holds_any() {
             return;
         }
-        // One whose disk has written what this one's has not.
+        // Look for a member that has persisted entries which this one has not.
         let persisted = self.raft.raft.raft_log.persisted;
         let ahead = self.successors().map(|(id, matched)| (matched, id));
         let Some((_, next)) = ahead.filter(|(matched, _)| *matched > persisted).max() else {

@@ -70,7 +70,7 @@ pub(super) struct RaftLog {
     truncated: Position,
     last: Position,
     snapshot: Position,
-    /// Bytes of entries written since they were last asked about.
+    /// Bytes of entries appended since they were last taken.
     added_bytes: u64,
     applied: Position,
     hard_state: HardState,
@@ -206,7 +206,7 @@ impl RaftLog {
         Ok(log)
     }
 
-    /// Has all that follows written by a thread of its own, which calls `wake` after every write.
+    /// Moves further writes to their own thread, which calls `wake` after each.
     pub(super) fn write_aside(&mut self, wake: impl Fn() + Send + 'static) -> io::Result<()> {
         self.writer.start_thread(wake)
     }
@@ -220,7 +220,7 @@ impl RaftLog {
         self.conf_state.voters.len() + self.conf_state.learners.len() > 1
     }
 
-    /// Empties the log; it goes on behind a snapshot.
+    /// Resets the log to continue after a snapshot.
     fn begin_anew(&mut self, snapshot: Position) -> Result<(), StopCause> {
         self.hard_state.commit = snapshot.index;
         self.hard_state.term = self.hard_state.term.max(snapshot.term);
@@ -299,7 +299,7 @@ impl RaftLog {
         Ok(bytes)
     }
 
-    /// Lets go of what was applied and need not stay in memory.
+    /// Evicts applied entries from the cache while it is too large.
     fn forget(&mut self, applied: u64) {
         while self.cache_bytes > CACHE_BYTES
             && self
@@ -428,7 +428,8 @@ impl Disk for RaftLog {
             };
         }
         if !sync && entries.is_empty() {
-            // Only the commit index is new, which is written with whatever comes next: who does not know it is told by the leader.
+            // Only the commit index changed. It is written with the next append; if it is lost, the
+            // leader supplies it.
             return Ok(());
         }
         self.writer.append(Part {

@@ -1,8 +1,10 @@
-//! Writes the log: for a member alone, and while one recovers, on the thread that asks; in a group, on a thread of its own.
+//! Writes the log: on the calling thread for a sole member and during recovery, and on its own
+//! thread in a group.
 //!
-//! What is handed over while one write is being synced makes the next one, so that the busier the store is, the more
-//! requests share a sync. Each write is a single record, and none begins before the one before it is synced: an intact record
-//! behind a broken one shows damage, not a crash (see [`crate::node::audit`]).
+//! Parts that arrive during one sync form the next write, so the busier the store is, the more
+//! requests share a sync. Each write is a single record, and none begins before the previous one is
+//! synced. An intact record after a broken one therefore shows damage, not a crash (see
+//! [`crate::node::audit`]).
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,8 +21,8 @@ use crate::error::StopCause;
 use crate::node::core::panicked;
 use crate::node::fs::DiskHealth;
 
-/// Bytes that may wait to be written: as many as requests that may wait for the log, by default. Who hands over more waits
-/// for the disk.
+/// Bytes that may wait to be written, the same as the default limit on queued requests. Beyond it,
+/// the caller blocks.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
 /// The log's files, and whether they can still be relied on.
@@ -36,7 +38,7 @@ impl Files {
             .engine
             .write(batch, sync)
             .map_err(|error| self.failed("writing to the log in", error));
-        // A failed sync outweighs: it is what made the disk's content unknown.
+        // A failed sync takes precedence, because it made the disk's content unknown.
         match self.health.failure() {
             Some(error) => Err(StopCause::Disk {
                 what: format!("syncing the log in {}", self.dir.display()),
@@ -76,7 +78,7 @@ impl Files {
 
 /// A part of the log that is to be written.
 pub(super) struct Part {
-    /// What [`Writer::written`] says once it is; 0 leaves that as it was.
+    /// The value of [`Writer::written`] once it is written; 0 leaves that unchanged.
     pub(super) number: u64,
     pub(super) entries: Vec<Entry>,
     pub(super) hard_state: HardState,
@@ -87,7 +89,7 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// Makes one of two that follow each other.
+    /// Merges two consecutive parts.
     fn and(mut self, later: Self) -> Self {
         if self.entries.is_empty() {
             self.entries = later.entries;
@@ -111,11 +113,11 @@ pub(super) struct Writer {
 }
 
 enum By {
-    /// Whoever asks; the number of the last part written.
+    /// The calling thread writes. Holds the number of the last part written.
     Caller(u64),
     Thread {
         desk: Arc<Desk>,
-        /// There until it is waited for.
+        /// `None` once it has been joined.
         thread: Option<JoinHandle<()>>,
     },
 }
@@ -128,7 +130,7 @@ impl Writer {
         }
     }
 
-    /// Has all that follows written by a thread, which calls `wake` after every write.
+    /// Moves further writes to a thread, which calls `wake` after each.
     pub(super) fn start_thread(&mut self, wake: impl Fn() + Send + 'static) -> io::Result<()> {
         let By::Caller(written) = self.by else {
             return Ok(());
@@ -150,7 +152,7 @@ impl Writer {
         matches!(self.by, By::Thread { .. })
     }
 
-    /// Takes up the next part. Waits only if too much is waiting already, or where there is no thread.
+    /// Accepts the next part. Blocks only if too much is queued, or if there is no thread.
     pub(super) fn append(&mut self, part: Part) -> Result<(), StopCause> {
         match &mut self.by {
             By::Caller(written) => {
@@ -170,7 +172,7 @@ impl Writer {
         }
     }
 
-    /// Whether a compaction has been taken up and is not synced yet.
+    /// Whether a compaction has been accepted but not synced yet.
     pub(super) fn is_truncating(&self) -> bool {
         match &self.by {
             By::Caller(_) => false,
@@ -178,7 +180,8 @@ impl Writer {
         }
     }
 
-    /// Waits until nothing waits to be written. From then until the next part is taken up, the caller may write by itself.
+    /// Waits until all parts are written. The caller may then write directly, until the next part
+    /// is accepted.
     pub(super) fn wait(&self) -> Result<(), StopCause> {
         match &self.by {
             By::Caller(_) => Ok(()),
@@ -192,19 +195,19 @@ impl Drop for Writer {
         if let By::Thread { desk, thread } = &mut self.by {
             desk.shelf.lock().closed = true;
             desk.work.notify_one();
-            // The files are to be closed when this returns. Its panics are caught where they happen.
+            // Join, so that the files are closed on return. The thread catches its own panics.
             let _ = thread.take().map(JoinHandle::join);
         }
     }
 }
 
-/// Where parts are handed over.
+/// The queue to the writer thread.
 #[derive(Default)]
 struct Desk {
     shelf: Mutex<Shelf>,
-    /// There is something to write, or nothing will come any more.
+    /// Signalled when there is a part to write, or the queue is closed.
     work: Condvar,
-    /// Something has been written, or could not be.
+    /// Signalled when a write has finished or failed.
     done: Condvar,
 }
 
@@ -260,7 +263,8 @@ impl Desk {
         shelf.written().map(drop)
     }
 
-    /// Writes until the desk is closed, or a write fails: after that, nobody knows what the disk holds.
+    /// Writes until the queue is closed or a write fails, after which the disk's content is
+    /// unknown.
     fn serve(&self, files: &Files, wake: impl Fn()) {
         while let Some(part) = self.take() {
             let result = catch_unwind(AssertUnwindSafe(|| files.append(&part)))

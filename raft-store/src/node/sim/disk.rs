@@ -1,5 +1,5 @@
-//! A simulated disk: it writes when the scheduler has it so. What was synced survives a crash; of what waits or is being written,
-//! as much may survive as was handed over first.
+//! A simulated disk that writes when the scheduler says so. Synced writes survive a crash; of the
+//! pending ones, any prefix may.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -77,19 +77,19 @@ impl Image {
     }
 }
 
-/// A write that was handed over. It is one record with a checksum, so there are no halves.
+/// A pending write. It is one record with a checksum, so it is atomic.
 struct Write {
     number: u64,
     entries: Vec<Entry>,
     hard_state: HardState,
 }
 
-/// What is on its way to a disk.
+/// A disk's pending writes.
 #[derive(Default)]
 struct Desk {
     /// Not durable yet.
     writes: VecDeque<Write>,
-    /// What the member is told to be durable.
+    /// The last write that is reported as durable.
     written: u64,
     has_failed: bool,
 }
@@ -159,7 +159,7 @@ impl SimDisk {
     pub(super) fn take_snapshot(&self, meta: &Meta, state: &State, kept: u64) {
         let mut durable = self.durable.lock().unwrap();
         if durable.last().index < meta.position.index {
-            // Only with a mistake planted: nothing is applied before it is written.
+            // Happens only with an injected fault: nothing is applied before it is written.
             for write in self.desk.lock().unwrap().writes.drain(..) {
                 durable.write(&write.entries, Some(&write.hard_state));
             }
@@ -261,7 +261,7 @@ impl Disk for SimDisk {
     }
 
     fn install(&mut self, _: &Meta) -> Result<(), StopCause> {
-        // Done as one with keeping the snapshot; see the world.
+        // The simulated world does this atomically with keeping the snapshot.
         Ok(())
     }
 }

@@ -1,8 +1,8 @@
-//! What clients did and saw, and whether it is what a single store without faults could have shown them.
+//! Records clients' operations, and checks that they are linearizable.
 //!
-//! Every write has a revision, and the revisions are the order in which the writes took effect. So linearizability needs
-//! no search: the store's own history is replayed, every answer must be what it says at the answer's revision, and
-//! revisions must not go back between an answer and a request made after it.
+//! Every write has a revision, and revisions give the order in which writes took effect, so the
+//! check needs no search. The store's history is replayed: every response must match it at the
+//! response's revision, and revisions must not decrease from a response to a later request.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -26,7 +26,7 @@ pub(super) enum Asked {
     },
 }
 
-/// What it was told.
+/// The response that the client got.
 #[derive(Clone, Debug)]
 pub(super) enum Told {
     /// It wrote, at this revision.
@@ -70,7 +70,7 @@ pub(super) fn check(
         }
     }
 
-    // What an answer says must be so at its revision.
+    // Each response must match the state at its revision.
     let mut by_revision: BTreeMap<Revision, Vec<&Operation>> = BTreeMap::new();
     for operation in operations {
         match (&operation.asked, &operation.told) {

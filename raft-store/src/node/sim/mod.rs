@@ -1,8 +1,9 @@
-//! Whole groups under a seeded scheduler, with a network that delays, loses, repeats and parts, and disks that tear
-//! and fail: the core of real members, without threads, time or I/O. The same seed is the same run.
+//! A deterministic simulation of whole groups: the real members' core, without threads, time or
+//! I/O. The network delays, loses, duplicates and partitions, and disks tear and fail. The same
+//! seed gives the same run.
 //!
-//! A run ends with everything healed. Then all members must hold the same, every answer that a client got must be right
-//! ([`history`]), and every watcher must have seen every change once and in order.
+//! A run ends with all faults healed. Then all members must hold the same state, every response
+//! must be correct ([`history`]), and every watcher must have seen every change once and in order.
 //!
 //! `EUSTON_SIM_SEEDS=FROM..TO` runs other seeds than the default ones.
 
@@ -23,7 +24,7 @@ const SEEDS: std::ops::Range<u64> = 0..1000;
 /// - 4497: a member's question for a read arrived twice, and old answers to it confirmed younger reads of a deposed leader.
 const FOUND: &[u64] = &[97, 100, 4497];
 
-/// What goes wrong, and how often.
+/// The faults to inject, and their rates.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Faults {
     /// Probability that a frame is lost.
@@ -38,7 +39,7 @@ pub(super) struct Faults {
     disk: f64,
     /// Virtual milliseconds that a write takes at least, and never less than 1.
     write_min: u64,
-    /// Virtual milliseconds that a write takes, at most and but for some that take much longer.
+    /// Virtual milliseconds that a write takes at most, apart from occasional stalls.
     write_max: u64,
     /// Milliseconds between two disturbances (crash, partition, pause), about; 0 for none.
     disturbance_every: u64,
@@ -47,20 +48,20 @@ pub(super) struct Faults {
     planted: Option<Planted>,
 }
 
-/// A mistake made on purpose. The simulation is worth something if it finds every one of them.
+/// A deliberately injected bug. The simulation must detect each of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Planted {
     /// Writes are not synced.
     SkippedSyncs,
-    /// Members answer before what they answer for is synced.
+    /// Members respond before the data is synced.
     EarlyAnswers,
-    /// Reads are answered without asking the group.
+    /// Reads skip the leadership confirmation.
     StaleReads,
     /// Members forget whom they voted for when they crash.
     ForgottenVotes,
-    /// Members vote for whoever asks, however far behind.
+    /// Members vote for any candidate, however far behind.
     UncheckedVotes,
-    /// What is sent to the leader again is done again.
+    /// A resent command is applied again.
     RepeatedWrites,
     /// A watch leaves out a change.
     LostEvents,
@@ -75,7 +76,7 @@ impl Faults {
         self.planted == Some(planted)
     }
 
-    /// A mixture that depends on the seed, so that quiet and rough runs are both had.
+    /// A mix of faults that depends on the seed, so that there are both calm and rough runs.
     fn mixture(seed: u64) -> Self {
         let level = |of: &[f64]| of[(seed / 7 % of.len() as u64) as usize];
         Self {
@@ -116,7 +117,7 @@ fn groups_keep_their_word_whatever_happens() {
     }
 }
 
-/// Seeds within which a planted mistake has to be found.
+/// Seeds within which an injected bug must be detected.
 const FOUND_WITHIN: u64 = 200;
 
 #[test]
@@ -135,7 +136,7 @@ fn every_planted_mistake_is_found_by_the_check_that_is_there_for_it() {
     check(Planted::StrayWrites, &[differ]);
 }
 
-/// Plants a mistake and runs seeds until it is found, by a check whose words are among those expected.
+/// Injects a bug and runs seeds until a check fails with one of the expected messages.
 fn check(planted: Planted, expect: &[&str]) {
     let verbose = env::var_os("EUSTON_SIM_VERBOSE").is_some();
     let faults = Faults {

@@ -19,7 +19,7 @@ pub struct Backup {
     chunks: Option<Receiver<io::Result<Bytes>>>,
 }
 
-/// What it is of, by the form that it gets.
+/// The content to stream, by format.
 enum Source {
     Own(Meta, State),
     Etcd(State),
@@ -59,7 +59,7 @@ impl Backup {
                 };
                 let written = write(&source, out);
                 if let Err(error) = written {
-                    // Fails where nobody takes it any more, which ended the writing in the first place.
+                    // Fails if the receiver is gone, which is what stopped the writing.
                     let _ = sender.send(Err(error));
                 }
             })?;

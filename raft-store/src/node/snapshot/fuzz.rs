@@ -1,4 +1,4 @@
-//! Snapshots of blocks that are made up, with checksums that fit.
+//! A fuzz target for snapshots, with arbitrary blocks and valid checksums.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is what is looked for")]
 
@@ -81,11 +81,11 @@ fn end_of(blocks: &[Vec<u8>]) -> Vec<u8> {
     end_block(end)
 }
 
-/// Reads the bytes as a snapshot, and as blocks of one whose checksums and end fit. What is read must be written and
-/// read as the same, and be a state that can be worked with.
+/// Reads the bytes as a snapshot, and as the blocks of one with valid checksums and a valid end.
+/// Anything that is read must survive a round trip, and be a usable state.
 ///
 /// # Panics
-/// Where it is not so.
+/// If it does not.
 pub(crate) fn snapshot(data: &[u8]) {
     let _ = read_all(data);
     let mut choices = Choices::new(data);

@@ -38,21 +38,22 @@ pub(super) use tests::seed;
 use writer::Writer;
 
 const MAGIC: &[u8; 8] = b"EUSTSNAP";
-/// Written. Formats 1, which had neither group nor leases, and 2, which had no hash, are read too.
+/// The format that is written. Formats 1, which had neither group nor leases, and 2, which had no
+/// hash, are read too.
 const FORMAT: u32 = 3;
 /// The first with a hash at its end.
 const FORMAT_HASHED: u32 = 3;
 const FORMAT_FIRST: u32 = 1;
 const EXTENSION: &str = "snapshot";
-/// Of a snapshot from another member while log and state are being replaced by it.
+/// The extension of a received snapshot while it replaces the log and the state.
 const INSTALLING: &str = "installing";
 /// Blocks are closed at about this size.
 const BLOCK_BYTES: usize = 1 << 20;
 /// Leases in a block: about as many bytes.
 const BLOCK_LEASES: usize = 1 << 16;
 
-/// Bytes of a snapshot that may wait in the kernel to be written, which the disk takes in some ten milliseconds. Were it all of them, a sync
-/// of the log would wait behind some hundred megabytes, and with it every client.
+/// Unsynced bytes of a snapshot, which the disk writes in a few tens of milliseconds. Without this
+/// limit, a sync of the log, and every client, could wait behind hundreds of megabytes.
 const UNSYNCED_BYTES: usize = 4 << 20;
 
 /// A file that is synced as it is written.
@@ -86,7 +87,7 @@ pub enum SnapshotFormat {
     Etcd,
 }
 
-/// What a snapshot is of.
+/// A snapshot's metadata.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Meta {
     pub(super) cluster_id: u64,
@@ -97,7 +98,7 @@ pub(crate) struct Meta {
 }
 
 impl Meta {
-    /// Of a copy that no log goes on from.
+    /// For a backup, which no log continues.
     pub(super) fn of_no_log(cluster_id: u64) -> Self {
         Self {
             cluster_id,
@@ -113,12 +114,12 @@ pub(super) struct Loaded {
     pub(super) state: State,
     pub(super) bytes: u64,
     pub(super) format: SnapshotFormat,
-    /// Of all that it holds: blake3, or for one of etcd's the SHA-256 at its end.
+    /// The hash of its content: blake3, or the trailing SHA-256 of an etcd snapshot.
     pub(super) hash: [u8; 32],
 }
 
 impl Loaded {
-    /// Of a member that has joined and not heard from the group yet.
+    /// The empty state of a member that has joined but not heard from the group yet.
     pub(super) fn nothing(cluster_id: u64) -> Self {
         Self {
             meta: Meta::of_no_log(cluster_id),
@@ -180,7 +181,7 @@ pub(super) fn read(path: &Path) -> Result<Loaded, OpenError> {
     })
 }
 
-/// Reads a snapshot that left a store: this one, or etcd.
+/// Reads a backup of this store or of etcd.
 pub(super) fn read_backup(path: &Path) -> Result<Loaded, OpenError> {
     let (mut file, bytes) = open(path)?;
     if !etcd::is_database(&mut file).map_err(OpenError::io("reading", path))? {
@@ -217,9 +218,9 @@ fn refused(path: &Path, why: Unreadable) -> OpenError {
     }
 }
 
-/// Makes a snapshot that was taken in from another member the one of this member. The log is begun anew by `install`
-/// in the middle of it: until then the snapshot has a name of its own, by which a start after a crash knows that it has to
-/// go on from here.
+/// Makes a received snapshot this member's own, and calls `install` to reset the log on the way.
+/// Until that is done, the file has a special name, which tells a restart after a crash to resume
+/// from it.
 pub(super) fn keep(
     received: &Path,
     position: Position,

@@ -1,4 +1,4 @@
-//! A state from the blocks of a snapshot, believing nothing that they say.
+//! Reads a state from the untrusted blocks of a snapshot.
 
 use std::io::{self, Read};
 

@@ -46,7 +46,7 @@ pub(super) fn full() -> State {
         txn(vec![put("a", 2), put("b", 3), put("c", 0)]),
         txn(vec![put("a", i64::MIN), put("d", 3)]),
         Command::Compact(2),
-        // History may speak of leases that are no more.
+        // History may refer to revoked leases.
         Command::LeaseRevoke { id: 3 },
         txn(vec![Op::Delete {
             range: KeyRange::key("c"),
@@ -189,7 +189,7 @@ proptest! {
             blocks.swap(one, other);
         }
         if let Ok((_, mut state)) = read(&sealed(&blocks)) {
-            // What was read can be worked with.
+            // The state that was read must be usable.
             let _ = written(&state);
             state.apply_command(&Command::Txn(Txn::delete(KeyRange::all())));
             state.apply_command(&Command::Txn(Txn::put("a", "b")));

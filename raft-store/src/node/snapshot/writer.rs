@@ -18,7 +18,7 @@ pub(super) struct Writer<'a, W> {
 }
 
 impl<'a, W: Write> Writer<'a, W> {
-    /// One that gives up at the next block once it is cancelled.
+    /// A writer that stops at the next block once it is cancelled.
     pub(super) fn new(out: W, cancelled: &'a AtomicBool) -> Self {
         Self {
             out,
@@ -129,7 +129,7 @@ impl<'a, W: Write> Writer<'a, W> {
             proto::Kind::Revisions(revisions) => {
                 self.end.revisions += revisions.revisions.len() as u64;
             }
-            // The number of blocks vouches for them.
+            // The count of blocks covers these.
             proto::Kind::Head(_)
             | proto::Kind::Group(_)
             | proto::Kind::Leases(_)

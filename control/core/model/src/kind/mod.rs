@@ -20,7 +20,7 @@ pub use rules::Rules;
 use rules::Typed;
 pub use subresource::{Part, ProxyTo, Subresource};
 
-/// How a kind is called, and where it is served.
+/// A kind's names, group and scope.
 #[derive(Debug, Clone)]
 pub struct Names {
     /// API group; empty for core.
@@ -76,17 +76,17 @@ const VERBS_NO_DELETE_COLLECTION: &[&str] = &[
     "create", "delete", "get", "list", "patch", "update", "watch",
 ];
 
-/// The verbs of a kind whose objects are not kept.
+/// The verbs of a kind whose objects are not stored.
 const VERBS_VIRTUAL: &[&str] = &["get", "list"];
 
-/// What becomes of what an object owns when it goes (`DefaultGarbageCollectionPolicy`).
+/// What happens to an object's dependents when it is deleted (`DefaultGarbageCollectionPolicy`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dependents {
-    /// They go too.
+    /// They are deleted too.
     Deleted,
-    /// They stay: so it was when the kind was new, and clients count on it.
+    /// They are kept. This was the kind's original behaviour, and clients rely on it.
     Orphaned,
-    /// Objects of this kind own nothing, whatever a client asks for.
+    /// Objects of this kind have no dependents, whatever a client requests.
     None,
 }
 
@@ -99,45 +99,48 @@ pub type FieldValues = Vec<(Cow<'static, str>, String)>;
 
 /// A registered kind.
 pub struct Kind {
-    /// How it is called.
+    /// Its names.
     pub names: Names,
     /// Group and plural of the row that stores its objects, if that is another group's.
     pub stored_as: Option<(String, String)>,
-    /// The API version that the paths of fields' owners are of, if that is not its own.
+    /// The API version of the paths in its managed fields, if that is not its own.
     pub owned_in: Option<&'static str>,
     /// The API version that its objects are stored in, if that is another one than the above.
     pub stored_in: Option<String>,
-    /// What hangs below it.
+    /// Its subresources.
     pub subresources: Vec<Subresource>,
-    /// The verbs that it answers, as discovery lists them.
+    /// Its verbs, as discovery lists them.
     pub verbs: &'static [&'static str],
     /// True if PUT of an absent object creates it.
     pub create_on_update: bool,
-    /// True if decisions about requests are made from its objects: a write is answered when the cache has it.
+    /// True if authorization or admission reads its objects. A write then returns only once the
+    /// cache has it.
     pub decides: bool,
     /// True if PUT must name the version that it replaces.
     pub update_needs_version: bool,
-    /// True if DELETE is answered with the object as it last was, and not with a Status.
+    /// True if DELETE returns the object's last state instead of a Status.
     pub return_deleted_object: bool,
-    /// What becomes of what an object owns, where neither client nor object says so.
+    /// The default policy for dependents, if neither the client nor the object sets one.
     pub dependents: Dependents,
     /// Its JSON schema, for OpenAPI.
     pub schema: Documentation,
     /// Its request counts and durations.
     pub metrics: RequestMetrics,
-    /// What is particular to it.
+    /// Its kind-specific behaviour.
     pub rules: Box<dyn Rules>,
     /// The source of its objects, if they are not stored.
     pub virtual_source: Option<VirtualSource>,
-    /// The subresource that creating one is, and the plural of the kind whose it is, if that is all there is to it.
+    /// If creating one only invokes a subresource of another kind: that kind's plural, and the
+    /// subresource.
     pub creates: Option<(&'static str, Subresource)>,
-    /// What everybody who asks for it in this version should know.
+    /// The deprecation warning for this version.
     pub deprecated: Option<String>,
-    /// Why none can be created for now, in a sentence.
+    /// If set, why creation is currently rejected.
     pub closed: Option<&'static str>,
-    /// For a custom kind, the store's key of its definition: without it nothing is created.
+    /// For a custom kind, the store key of its CustomResourceDefinition, which must exist for a
+    /// create to succeed.
     pub guard: Option<String>,
-    /// What those who create its objects own.
+    /// The cached field sets of newly created objects.
     pub beginnings: Beginnings,
     /// The conversion webhook of a custom kind that has one.
     pub conversion: Option<Box<dyn Convert>>,
@@ -238,8 +241,8 @@ impl Kind {
         }
     }
 
-    /// The API version that the paths of fields' owners are of: that in which objects are stored, where
-    /// versions differ in shape.
+    /// The API version of the paths in its managed fields. If versions differ in shape, this is the
+    /// stored one.
     pub fn owned_in(&self) -> String {
         match self.owned_in {
             Some(version) => version.to_owned(),
@@ -287,7 +290,7 @@ impl Kind {
         self
     }
 
-    /// In favour of something newer, as the text says.
+    /// Marks it as deprecated, with this warning.
     #[must_use]
     pub fn deprecated(mut self, text: &str) -> Self {
         self.deprecated = Some(text.to_owned());
@@ -316,7 +319,7 @@ impl Kind {
         self
     }
 
-    /// True if its objects are what nodes measure.
+    /// True if its objects are resource metrics from nodes.
     pub fn is_measured(&self) -> bool {
         self.virtual_source == Some(VirtualSource::Nodes)
     }
@@ -326,12 +329,12 @@ impl Kind {
         self.virtual_source == Some(VirtualSource::Server)
     }
 
-    /// True if its objects are kept.
+    /// True if its objects are stored.
     pub fn is_stored(&self) -> bool {
         self.verbs.contains(&"watch")
     }
 
-    /// Decisions about requests are made from its objects.
+    /// Marks it as a kind that authorization or admission reads.
     #[must_use]
     pub fn decides(mut self) -> Self {
         self.decides = true;
@@ -345,7 +348,7 @@ impl Kind {
         self
     }
 
-    /// DELETE is answered with the object as it last was.
+    /// DELETE returns the object's last state.
     #[must_use]
     pub fn return_deleted_object(mut self) -> Self {
         self.return_deleted_object = true;
@@ -359,7 +362,7 @@ impl Kind {
         self
     }
 
-    /// What becomes of what an object owns, where nobody says so.
+    /// Sets the default policy for dependents.
     #[must_use]
     pub fn dependents(mut self, dependents: Dependents) -> Self {
         self.dependents = dependents;

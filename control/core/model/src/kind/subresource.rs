@@ -1,6 +1,6 @@
 //! Subresources, and the part of an object that a write changes.
 
-/// What hangs below an object's path.
+/// A subresource of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subresource {
     /// `status`: the controller's half of the object.
@@ -13,7 +13,7 @@ pub enum Subresource {
     Log,
     /// `finalize`: a namespace's own finalizers.
     Finalize,
-    /// `approval`: somebody's decision about it.
+    /// `approval`: the decision on a certificate signing request.
     Approval,
     /// `token`: a new token of a service account.
     Token,
@@ -23,7 +23,7 @@ pub enum Subresource {
     Attach,
     /// `portforward`: connections to ports of a pod.
     PortForward,
-    /// `proxy`: requests to what stands behind the object.
+    /// `proxy`: forwards requests to the node, pod or Service.
     Proxy(ProxyTo),
     /// `eviction`: a deletion that budgets may refuse.
     Eviction,
@@ -35,7 +35,7 @@ pub enum Subresource {
     Data,
 }
 
-/// Whom the subresource `proxy` speaks to.
+/// The target of the subresource `proxy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProxyTo {
     /// The agent of the node.
@@ -68,7 +68,7 @@ impl Subresource {
         }
     }
 
-    /// The verbs it answers, as discovery lists them.
+    /// Its verbs, as discovery lists them.
     pub fn verbs(self) -> &'static [&'static str] {
         match self {
             Subresource::Status

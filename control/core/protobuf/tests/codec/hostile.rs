@@ -1,4 +1,4 @@
-//! Bytes from somebody who means harm: an error each time, never a panic, and bounded memory.
+//! Hostile input must give an error, never a panic, with bounded memory.
 
 use crate::full;
 

@@ -54,7 +54,7 @@ fn a_message_in_parts_and_out_of_order_is_merged() {
         part(json!({ "metadata": { "name": "a", "labels": { "x": "1" } } })),
         part(json!({ "spec": { "nodeName": "n", "containers": [{ "name": "d" }] } })),
         part(json!({ "metadata": { "name": "b", "labels": { "y": "2" } } })),
-        // Field 900, which nobody knows.
+        // An unknown field, number 900.
         b"\xa2\x38\x01x".to_vec(),
     ]
     .concat();

@@ -50,8 +50,8 @@ fn tests_absence(document: &Value, operation: &PatchOperation) -> bool {
     test.value.is_null() && is_absent(document, &test.path)
 }
 
-/// What replaces a field that its object does not have adds it. So it is in Kubernetes too, and not in the RFC: people replace
-/// labels without a look whether there are any.
+/// Turns a `replace` of a missing field into an `add`. Kubernetes does this, unlike the RFC, and
+/// users replace labels without checking that they exist.
 fn as_addition(document: &Value, operation: &PatchOperation) -> Option<PatchOperation> {
     let PatchOperation::Replace(replace) = operation else {
         return None;
@@ -73,7 +73,7 @@ fn is_absent(document: &Value, path: &Pointer) -> bool {
     })
 }
 
-/// In the words of the library that kube-apiserver uses, which people search for.
+/// The error message of the library that kube-apiserver uses, so that users can search for it.
 fn explain(operation: &PatchOperation, kind: &PatchErrorKind) -> String {
     let path = operation.path();
     let (name, from) = match operation {

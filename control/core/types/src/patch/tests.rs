@@ -212,7 +212,7 @@ fn hostile_bodies_are_refused_or_cheap() {
         Err(PatchError::Malformed(_))
     ));
 
-    // 50,000 items merged, ordered and deleted: linear, so done before anyone notices.
+    // 50,000 items are merged, ordered and deleted, which must take linear time.
     let many: Vec<Value> = (0..50_000)
         .map(|i| json!({ "name": i.to_string() }))
         .collect();
@@ -266,7 +266,7 @@ fn copies_that_double_are_refused() {
 
 #[test]
 fn nesting_step_by_step_is_refused() {
-    // Each operation is shallow; together they would overflow the stack of whoever drops it.
+    // Each operation is shallow, but dropping their combined result would overflow the stack.
     let patch = operations(
         5_000,
         |i| json!({"op": "add", "path": format!("{}/a", "/a".repeat(i)), "value": {}}),

@@ -170,7 +170,7 @@ pub fn types() -> &'static Types {
     static TYPES: OnceLock<Types> = OnceLock::new();
     TYPES.get_or_init(|| match parse::parse(TEXT) {
         Ok(types) => types,
-        // Part of the program: the unit tests parse this very text.
+        // The table is compiled in, and the unit tests parse it.
         Err(error) => unreachable!("the built-in schema table is damaged: {error}"),
     })
 }

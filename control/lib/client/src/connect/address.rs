@@ -46,7 +46,7 @@ impl fmt::Display for ServerAddress {
     }
 }
 
-/// A text that names no server.
+/// An invalid server address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not the address of a server: {why}; write it as https://HOST:PORT")]
 pub struct AddressError {

@@ -76,13 +76,13 @@ async fn dial_one(servers: &Servers, server: &ServerAddress) -> Result<ServerStr
     Ok(ServerStream::new(tls, servers.clone(), server.clone()))
 }
 
-/// What a response tells of the connection that it came over, in its extensions.
+/// A response extension that identifies its connection.
 #[derive(Clone)]
 pub(super) struct Via {
     pub(super) server: ServerAddress,
-    /// Breaks the connection with all that is under way on it.
+    /// Aborts the connection and its in-flight requests.
     pub(super) cut: CancellationToken,
-    /// Whether that is going to happen.
+    /// Whether the connection is going to be aborted.
     pub(super) doomed: Arc<AtomicBool>,
 }
 
@@ -92,7 +92,7 @@ pub(super) struct ServerStream {
     servers: Servers,
     via: Via,
     cut: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// Of HTTP/2 alone: nobody has to say anything between two requests of HTTP/1.1.
+    /// Only for HTTP/2: an HTTP/1.1 connection is normally silent between requests.
     silence: Option<Silence>,
 }
 

@@ -8,7 +8,7 @@ use tokio_rustls::rustls::ClientConfig;
 
 use super::address::ServerAddress;
 
-/// The servers of a connection, and who it says it is. Clones are the same list.
+/// A client's list of servers, and its identity. Clones share them.
 #[derive(Clone)]
 pub struct Servers {
     inner: Arc<Inner>,
@@ -51,8 +51,8 @@ impl Servers {
         self.inner.choice.lock().list.len() < 2
     }
 
-    /// Replaces the servers. A connection that stands is left alone; an empty list is ignored, for
-    /// nothing could then be asked where the servers are.
+    /// Replaces the servers, without affecting open connections. An empty list is ignored, because
+    /// no server could then be asked for a new one.
     pub fn set(&self, list: Vec<ServerAddress>) {
         self.inner.choice.lock().set(list);
     }
@@ -62,7 +62,7 @@ impl Servers {
         self.order().into_iter().next()
     }
 
-    /// Shows another certificate on connections that are made from now on, after a renewal.
+    /// Presents another certificate on new connections, after a renewal.
     ///
     /// # Errors
     /// When the identity is not usable; the one before stays.
@@ -158,7 +158,7 @@ mod tests {
         check(&choice, &["c", "a", "b"]);
         assert!(choice.give_up(&servers(&["c"])[0]));
         check(&choice, &["a", "b", "c"]);
-        // One that is not preferred any more moves nobody.
+        // Giving up a server that is no longer preferred changes nothing.
         assert!(choice.give_up(&servers(&["c"])[0]));
         check(&choice, &["a", "b", "c"]);
     }

@@ -1,8 +1,9 @@
-//! Whether a server that says nothing is gone.
+//! Detects a dead server by its silence.
 //!
-//! A connection that is quiet gets pings, which are answered; and any byte is a sign of life, so that one which is busy is never
-//! taken for dead, however long a ping may wait behind what else there is to send. Silence is measured in looks at regular times
-//! and not by the clock: a process that was held up itself has heard nothing meanwhile, and has yet to read what came.
+//! An idle connection is pinged, and any received byte counts as a sign of life. So a busy
+//! connection is never taken for dead, however long a ping is queued. Silence is counted in
+//! periodic checks, not by the clock: a process that was paused has yet to read what arrived
+//! meanwhile.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-/// Between two looks.
+/// The interval between checks.
 const EVERY: Duration = Duration::from_millis(350);
 /// Consecutive checks without a byte after which a server on a fast link is given up: under two seconds.
 const LOOKS: u32 = 5;
@@ -38,7 +39,7 @@ impl Silence {
         }
     }
 
-    /// The server said something.
+    /// Records that data has arrived.
     pub(super) fn ends(&mut self) {
         self.looks = 0;
         self.extra_looks.get_or_insert_with(|| {
@@ -47,7 +48,7 @@ impl Silence {
         });
     }
 
-    /// Ready when it has lasted too long. To be asked after an attempt to read, which found nothing.
+    /// Ready when the silence has lasted too long. Poll it after a read that found nothing.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, is_alone: bool) -> Poll<()> {
         let adapted = LOOKS.saturating_add(self.extra_looks.unwrap_or(0));
         let most = match is_alone {
@@ -90,7 +91,7 @@ mod tests {
                 "it said something in between"
             );
         }
-        // This process had no turn for a minute.
+        // This process was paused for a minute.
         tokio::time::advance(Duration::from_secs(60)).await;
         assert!(!lasts(EVERY * 4, false).await, "that was nobody's silence");
         assert!(lasts(EVERY * 6, false).await);

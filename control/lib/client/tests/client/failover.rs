@@ -1,5 +1,5 @@
-//! A client of several servers, which are real ones on 127.0.0.1 to 127.0.0.3, and what it does when they
-//! stop, hang, refuse or are somebody else's.
+//! A client of several real servers on 127.0.0.1 to 127.0.0.3, and how it behaves when they stop,
+//! hang, refuse or belong to another cluster.
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -37,8 +37,8 @@ fn authority() -> (Authority, tempfile::TempDir) {
     (Authority::load_or_create(dir.path()).unwrap(), dir)
 }
 
-/// Says at `/who` which it is and who asks, streams for ever at `/stream`, and at `/well` says whether it can
-/// serve.
+/// A test server: `/who` reports its number and the client, `/stream` streams forever, and `/well`
+/// reports whether it can serve.
 async fn serve(authority: &Authority, number: u8) -> Server {
     let (stop, unwell) = (CancellationToken::new(), CancellationToken::new());
     let ill = unwell.clone();
@@ -141,7 +141,7 @@ async fn all_servers_are_one_to_the_caller() {
 #[tokio::test]
 async fn with_no_server_left_the_error_names_them_all() {
     let (authority, _dir) = authority();
-    // Nobody listens there.
+    // Nothing listens there.
     let dead = SocketAddr::from(([127, 0, 0, 1], 1));
     let (client, _) = dial(&[dead], &authority, None);
     let error = ask(&client, "/who").await.unwrap_err().to_string();
@@ -217,8 +217,8 @@ async fn a_new_certificate_is_shown_on_the_next_connection() {
     }
 }
 
-/// Passes bytes to and fro until it is frozen; then it holds its connections and takes new ones, and says
-/// nothing any more, as a machine does that has lost its power or its network.
+/// A TCP proxy that can be frozen. It then keeps and accepts connections but sends nothing, like a
+/// machine that has lost its power or its network.
 async fn freezable(to: SocketAddr) -> (SocketAddr, CancellationToken) {
     let listener = TcpListener::bind("127.0.0.3:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -266,6 +266,6 @@ async fn a_server_that_dies_silently_is_noticed_and_left() {
     let answer = tokio::time::timeout(PATIENCE, answer).await;
     assert_eq!(answer.expect("an answer"), "2 nobody HTTP/2.0");
     assert_eq!(list.preferred(), Some(second.address.into()));
-    // For people who look at it: pings take up to 1.75 s, the dead server 1 s more.
+    // For information: pings take up to 1.75 s, and the dead server 1 s more.
     println!("at another server after {:?}", frozen.elapsed());
 }

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::Line;
 
-/// For what should take a moment.
+/// The timeout for steps that should be quick.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Knows where the leader is, unless it leads itself.

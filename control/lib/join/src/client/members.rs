@@ -1,4 +1,4 @@
-//! Looking after the group of servers from outside, with an administrator's client.
+//! Manages the group of servers with an administrator's client.
 
 use http::Method;
 use kube::Client;
@@ -9,7 +9,7 @@ use crate::wire::{ALARMS_PATH, AlarmList, MEMBERS_PATH, MemberList, ReplaceReque
 
 const NO_BODY: Option<&()> = None;
 
-/// What the cluster, or the way to it, said to a wish about its group of servers.
+/// A failed request about the group of servers.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action}: {why}")]
 pub struct MembersError {
@@ -17,16 +17,16 @@ pub struct MembersError {
     why: String,
 }
 
-/// The members.
+/// Lists the members.
 ///
 /// # Errors
-/// With the cluster's sentence, or why it could not be asked.
+/// The cluster's error message, or why it could not be reached.
 pub async fn list_members(client: &Client) -> Result<MemberList, MembersError> {
     let answer = once(client, Method::GET, MEMBERS_PATH, NO_BODY).await;
     answer.map_err(failed("list the members".to_owned()))
 }
 
-/// Removes a member for good, by name or id. Answers with those that stay.
+/// Removes a member permanently, by name or ID. Returns the remaining members.
 ///
 /// # Errors
 /// As [`list_members`].
@@ -59,8 +59,7 @@ pub async fn move_leader(client: &Client, which: &str) -> Result<MemberList, Mem
     answer.map_err(failed)
 }
 
-/// Puts a new member into the place of another. Answers with the new one; the machine at `peer_url` then joins
-/// as usual.
+/// Replaces a member, and returns the new one. The machine at `peer_url` then joins as usual.
 ///
 /// # Errors
 /// As [`list_members`].
@@ -103,8 +102,8 @@ fn failed(action: String) -> impl FnOnce(Failure) -> MembersError {
     }
 }
 
-/// Names of servers and ids need no escape in a path. What else somebody types becomes `-`s, which is no
-/// member's name, so that the cluster's answer lists those that there are.
+/// Names and IDs need no escaping in a path. Other characters become `-`, which matches no member,
+/// so that the cluster's error lists the existing ones.
 fn path(which: &str, action: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
     let which: String = which

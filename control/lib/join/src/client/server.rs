@@ -20,27 +20,27 @@ use crate::wire::{JOIN_SERVER_PATH, ServerRequest, ServerResponse};
 pub struct ServerJoin {
     /// Servers to ask, any of which will do.
     pub servers: Vec<ServerAddress>,
-    /// A server's token; needed the first time.
+    /// A server token; needed only for the first join.
     pub token: Option<JoinToken>,
     /// The server's name.
     pub name: String,
     /// Where other members reach it: `https://HOST:PORT`.
     pub peer_url: String,
-    /// Where the CA and the place in the group are kept (readable by the owner alone).
+    /// Where the CA and the membership are stored, readable only by the owner.
     pub dir: PathBuf,
     /// How long to try where servers cannot be reached or have no leader, such as
     /// [`JOIN_PATIENCE`](super::JOIN_PATIENCE).
     pub patience: Duration,
 }
 
-/// A server that has a place in the group. It is a learner until it is promoted.
+/// A server that is a member of the group. It is a learner until it is promoted.
 #[derive(Debug)]
 pub struct JoinedServer {
     /// The cluster's CA, with its key: a server signs its own certificates, and those of agents.
     pub authority: Authority,
     /// The group.
     pub cluster_id: GroupId,
-    /// What this server is in it.
+    /// This server's member ID.
     pub member_id: GroupId,
     /// The members at the time of joining, this one among them: where a new store finds the group.
     pub members: Vec<Member>,
@@ -48,7 +48,7 @@ pub struct JoinedServer {
 
 const PLACE_FILE: &str = "member.json";
 
-/// What is kept of the place in the group. It is written last: where it is, all is.
+/// The stored membership. It is written last, so its presence means that the join is complete.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Place {
@@ -59,8 +59,8 @@ struct Place {
     members: Vec<Member>,
 }
 
-/// Starts as the member that is stored in `join.dir`; joins with the token where nothing is stored. A machine
-/// that asks twice before its store ever ran gets the same place.
+/// Starts as the member that is stored in `join.dir`, or else joins with the token. A machine that
+/// joins twice before its store has run gets the same member ID.
 ///
 /// # Errors
 /// See [`JoinError`].
@@ -96,7 +96,7 @@ pub async fn join_server(join: &ServerJoin) -> Result<JoinedServer, JoinError> {
         });
     };
     if token.role != Role::Server {
-        // Said here already, so that nothing is sent in vain.
+        // Checked locally, to avoid a request that would fail.
         return Err(JoinError::NeedsToken {
             name: join.name.clone(),
             why: format!("the token {} is an {}'s", token.id, token.role),

@@ -1,4 +1,4 @@
-//! What holds for every request: how many, and how long.
+//! The concurrency limit and the timeout of all requests.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Looking after the group of servers: for administrators. What would cost the group its quorum is
-//! refused by the group itself, whose sentence is passed on.
+//! Administrators' routes for managing the group of servers. The group itself rejects changes that
+//! would cost its quorum, and its message is passed on.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ pub(super) async fn promote(
     request: Request,
 ) -> Result<Json<MemberList>> {
     let member = meant(&inner, &which, asked_by(&request)?, "promote").await?;
-    // Asked twice is asked once.
+    // Promoting is idempotent.
     if member.learner {
         inner.group.promote(member.id).await?;
     }
@@ -57,7 +57,7 @@ pub(super) async fn lead(
     current(&inner).await
 }
 
-/// Answers with the new member, whose machine then joins with its peer URL.
+/// Returns the new member, whose machine then joins with its peer URL.
 pub(super) async fn replace(
     State(inner): State<Arc<Inner>>,
     Path(which): Path<String>,
@@ -110,7 +110,7 @@ fn asked_by(request: &Request) -> Result<Asker> {
     })
 }
 
-/// The member that an administrator wants something done to, with a line in the log.
+/// Finds the member that an administrator's request names, and logs the request.
 async fn meant(inner: &Inner, which: &str, by: Asker, what: &str) -> Result<Member> {
     let members = inner.group.members().await?;
     let member = plan::find(which, &members)?.clone();

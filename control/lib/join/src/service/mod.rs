@@ -26,16 +26,17 @@ use crate::token::{JoinToken, Role, TokenId};
 use crate::tokens::{self, CheckError};
 use crate::wire;
 
-/// Members may do everything.
+/// The group of administrators.
 const MASTERS: &str = "system:masters";
 
-/// Requests under way at a time; one more is told to come back. Each waits for the store, not for the
-/// processor, and joins are rare.
+/// Concurrent requests; further ones are told to retry. They wait for the store, not the CPU, and
+/// joins are rare.
 const REQUESTS_MAX: usize = 64;
-/// How long a request may take. The store's own limit is 10 s, and a join asks it a few things.
+/// The timeout of a request. The store's own is 10 s, and a join makes several calls to it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// For the body of a request to arrive. Strangers who send slowly must not take all places for long.
+/// The timeout for a request's body, so that slow unauthenticated clients cannot hold all permits
+/// for long.
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Lets machines into the cluster. Cheap to clone.
@@ -50,7 +51,7 @@ struct Inner {
     group: Arc<dyn Group>,
     wrong_tokens: WrongTokens,
     requests: Semaphore,
-    /// One server joins at a time here: looking for its place and making it are two steps.
+    /// Serializes server joins, because finding and adding a member are two steps.
     places: Mutex<()>,
 }
 
@@ -180,7 +181,7 @@ fn from(request: &Request) -> String {
     }
 }
 
-/// Who asks, by their certificate.
+/// The client's identity, from its certificate.
 fn peer(request: &Request) -> Result<&PeerIdentity> {
     request
         .extensions()
@@ -188,7 +189,7 @@ fn peer(request: &Request) -> Result<&PeerIdentity> {
         .ok_or_else(|| Refusal::unauthorized("a client certificate of this cluster is required"))
 }
 
-/// Refuses everybody but administrators.
+/// Allows only administrators.
 fn only_masters(request: &Request) -> Result<()> {
     let peer = peer(request)?;
     if peer.organizations.iter().any(|o| o == MASTERS) {

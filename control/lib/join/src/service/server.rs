@@ -1,4 +1,4 @@
-//! Servers: a place in the group, and the CA's key.
+//! Joining as a server: membership in the group, and the CA's key.
 
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ async fn admit(inner: &Inner, asked: &ServerRequest) -> Result<ServerResponse> {
     })
 }
 
-/// The member that the server is. Asked again before it has started, it is the same.
+/// Adds the server as a member. Repeating this before it has started returns the same ID.
 async fn take_place(inner: &Inner, name: &str, peer_url: &str) -> Result<GroupId> {
     let _one_at_a_time = inner.places.lock().await;
     let members = inner.group.members().await?;

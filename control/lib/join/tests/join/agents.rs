@@ -1,4 +1,4 @@
-//! Workers: in with a token, again without one, and nobody in their place.
+//! Agents join with a token, restart without one, and cannot be impersonated.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::PermissionsExt;
@@ -118,7 +118,7 @@ async fn tokens_that_are_wrong_deleted_or_over_are_refused_with_what_to_do() {
         .unwrap();
     let why = refusal(join_agent(&cluster.agent("w1", Some(over.clone()))).await);
     assert!(why.contains("expired at"), "{why}");
-    // The next one that is made clears it away.
+    // Creating the next token removes it.
     cluster.token(Role::Agent).await;
     let listed = tokens::list(&cluster.client).await.unwrap();
     assert!(listed.iter().all(|t| t.id != over.id), "{listed:?}");
@@ -153,7 +153,7 @@ async fn a_name_stays_with_the_machine_that_took_it_until_it_is_freed() {
     std::fs::remove_file(first.dir.join("node.crt")).unwrap();
     join_agent(&first).await.unwrap();
 
-    // Half of what frees a name is not enough: the node may still run.
+    // Removing only the Secret or only the Node does not free the name: the node may still run.
     let secrets: Api<Secret> = Api::namespaced(cluster.client.clone(), "kube-system");
     let params = DeleteParams::default();
     secrets.delete("euston-node-w1", &params).await.unwrap();
@@ -211,7 +211,7 @@ async fn a_renewed_certificate_is_like_the_one_before_and_works() {
         Some(&joined.identity),
     )
     .unwrap();
-    // One that nobody can read is due.
+    // An unreadable certificate is due for renewal.
     let (sender, mut receiver) = watch::channel(Identity {
         cert_pem: String::new(),
         key_pem: String::new(),

@@ -1,4 +1,4 @@
-//! Those who should not get in, and what they send.
+//! Join attempts that must be rejected.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
@@ -178,13 +178,13 @@ async fn many_wrong_tokens_are_told_to_come_back_and_a_right_one_gets_in() {
         if codes.contains(&429) {
             break;
         }
-        // What is bounded is the number in a second, in which a busy machine may not come to so many.
+        // The limit is per second, which a busy machine may not reach at once.
         assert!(begun.elapsed() < PATIENCE, "{codes:?}");
     }
     join_agent(&cluster.agent("w1", Some(good))).await.unwrap();
 }
 
-/// A server that is not of the cluster and writes down what it is sent. It shows `ca_pem` as its CA.
+/// A server outside the cluster that records its requests. It presents `ca_pem` as its CA.
 async fn impostor(
     ca_pem: String,
     stop: CancellationToken,
@@ -217,7 +217,7 @@ async fn a_man_in_the_middle_never_sees_the_secret() {
     let token = cluster.token(Role::Agent).await;
     let stop = CancellationToken::new();
     let _guard = stop.clone().drop_guard();
-    // One shows its own CA, the other passes the true one on, which does not make it a server of it.
+    // One presents its own CA. The other presents the real one, but has no certificate from it.
     for ca_pem in [String::new(), cluster.authority.ca_pem().to_owned()] {
         let passes_on = !ca_pem.is_empty();
         let (address, seen) = impostor(ca_pem, stop.clone()).await;

@@ -102,7 +102,7 @@ async fn what_the_group_refuses_comes_with_its_sentence() {
     assert!(why.starts_with("cannot remove the member s1: "), "{why}");
     let why = move_leader(&admin, "s9").await.unwrap_err().to_string();
     assert!(why.contains("s1") && why.contains(&learner), "{why}");
-    // Asking for what is the case changes nothing.
+    // Requesting the current state changes nothing.
     move_leader(&admin, "s1").await.unwrap();
     promote_member(&admin, "s1").await.unwrap();
     let url = "http://s3.example:2380";
@@ -139,7 +139,7 @@ async fn an_agents_token_lets_no_server_in() {
         }
         other => panic!("{other:?}"),
     }
-    // The cluster goes by what it noted, not by what the text says.
+    // The cluster uses its own record of the role, not the token's text.
     token.role = Role::Server;
     let why = refusal(join_server(&cluster.joining_server("s2", Some(token))).await);
     assert!(why.contains("--role server"), "{why}");

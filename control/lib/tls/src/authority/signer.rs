@@ -13,7 +13,7 @@ use crate::identity::certificates;
 use crate::{Certificate, TlsError};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// Long enough that nobody replaces a CA by surprise; its key never leaves the control plane.
+/// Long enough that a CA does not expire unexpectedly; its key never leaves the control plane.
 const CA_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 60 * 60);
 /// Clocks of two machines differ; a certificate must not be "not yet valid" on the other one.
 const BACKDATE: Duration = Duration::from_secs(5 * 60);

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// After a Secret could not be read. The API server may not know yet that this node needs it.
+/// The retry delay for an unreadable Secret. The API server may not know yet that this node needs
+/// it.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// A Secret, and the hosts that it is for.
@@ -56,7 +57,7 @@ impl Following {
     /// Stops, and forgets the certificates.
     pub(super) async fn end(mut self, certificates: &Certificates) {
         self.task.abort();
-        // It may be in the middle of telling of them. Being aborted is no failure.
+        // Wait for the task, which may be setting certificates. Its cancellation is not an error.
         let _ = (&mut self.task).await;
         certificates.set((&self.key.namespace, &self.key.name), Vec::new());
     }
@@ -103,7 +104,7 @@ async fn keep(
                 return;
             }
         } else {
-            // Whatever comes first; both mean to look again.
+            // Check again after a change or a timeout.
             let _ = tokio::time::timeout(AGAIN, next).await;
         }
     }

@@ -5,7 +5,7 @@ use euston_network::HostPort;
 use k8s_openapi::api::core::v1::Pod;
 use std::net::IpAddr;
 
-/// Has the ports that a pod asks for lead to it, until its address is released.
+/// Routes a pod's host ports to it, until its address is released.
 pub(crate) fn open(node: &Node, pod: &Pod, ip: IpAddr) {
     let created = pod.metadata.creation_timestamp.as_ref();
     let created = created.map_or(0, |time| time.0.as_second());
@@ -21,7 +21,7 @@ fn wanted(pod: &Pod) -> Vec<HostPort> {
     let ports = containers.flat_map(|container| container.ports.iter().flatten());
     let ports = ports.filter_map(|port| {
         let number = u16::try_from(port.host_port?).ok()?;
-        // The API lets no other text in; an address that stands for all is the same as none.
+        // The API validates the address. An unspecified one is the same as none.
         let at = port.host_ip.as_deref().and_then(|ip| ip.parse().ok());
         Some(HostPort {
             at: at.filter(|at: &IpAddr| !at.is_unspecified()),

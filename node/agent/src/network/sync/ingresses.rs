@@ -48,7 +48,7 @@ pub(super) async fn follow(
     loop {
         let batch = tokio::select! {
             batch = changed.next() => batch,
-            // Which of them it concerns is not worth an index: classes change once in a cluster's life.
+            // Classes rarely change, so recheck all Ingresses instead of keeping an index.
             batch = reclassed.next() => batch.map(|_| ChangeBatch::Relist),
         };
         match batch {
@@ -72,7 +72,7 @@ pub(super) async fn follow(
 }
 
 impl Follower {
-    /// Makes the gateway right for one Ingress.
+    /// Updates the gateway for one Ingress.
     async fn take(&mut self, key: ObjectKey) {
         let is_ours = |ingress: &Arc<Ingress>| {
             let class = ingress::class_of(ingress);

@@ -21,8 +21,8 @@ use euston_network::{Certificates, Gateway, GatewayConfig, PodNet, Routes};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// Connections to the gateway at one time: with those to node ports, half of the descriptors that processes commonly may
-/// open.
+/// Concurrent connections to the gateway. With those to node ports, this is half of a common file
+/// descriptor limit.
 const CONNECTIONS_MAX: usize = 16_384;
 
 /// The gateway, with the routes and certificates that it serves.
@@ -55,7 +55,7 @@ impl NetworkSync {
         })
     }
 
-    /// Its ports, for those that are not to take them, and for people.
+    /// The gateway's HTTP and HTTPS ports, for display and so that node ports avoid them.
     pub(crate) fn ports(&self) -> (Option<u16>, Option<u16>) {
         (self.gateway.http(), self.gateway.https())
     }

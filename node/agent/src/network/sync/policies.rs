@@ -44,7 +44,7 @@ pub(crate) fn follow_pods(node: &Arc<Node>, pods: &Informer<BoundPod>) {
         if old.labels() == new.labels() {
             return;
         }
-        // Still there: the pod's worker hears of the change after this.
+        // The address is still assigned: the pod's worker sees the change after this handler.
         let ip = new.status().and_then(|status| status.pod_ip);
         let Some(ip) = ip.and_then(|ip| ip.parse().ok()) else {
             return;

@@ -1,4 +1,4 @@
-//! Lives of pods, told as news and what is done about them.
+//! Pod lifecycles as sequences of events and the expected actions.
 
 use super::*;
 use crate::pod::recover::{essentials, recover};
@@ -28,7 +28,7 @@ impl Story {
         }
     }
 
-    /// Somebody has changed the spec.
+    /// Applies a new spec.
     fn takes(&mut self, spec: Value) {
         let spec: PodSpec = serde_json::from_value(spec).unwrap();
         self.desire = Desire::of(&spec);
@@ -39,7 +39,7 @@ impl Story {
         Now::at(self.second)
     }
 
-    /// What is done now, each action in a few words.
+    /// Plans, and summarizes each action in a few words.
     fn act(&mut self) -> String {
         let plan = plan(&self.desire, &mut self.observed, Now::at(self.second));
         self.wake = plan.wake;
@@ -215,7 +215,7 @@ fn a_crashing_container_waits_longer_each_time() {
     assert_eq!(story.exited(0, 1), "start 0#1");
     story.started(0);
     assert_eq!(story.exited(0, 2), "");
-    // Who waits for its end sees that.
+    // The termination is visible to clients that wait for it.
     assert_eq!(story.shown(), "Running unready Error(2)/1");
     let last = |story: &Story| {
         let status = story.status().container_statuses.unwrap().remove(0);

@@ -223,7 +223,7 @@ fn archive(entries: &[(&str, Option<&str>)]) -> Vec<u8> {
     builder.into_inner().unwrap()
 }
 
-/// An error tells all faults.
+/// The error lists all failed entries.
 fn unpack(pod: &Pod, dir: &str, entries: &[(&str, Option<&str>)]) -> io::Result<()> {
     unpack_bytes(pod, dir, &archive(entries))
 }

@@ -25,30 +25,31 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-/// Changed files are written this long after the change: a burst of changes is one.
+/// The delay before writing changed files, which coalesces bursts of changes.
 const REFRESH_PAUSE: Duration = Duration::from_millis(500);
-/// Volumes that have just been written are looked at again within this time, should something have changed in that very moment. A
-/// thousand pods that begin together do not all look at once.
+/// New volumes are checked again within this time, in case a source changed while they were
+/// written. The checks of pods that start together are spread out.
 const SECOND_LOOK: Duration = Duration::from_secs(60);
-/// Volumes that a container has started without are written so long after that: a thousand pods that start together have other
-/// things to do until then. A few at a time, since nobody waits for them.
+/// The delay before writing the volumes that a container started without, so that a burst of pod
+/// starts goes first. Few are written concurrently, because nothing waits for them.
 const AFTER_START: Duration = Duration::from_secs(1);
 const AFTER_START_AT_ONCE: usize = 2;
-/// What is due is looked for this often; between that, only when something changes.
+/// The interval of checking for due volumes if nothing changes.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// A clock that moved by more seconds than this was set. What is less is made good for by those who look at tokens.
+/// A jump of more seconds than this means that the clock was set. Token validation tolerates less.
 const CLOCK_SET: u64 = 20;
 /// Pods whose volumes are written at one time.
 const AT_ONCE: usize = 8;
-/// A request waits so long for files that its server may look at. While no API server answers, or the disk is full, requests
-/// go on without them, or with those of an earlier agent; one is asked to wait again after [`tokens::RETRY`].
+/// How long a request waits for deferred files. If no API server responds or the disk is full,
+/// requests proceed without them, or with an earlier agent's. One waits again after
+/// [`tokens::RETRY`].
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Without an answer for so long, an attempt to get a token has failed.
+/// The timeout of an attempt to get a token.
 const WRITE_MAX: Duration = Duration::from_secs(30);
 
-/// Something that volumes are made from.
+/// An object that volumes are made from.
 trait Source {
-    /// Another number after every change.
+    /// Changes with every update.
     fn version(&self) -> u64;
 }
 
@@ -58,30 +59,30 @@ impl Source for Arc<Watched> {
     }
 }
 
-/// Volumes of a pod: its uid, and which.
+/// A pod's uid, and one group of its volumes.
 type Which = (Arc<str>, Part);
 
 struct Kept<S> {
     pod: Arc<BoundPod>,
     ip: IpAddr,
     sources: Box<[S]>,
-    /// What the sources' versions came to when they were last looked at.
+    /// The combined version of the sources at the last check.
     seen: u64,
-    /// When they are to be written; `None` while they are.
+    /// When the volumes are next written; `None` during a write.
     due: Option<Instant>,
-    /// Why they are not there, if they have not been written yet: empty before the first attempt.
+    /// Why they have not been written yet, if so; empty before the first attempt.
     missing: Option<Arc<str>>,
 }
 
-/// What becomes of volumes that somebody needs now.
+/// The state of volumes that a caller needs now.
 #[derive(Debug, PartialEq, Eq)]
 enum Claim {
     There,
-    /// Whoever asks writes them.
+    /// The caller must write them.
     Yours,
-    /// Somebody does already.
+    /// Another task is writing them.
     Taken,
-    /// Somebody did, and could not.
+    /// Another task's attempt failed.
     Failed(Arc<str>),
     /// Their pod has ended.
     Gone,
@@ -97,7 +98,7 @@ impl<S: Source> Kept<S> {
 struct Book<S>(AHashMap<Which, Kept<S>>);
 
 impl<S: Source> Book<S> {
-    /// The volumes to write now, and when to look again.
+    /// The volumes to write now, and when to check again.
     fn look(&mut self, now: Instant) -> (Vec<Which>, Instant) {
         let (mut work, mut next) = (Vec::new(), now + LOOK_EVERY);
         for (which, kept) in &mut self.0 {
@@ -117,7 +118,7 @@ impl<S: Source> Book<S> {
         (work, next)
     }
 
-    /// Tokens are good or not by what the clock says now.
+    /// Makes all token volumes due, because their validity depends on the clock.
     fn clock_was_set(&mut self, now: Instant) {
         let tokens = self
             .0
@@ -128,7 +129,8 @@ impl<S: Source> Book<S> {
         }
     }
 
-    /// Somebody needs them now, and may have `waited` for somebody else's attempt to write them.
+    /// Claims volumes that are needed now. `waited` is whether the caller has waited for another
+    /// task's attempt.
     fn claim(&mut self, which: &Which, waited: bool) -> Claim {
         let Some(kept) = self.0.get_mut(which) else {
             return Claim::Gone;
@@ -144,8 +146,8 @@ impl<S: Source> Book<S> {
         }
     }
 
-    /// They have been written, or not, and are to be again at that time. Returns whether something has changed meanwhile; `None`
-    /// if they are no longer kept.
+    /// Records the result of a write, and schedules the next for `again`. Returns whether a source
+    /// changed meanwhile; `None` if the volumes are no longer tracked.
     fn written(
         &mut self,
         which: &Which,
@@ -156,7 +158,7 @@ impl<S: Source> Book<S> {
         kept.due = Some(again);
         match outcome {
             Ok(()) => kept.missing = None,
-            // What is there stays good for a while.
+            // Existing files stay valid for a while.
             Err(why) => kept.missing = kept.missing.take().map(|_| why.into()),
         }
         Some(kept.version() != kept.seen)
@@ -166,7 +168,7 @@ impl<S: Source> Book<S> {
 /// The volumes of a node that are kept current.
 pub(crate) struct VolumeManager {
     book: Mutex<Book<Arc<Watched>>>,
-    /// Some were written, or could not be.
+    /// Notified after each write attempt.
     tried: Notify,
     /// Those that containers have started without, each once.
     later: Mutex<Vec<Which>>,
@@ -185,8 +187,9 @@ impl Default for VolumeManager {
 }
 
 impl VolumeManager {
-    /// Keeps volumes, if they can change. `there` says whether they have just been written; somebody has to need the others
-    /// ([`VolumeManager::there`]). Those that are kept already stay as they are. Returns whether there are any.
+    /// Tracks volumes that can change, unless they are already tracked. `there` is whether they
+    /// have just been written; otherwise they are written on demand ([`VolumeManager::there`]).
+    /// Returns whether there are any.
     pub(crate) fn keep(
         &self,
         node: &Node,
@@ -225,10 +228,11 @@ impl VolumeManager {
         true
     }
 
-    /// Waits until volumes that are kept are there, and writes them if nobody does. Must not be dropped before it ends.
+    /// Waits until tracked volumes are written, and writes them unless another task is doing so.
+    /// Not cancel-safe.
     ///
     /// # Errors
-    /// A sentence about what is missing.
+    /// A message about what is missing.
     pub(crate) async fn there(&self, node: &Node, which: &Which) -> Result<(), String> {
         let mut waited = false;
         loop {
@@ -246,7 +250,7 @@ impl VolumeManager {
         }
     }
 
-    /// Takes a pod as it is now: files may say what has changed.
+    /// Handles a new version of a pod, whose fields may appear in files.
     pub(crate) fn update(&self, node: &Node, uid: &Arc<str>, pod: &Arc<BoundPod>) {
         let mut book = self.book.lock();
         for part in Part::ALL {
@@ -268,18 +272,18 @@ impl VolumeManager {
             book.0.remove(&(uid.clone(), part));
         }
         drop(book);
-        // Whoever waits for its volumes waits for nothing.
+        // Wake the tasks that wait for this pod's volumes.
         self.tried.notify_waiters();
     }
 }
 
-/// How far the machine's clock is ahead of the time since the agent started, in seconds: always as far, unless somebody sets it.
+/// The wall clock minus the monotonic clock, in seconds. It changes only when the clock is set.
 fn lead(now: Now) -> i64 {
     let since = i64::try_from(now.mono.as_secs()).unwrap_or(i64::MAX);
     now.wall.as_second().saturating_sub(since)
 }
 
-/// Keeps them until the agent shuts down.
+/// Keeps volumes current until the agent shuts down.
 pub(crate) async fn run(node: Arc<Node>) {
     let after_starts = async {
         loop {
@@ -287,7 +291,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             tokio::time::sleep(AFTER_START).await;
             let later = std::mem::take(&mut *node.volume_manager.later.lock());
             let node = &node;
-            // What does not work now does when it is due, or when a request comes; an event tells of it.
+            // A failure is reported in an event, and retried when it is due or a request arrives.
             let write = |which| async move { drop(node.volume_manager.there(node, &which).await) };
             let writes = futures::stream::iter(later);
             writes.for_each_concurrent(AFTER_START_AT_ONCE, write).await;
@@ -354,7 +358,7 @@ async fn write_kept(node: &Node, which: &Which) -> Result<(), String> {
                 .event(&about, EventType::Warning, "FailedMount", message);
         }
     }
-    // Those without a token are looked at for good measure.
+    // Volumes without a token are also rechecked, as a precaution.
     let due = match &written {
         Ok(due) => due.unwrap_or(tokens::AGE_MAX),
         Err(_) => tokens::RETRY,
@@ -370,27 +374,28 @@ async fn write_kept(node: &Node, which: &Which) -> Result<(), String> {
     match changed {
         Some(true) => node.configs.changed.notify_one(),
         Some(false) => {}
-        // Its directory is to go, and may have gone before this was written. Nothing goes with the agent.
+        // The pod has terminated, and this write may have recreated its directory, so remove it
+        // again. Nothing is removed at shutdown.
         None if node.shutdown.is_cancelled() => {}
         None => drop(on_disk(move || volumes::remove_pod(&dir)).await),
     }
     written.map(|_| ())
 }
 
-/// Volumes with tokens of a pod whose container starts without them.
+/// The token volumes of a pod whose container starts without them.
 pub(crate) struct Awaited {
-    /// It holds whoever holds this.
+    /// Weak, because the node owns the container that holds this.
     node: Weak<Node>,
     uid: Arc<str>,
-    /// Of the node's own threads: guests wait on theirs.
+    /// The node's runtime. Guests wait on their own threads.
     runtime: Handle,
     there: AtomicBool,
-    /// When somebody last waited in vain.
+    /// When a wait last failed.
     missed: Mutex<Option<Instant>>,
 }
 
 impl Awaited {
-    /// Those volumes must be kept. Must be called on the node's runtime.
+    /// The volumes must already be tracked. Must be called on the node's runtime.
     pub(crate) fn new(node: &Arc<Node>, uid: &Arc<str>) -> Self {
         node.volume_manager
             .later
@@ -415,7 +420,7 @@ impl Filler for Awaited {
             return None;
         }
         let (node, which) = (self.node.clone(), (self.uid.clone(), Part::Tokens));
-        // A task of its own: others wait for it, whatever becomes of the request that came first.
+        // A separate task, so that cancelling the first request does not affect other waiters.
         let written = self.runtime.spawn(async move {
             let node = node.upgrade().ok_or("the node's agent is shutting down")?;
             node.volume_manager.there(&node, &which).await
@@ -471,11 +476,11 @@ mod tests {
         check(&mut book, 0, false, 10_000);
         change();
         check(&mut book, 1_000, false, 1_500);
-        // More of a burst does not put it off.
+        // Further changes in a burst do not postpone the write.
         change();
         check(&mut book, 1_400, false, 1_500);
         check(&mut book, 1_500, true, 61_500);
-        // Not twice at a time; what changes meanwhile is not forgotten.
+        // No concurrent writes, and a change during a write is not lost.
         change();
         check(&mut book, 1_600, false, 61_600);
         assert_eq!(book.written(&which, Ok(()), at(90_000)), Some(true));
@@ -507,15 +512,15 @@ mod tests {
         assert_eq!(book.claim(&which, false), Claim::Taken);
         assert!(book.look(now).0.is_empty(), "somebody writes them");
         book.written(&which, Err("no server"), now);
-        // Who comes later tries again.
+        // A later caller tries again.
         assert_eq!(book.claim(&which, true), Claim::Failed("no server".into()));
         assert_eq!(book.claim(&which, false), Claim::Yours);
         book.written(&which, Ok(()), now);
         assert_eq!(book.claim(&which, true), Claim::There);
-        // They are old now, and still there.
+        // A failed update leaves the old files usable.
         book.written(&which, Err("no server"), now + 2 * LOOK_EVERY);
         assert_eq!(book.claim(&which, false), Claim::There);
-        // Their token may have ended by a clock that was set.
+        // A clock change may have made the token expire.
         assert!(book.look(now + LOOK_EVERY).0.is_empty());
         book.clock_was_set(now);
         assert_eq!(book.look(now).0, std::slice::from_ref(&which));

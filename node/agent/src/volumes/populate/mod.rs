@@ -20,8 +20,9 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// What a pod refers to may come a moment later than the pod: a manifest has an order, and a new namespace gets its
-/// service account and CA from a controller. Only what is not there after this long is reported.
+/// How long a missing object is awaited before it is reported. It may be created just after the
+/// pod: a manifest is applied in order, and a new namespace gets its service account and CA from a
+/// controller.
 const ARRIVAL: Duration = Duration::from_secs(3);
 const ARRIVAL_PAUSE: Duration = Duration::from_millis(100);
 
@@ -57,10 +58,10 @@ impl Part {
 /// The pod's tokens, and how long until one is due.
 type Issued = (tokens::Tokens, Option<Duration>);
 
-/// Writes volumes; waits a moment for what they are made from. Returns how long until a token is due.
+/// Writes volumes, waiting briefly for their sources. Returns how long until a token is due.
 ///
 /// # Errors
-/// What is missing, in a sentence.
+/// A message about what is missing.
 pub(crate) async fn write(
     node: &Node,
     pod: &Pod,
@@ -69,7 +70,7 @@ pub(crate) async fn write(
     part: Part,
 ) -> Result<Option<Duration>, String> {
     let began = Instant::now();
-    // Asked for once, however often the rest has to be tried.
+    // Tokens are requested once, however often the rest is retried.
     let mut issued = None;
     loop {
         match write_now(node, pod, dir, Some(ip), part, &mut issued).await {

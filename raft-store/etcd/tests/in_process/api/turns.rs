@@ -45,7 +45,7 @@ async fn a_lock_is_held_by_one_at_a_time_in_the_order_in_which_they_came() {
     let first = client.lock.lock(lock("l", leases[0])).await.unwrap();
     let first = first.into_inner().key;
     assert_eq!(first, format!("l/{:x}", leases[0]), "as etcd names it");
-    // Who has it gets it again.
+    // The holder gets the lock again.
     let again = client.lock.lock(lock("l", leases[0])).await.unwrap();
     assert_eq!(again.into_inner().key, first);
     let mut waiting = Vec::new();
@@ -56,7 +56,7 @@ async fn a_lock_is_held_by_one_at_a_time_in_the_order_in_which_they_came() {
         }));
         keys_under(&server, "l/", at + 2).await;
     }
-    // One goes away, and leaves no gap: its connection lives on.
+    // A waiter cancels its call, while its connection stays open.
     waiting.remove(0).abort();
     keys_under(&server, "l/", 3).await;
     // Another's lease ends.

@@ -1,4 +1,4 @@
-//! What clients ask, are told, and watch.
+//! Simulated clients: their requests, responses and watches.
 
 use std::future::Future;
 use std::task::{Context, Poll, Waker};
@@ -34,8 +34,8 @@ impl World {
         }
     }
 
-    /// Somebody to ask. Who was added and never made it into the group, or was removed and not told, may be asked too, but need not
-    /// answer for ever.
+    /// Picks a member for a request. During faults, it may be one that never finished joining, or
+    /// was removed without learning of it. Such members need not respond after healing.
     fn some_server(&mut self) -> u64 {
         let id = self.some_node();
         if !self.resting {
@@ -150,7 +150,7 @@ impl World {
         });
     }
 
-    /// Reads what a member has, once it has said that it may be read.
+    /// Reads a member's state after it has confirmed the read.
     fn read(&self, id: u64, life: u64, asked: &Asked) -> Told {
         let Asked::Read { key } = asked else {
             return Told::Unknown;
@@ -178,7 +178,7 @@ impl World {
         }
     }
 
-    /// Takes what a client's watch has to show, on another member if its own is gone.
+    /// Collects a client's watch events, moving to another member if its own is gone.
     fn watch(&mut self, at: usize) {
         let gone = match &self.clients[at].watch {
             Some((id, life, _)) => {
@@ -213,7 +213,7 @@ impl World {
         let mut context = Context::from_waker(Waker::noop());
         let mut idle = 0;
         let mut over = false;
-        // Each poll that is pending may only have given way.
+        // A pending poll may only have yielded, so try a few times.
         while idle < 3 && !over {
             let polled = std::pin::pin!(watcher.next()).poll(&mut context);
             match polled {

@@ -1,4 +1,4 @@
-//! What befalls members: crashes, pauses, partitions, snapshots, changes of the group.
+//! Disturbances: crashes, pauses, partitions, snapshots and membership changes.
 
 use raft::eraftpb::ConfState;
 use rand::Rng;
@@ -17,7 +17,8 @@ use crate::txn::Txn;
 
 impl World {
     pub(super) fn snapshot(&mut self, id: u64) {
-        // At rest, as many as a real member keeps: a snapshot in the place of an entry leaves that write's outcome unknown.
+        // After healing, keep as many entries as a real member: replacing an entry with a snapshot
+        // leaves that write's outcome unknown.
         let kept = self.random.random_range(0..20) + if self.resting { 1_000 } else { 0 };
         let Some(node) = self.nodes.get(&id) else {
             return;

@@ -10,7 +10,7 @@ use crate::mvcc::Outcome;
 use crate::node::Reply;
 use crate::node::frame::{Answer, Proposal, Question};
 
-/// The shortest that there is: how long it takes to find out about the end of a leader is of this order.
+/// The minimum TTL, which is of the same order as detecting a dead leader.
 const TTL_SECONDS: i64 = 2;
 const TTL: u64 = TTL_SECONDS as u64 * 1000;
 
@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// Looks whether a member has lost the lease.
+    /// Checks whether a member has dropped the lease.
     pub(super) fn check_lease(&mut self) {
         let lease = self.holder.lease;
         let mut lost = None;

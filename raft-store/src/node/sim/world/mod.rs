@@ -39,13 +39,14 @@ const CLUSTER: u64 = 99;
 const TICK: u64 = 25;
 /// How long clients and faults are at work, in virtual milliseconds.
 const WORK: u64 = 6_000;
-/// How long the group has to come to rest afterwards.
+/// How long the group gets to converge afterwards.
 const REST: u64 = 8_000;
-/// Once more clients ask, when all has been healed for long: then every member of the group has to answer.
+/// Clients send again in this period, long after healing. Every member of the group must then
+/// respond.
 const HEALED: std::ops::Range<u64> = WORK + 5_000..WORK + 5_400;
-/// When a client gives up.
+/// A client's timeout.
 const PATIENCE: u64 = 2_000;
-/// What disks do once in a while.
+/// The probability that a write stalls.
 const STALL_PROBABILITY: f64 = 0.002;
 const STALL: std::ops::Range<u64> = 200..2_500;
 const CLIENTS: usize = 4;
@@ -92,7 +93,7 @@ struct Running {
 struct Node {
     disk: SimDisk,
     running: Option<Running>,
-    /// Of this start, so that ticks of an earlier one are not taken for its own.
+    /// The number of this start, which identifies stale ticks of an earlier one.
     life: u64,
     /// Until then it does nothing, as a stopped process.
     paused_until: u64,
@@ -104,7 +105,7 @@ struct Node {
 
 enum Happening {
     Tick(u64, u64),
-    /// The disk of a member, in one of its lives, has written all up to a number.
+    /// A member's disk has written up to a number: member, start and write number.
     Written(u64, u64, u64),
     Frame {
         from: u64,
@@ -244,7 +245,7 @@ impl World {
         self.start(id);
     }
 
-    /// Runs until all is at rest, and judges what happened.
+    /// Runs until the group has converged, and checks the result.
     pub(super) fn run(mut self) -> Result<(), String> {
         while let Some(((at, _), happening)) = self.agenda.pop_first() {
             self.now = at;
@@ -356,7 +357,7 @@ impl World {
         }
     }
 
-    /// Has the disk of a member write what waits for it, if it is not at work: as the thread of a real one.
+    /// Starts a member's next write if its disk is idle, like a real writer thread.
     fn write(&mut self, id: u64) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -392,7 +393,7 @@ impl World {
                 if lost || self.cut.contains(&(from, to)) {
                     return;
                 }
-                // Transports promise not to; Raft is not to mind, for its own.
+                // Transports never duplicate frames, but Raft must tolerate duplicates of its own.
                 let ours = !matches!(frame, Frame::Raft(_));
                 if !ours && self.random.random_bool(self.faults.repeat) {
                     let later = self.random.random_range(1..=self.faults.delay_max * 3);
@@ -413,13 +414,13 @@ impl World {
         }
     }
 
-    /// A frame as it arrives where a mistake is planted in how frames are understood.
+    /// Alters a received frame to inject a bug in the handling of frames.
     fn tampered(&mut self, mut frame: Frame) -> Frame {
         match &mut frame {
             Frame::Raft(message) if self.faults.is(Planted::UncheckedVotes) => {
                 let asks = [MessageType::MsgRequestVote, MessageType::MsgRequestPreVote];
                 if asks.contains(&message.get_msg_type()) {
-                    // No log is further than this.
+                    // No log is more up to date than this.
                     message.log_term = u64::MAX;
                     message.index = u64::MAX;
                 }
@@ -427,7 +428,7 @@ impl World {
             Frame::Forward { id, again, .. }
                 if *again && self.faults.is(Planted::RepeatedWrites) =>
             {
-                // Not known under this number, so not known to be there already.
+                // A new ID defeats the deduplication.
                 id.sequence |= 1 << 63;
                 *again = false;
             }
@@ -443,7 +444,7 @@ impl World {
     }
 
     fn happen(&mut self, happening: Happening) {
-        // A paused member gets to see things later.
+        // A paused member handles its events later.
         if let Happening::Tick(id, _)
         | Happening::Written(id, ..)
         | Happening::Frame { to: id, .. }
@@ -535,7 +536,7 @@ impl World {
 
 fn poll_to_rest(task: &mut HubTask) {
     let mut context = Context::from_waker(Waker::noop());
-    // It gives way after every stretch; a few polls without end bring it to where it waits.
+    // It yields after each batch; a few polls bring it to where it waits.
     for _ in 0..8 {
         if task.as_mut().poll(&mut context).is_ready() {
             return;

@@ -1,4 +1,4 @@
-//! The end of a run: all is healed, and what happened is judged.
+//! The end of a run: heals all faults and checks the history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ impl World {
         self.faults = Arc::new(faults);
         for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.set_space(id, DiskSpace::Available);
-            // Started anew, so that their disks fail no more.
+            // Restart the members, so that their disks stop failing.
             if let Some(node) = self.nodes.get_mut(&id) {
                 node.paused_until = 0;
                 node.running = None;
@@ -59,8 +59,8 @@ impl World {
         }
     }
 
-    /// Looks whether what a member has done and said is on its disk, so that it is true after a crash, too. A planted mistake is
-    /// to be found by what it leads to.
+    /// Checks that what a member has applied and sent is on its disk, so that it survives a crash.
+    /// Skipped with an injected bug, which must be detected by its effects.
     pub(super) fn check_word(&mut self, id: u64, sent: &[Sent]) {
         let Some((node, running)) = self
             .nodes
@@ -99,7 +99,7 @@ impl World {
     pub(super) fn judge(mut self) -> Result<(), String> {
         for client in 0..CLIENTS {
             self.hear(client);
-            // What was watched last may have been a member that is not in the group any more, and not told.
+            // The last watched member may have been removed without learning of it.
             self.show(client);
             if let Some(id) = self.newest() {
                 self.watch_on(client, id);
@@ -114,7 +114,7 @@ impl World {
                 });
             }
         }
-        // Who was added and never made it into the group, or was removed and not told, is not of it.
+        // Ignore members that never finished joining, or were removed without learning of it.
         let mut states: Vec<(u64, State)> = Vec::new();
         let newest = self
             .nodes

@@ -1,4 +1,4 @@
-//! Databases that are made up.
+//! A fuzz target for etcd databases.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is what is looked for")]
 
@@ -20,11 +20,11 @@ pub(super) fn read_all(bytes: &[u8]) -> Result<State, Unreadable> {
     read(Cursor::new(bytes), bytes.len() as u64)
 }
 
-/// Reads the bytes as a database, as the pages of one, and as what is in its buckets. What is read must be written and read as
-/// the same.
+/// Reads the bytes as a database, as its pages, and as the entries of its buckets. Anything that is
+/// read must survive a round trip.
 ///
 /// # Panics
-/// Where it is not so.
+/// If it does not.
 pub(crate) fn database(data: &[u8]) {
     check(data);
     check(&of_pages(data));

@@ -48,11 +48,12 @@ const BUCKETS: [&str; 10] = [
     "members_removed",
     META,
 ];
-/// In `meta`: to where a compaction has been done, and to where one was begun. Nobody can read what is before either.
+/// Keys of `meta`: the revisions of the last finished and the last scheduled compaction. Nothing
+/// before either can be read.
 const COMPACTED: &str = "finishedCompactRev";
 const COMPACTING: &str = "scheduledCompactRev";
 
-/// Of a [`Place`] of a deletion, behind the rest.
+/// The suffix of a deletion's [`Place`].
 const DELETED: u8 = b't';
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -224,7 +225,7 @@ pub(super) fn read(input: impl Read + Seek, bytes: u64) -> Result<State, Unreada
     Ok(history.finish()?)
 }
 
-/// Changes on their way into a state, one after the other.
+/// Replays changes into a state, in order.
 struct History {
     restore: Restore,
     compacted: Revision,
@@ -272,7 +273,7 @@ impl History {
             for change in changes {
                 match change {
                     Change::Put(kv) => drop(self.base.insert(kv.key.clone(), kv)),
-                    // What was there before is often compacted away already.
+                    // The key's earlier versions are often compacted already.
                     Change::Delete(key) => drop(self.base.remove(&key)),
                 }
             }

@@ -29,17 +29,17 @@ pub(super) const PAGE_BYTES_MAX: u32 = 64 << 10;
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
 
-/// What the first two pages say.
+/// The content of the two meta pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Meta {
     pub(super) page_bytes: u32,
-    /// The page of the bucket that has all others in it.
+    /// The root bucket's page.
     pub(super) root: u64,
-    /// The page that lists those that nothing is in.
+    /// The freelist's page.
     pub(super) free: u64,
-    /// How many there are.
+    /// The number of pages.
     pub(super) pages: u64,
-    /// The last one that was committed.
+    /// The last committed transaction.
     pub(super) transaction: u64,
 }
 
@@ -56,7 +56,7 @@ impl Meta {
         bytes
     }
 
-    /// `None` for other bytes than those of an intact one.
+    /// `None` unless the bytes are an intact meta page.
     pub(super) fn decode(bytes: &[u8; META_BYTES]) -> Option<Self> {
         let (content, sum) = bytes.split_last_chunk()?;
         let intact = (u32_at(bytes, 0)?, u32_at(bytes, 4)?) == (MAGIC, VERSION)

@@ -1,4 +1,4 @@
-//! Reading a database, believing nothing that it says.
+//! Reads an untrusted database.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Seek, SeekFrom};
@@ -9,16 +9,16 @@ use super::page::{
 };
 use crate::node::snapshot::reader::Unreadable;
 
-/// Is shown key and value of each entry.
+/// Called with the key and value of each entry.
 pub(super) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), String>;
 
 pub(super) struct Database<R> {
     input: R,
     page_bytes: u64,
     pages: u64,
-    /// Pages that can still be shown: each is part of one bucket, and once.
+    /// Pages that may still be visited. Each belongs to one bucket, and is visited once.
     unseen: u64,
-    /// What the elements of buckets say, by their names.
+    /// Each bucket's header, by name.
     buckets: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
@@ -51,20 +51,20 @@ impl<R: Read + Seek> Database<R> {
         Ok(database)
     }
 
-    /// Shows what is in a bucket, in order. A second time there is nothing.
+    /// Visits a bucket's entries in order. A second call visits nothing.
     pub(super) fn visit(&mut self, bucket: &str, visit: Visit<'_>) -> Result<(), Unreadable> {
         let Some(bucket) = self.buckets.remove(bucket.as_bytes()) else {
             return Ok(());
         };
         match u64_at(&bucket, 0) {
-            // A small one has its only page with it.
+            // A small bucket stores its only page inline.
             Some(0) => Ok(leaf(bucket.get(BUCKET_BYTES..).unwrap_or_default(), visit)?),
             Some(root) => self.walk(root, visit),
             None => Err("a bucket has no root page".to_owned().into()),
         }
     }
 
-    /// Shows what is in the pages from `root` downwards.
+    /// Visits the entries of the tree at `root`.
     fn walk(&mut self, root: u64, visit: Visit<'_>) -> Result<(), Unreadable> {
         let mut next = vec![root];
         while let Some(id) = next.pop() {
@@ -82,7 +82,7 @@ impl<R: Read + Seek> Database<R> {
         Ok(())
     }
 
-    /// A page, with those behind it that it takes up.
+    /// Reads a page with its overflow pages.
     fn page(&mut self, id: u64) -> Result<Vec<u8>, Unreadable> {
         let missing = || Unreadable::from(format!("page {id} is missing"));
         if id >= self.pages {
@@ -106,7 +106,7 @@ impl<R: Read + Seek> Database<R> {
     }
 }
 
-/// What one of the first two pages says; `None` if it is none, or damaged.
+/// Reads a meta page; `None` if it is invalid.
 fn meta_at(input: &mut (impl Read + Seek), page: u64) -> Result<Option<Meta>, Unreadable> {
     input.seek(SeekFrom::Start(page + HEADER_BYTES as u64))?;
     let mut bytes = [0; META_BYTES];
@@ -120,7 +120,7 @@ fn elements(page: &[u8]) -> impl DoubleEndedIterator<Item = usize> {
     (0..count).map(|number| HEADER_BYTES + number * ELEMENT_BYTES)
 }
 
-/// Shows the entries of a leaf.
+/// Visits the entries of a leaf.
 fn leaf(page: &[u8], visit: Visit<'_>) -> Result<(), String> {
     for at in elements(page) {
         let (key, value) = entry(page, at).ok_or_else(outside)?;

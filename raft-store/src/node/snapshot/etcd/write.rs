@@ -15,7 +15,7 @@ use super::page::{
     BRANCH, BUCKET, BUCKET_BYTES, ELEMENT_BYTES, FREE, HEADER_BYTES, LEAF, META, Meta,
 };
 
-/// What most machines' pages are.
+/// The page size of most machines.
 const PAGE_BYTES: usize = 4096;
 
 const FREE_PAGE: u64 = 2;
@@ -122,7 +122,7 @@ fn entry_bytes((key, value): &Entry) -> usize {
     ELEMENT_BYTES + key.len() + value.len()
 }
 
-/// Shares out items among pages, in order: to each as many as fit, and at least one.
+/// Packs items into pages in order: as many as fit into each, and at least one.
 fn pack<T>(
     items: impl Iterator<Item = T>,
     bytes: impl Fn(&T) -> usize,
@@ -153,7 +153,7 @@ fn leaf(id: u64, flags: u32, entries: &[Entry]) -> Vec<u8> {
         for number in [flags, place as u32, key.len() as u32, value.len() as u32] {
             page.extend_from_slice(&number.to_le_bytes());
         }
-        // Each counts from its own element.
+        // Each offset is relative to its own element.
         place = place + key.len() + value.len() - ELEMENT_BYTES;
     }
     for (key, value) in entries {

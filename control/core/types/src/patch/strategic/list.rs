@@ -116,7 +116,7 @@ fn sort_directives(patch: Vec<Value>, merge_key: &str) -> Result<Sorted, Fault> 
             Some(Some("merge")) => {
                 if let Some(map) = item.as_object_mut() {
                     map.remove(PATCH);
-                    // Alone it speaks of the list, which merges anyway.
+                    // On its own it refers to the list, which is merged anyway.
                     if !map.is_empty() {
                         sorted.items.push(item);
                     }

@@ -171,7 +171,7 @@ fn merge_value(
     })
 }
 
-/// `$retainKeys`: what the patch's author knows; every other key of the original goes.
+/// `$retainKeys`: removes every key of the original that is not listed.
 fn retain_keys(
     original: &mut Map<String, Value>,
     patch: &mut Map<String, Value>,
@@ -271,8 +271,8 @@ fn take_prefixed(patch: &mut Map<String, Value>, prefix: &str) -> Vec<(String, V
         .collect()
 }
 
-/// A value of the patch that meets nothing to merge with: without directives and nulls.
-/// `None` if it asks for its own deletion.
+/// A patch value that has nothing to merge with, stripped of directives and nulls. `None` if it is
+/// a deletion.
 fn cleaned(value: Value) -> Option<Value> {
     Some(match value {
         Value::Object(map) => {

@@ -42,9 +42,8 @@ pub(super) fn keys(items: &[Value], merge_key: &str) -> Result<Vec<Key>, Fault> 
     items.iter().map(|item| key_of(item, merge_key)).collect()
 }
 
-/// Puts `merged` into an order that respects `asked` for the items named there and
-/// `before` for all others; where an item of the one kind may stand before one of the
-/// other, `before` decides, else the asked one comes first.
+/// Orders `merged` by `asked` for the items named there, and by `before` for all others. Between
+/// the two groups, `before` decides if it can; otherwise the item in `asked` comes first.
 pub(super) fn arrange(
     merged: Vec<Value>,
     asked: &[Key],

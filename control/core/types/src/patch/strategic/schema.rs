@@ -1,4 +1,4 @@
-//! What the merge has to know about the place it is at.
+//! The schema information that the merge needs at each position.
 
 use crate::schema::{FieldRef, PatchStrategy, Shape, TypeRef, types};
 
@@ -22,7 +22,7 @@ pub(super) struct Field {
 }
 
 impl Known {
-    /// A key of such an object. Unknown fields are the decoder's business, not ours.
+    /// Looks up a key of such an object. Unknown fields are left for the decoder to report.
     pub(super) fn field(self, name: &str) -> Field {
         match self {
             Known::Fields(of) => match of.field(name) {
