@@ -1,4 +1,4 @@
-//! Finding the cluster to talk to: as kubectl does, or the one `euston dev` that runs.
+//! Finds the cluster to connect to: as kubectl does, or else the running `euston dev`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ pub(crate) enum Source {
     Environment,
 }
 
-/// What [`choose`] decides by.
+/// The inputs of [`choose`].
 pub(crate) struct Surroundings {
     pub(crate) option: Option<PathBuf>,
     pub(crate) variable: Option<OsString>,
@@ -96,11 +96,11 @@ pub(crate) async fn connect(option: Option<&Path>) -> anyhow::Result<(Client, St
     Ok((client, url.trim_end_matches('/').to_owned()))
 }
 
-/// The certificate authority of a cluster of `euston server`, as text. Other clusters, `euston dev` among them, have no members,
-/// join tokens and snapshots to ask for.
+/// The CA certificate of a cluster that `euston server` runs, in PEM. Other clusters, including
+/// `euston dev`, have no members, join tokens or snapshots.
 ///
 /// # Errors
-/// When the cluster is another one, or does not answer.
+/// When the cluster is of another type, or does not respond.
 pub(crate) async fn ca_of_servers(client: &Client, url: &str) -> anyhow::Result<String> {
     let request = http::Request::get(euston_join::CA_PATH).body(Vec::new())?;
     match client.request_text(request).await {

@@ -1,4 +1,4 @@
-//! Where nodes serve Ingresses, and names.
+//! The flags for the ports on which nodes serve Ingresses and DNS.
 
 use std::net::IpAddr;
 
@@ -24,7 +24,7 @@ pub(crate) struct GatewayArgs {
 }
 
 impl GatewayArgs {
-    /// Puts into a node's configuration what was given.
+    /// Applies the flags to a node's configuration.
     pub(crate) fn settle(&self, config: &mut AgentConfig) {
         config.ingress_http = self.ingress_http.unwrap_or_default();
         config.ingress_https = self.ingress_https.unwrap_or_default();

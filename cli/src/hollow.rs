@@ -11,7 +11,7 @@ use crate::args::{AgentArgs, Format, Global};
 use crate::signals::Signals;
 use crate::{cluster, machine, output, plane};
 
-/// For all nodes to be deleted again.
+/// How long the deletion of all nodes may take.
 const STOP: Duration = Duration::from_secs(60);
 const NAME: &str = "hollow";
 
@@ -38,7 +38,7 @@ pub(crate) async fn run(count: u32, args: AgentArgs, global: &Global) -> anyhow:
         client,
         name: name.clone(),
         count,
-        // Nobody is to find anything there.
+        // Nothing listens at this address.
         address: args.address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
     });
     let registered = tokio::select! {

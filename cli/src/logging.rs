@@ -32,8 +32,9 @@ pub(crate) fn stop_hint() -> &'static str {
 /// Starts logging: warnings and leader changes with repeats folded, unless `-v` or `RUST_LOG` asks for more.
 pub(crate) fn start(global: &crate::args::Global) {
     let verbose = global.verbose;
-    // "euston" is a prefix of the name of every crate of ours but one. Our informers say what they cannot follow if that lasts;
-    // kube warns of each refusal, and nodes are refused what belongs to pods that have just gone.
+    // "euston" is a prefix of the names of all our crates but one. kube warns of each rejected
+    // watch, which is routine when a node watches objects of pods that were just deleted. Our
+    // informers log failures that persist.
     let asked = match verbose {
         0 => "warn,kube_runtime::watcher=error,raft_store::leader=info",
         1 => "warn,kube_runtime::watcher=error,euston=info,raft_store=info",

@@ -1,4 +1,4 @@
-//! What this machine is called, and where others reach it.
+//! This machine's name and address, and the flags that name its servers and token.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::path::Path;
@@ -7,13 +7,13 @@ use anyhow::{Context, bail};
 use euston_client::ServerAddress;
 use euston_join::JoinToken;
 
-/// An address for documentation (RFC 5737): nobody has it, and nothing is sent to it.
+/// An address reserved for documentation (RFC 5737). Nothing is sent to it.
 const SOMEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(192, 0, 2, 1), 9);
 
-/// The name that was given, or the host's. It becomes a Node's name.
+/// The given name, or else the host name. It becomes a Node's name.
 ///
 /// # Errors
-/// When it cannot be one.
+/// When it is not a valid node name.
 pub(crate) fn name(given: Option<&str>) -> anyhow::Result<String> {
     let name = match given {
         Some(given) => given.to_owned(),
@@ -37,7 +37,7 @@ pub(crate) fn name(given: Option<&str>) -> anyhow::Result<String> {
     )
 }
 
-/// The address that was given, or the one from which this machine would reach the world.
+/// The given address, or else the source address of this machine's default route.
 ///
 /// # Errors
 /// When there is none.
@@ -63,10 +63,10 @@ fn outward() -> std::io::Result<IpAddr> {
     Ok(socket.local_addr()?.ip())
 }
 
-/// A token as it was given: itself, or the name of a file that holds it.
+/// Parses a token argument: the token itself, or the name of a file that holds it.
 ///
 /// # Errors
-/// When the file cannot be read, or it is none.
+/// When the file cannot be read, or the token is malformed.
 pub(crate) fn token(given: Option<&str>) -> anyhow::Result<Option<JoinToken>> {
     let Some(given) = given else { return Ok(None) };
     let path = Path::new(given);
@@ -78,10 +78,10 @@ pub(crate) fn token(given: Option<&str>) -> anyhow::Result<Option<JoinToken>> {
     Ok(Some(text.trim().parse().with_context(read)?))
 }
 
-/// The servers that were given.
+/// Parses the addresses of servers.
 ///
 /// # Errors
-/// When one is no address of a server.
+/// When one is malformed.
 pub(crate) fn servers(given: &[String]) -> anyhow::Result<Vec<ServerAddress>> {
     let parse = |url: &String| Ok(url.parse::<ServerAddress>()?);
     given.iter().map(parse).collect()

@@ -1,4 +1,4 @@
-//! Whether a node is there and takes pods.
+//! Waits for a node to become Ready.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use kube::{Api, Client};
 
 use crate::output;
 
-/// From the start of an agent to its node being Ready. Takes well under a second; a machine that is busy or slow gets
-/// this long before something is taken to be broken.
+/// The time limit from the start of an agent until its node is Ready. That normally takes well
+/// under a second; the limit allows for busy or slow machines.
 const NODE_READY: Duration = Duration::from_secs(60);
-/// After the watch of the node has failed.
+/// The delay before a retry after the watch of the node has failed.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Waits until a node is registered and Ready, however long the control plane is unavailable.

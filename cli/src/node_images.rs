@@ -1,4 +1,4 @@
-//! What a node is told about images, the same for all commands that run one.
+//! The image flags of every command that runs a node.
 
 use clap::Args;
 use euston_agent::AgentConfig;

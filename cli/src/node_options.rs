@@ -33,7 +33,7 @@ pub(crate) struct PodArgs {
 }
 
 impl PodArgs {
-    /// Puts into a node's configuration what was given.
+    /// Applies the flags to a node's configuration.
     pub(crate) fn settle(&self, config: &mut euston_agent::AgentConfig) {
         self.registration.apply(config);
         config.allow_host_path = self.allow_host_path;

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use serde::Serialize;
 
-/// One sentence of an error and its causes, without what a cause repeats of its parent.
+/// Joins an error and its causes into one sentence, omitting causes that are already in the text.
 pub(crate) fn sentence(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain() {
@@ -70,7 +70,7 @@ pub(crate) fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// A number of bytes as people read it.
+/// Formats a number of bytes with a binary unit.
 pub(crate) fn size(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     if bytes < 1024 {

@@ -24,7 +24,8 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Creates the folder, or uses the one that is there. Where none is wanted, a temporary one's name begins as told.
+    /// Creates the directory, or uses the existing one. If `wanted` is `None`, creates a temporary
+    /// one whose name starts with `temporary`.
     ///
     /// # Errors
     /// When it cannot be created or is not a folder.
@@ -47,7 +48,8 @@ impl Place {
             .mode(0o700)
             .create(path)
             .with_context(context)?;
-        // Printed, and written into files that are read from elsewhere.
+        // Absolute, because the path is printed and written into files that are read from other
+        // directories.
         let path = fs::canonicalize(path).with_context(context)?;
         Ok(Self {
             path,

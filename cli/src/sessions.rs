@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
-/// What a running `dev` says about itself.
+/// The record of a running `euston dev`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Session {
     pub(crate) pid: u32,
@@ -23,7 +23,7 @@ pub(crate) struct Recorded {
 
 impl Drop for Recorded {
     fn drop(&mut self) {
-        // One that stays names a dead process, and is cleaned up by who reads it next.
+        // A file that remains names a dead process, and the next reader removes it.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -41,10 +41,10 @@ pub(crate) fn folder() -> Option<PathBuf> {
     }
 }
 
-/// Writes down that `session` runs, in `folder`.
+/// Records in `folder` that `session` is running.
 ///
 /// # Errors
-/// When the file cannot be written. The cluster works without.
+/// When the file cannot be written. The cluster works without it.
 pub(crate) fn record(folder: &Path, session: &Session) -> anyhow::Result<Recorded> {
     let path = folder.join(format!("dev-{}.json", session.pid));
     let write = || -> std::io::Result<()> {
@@ -64,7 +64,7 @@ pub(crate) fn record(folder: &Path, session: &Session) -> anyhow::Result<Recorde
     Ok(Recorded { path })
 }
 
-/// Every `dev` that runs; forgets those that were killed.
+/// Lists the running `dev` processes, and removes the records of dead ones.
 pub(crate) fn running(folder: &Path) -> Vec<Session> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Vec::new();
@@ -91,7 +91,7 @@ fn is_alive(pid: u32) -> bool {
     i32::try_from(pid)
         .ok()
         .and_then(rustix::process::Pid::from_raw)
-        // Of another user, it is alive and may not be signalled.
+        // Another user's process is alive even though signalling it is denied.
         .is_some_and(|pid| {
             !matches!(
                 rustix::process::test_kill_process(pid),
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(running(&folder), []);
         let mine = session(std::process::id());
         let recorded = record(&folder, &mine).unwrap();
-        // No process has the largest id, and a file of somebody else's is left alone.
+        // No process has the largest ID, and an unrelated file is left alone.
         let dead = record(&folder, &session(i32::MAX as u32)).unwrap();
         fs::write(folder.join("other"), "x").unwrap();
         assert_eq!(running(&folder), [mine]);

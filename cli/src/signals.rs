@@ -1,4 +1,4 @@
-//! What ends a command that runs until it is told to stop.
+//! The signals that stop a long-running command.
 
 use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -10,10 +10,10 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Listens from here on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// When the system does not let it.
+    /// When the operating system refuses.
     pub(crate) fn new() -> anyhow::Result<Self> {
         let listen = |kind| signal(kind).context("cannot listen for signals");
         Ok(Self {
@@ -22,7 +22,7 @@ impl Signals {
         })
     }
 
-    /// The next of them.
+    /// Waits for the next signal, and tells systemd that shutdown has begun.
     pub(crate) async fn next(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}

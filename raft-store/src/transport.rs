@@ -1,11 +1,11 @@
-//! The seam between a member and the network: who carries bytes, and where they are delivered.
+//! The interface between a member and the network.
 //!
 //! ```text
 //!   core -- Transport::send, send_snapshot, set_members --> network     never waits, may lose
 //!   core <-- Inbox::deliver, snapshot, unreachable       -- network     waits for room
 //! ```
-//! What the bytes mean is the core's matter alone. The network in turn is a [`Transport`] that the core is given and
-//! an [`Inbox`] that the core gives out, so that a simulation can stand in for it, and a test for the core.
+//! Only the core interprets the bytes. The core is given a [`Transport`] and provides an
+//! [`Inbox`], so that tests can replace either the network or the core.
 
 use std::future::Future;
 use std::io;

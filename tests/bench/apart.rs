@@ -86,7 +86,7 @@ impl Apart {
         agent(at, &self.data, &self.server_port, name, free_port()?)
     }
 
-    /// Of the first agent and of the server.
+    /// The resident memory of the first agent and of the server.
     pub(crate) fn resident_bytes(&self) -> anyhow::Result<(u64, u64)> {
         Ok((
             resident_bytes(self.agent.id()?)?,

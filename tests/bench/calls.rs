@@ -1,5 +1,5 @@
-//! What a call from one pod to another costs on one node: in process, and as HTTP over the loopback, as between two
-//! servers. The same handler answers both, so that only the way differs.
+//! The cost of a call between two pods of one node: in process, and as HTTP over loopback, as
+//! between two ordinary servers. Both use the same handler, so only the transport differs.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -23,14 +23,14 @@ use tokio::net::TcpListener;
 
 use crate::load::Connection;
 
-/// Calls between two looks at the clock; and those before the first that count.
+/// The number of calls between two clock readings, and of warm-up calls.
 const BATCH: u32 = 1_000;
-/// As long as a small answer of an API.
+/// The size of a small API response.
 const ANSWER: [u8; 1024] = [b'x'; 1024];
 
 #[derive(Serialize)]
 pub(crate) struct Calls {
-    /// Of one call, in microseconds.
+    /// The mean time of one call, in microseconds.
     pub(crate) in_process_micros: f64,
     pub(crate) loopback_micros: f64,
 }
@@ -72,7 +72,7 @@ pub(crate) async fn measure(seconds: Duration) -> anyhow::Result<Calls> {
     })
 }
 
-/// Through the name of a Service, to a pod of the same node.
+/// Calls a pod of the same node through the name of a Service.
 async fn in_process(seconds: Duration) -> anyhow::Result<f64> {
     let pod: IpAddr = "10.128.0.2".parse()?;
     let net = PodNet::new(
@@ -111,7 +111,7 @@ async fn in_process(seconds: Duration) -> anyhow::Result<f64> {
     .await
 }
 
-/// Over one connection that stays open.
+/// Calls over one persistent connection.
 async fn loopback(seconds: Duration) -> anyhow::Result<f64> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
@@ -122,7 +122,7 @@ async fn loopback(seconds: Duration) -> anyhow::Result<f64> {
                 service_fn(|_: Request<Incoming>| async { Ok::<_, Infallible>(answer()) });
             let serving = hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service);
-            // It ends with the only client that there is.
+            // It ends when its only client disconnects.
             let _ = serving.await;
         }
     });
@@ -132,7 +132,7 @@ async fn loopback(seconds: Duration) -> anyhow::Result<f64> {
     taken
 }
 
-/// How long a call takes, one after the other, in microseconds.
+/// The mean time of sequential calls, in microseconds.
 async fn timed(
     seconds: Duration,
     mut call: impl AsyncFnMut() -> anyhow::Result<Bytes>,

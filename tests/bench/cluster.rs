@@ -1,4 +1,4 @@
-//! A `euston dev` of our own, and a client of it.
+//! A `euston dev` process that the benchmark starts, and a client of it.
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ const PUSH_MAX: Duration = Duration::from_secs(120);
 /// The resolution of the start's figure.
 const START_POLL: Duration = Duration::from_millis(2);
 
-/// A cluster is calm if it uses less than a twentieth of a core for so long.
+/// A cluster counts as idle if it uses less than 5% of a core for this long.
 const CALM: Duration = Duration::from_secs(2);
 const CALM_TICKS_MAX: u64 = 10;
 
@@ -112,7 +112,7 @@ impl Cluster {
         crate::machine::resident_bytes(self.process.id()?)
     }
 
-    /// Waits until it has next to nothing to do, at most this long.
+    /// Waits until the cluster is nearly idle, for at most `at_most`.
     pub(crate) async fn calm(&self, at_most: Duration) -> anyhow::Result<()> {
         let pid = self.process.id()?;
         let begun = Instant::now();
@@ -242,8 +242,8 @@ pub(crate) async fn call<T>(
         .with_context(|| format!("{what}: refused"))
 }
 
-/// A port that nobody listens on, on the loopback. Someone could take it before it is used; the
-/// child then ends with an error that says so.
+/// A free loopback port. Another process could take it before it is used; the child then exits with
+/// an error that says so.
 pub(crate) fn free_port() -> anyhow::Result<u16> {
     let listener = TcpListener::bind("127.0.0.1:0").context("cannot find a free port")?;
     Ok(listener.local_addr()?.port())

@@ -1,5 +1,6 @@
-//! Many small pods of many images on one node, which is a process of its own here: what each costs it beyond the code
-//! that they share, how long after its binding a pod is Ready, and how soon all are back when the node's process is killed.
+//! Many small pods of many images on one node, which runs in its own process. Measures the memory
+//! per pod beyond shared code, the time from binding to Ready, and the recovery time after the
+//! node's process is killed.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -22,7 +23,7 @@ use crate::cluster::{self, Setting, call};
 use crate::load::{Latency, histogram};
 use crate::scale::is_ready;
 
-/// For what is left to do after the last pod is Ready, before memory is read.
+/// The pause between the last pod becoming Ready and the memory reading.
 const SETTLE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 /// Pods that are replaced one at a time, and how long each may take.
@@ -39,32 +40,32 @@ pub(crate) struct Density {
     /// Pods that were asked for, and those that became available.
     pub(crate) pods: u32,
     pub(crate) available: u32,
-    /// From one pod of each image to all.
+    /// The time to scale from one pod per image to all pods.
     pub(crate) seconds: f64,
-    /// With one pod of each image.
+    /// The agent's memory with one pod per image.
     pub(crate) agent_bytes: u64,
-    /// For each further pod.
+    /// The agent's memory for each further pod.
     pub(crate) agent_bytes_per_pod: f64,
-    /// The same of the server: its store, caches, controllers and scheduler.
+    /// The server's memory for each further pod: its store, caches, controllers and scheduler.
     pub(crate) server_bytes_per_pod: f64,
-    /// Pods by the longest that their start took, in seconds, as the node says: (bound, pods).
+    /// The node's histogram of pod start times, as (upper bound in seconds, pods).
     pub(crate) starts: Vec<(String, u64)>,
-    /// The same of pods that were replaced one at a time afterwards, when the node had nothing else to do.
+    /// The same for pods that were replaced one at a time afterwards, on an otherwise idle node.
     pub(crate) single_starts: Vec<(String, u64)>,
-    /// Of these, from the binding to Ready, as somebody who watches the API sees both.
+    /// For those pods, the time from binding to Ready, as seen by a watch.
     pub(crate) single_ready: Latency,
     pub(crate) comeback: Comeback,
 }
 
-/// The agent was killed under all these pods, and started again.
+/// The recovery after the agent was killed with all pods running, and restarted.
 #[derive(Serialize)]
 pub(crate) struct Comeback {
     pub(crate) pods: u32,
-    /// Those that the API says are Ready again, with one restart more.
+    /// The pods that the API reports as Ready again, with one more restart.
     pub(crate) back: u32,
-    /// From its start until all of them run; `None` if they were not all back in time.
+    /// The time from the agent's start until all pods run; `None` if some did not return in time.
     pub(crate) running_seconds: Option<f64>,
-    /// Until the API said so of the last one.
+    /// The time until the API reported the last pod.
     pub(crate) told_seconds: f64,
 }
 
@@ -138,7 +139,7 @@ pub(crate) async fn measure(
     })
 }
 
-/// The guest with a section that says nothing: another image for everybody who looks.
+/// The guest with an added custom section, which makes it a distinct image.
 fn variant(at: &Setting<'_>, number: u32) -> anyhow::Result<Vec<u8>> {
     let mut wasm = std::fs::read(at.guest).context("cannot read the guest")?;
     // Custom section, 8 bytes: a name of 3, and the number.
@@ -166,7 +167,7 @@ fn deployment(image: u32) -> anyhow::Result<Deployment> {
     }))?)
 }
 
-/// Waits until so many replicas are available, or for as long as there is.
+/// Waits until `wanted` replicas are available, or until the deadline.
 async fn available(
     apart: &mut Apart,
     deployments: &Api<Deployment>,
@@ -190,7 +191,7 @@ async fn available(
     }
 }
 
-/// What the node counted, as anybody who monitors it would read it.
+/// The node's metrics, read as a monitoring system would.
 async fn metrics(client: &Client) -> anyhow::Result<String> {
     let request = http::Request::get(format!("/api/v1/nodes/{NODE}/proxy/metrics")).body(vec![])?;
     call("reading the node's metrics", client.request_text(request)).await
@@ -205,8 +206,8 @@ async fn starts(client: &Client) -> anyhow::Result<Vec<(String, u64)>> {
     Ok(buckets.collect())
 }
 
-/// Deletes pods one at a time, and waits until the one that takes its place is Ready. Returns what the node counted of
-/// these (`before` is what it had counted already), and how long after their binding they were Ready.
+/// Deletes pods one at a time, and waits until each replacement is Ready. Returns the node's
+/// histogram of their starts (minus `before`), and their times from binding to Ready.
 async fn singles(
     apart: &mut Apart,
     images: u32,
@@ -281,7 +282,7 @@ async fn comeback(at: &Setting<'_>, apart: &mut Apart) -> anyhow::Result<Comebac
     apart.agent.kill().await?;
     let begun = Instant::now();
     apart.restart_agent(at)?;
-    // Lists of all, one after the other, would keep the server from hearing of them.
+    // A watch, because repeated lists would slow the server's processing of the status updates.
     let params = WatchParams::default();
     let events = call("watching pods", pods.watch(&params, &since)).await?;
     let mut events = pin!(events);
@@ -327,7 +328,7 @@ async fn comeback(at: &Setting<'_>, apart: &mut Apart) -> anyhow::Result<Comebac
     })
 }
 
-/// How often a pod that is Ready was started again, with its uid.
+/// The UID and restart count of a Ready pod.
 fn restarts(pod: Pod) -> Option<(String, i32)> {
     if !is_ready(&pod) {
         return None;

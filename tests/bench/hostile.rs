@@ -1,5 +1,5 @@
-//! Programs that take all they can get, for as long as they are let: what their neighbour feels, and what becomes of the node's
-//! memory.
+//! Guests that consume all the resources they can: measures the effect on a neighbour's requests
+//! and on the node's memory.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, Setting, push};
 use crate::load::Load;
 use crate::neighbours;
 
-/// What they do, and how. The node starts those again that it ends.
+/// The description and source of each guest. The node restarts those that it terminates.
 const PROGRAMS: &[(&str, &str)] = &[
     (
         "calls itself without end",
@@ -65,12 +65,12 @@ const PROGRAMS: &[(&str, &str)] = &[
     ),
 ];
 
-/// One of them, and the requests to its neighbour.
+/// One guest, and the load measured on its neighbour.
 #[derive(Serialize)]
 pub(crate) struct Beside {
     pub(crate) program: &'static str,
     pub(crate) load: Load,
-    /// Of the whole cluster's process, before and at the end of it.
+    /// The memory of the cluster's process before and after the run.
     pub(crate) resident_bytes: (u64, u64),
 }
 
@@ -91,7 +91,7 @@ pub(crate) async fn measure(
         let load = load().await?;
         let resident_bytes = (before, cluster.resident_bytes()?);
         neighbours::set(cluster, &image, false).await?;
-        // The next one begins with what the disk and the allocator have put in order.
+        // Let the disk and the allocator settle before the next guest.
         cluster.calm(Duration::from_secs(10)).await?;
         found.push(Beside {
             program,

@@ -30,7 +30,7 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 const READERS: [&str; 2] = ["/upload", "/echo"];
 const SENT_BYTES: usize = 1_000_000;
 
-/// What one number of connections gave.
+/// The result for one number of connections.
 #[derive(Serialize)]
 pub(crate) struct Load {
     pub(crate) path: &'static str,
@@ -41,11 +41,12 @@ pub(crate) struct Load {
     pub(crate) requests_per_second: f64,
     pub(crate) p50_micros: u64,
     pub(crate) p99_micros: u64,
-    /// Of one core. Near 100, it is this generator that bounds the figures.
+    /// In percent of one core. Near 100, the generator limits the results.
     pub(crate) generator_cpu_percent: f64,
 }
 
-/// Asks for `path` over and over for `seconds`, after a warm-up: at once after each answer, or one request in each `pace`.
+/// Requests `path` repeatedly for `seconds`, after a warm-up: right after each response, or once
+/// per `pace`.
 pub(crate) async fn run(
     address: SocketAddr,
     path: &'static str,
@@ -166,7 +167,7 @@ impl Slot {
             }
             let got = connection.send(&host, self.path, self.body.clone()).await;
             let done = Instant::now();
-            // What overlaps the warm-up or the end is in neither sum.
+            // A request that overlaps the warm-up or the end is not counted.
             let counts = sent >= begin && done <= end;
             match got {
                 Ok(_) if counts => {

@@ -1,4 +1,4 @@
-//! What figures mean nothing without: the machine, its load, and how the binary was built.
+//! The context of the results: the machine, its load, and how the binary was built.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ pub(crate) struct Facts {
     pub(crate) cores: usize,
     pub(crate) memory_bytes: u64,
     pub(crate) kernel: String,
-    /// Of the folder with the clusters' data: where every write waits for an fsync.
+    /// The file system of the clusters' data, on which every write waits for an fsync.
     pub(crate) filesystem: String,
     /// Over the minute before the run.
     pub(crate) load_average: String,
@@ -21,7 +21,7 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
-    /// What cannot be found out is `unknown`, or 0.
+    /// Values that cannot be determined are `unknown` or 0.
     pub(crate) fn gather(binary: &Path, scratch: &Path) -> Self {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
         let unknown = || "unknown".to_owned();
@@ -52,14 +52,14 @@ pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
         .with_context(|| format!("{path} has no VmRSS in kB"))
 }
 
-/// CPU time that a process has used, in hundredths of a second: what Linux counts in for everybody who asks.
+/// The CPU time that a process has used, in hundredths of a second, the unit of Linux's /proc.
 pub(crate) fn cpu_ticks(pid: u32) -> anyhow::Result<u64> {
     let path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
     used_ticks(&stat).with_context(|| format!("{path} has no CPU time"))
 }
 
-/// In user mode and in the system; the name before them may have spaces.
+/// The sum of user and system time. The process name before them may contain spaces.
 fn used_ticks(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace().skip(11);

@@ -1,4 +1,4 @@
-//! What a pod that spins does to the requests of its neighbour, and what others do that mean harm.
+//! The effect of a spinning pod, and of other hostile pods, on a neighbour's requests.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,10 +15,11 @@ use crate::hostile::{self, Beside};
 use crate::load::{self, Load};
 use crate::throughput;
 
-/// Far from what a core can do, so that it is the spinning pod that matters and not the load.
+/// Well below the capacity of a core, so that the results reflect the spinning pod rather than the
+/// load.
 const CONNECTIONS: usize = 4;
 const PACE: Duration = Duration::from_millis(10);
-/// Quiet and disturbed by turns, so that what else the machine does hits both.
+/// Quiet and disturbed rounds alternate, so that other activity on the machine affects both.
 const ROUNDS: usize = 3;
 /// A module whose `_start` is an endless loop.
 const SPINNER: &[u8] = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x03\x02\x01\0\x05\x03\x01\0\x01\

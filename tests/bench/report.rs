@@ -425,7 +425,7 @@ fn show_throughput(out: &mut Table, throughput: &Throughput) {
     }
 }
 
-/// Both were asked for the same, in the same order.
+/// Both ran the same loads in the same order.
 fn show_ratios(out: &mut Table, ours: &Throughput, theirs: &Throughput) {
     for (load, peer) in ours.loads.iter().zip(&theirs.loads) {
         let ratio = load.requests_per_second / peer.requests_per_second;
@@ -450,12 +450,12 @@ fn load_line(load: &Load) -> String {
     )
 }
 
-#[allow(clippy::cast_precision_loss)] // for people
+#[allow(clippy::cast_precision_loss)] // only for display
 fn millis(micros: u64) -> f64 {
     micros as f64 / 1000.0
 }
 
-#[allow(clippy::cast_precision_loss)] // for people
+#[allow(clippy::cast_precision_loss)] // only for display
 fn mebibytes(bytes: u64) -> String {
     format!("{:.0} MiB", bytes as f64 / f64::from(1 << 20))
 }

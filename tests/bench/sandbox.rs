@@ -1,4 +1,4 @@
-//! What a fresh sandbox for each request costs: the guest is asked in process, so that no network is in it.
+//! The cost of a fresh sandbox per request. The guest is called in process, without a network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,15 +17,15 @@ use serde::Serialize;
 use crate::cluster::Setting;
 use crate::load::{Latency, cpu_seconds, histogram};
 
-/// Requests before the first that counts: pools and caches fill.
+/// Requests that are not measured, while pools and caches fill.
 const WARM_UP: u32 = 1_000;
 const REQUEST_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Serialize)]
 pub(crate) struct Sandboxes {
-    /// One request after the other, each in a sandbox of its own, until its whole answer is there.
+    /// Sequential requests, each in its own sandbox, until the complete response.
     pub(crate) latency: Latency,
-    /// Processor time of each: making the sandbox, the guest's own work, and taking it down.
+    /// CPU time per request: creating the sandbox, the guest's work, and teardown.
     pub(crate) cpu_micros: f64,
 }
 

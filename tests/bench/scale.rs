@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, IMAGE, Setting, call};
 pub(crate) const POD_NAME: &str = "bench";
 
 const NAME: &str = "hello";
-/// For what a start or a change leaves to do, before memory is read.
+/// The pause between a start or a change and the memory reading.
 const SETTLE: Duration = Duration::from_secs(5);
 const CALM_MAX: Duration = Duration::from_secs(60);
 /// The resolution of the figures; one small read each time.
@@ -33,7 +33,8 @@ pub(crate) struct Scale {
     /// Until all were available, or until the time was over.
     pub(crate) seconds: f64,
     pub(crate) pods_per_second: f64,
-    /// From one replica to all, with the code there; `None` if not all came the first time.
+    /// The time from one replica to all with the code compiled; `None` if the first scale-up was
+    /// incomplete.
     pub(crate) again_seconds: Option<f64>,
     pub(crate) idle_resident_bytes: u64,
     pub(crate) scaled_resident_bytes: u64,
@@ -75,7 +76,7 @@ pub(crate) async fn measure(
     let scaled_resident_bytes = cluster.resident_bytes()?;
     let again_seconds = if available >= replicas {
         resize(&mut cluster, 1, limit).await?;
-        // Those that go are not what those that come cost.
+        // Keep the cost of the scale-down out of the next measurement.
         cluster.calm(CALM_MAX).await?;
         let begun = Instant::now();
         resize(&mut cluster, replicas, limit).await?;
@@ -153,8 +154,7 @@ pub(crate) async fn create(cluster: &Cluster, replicas: u32) -> anyhow::Result<A
     Ok(deployments)
 }
 
-/// Counts pods that are Ready and whose container runs, so that the Deployment's word is not the
-/// only evidence.
+/// Counts pods that are Ready and whose container runs, to confirm the Deployment's status.
 async fn ready_pods(cluster: &Cluster) -> anyhow::Result<u32> {
     let pods: Api<Pod> = Api::default_namespaced(cluster.client.clone());
     let list = call("listing the pods", pods.list(&ListParams::default())).await?;

@@ -24,7 +24,7 @@ pub(crate) async fn measure(at: &Setting<'_>, runs: u32) -> anyhow::Result<Start
     })
 }
 
-/// 0 of nothing.
+/// Returns 0 for an empty slice.
 fn median(of: &[f64]) -> f64 {
     let mut sorted = of.to_vec();
     sorted.sort_by(f64::total_cmp);

@@ -20,7 +20,7 @@ use crate::scale::{POD_NAME, create, resize};
 
 /// Numbers of connections to try.
 const CONNECTIONS: [usize; 2] = [1, 64];
-/// What is asked for: a line; a megabyte down, up, and both.
+/// The requests: one line, and a megabyte downloaded, uploaded and echoed.
 const PATHS: [&str; 4] = ["/", "/bytes?n=1000000", "/upload", "/echo"];
 /// Until the first answer: the guest is compiled first.
 const ANSWER_MAX: Duration = Duration::from_secs(180);
@@ -34,7 +34,8 @@ pub(crate) struct Throughput {
     pub(crate) loads: Vec<Load>,
 }
 
-/// So many replicas behind a Service of type NodePort, one number after the other; they may take `limit` to become available.
+/// Measures each number of replicas in turn behind a NodePort Service. They may take `limit` to
+/// become available.
 pub(crate) async fn euston(
     at: &Setting<'_>,
     replicas: &[u32],
@@ -46,7 +47,7 @@ pub(crate) async fn euston(
     let mut measured = Vec::new();
     for &replicas in replicas {
         resize(&mut cluster, replicas, limit).await?;
-        // What thousands of pods leave to do is not what requests cost.
+        // Keep the background work of a large scale-up out of the measurement.
         cluster.calm(CALM_MAX).await?;
         measured.push(Throughput {
             server: format!("euston, NodePort, replicas: {replicas}"),

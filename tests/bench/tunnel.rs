@@ -1,5 +1,5 @@
-//! Requests to a pod of another node: what the way between two agents carries (HTTP/2 over mutual TLS), beside the direct one.
-//! The same pod answers both, through the node ports of its own node and of the other.
+//! Compares requests through the tunnel between two agents (HTTP/2 over mutual TLS) with direct
+//! ones. The same pod serves both, through the node ports of its own node and of the other.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use crate::throughput;
 /// Bytes of one long answer, and how long it may take.
 const BYTES: u64 = 256 << 20;
 const DOWNLOAD_MAX: Duration = Duration::from_secs(120);
-/// Of the short ones.
+/// Connections for the short requests.
 const CONNECTIONS: usize = 64;
 
 #[derive(Serialize)]
@@ -76,7 +76,7 @@ async fn way(address: SocketAddr, seconds: Duration) -> anyhow::Result<Way> {
     })
 }
 
-/// All that comes for one request, its head included.
+/// The bytes received for one request, including the response head.
 async fn download(address: SocketAddr) -> anyhow::Result<u64> {
     let mut stream = TcpStream::connect(address).await?;
     let ask = format!("GET /bytes?n={BYTES} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");

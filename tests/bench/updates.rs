@@ -1,5 +1,5 @@
-//! How soon all nodes follow a change of a Service: its selector goes back and forth between two pods, and the node port of
-//! each node is asked until the other pod answers.
+//! How soon all nodes apply a change of a Service. Its selector alternates between two pods, and
+//! each node's port is polled until the other pod responds.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use crate::load::{Connection, Latency, histogram};
 const NODES: usize = 3;
 const PODS: [&str; 2] = ["left", "right"];
 const CHANGES: usize = 200;
-/// Between two changes, and between two questions to the same node.
+/// The pause between two changes, and between two polls of the same node.
 const PAUSE: Duration = Duration::from_millis(20);
 const ASK_AGAIN: Duration = Duration::from_millis(1);
 /// The first time, pods are made and the guest is compiled.
@@ -85,7 +85,7 @@ pub(crate) async fn measure(at: &Setting<'_>) -> anyhow::Result<Latency> {
     Ok(Latency::of(&micros, 0))
 }
 
-/// Asks at this port until the pod answers.
+/// Polls this port until the pod responds.
 async fn follows(port: SocketAddr, pod: &str) -> anyhow::Result<()> {
     let begun = Instant::now();
     let mut connection = None;

@@ -20,25 +20,29 @@ use crate::load::{Connection, Latency, histogram};
 const ORDINARY_IMAGE: &str = "tally:bench";
 /// An application is asked again this many requests later, when it has a pod.
 const WARM_AFTER: usize = 10;
-/// How long nobody must have asked for an application before its pod goes: the shortest that there is.
+/// The idle time after which an application's pod is removed: the shortest allowed.
 const IDLE: &str = "2s";
-/// Applications whose first byte is measured, spread over all; and those of them that cannot be answered without a pod.
+/// The number of applications whose first byte is measured, spread evenly, and how many of them
+/// need a pod to respond.
 const ASKED_MAX: u32 = 1000;
 const HELD: u32 = 50;
-/// Between two: each has a pod made afterwards, on the same cores. With a thousand of them this is the longest part.
+/// The pause between two applications: each gets a pod afterwards, on the same cores. With a
+/// thousand applications this is the longest phase.
 const PACE: Duration = Duration::from_millis(60);
-/// After this nobody more is asked: on a busy machine a thousand take too long, and fewer tell as much.
+/// No further applications are measured after this time. On a busy machine a thousand take too
+/// long, and fewer are enough.
 const ASKING_MAX: Duration = Duration::from_secs(90);
 /// Objects that are created at a time.
 const CREATES: usize = 16;
 /// Rules of one Ingress.
 const RULES: usize = 250;
-/// For what is left to do after the last pod went, before memory is read.
+/// The pause between the removal of the last pod and the memory reading.
 const SETTLE: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_secs(1);
-/// Part of the time in which it may look whether all sleep: looking at thousands costs those who put them to sleep.
+/// The fraction of the time, as a divisor, spent checking whether all are scaled to zero. Listing
+/// thousands of objects slows the controllers that scale them.
 const LOOKING_PART: u32 = 20;
-/// How often it says how far it is.
+/// The interval between progress messages.
 const TOLD: Duration = Duration::from_secs(10);
 
 #[derive(Serialize)]
@@ -48,7 +52,7 @@ pub(crate) struct Zero {
     pub(crate) bytes_per_app: f64,
     /// The same after `--idle-seconds`.
     pub(crate) idle_bytes_per_app: Option<f64>,
-    /// Where the node that had the last pod answers.
+    /// The first request, served by the node that had the last pod.
     pub(crate) code_there: Latency,
     /// The next request of those applications, once they have a pod again.
     pub(crate) warm: Latency,
@@ -136,7 +140,7 @@ async fn gateway(cluster: &Cluster) -> anyhow::Result<SocketAddr> {
     Ok(SocketAddr::from(([127, 0, 0, 1], port)))
 }
 
-/// An application that sleeps: a Deployment and a Service.
+/// Creates an application that scales to zero: a Deployment and a Service.
 async fn create(cluster: &Cluster, name: &str, ordinary: bool) -> anyhow::Result<()> {
     let params = PostParams::default();
     let (mut image, mut env_from, mut annotations) = (IMAGE, Value::Null, Value::Null);
@@ -163,7 +167,8 @@ async fn create(cluster: &Cluster, name: &str, ordinary: bool) -> anyhow::Result
             "selector": {"matchLabels": {"app": name}},
             "template": {
                 "metadata": {"labels": {"app": name}, "annotations": annotations},
-                // As Knative has it: otherwise each is given variables about all others, several thousand.
+                // As in Knative. Otherwise each pod gets thousands of variables for the other
+                // Services.
                 "spec": {"enableServiceLinks": false, "volumes": volumes, "containers": [{
                     "name": "web",
                     "image": image,
@@ -219,7 +224,8 @@ async fn asleep(cluster: &mut Cluster, apps: usize, limit: Duration) -> anyhow::
         let sleeps = |one: &&Deployment| {
             let status = one.status.as_ref();
             let pods = status.and_then(|status| status.replicas).unwrap_or(0);
-            // Its replicas are noted when it falls asleep; before its first pod it has none either.
+            // The replica count is recorded when it scales to zero; it also has no pods before its
+            // first one.
             let noted = one.metadata.annotations.as_ref();
             let noted = noted.is_some_and(|all| all.contains_key("euston.dev/replicas-awake"));
             one.spec.replicas == Some(0) && pods == 0 && noted

@@ -1,5 +1,5 @@
-//! What others notice while a crowd is connected: thousands of watches, connections that say nothing, many large lists
-//! at once. Everything is bounded in number and time, and goes when it ends.
+//! The effect on other clients of thousands of watches, idle connections, and many concurrent large
+//! lists. The load is limited in size and time, and ends with the measurement.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -32,18 +32,19 @@ use super::measure::{Bench, NAMESPACE, micros};
 const WATCHES_OF_ONE: usize = 900;
 /// What may arrive over one connection before any of it is read: a change for each of its watches.
 const WINDOW: u32 = 16 << 20;
-/// Silent connections from one address; the server lets each have half of all.
+/// Idle connections per address. The server allows one address half of its connections.
 const SILENT_OF_ONE: usize = 1_500;
-/// Requests that others make, to see how they fare.
+/// The number of probe requests, which measure the latency for other clients.
 const LOOKS: usize = 200;
-/// Large objects, and who lists all of them at once: as many informers as once took kube-apiserver down (KEP-3157).
+/// The numbers of large objects and of clients that list them all at once: as many informers as
+/// overloaded kube-apiserver in KEP-3157.
 const LARGE: usize = 50;
 const LARGE_BYTES: usize = 500_000;
 const LISTERS: usize = 16;
-/// One step of one connection.
+/// The time limit for one step of one connection.
 const STEP_MAX: Duration = Duration::from_secs(60);
 
-/// How the server and others did.
+/// The server's memory and the probes' latency under one load.
 #[derive(Serialize)]
 pub struct Line {
     while_: String,
@@ -78,7 +79,7 @@ pub fn report(lines: &[Line]) -> String {
     table(&head, &rows.collect::<Vec<_>>())
 }
 
-/// Where the crowd goes.
+/// The target of the load.
 pub struct Crowd<'b> {
     bench: &'b Bench,
     pids: &'b [u32],
@@ -110,7 +111,7 @@ impl<'b> Crowd<'b> {
         })
     }
 
-    /// Everything, one after the other.
+    /// Runs each load in turn.
     pub async fn visit(&self, watches: usize, silent: usize) -> anyhow::Result<Vec<Line>> {
         let mut lines = vec![self.look("nobody else is there", Instant::now()).await?];
         let begun = Instant::now();
@@ -132,7 +133,7 @@ impl<'b> Crowd<'b> {
         let connections = self.say_nothing(silent).await?;
         let what = format!("{silent} connections say nothing");
         lines.push(self.look(&what, begun).await?);
-        // Whoever says nothing is sent away; reading ends then.
+        // The server closes idle connections, which ends the read.
         let ends = connections.into_iter().map(|mut connection| async move {
             let mut rest = Vec::new();
             let end = timeout(STEP_MAX, connection.read_to_end(&mut rest)).await;
@@ -168,7 +169,7 @@ impl<'b> Crowd<'b> {
         })
     }
 
-    /// A connection from an address of its own, so that no single one has too many.
+    /// Connects from a distinct source address, to stay below the limit per address.
     async fn connect(&self, from: u8) -> anyhow::Result<TcpStream> {
         let socket = TcpSocket::new_v4()?;
         socket.bind(SocketAddr::new(Ipv4Addr::new(127, 0, 2, from).into(), 0))?;
@@ -215,7 +216,7 @@ impl<'b> Crowd<'b> {
         Ok(answer.into_body())
     }
 
-    /// Half of them not even a TLS handshake.
+    /// Opens idle connections, half of them without a TLS handshake.
     async fn say_nothing(
         &self,
         count: usize,
@@ -232,7 +233,7 @@ impl<'b> Crowd<'b> {
         connections.buffer_unordered(32).try_collect().await
     }
 
-    /// Many list much at once.
+    /// Many clients list large objects at once.
     async fn lists(&self) -> anyhow::Result<Line> {
         let text = "x".repeat(LARGE_BYTES);
         for index in 0..LARGE {
@@ -256,7 +257,7 @@ impl<'b> Crowd<'b> {
     }
 }
 
-/// What a process has in memory.
+/// The resident memory of a process.
 fn resident_mib(pid: u32) -> anyhow::Result<u64> {
     let path = format!("/proc/{pid}/status");
     let status = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;

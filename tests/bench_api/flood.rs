@@ -137,7 +137,7 @@ fn send_flood(
 }
 
 struct Seen {
-    /// Of reads and of writes.
+    /// The p99 latency of reads and of writes.
     p99_millis: [f64; 2],
     failed: u64,
     lease_lost: bool,

@@ -31,14 +31,14 @@ use kube::config::{Config, KubeConfigOptions, Kubeconfig};
 use crowd::Crowd;
 use measure::Bench;
 
-/// Of a crowd: half of the streams that a server takes, and fewer connections than it has places for.
+/// For `--crowd`: half of the streams that a server accepts, and fewer connections than its limit.
 const WATCHES: usize = 10_000;
 const SILENT: usize = 3_000;
 
 /// Kinds that are defined, to see how soon they are served.
 const NEW_KINDS: u32 = 20;
 
-/// Everything together, whatever hangs; then it is cleaned up.
+/// The time limit for the whole run; cleanup follows.
 const RUN_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// Benchmarks of the Kubernetes API
@@ -130,7 +130,7 @@ async fn run(args: &Args) -> anyhow::Result<()> {
         _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
     };
     let cleaned = bench.clean_up().await;
-    // Figures that are there are shown, also where something is left behind.
+    // The results are printed even if the cleanup failed.
     println!("{}", measured?);
     cleaned
 }

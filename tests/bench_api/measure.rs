@@ -1,5 +1,5 @@
-//! The measurements. Requests are sent and answers read as bytes: what is measured is the server,
-//! and as little as may be of this client.
+//! The measurements. Requests and responses are handled as bytes, to keep the client's share of the
+//! cost small.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -21,10 +21,10 @@ use tokio::time::timeout;
 pub const NAMESPACE: &str = "bench-api";
 /// One request; a busy server answers much sooner.
 const CALL_MAX: Duration = Duration::from_secs(60);
-/// One measurement starts nothing new after so long, and says how far it came: so all of them end within some minutes on
-/// any machine.
+/// After this time a measurement starts no new request and reports how far it got, so that the run
+/// ends within minutes on any machine.
 const MEASURE_MAX: Duration = Duration::from_secs(10);
-/// For the namespace to go at the end.
+/// The time limit for the final deletion of the namespace.
 const CLEAN_UP_MAX: Duration = Duration::from_secs(60);
 /// Clients, each with connections of its own, as many users have.
 const CLIENTS: usize = 8;
@@ -41,14 +41,14 @@ pub struct Row {
     per_second: f64,
     p50_millis: f64,
     p99_millis: f64,
-    /// What one costs the servers; absent without `--pid`.
+    /// The servers' CPU time per request; absent without `--pid`.
     cpu_micros: Option<f64>,
-    /// Of one answer.
+    /// The size of one response.
     bytes: u64,
 }
 
 /// The rows as a table for the docs.
-#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // for people
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // only for display
 pub fn report(rows: &[Row]) -> String {
     let whole = |number: f64| thousands(number.round() as u64);
     let millis = |millis: f64| format!("{millis:.1} ms");
@@ -142,7 +142,7 @@ impl Bench {
         })?
     }
 
-    /// A small request, as others make them all the time.
+    /// A small, typical request.
     pub async fn look(&self) -> anyhow::Result<()> {
         let path = format!("/api/v1/namespaces/{NAMESPACE}");
         self.call(0, "GET", &path, String::new()).await?;
@@ -204,7 +204,7 @@ impl Bench {
             .with_context(|| what)
     }
 
-    /// Reads a large answer to its end and lets go of it piece by piece; its length.
+    /// Reads and discards a large response in chunks, and returns its length.
     async fn read_through(&self, path: &str, accept: &str) -> anyhow::Result<usize> {
         let request = Request::get(path).header("accept", accept);
         let request = request.body(Body::empty())?;
@@ -248,7 +248,7 @@ impl Bench {
         })
     }
 
-    #[allow(clippy::cast_precision_loss)] // for people
+    #[allow(clippy::cast_precision_loss)] // only for display
     fn row(&self, measured: Watched) -> anyhow::Result<Row> {
         let took = measured.begun.elapsed();
         let (times, done) = (&measured.times, measured.times.len());
@@ -265,7 +265,7 @@ impl Bench {
         })
     }
 
-    /// Does `work` for 0 to `count`, so many at once, as far as it comes, and says how long each took.
+    /// Runs `work` concurrently for 0 to `count`, until the time limit, and reports the latencies.
     async fn each<F>(&self, name: &str, count: u32, work: impl Fn(u32) -> F) -> anyhow::Result<Row>
     where
         F: Future<Output = anyhow::Result<usize>>,
@@ -289,7 +289,7 @@ impl Bench {
         self.row(watched)
     }
 
-    /// What becomes of pods: they are created, read, changed, listed, bound to a node, reported running, deleted.
+    /// The life cycle of pods: create, read, update, list, bind, report as running, delete.
     pub async fn pods(&self, count: u32, lists: u32) -> anyhow::Result<Vec<Row>> {
         let pods = format!("/api/v1/namespaces/{NAMESPACE}/pods");
         let call = |index: u32, method: &'static str, below: &str, body: String| {
@@ -317,7 +317,7 @@ impl Bench {
         let bound = u32::try_from(rows.last().map_or(0, |row| row.done))?;
         let report = |index| call(index, "PATCH", "/status", running());
         rows.push(self.each("report a pod running", bound, report).await?);
-        // There is no node that could end them in order.
+        // No node exists to terminate them gracefully.
         let delete = |index| call(index, "DELETE", "?gracePeriodSeconds=0", String::new());
         rows.push(self.each("delete a pod", count, delete).await?);
         Ok(rows)
@@ -469,7 +469,7 @@ fn definition(plural: &str, index: u32) -> serde_json::Value {
     })
 }
 
-/// A pod as a Deployment makes them, which no scheduler feels responsible for.
+/// A pod like those of a Deployment, which no scheduler handles.
 pub fn pod(index: u32) -> String {
     json!({
         "metadata": {
@@ -488,7 +488,8 @@ pub fn pod(index: u32) -> String {
     .to_string()
 }
 
-/// What a scheduler sends. There is no such node; the controllers would miss it after 40 s.
+/// A binding as a scheduler sends it. The node does not exist; the controllers would notice that
+/// after 40 s.
 fn binding(index: u32) -> String {
     json!({
         "metadata": { "name": format!("pod-{index}") },
@@ -497,7 +498,7 @@ fn binding(index: u32) -> String {
     .to_string()
 }
 
-/// What a node sends.
+/// A status update as a node sends it.
 fn running() -> String {
     let now = "2026-01-01T00:00:00Z";
     let conditions = ["Initialized", "Ready", "ContainersReady", "PodScheduled"];

@@ -1,4 +1,4 @@
-//! Starting and stopping the parts, in the order that they need each other.
+//! Starts and stops the components in dependency order.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::place::Place;
 use crate::plane::{self, Parts, Pki, Plane};
 use crate::server::group::StoreGroup;
 
-/// For all pods of a node to end.
+/// How long all pods of a node may take to stop.
 const AGENT_STOP: Duration = Duration::from_secs(5);
 
 /// A running cluster.
@@ -34,16 +34,16 @@ pub(crate) struct Cluster {
     plane: Plane,
 }
 
-/// Starts everything. What does not need each other starts at the same time.
+/// Starts all components, independent ones concurrently.
 ///
 /// # Errors
-/// When a part cannot start; what was started by then ends with the process.
+/// When a component cannot start. Those already started end with the process.
 pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
     let api_options = args.api.options()?;
     let provider_keys = args.encryption.load()?;
     let place = Place::open(args.data_dir.as_deref(), "euston-dev-")?;
     let place = place.lock().await?;
-    // The port first: the most likely thing to be in the way, and the cheapest to find out.
+    // Bind the port first: a conflict is the most likely failure, and the cheapest to detect.
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.api_port));
     let of_agents = (1..=args.nodes)
         .map(|number| SocketAddr::from((DevArgs::node_address(number), args.agent_port)));
@@ -105,7 +105,8 @@ impl Cluster {
             .map_or((None, None), Agent::ingress_ports)
     }
 
-    /// Stops in the reverse order, so that each part can still reach what it needs to end well.
+    /// Stops the components in reverse order, so that each can still reach its dependencies while
+    /// it shuts down.
     pub(crate) async fn stop(mut self, parts: Parts) {
         let agents = self.agents.drain(..).map(|agent| async move {
             agent.shutdown(AGENT_STOP).await;

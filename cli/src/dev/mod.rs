@@ -18,8 +18,8 @@ use crate::{image, output, plane, sessions};
 use boot::Cluster;
 use summary::Summary;
 
-/// From the start of the process's work to all nodes Ready. Takes well under a second; a machine
-/// that is busy or slow gets this long before something is taken to be broken.
+/// The time limit from process start until all nodes are Ready. That normally takes well under a
+/// second; the limit allows for busy or slow machines.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the cluster until a signal, or until a part of it fails.
@@ -52,7 +52,7 @@ pub(crate) async fn run(args: DevArgs, format: Format) -> anyhow::Result<()> {
     outcome
 }
 
-/// Brings up what was asked for, says so, and then waits for ever.
+/// Waits for the nodes, applies the manifests, prints the summary, and then waits forever.
 async fn serve(
     cluster: &Cluster,
     args: &DevArgs,

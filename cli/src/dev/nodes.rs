@@ -1,4 +1,4 @@
-//! The agents of a `dev` cluster: each a client of the API over mTLS, as if it were far away.
+//! The agents of a `dev` cluster. Each connects to the API over mTLS, as a remote agent does.
 
 use std::net::IpAddr;
 
@@ -12,7 +12,7 @@ use crate::node;
 use crate::place::Place;
 use crate::plane::Pki;
 
-/// When nodes evict pods, unless told otherwise.
+/// The default eviction thresholds.
 const DEV_EVICTION: &str = "memory.available<100Mi,nodefs.available<100Mi";
 
 /// `node-1`, `node-2`, ...
@@ -37,7 +37,7 @@ pub(crate) async fn start(
             .with_context(|| format!("cannot prepare the node {name}"))?;
         config.port = args.agent_port;
         args.images.apply(&mut config);
-        // A developer's disk is often nearly full, and nobody else's pods are at stake.
+        // A developer's disk is often nearly full, and only that developer's pods run here.
         config.eviction = DEV_EVICTION.parse()?;
         args.pods.settle(&mut config);
         args.gateway.settle(&mut config);

@@ -1,4 +1,4 @@
-//! Waiting until applied Deployments are available, and saying what holds them up.
+//! Waits until applied Deployments are available, and reports what blocks them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,12 +17,12 @@ use tokio::time::Instant;
 
 use super::manifest::Applied;
 
-/// After so long the wait is given up, and the reasons are shown; the cluster goes on trying.
+/// After this time the wait ends and the reasons are shown. The cluster keeps trying.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// States on their way to the display; the display is faster than any watch.
+/// The capacity of the queue of states to display. The display is faster than any watch.
 const QUEUE: usize = 64;
 
-/// How far a Deployment is.
+/// The progress of a Deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct State {
@@ -36,7 +36,7 @@ pub(crate) struct State {
     pub(crate) done: bool,
 }
 
-/// What became of the wait.
+/// The outcome of the wait.
 #[derive(Debug, Default)]
 pub(crate) struct RolledOut {
     pub(crate) deployments: Vec<State>,
@@ -159,7 +159,7 @@ async fn follow(
         };
         let state = State::of(&seen);
         let done = state.done;
-        // Fails when nobody listens any more, after the deadline.
+        // Sending fails after the deadline, when the receiver is gone.
         if news.send(state).await.is_err() || done {
             break;
         }
@@ -177,7 +177,7 @@ fn namespaces(deployments: &[&Applied]) -> Vec<String> {
     names
 }
 
-/// What the pods of a namespace say about why they are not ready.
+/// The reasons that the pods of a namespace report for not being ready.
 async fn complaints(client: &Client, namespace: &str) -> anyhow::Result<Vec<String>> {
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let pods = pods

@@ -15,7 +15,7 @@ use super::nodes;
 use super::rollout::{RolledOut, State};
 use crate::args::DevArgs;
 
-/// Everything worth knowing about the cluster; `-o json` prints it as it is.
+/// A description of the cluster; `-o json` prints it unchanged.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Summary {
@@ -78,7 +78,7 @@ impl Summary {
         }
     }
 
-    /// Adds what the manifests brought.
+    /// Adds the Deployments and Services of the manifests.
     ///
     /// # Errors
     /// When a Service cannot be read.
@@ -137,7 +137,7 @@ impl Summary {
         )
     }
 
-    /// What to do now.
+    /// Instructions for using the cluster.
     pub(crate) fn closing_text(&self) -> String {
         let pki = |name: &str| quoted(&self.data_dir.join("pki").join(name));
         let mut text = String::from("\nReach it with\n\n");

@@ -1,4 +1,4 @@
-//! `euston image inspect`: what an image is, in words. Of the cluster's registry, of another, or a file.
+//! `euston image inspect`: describes a file, or an image of the cluster's registry or another.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::check::SpinReport;
 use super::report::{Compiled, Guest, Report, Start};
 use super::source::{self, Source};
 
-/// For what nodes say of an image, which is not what was asked for in the first place.
+/// The time limit for listing nodes, which only add optional details about an image.
 const NODES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The path that `name` means, if it looks like a path and exists.
@@ -59,10 +59,10 @@ pub(super) async fn of_file(path: &Path) -> anyhow::Result<Report> {
     })
 }
 
-/// Reads an image of any registry; of others with what `docker login` has stored.
+/// Reads an image from any registry. External registries get the credentials of `docker login`.
 ///
 /// # Errors
-/// When it is not there or cannot be read.
+/// When the image does not exist or cannot be read.
 pub(super) async fn of_image(
     reference: &Reference,
     cluster: Option<kube::Client>,
@@ -126,7 +126,8 @@ fn docker_logins() -> Keyring {
     keyring
 }
 
-/// Nodes say how much disk an image takes with its code (`status.images`), for the largest of theirs.
+/// The size of an image's compiled code. Nodes report the disk usage of their largest images,
+/// including that code, in `status.images`.
 async fn compiled(client: kube::Client, id: &str, size: u64) -> Option<Compiled> {
     let nodes: Api<Node> = Api::all(client);
     let list = ListParams::default();
@@ -146,7 +147,7 @@ fn compiled_on(nodes: Vec<Node>, id: &str, size: u64) -> Option<Compiled> {
             names.any(|name| name == id)
         });
         let taken = image.and_then(|image| u64::try_from(image.size_bytes?).ok());
-        // As much as the program alone: it was not compiled, or its code was removed.
+        // If it equals the program's size, the image was not compiled or its code was removed.
         if let Some(bytes) = taken.and_then(|taken| taken.checked_sub(size))
             && bytes > 0
         {

@@ -11,7 +11,7 @@ use crate::output;
 #[serde(rename_all = "camelCase")]
 pub(super) struct Report {
     pub(super) reference: String,
-    /// Of the manifest; of a file, its own.
+    /// The digest of the manifest, or of the file.
     pub(super) digest: Digest,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) layout: Option<Layout>,
@@ -25,7 +25,7 @@ pub(super) struct Report {
     pub(super) guest: Guest,
 }
 
-/// Its code on nodes that have it.
+/// The image's compiled code, and the nodes that have it.
 #[derive(Serialize)]
 pub(super) struct Compiled {
     pub(super) bytes: u64,

@@ -1,4 +1,4 @@
-//! The group of servers, as those need it who hear the nodes' heartbeats.
+//! Adapts the store's group of servers for the code that receives node heartbeats.
 
 use async_trait::async_trait;
 use euston_heartbeat::Group;

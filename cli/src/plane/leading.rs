@@ -1,4 +1,4 @@
-//! Controllers and scheduler, where the store's leader is.
+//! Runs the controllers and the scheduler on the server whose store is the leader.
 
 use std::time::Duration;
 
@@ -16,8 +16,9 @@ use raft_store::Store;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-/// For controllers and scheduler to finish what they are writing when another server leads. It fences nothing: the
-/// other one begins at once, and what both write is told apart by the preconditions that it carries.
+/// How long the controllers and the scheduler may take to finish their writes after another server
+/// becomes the leader. This is not fencing: the new leader starts at once, and the preconditions of
+/// the writes resolve conflicts.
 const HAND_OVER: Duration = Duration::from_secs(5);
 
 const CONTROLLER_MANAGER: &str = "system:kube-controller-manager";

@@ -1,4 +1,4 @@
-//! What runs in the background: a set of parts with names.
+//! A set of named background tasks.
 
 use anyhow::anyhow;
 use tokio::task::JoinSet;
@@ -21,7 +21,7 @@ impl Parts {
             .spawn(async move { (name, part.await.map_err(Into::into)) });
     }
 
-    /// Waits for a part to end although nobody asked it to.
+    /// Waits until a part ends unexpectedly, and returns the error.
     pub(crate) async fn failure(&mut self) -> anyhow::Error {
         match self.tasks.join_next().await {
             Some(Ok((name, Err(e)))) => e.context(format!("the {name} failed")),

@@ -13,17 +13,17 @@ use crate::certificate::Renewer;
 /// The organization of the certificates that may act as a Raft member.
 pub(crate) const SERVERS: &str = "euston:servers";
 
-/// Who a control plane is.
+/// The CA and the identities of a control plane.
 pub(crate) struct Pki {
     /// Signs everything.
     pub(crate) authority: Arc<Authority>,
-    /// What the API server shows.
+    /// The API server's serving certificate.
     pub(crate) server: Identity,
     /// For the kubeconfig.
     pub(crate) admin: Identity,
-    /// What this server shows to nodes, and to other servers.
+    /// This server's client certificate for nodes and other servers.
     pub(crate) node_client: Identity,
-    /// What it shows to API servers of others.
+    /// Its client certificate for aggregated API servers.
     pub(crate) front_proxy: Identity,
     /// Renews all identities. The fields above are their initial versions; TLS configurations built from them
     /// follow each renewal.

@@ -1,4 +1,4 @@
-//! The cluster's CA, as the controllers know it.
+//! Adapts the cluster's CA for the controllers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use euston_access::csr::Subject;
 use euston_controllers::CertificateSigner;
 use euston_tls::Authority;
 
-/// Signs what the controllers found approved.
+/// Signs approved certificate signing requests.
 #[derive(Debug)]
 pub(super) struct Signer(pub(super) Arc<Authority>);
 

@@ -1,4 +1,4 @@
-//! The store's group of members, as those who let others join need it.
+//! Adapts the store's group of members for the join service.
 
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ pub(crate) use crate::store::StoreOptions;
 
 /// The interval between log messages while there is no quorum.
 const STILL_WAITING: Duration = Duration::from_secs(10);
-/// Between attempts of what needs the group, while it has no leader or a learner has not caught up.
+/// The delay between retries while the group has no leader or a learner has not caught up.
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// A running member.
@@ -92,7 +92,8 @@ impl Member {
         }
     }
 
-    /// Hands leadership to another member, if this one has it: faster than the others would find out.
+    /// Transfers leadership to another member if this one is the leader, which is faster than an
+    /// election after a timeout.
     pub(crate) async fn hand_over(&self) {
         self.store.hand_over().await;
     }
@@ -103,7 +104,7 @@ impl Member {
     }
 }
 
-/// Only servers speak Raft: a node's certificate is signed by the same authority.
+/// Admits only servers to Raft. The check is needed because the same CA signs node certificates.
 fn is_a_server(caller: &Caller<'_>) -> Result<(), String> {
     let subject = caller
         .certificates
@@ -119,11 +120,10 @@ fn is_a_server(caller: &Caller<'_>) -> Result<(), String> {
     }
 }
 
-/// Makes this member a full one that the others can reach: tells the group where it is, and asks for its vote until it
-/// has one. Ends when that is done.
+/// Publishes this member's URLs to the group, and retries its promotion until it is a voter.
 ///
 /// # Errors
-/// When the store has stopped, or the group knows this member no more.
+/// When the store has stopped, or this member has been removed from the group.
 pub(crate) async fn settle(
     store: Store,
     peer_url: String,

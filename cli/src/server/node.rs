@@ -49,7 +49,7 @@ pub(super) async fn start(
     let address = api.ip();
     let identity = pki.node(&place.pki(), "node", name, address)?;
     let ca_pem = pki.authority.ca_pem();
-    // Its own server is the one that is up whenever it is.
+    // The node connects only to its own server, which runs whenever the node does.
     let (client, _) = euston_client::connect(vec![api.into()], ca_pem, Some(&identity))?;
     let data_dir = place.node(name);
     let heartbeat = Heartbeat::to(format!("https://{api}"), &identity);

@@ -15,7 +15,7 @@ use super::boot::{Origin, Server};
 use crate::args::Format;
 use crate::{node, output};
 
-/// Everything worth knowing about the server; `-o json` prints it as it is.
+/// A description of the server; `-o json` prints it unchanged.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Summary {
@@ -35,10 +35,10 @@ struct Summary {
     ready_seconds: f64,
 }
 
-/// Makes the tokens of a new cluster, waits for the node, and says that all is up.
+/// Creates the tokens of a new cluster, waits for the node, and prints the summary.
 ///
 /// # Errors
-/// When the tokens cannot be made, the node cannot be watched, or nobody reads what is printed.
+/// When the tokens cannot be created, the node cannot be watched, or stdout is closed.
 pub(super) async fn show(server: &Server, started: Instant, format: Format) -> anyhow::Result<()> {
     if server.origin == Origin::First {
         first_tokens(server).await?;

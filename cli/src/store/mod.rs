@@ -34,7 +34,7 @@ pub(crate) async fn run(args: StoreArgs, format: Format) -> anyhow::Result<()> {
         Place::open(Some(&args.data_dir), "")?.path(),
         permissions::OF_STORE,
     );
-    // Every client's connection is one.
+    // Each client connection takes a file descriptor.
     plane::raise_file_limit();
     let member = tokio::select! {
         started = Box::pin(Member::start(config)) => started?,
@@ -46,7 +46,7 @@ pub(crate) async fn run(args: StoreArgs, format: Format) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Where it serves, and how to talk to it.
+/// Prints the member's addresses and how to connect to it.
 fn say(member: &Member, format: Format) -> anyhow::Result<()> {
     let status = member.store().status();
     let (clients, members) = (member.client_address(), member.peer_address());
@@ -65,7 +65,7 @@ fn say(member: &Member, format: Format) -> anyhow::Result<()> {
     }
 }
 
-/// For programs that start members.
+/// The JSON output, for programs that start members.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Serving {
@@ -100,14 +100,14 @@ fn config(args: &StoreArgs) -> anyhow::Result<MemberConfig> {
     config.store.request_bytes_max = args.max_request_bytes;
     config.serve.request_bytes_max = args.max_request_bytes;
     config.serve.txn_ops_max = args.max_txn_ops;
-    // The store counts what is nested, too, so its own bound is the wider one.
+    // The store also counts nested operations, so its limit must be at least as high.
     config.store.txn_ops_max = config.store.txn_ops_max.max(args.max_txn_ops);
     config.store.snapshot_log_bytes = args.snapshot_log_bytes;
     config.tls = tls;
     Ok(config)
 }
 
-/// One certificate for everything: shown to clients, to members that call, and to members that are called.
+/// Uses one certificate to serve clients, to serve other members, and to connect to them.
 fn tls(args: &StoreArgs) -> anyhow::Result<Option<MemberTls>> {
     let (cert, key, ca) = match (&args.cert, &args.key, &args.ca) {
         (None, None, None) => return Ok(None),

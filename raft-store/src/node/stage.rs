@@ -1,11 +1,11 @@
-//! Replacing all that a data directory holds, as one step.
+//! Replaces the contents of a data directory atomically.
 //!
-//! What is to come is put together beside what is there, and counts from the moment in which its directory gets its
-//! final name. From then on whoever opens the data directory first finishes the replacement, however often that is
-//! interrupted:
+//! The new contents are staged in a subdirectory, and take effect when it gets its final name.
+//! From then on, opening the data directory first finishes the replacement, however often that
+//! is interrupted:
 //! ```text
-//! next.tmp/   being put together: worth nothing
-//! next/       complete: MEMBER and snapshots/; takes the place of what is outside, MEMBER last
+//! next.tmp/   incomplete: ignored
+//! next/       complete: MEMBER and snapshots/; replaces the current contents, MEMBER last
 //! ```
 
 use std::fs;

@@ -78,7 +78,7 @@ impl Identity {
         Ok((certificate.not_before, certificate.not_after))
     }
 
-    /// The names and addresses that the certificate is good for as a server.
+    /// The DNS names and IP addresses for which the certificate is valid as a server.
     ///
     /// # Errors
     /// When the PEM holds no readable certificate.
@@ -95,7 +95,7 @@ impl Identity {
             .map_err(|e| TlsError::unusable("the private key", e))
     }
 
-    /// What the other side of a connection will learn from this certificate.
+    /// The user and groups that a peer reads from this certificate.
     ///
     /// # Errors
     /// When the PEM holds no readable certificate.
@@ -153,7 +153,7 @@ pub(crate) fn alternative_names(der: &[u8]) -> Result<Vec<String>, TlsError> {
         .collect()
 }
 
-/// The certificate that a peer showed and that verified, in the extensions of its requests.
+/// A peer's verified certificate, stored in the extensions of its requests.
 #[derive(Clone, Debug)]
 pub struct PeerCertificate(Arc<[u8]>);
 
@@ -170,16 +170,16 @@ impl PeerCertificate {
         Certificate::from_der(self.0.to_vec().into())
     }
 
-    /// The names and addresses that the certificate is good for as a server.
+    /// The DNS names and IP addresses for which the certificate is valid as a server.
     ///
     /// # Errors
-    /// When it carries names of a sort that is never issued.
+    /// When it has names of a type that is never issued.
     pub fn names(&self) -> Result<Vec<String>, TlsError> {
         alternative_names(&self.0)
     }
 }
 
-/// Who the peer of a connection is, taken from its verified client certificate.
+/// The identity of a connection's peer, from its verified client certificate.
 ///
 /// [`serve`](crate::serve) adds it to the extensions of every request on the connection; it is
 /// absent where the peer showed no certificate.

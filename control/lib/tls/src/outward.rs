@@ -1,4 +1,4 @@
-//! Answers on their way to a client: what hyper leaves to those who use it.
+//! Wraps response bodies to handle two cases that hyper leaves to its users.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -6,8 +6,9 @@ use std::task::{Context, Poll};
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use hyper::body::{Body, Frame, SizeHint};
 
-/// The body of an answer on its way to a client. When it breaks off, hyper closes the connection, with all that it has not written
-/// yet: an answer that breaks off at once would be none at all. So the error comes a moment later than what was before it.
+/// A response body whose errors are delayed briefly. On a body error, hyper closes the connection
+/// and discards what it has not written yet, so the client of a body that fails at once would get
+/// no response at all.
 pub struct Outward<B: Body> {
     /// `None` where there must be no body.
     body: Option<B>,
@@ -15,7 +16,7 @@ pub struct Outward<B: Body> {
 }
 
 impl<B: Body> Outward<B> {
-    /// The same body, with that moment.
+    /// Wraps a body.
     pub fn new(body: B) -> Self {
         Outward {
             body: Some(body),
@@ -23,8 +24,9 @@ impl<B: Body> Outward<B> {
         }
     }
 
-    /// An answer to a request of this method. To HEAD none has a body, and some statuses have none (RFC 9110, 6.4.1). Hyper drops
-    /// it with HTTP/1 alone; with HTTP/2 it would be sent, and clients take that for a broken stream.
+    /// Wraps the response to a request with this method. Responses to HEAD and some statuses have
+    /// no body (RFC 9110, 6.4.1). Hyper drops it only with HTTP/1; with HTTP/2 it would be sent,
+    /// and clients treat that as a stream error.
     pub fn answer(method: &Method, answer: Response<B>) -> Response<Self> {
         let (mut head, body) = answer.into_parts();
         let never = matches!(
@@ -37,7 +39,7 @@ impl<B: Body> Outward<B> {
         if head.status == StatusCode::NO_CONTENT {
             head.headers.remove(header::CONTENT_LENGTH);
         }
-        // An empty one may just be that of a server that knows HEAD.
+        // An empty body may come from a handler that already omitted it for HEAD.
         let length = body.size_hint().exact().filter(|&length| length > 0);
         if let Some(length) = length
             && !never
@@ -99,7 +101,8 @@ mod tests {
     use hyper_util::rt::{TokioExecutor, TokioIo};
     use std::convert::Infallible;
 
-    /// Status, content-length and body that a client of HTTP/2 gets of an answer that says `hello`.
+    /// Checks the status, content-length and body that an HTTP/2 client receives for a response
+    /// with the body `hello`.
     async fn check(method: &str, status: u16, length: Option<&str>, expect: &str) {
         let service = service_fn(move |request: Request<Incoming>| async move {
             let mut answer = Response::new(Full::new(Bytes::from_static(b"hello")));

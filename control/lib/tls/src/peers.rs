@@ -21,7 +21,7 @@ impl Peers {
         }
     }
 
-    /// A place for one more connection; `None` if the address has as many as it may.
+    /// Reserves a slot for one more connection; `None` if the address is at its limit.
     pub(crate) fn enter(&self, address: IpAddr) -> Option<Place> {
         // Nothing that holds the lock can panic.
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
@@ -37,7 +37,7 @@ impl Peers {
     }
 }
 
-/// One connection's place, given back when dropped.
+/// One connection's slot, released on drop.
 pub(crate) struct Place {
     peers: Peers,
     address: IpAddr,

@@ -1,4 +1,5 @@
-//! Certificates for requests whose subject somebody has looked at: what a request says of itself, and signing it so.
+//! Reads the subject of a certificate signing request, and signs approved requests with that
+//! subject.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -21,7 +22,7 @@ const WHAT: &str = "the certificate signing request";
 /// The shortest RSA key that is signed, in bytes of its encoding: 2,048 bits.
 const RSA_BYTES_MIN: usize = 256;
 
-/// What a request says of whom it is for. Nobody vouches for it.
+/// The subject that a request claims. It is not verified.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RequestedSubject {
     /// The subject's common name, or empty.
@@ -39,7 +40,7 @@ pub struct RequestedSubject {
 /// Reads a request in PEM.
 ///
 /// # Errors
-/// When the text is none, or its signature does not show that the asker holds the key.
+/// When the text is not a request, or its signature does not prove possession of the key.
 pub fn read_request(csr_pem: &str) -> Result<RequestedSubject, TlsError> {
     let unusable = |why: String| TlsError::unusable(WHAT, why);
     let der = CertificateSigningRequestDer::from_pem_slice(csr_pem.as_bytes())
@@ -83,10 +84,10 @@ pub fn read_request(csr_pem: &str) -> Result<RequestedSubject, TlsError> {
     Ok(found)
 }
 
-/// Checks that a text is a bundle of certificates in PEM, at least one and nothing else.
+/// Checks that a text is a PEM bundle of at least one certificate and nothing else.
 ///
 /// # Errors
-/// Says what it is not.
+/// When it is not, with the reason.
 pub fn read_bundle(pem: &str) -> Result<(), TlsError> {
     const WHAT: &str = "the trust bundle";
     for certificate in crate::identity::certificates(pem, WHAT)? {
@@ -117,8 +118,9 @@ fn parse(csr_pem: &str) -> Result<CertificateSigningRequestParams, TlsError> {
 }
 
 impl Authority {
-    /// Signs a request as it is, after somebody has approved of what it [says](read_request): as a client, or with
-    /// its names as a server as well, for `lifetime`. Returns the certificate in PEM.
+    /// Signs a request whose [subject](read_request) has been approved, for `lifetime`. The
+    /// certificate is for a client, and with `serving` also for a server with the requested names.
+    /// Returns it in PEM.
     ///
     /// # Errors
     /// As [`read_request`]; and when the subject has more groups than fit into a certificate.

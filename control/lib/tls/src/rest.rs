@@ -1,9 +1,10 @@
-//! The rest of a request's body that nobody wants to read.
+//! Drains the body of a request that the handler did not read to its end.
 //!
-//! Many clients look for an answer only once they have sent everything. Over HTTP/1, a server that refuses early and
-//! closes has the kernel reset the connection under them, and the answer is lost. So what still comes is read and thrown
-//! away for a while beside the answer, as nginx does it (`lingering_close`); if it ends in time, the connection stays.
-//! HTTP/2 needs none of this: a stream ends by itself.
+//! Many clients read the response only after they have sent the whole request. Over HTTP/1, if the
+//! server rejects a request early and closes, the kernel resets the connection and the response is
+//! lost. So the rest of the body is read and discarded for a limited time while the response is
+//! sent, like nginx's `lingering_close`. If it ends in time, the connection stays open. HTTP/2 does
+//! not need this, because streams end independently.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -18,14 +19,15 @@ use hyper::body::{Body as _, Frame, SizeHint};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
-/// Thrown away of one body, in bytes: twenty times what the API takes. Past this the connection ends.
+/// The most bytes discarded per body: twenty times what the API accepts. Beyond it the connection
+/// is closed.
 const BYTES_MAX: usize = 64 << 20;
-/// For how long, like nginx's `lingering_time`.
+/// The time limit for draining, like nginx's `lingering_time`.
 const TIME_MAX: Duration = Duration::from_secs(30);
-/// For how long while nothing comes.
+/// The time limit while no data arrives.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// The request of an HTTP/1 client, whose body is heard out if it is dropped early.
+/// Wraps an HTTP/1 request so that its body is drained if it is dropped early.
 pub(crate) fn heard_out(request: Request<Body>) -> Request<Body> {
     let unasked = request.headers().contains_key(EXPECT);
     request.map(|body| {
@@ -42,7 +44,8 @@ pub(crate) fn heard_out(request: Request<Body>) -> Request<Body> {
 struct HeardOut {
     /// `None` once it has ended.
     body: Option<Body>,
-    /// The client sends it only when told to go on (`Expect: 100-continue`), which asking for it does.
+    /// The client waits for `100 Continue` before it sends the body, and polling the body would
+    /// send that.
     unasked: bool,
 }
 
@@ -112,7 +115,7 @@ mod tests {
 
     const PIECE: usize = 1 << 20;
 
-    /// So many pieces, and then an end or silence.
+    /// A body that yields `pieces` chunks, and then ends or stalls.
     struct Coming {
         pieces: usize,
         ends: bool,

@@ -1,4 +1,4 @@
-//! Serving an axum router over TLS: bounded connections, no endless handshakes, a drain with an end.
+//! Serves an axum router over TLS, with limits on connections, handshake time and drain time.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -29,22 +29,23 @@ use crate::peers::{Peers, Place};
 use crate::rest::heard_out;
 use crate::{PeerCertificate, PeerIdentity, TlsError};
 
-/// How long an HTTP/2 peer may be silent before it is asked whether it is still there; a peer that
-/// is gone without a word (power cut, dropped route) frees its connection after interval + timeout.
+/// How long an HTTP/2 peer may be silent before it is pinged. The connection of a peer that
+/// vanished (power cut, dropped route) is closed after this interval plus the ping timeout.
 const H2_PING_INTERVAL: Duration = Duration::from_secs(20);
 const H2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Streams per connection: Go clients multiplex every watch and request over one connection.
 const H2_MAX_STREAMS: u32 = 1000;
-/// The header of one request. Long selectors fit, and so does an application's request of 64 KiB in a tunnel; together with the streams of a connection it
-/// bounds what a peer can make us hold before any request is answered.
+/// The header size limit of a request. It fits long selectors and an application's 64 KiB header in
+/// a tunnel. With the stream limit, it bounds the memory that a peer can occupy before any request
+/// is answered.
 const H2_HEADER_BYTES_MAX: u32 = 80 << 10;
-/// Frames that a stream's answer may wait in, beyond what its window takes.
+/// The bytes of a response that are buffered per stream beyond its flow control window.
 const H2_SEND_BUFFER: usize = 128 << 10;
-/// Streams that a peer opens and takes back before they are served. Past this it is attacking
-/// (CVE-2023-44487, "rapid reset"), and its connection ends.
+/// The limit on streams that a peer resets before they are served. Beyond it the connection is
+/// closed, as a defence against "rapid reset" (CVE-2023-44487).
 const H2_RESETS_MAX: usize = 64;
-/// A peer that went without a word is asked after this, and again, before its connection ends.
-/// HTTP/2 has its own pings; this is for HTTP/1, and for streams that were upgraded.
+/// The idle time before TCP keepalive probes start. HTTP/2 has its own pings; this is for HTTP/1
+/// and upgraded connections.
 const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const TCP_KEEPALIVE_PROBES: u32 = 3;
@@ -61,8 +62,8 @@ pub struct ServeLimits {
     /// Connections at one time; when full, accepting pauses, and new ones wait in the kernel's
     /// backlog. Default 4096, or a quarter of the limit on open files if that is less.
     pub max_connections: usize,
-    /// Of those, how many one address may hold; more are closed at once, so that no single
-    /// machine can shut the others out. Default half of them.
+    /// The limit on connections per address; further ones are closed at once, so that no single
+    /// machine can lock out the others. Default: half of `max_connections`.
     pub max_connections_per_peer: usize,
     /// From accept to the end of the TLS handshake. Default 10 s.
     pub handshake_timeout: Duration,
@@ -72,8 +73,8 @@ pub struct ServeLimits {
     /// connection may idle. Default 120 s, longer than clients' usual pools keep one (90 s), so
     /// that it is the client that closes.
     pub header_read_timeout: Duration,
-    /// HTTP/2: how long a connection may be without a request under way; then the peer is told
-    /// to open another one when it has something to say. Default 120 s, as for HTTP/1.
+    /// HTTP/2: how long a connection may have no request in flight before it is closed gracefully.
+    /// Default 120 s, as for HTTP/1.
     pub idle_timeout: Duration,
     /// After shutdown was asked: how long requests in flight may take to end. Default 5 s.
     pub drain_timeout: Duration,
@@ -97,11 +98,12 @@ impl Default for ServeLimits {
 /// Serves `router` on `listener` until `shutdown` is cancelled, then lets requests in flight end
 /// within [`ServeLimits::drain_timeout`] and drops the rest.
 ///
-/// Every request carries a [`PeerIdentity`] and a [`PeerCertificate`] extension where the peer showed a
-/// certificate, and `axum::extract::ConnectInfo<SocketAddr>`. HTTP/2 or HTTP/1.1 by ALPN; upgrades are allowed.
+/// Every request has an `axum::extract::ConnectInfo<SocketAddr>` extension, and also
+/// [`PeerIdentity`] and [`PeerCertificate`] if the peer presented a certificate. ALPN selects
+/// HTTP/2 or HTTP/1.1; upgrades are allowed.
 ///
 /// # Errors
-/// When the listener breaks for good. A failing connection is that connection's matter.
+/// When the listener fails permanently. The failure of one connection is not an error.
 pub async fn serve(
     listener: TcpListener,
     tls: Arc<ServerConfig>,
@@ -332,8 +334,8 @@ impl Server {
         drop(places);
     }
 
-    /// Runs one connection to its end; asks it to end once shutdown begins, or once it has been
-    /// idle for long.
+    /// Runs one connection to its end. Closes it gracefully when shutdown begins or it has been
+    /// idle too long.
     async fn drive<C>(
         &self,
         connection: C,

@@ -1,11 +1,11 @@
-//! A certificate that nobody vouches for: what a server shows a client for whose name it has none.
+//! A self-signed certificate, which a server presents when it has none for the requested name.
 
 use rcgen::{CertificateParams, DnType, KeyPair};
 
 use crate::authority::issue;
 use crate::{Identity, TlsError};
 
-/// Makes a key and a certificate that it signs itself. Neither is stored.
+/// Creates a key and a self-signed certificate. Neither is stored.
 ///
 /// # Errors
 /// When there is no randomness.

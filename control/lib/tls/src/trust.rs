@@ -1,4 +1,4 @@
-//! The first contact with a cluster: learning its CA from a server that nothing vouches for yet.
+//! The first contact with a cluster: fetches its CA from a server that cannot be verified yet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,15 +18,15 @@ use crate::config::provider;
 use crate::error::chain;
 use crate::{Certificate, Fingerprint};
 
-/// For the whole exchange: one small answer from a machine that is near.
+/// The time limit for the whole exchange, which is one small response from a nearby machine.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
-/// A certificate has about 1 KiB; a stranger must not fill this machine's memory.
+/// A certificate has about 1 KiB. The limit keeps an unverified server from exhausting memory.
 const CA_BYTES_MAX: usize = 64 * 1024;
 
 /// Why a server's CA is not known.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchCaError {
-    /// It did not tell; it may do so later.
+    /// The server did not provide it; a retry may succeed.
     #[error("cannot get the CA certificate of {server}: {why}")]
     NoAnswer {
         /// The server that was asked.
@@ -42,22 +42,22 @@ pub enum FetchCaError {
     WrongCa {
         /// The server that was asked.
         server: String,
-        /// What it has.
+        /// The fingerprint of the server's CA.
         found: Fingerprint,
-        /// What it should have.
+        /// The expected fingerprint.
         expected: Fingerprint,
     },
 }
 
 /// Asks `server` (`HOST:PORT`) for the CA certificate at `path`, and returns its PEM if it has the
-/// fingerprint that is expected.
+/// expected fingerprint.
 ///
-/// The connection itself is **not** verified, as there is nothing yet to verify it with. So nothing
-/// secret is sent over it, and nothing that comes back counts but a certificate with that SHA-256,
-/// which nobody else can make. Whatever follows goes over a new connection that this CA vouches for.
+/// The connection is **not** verified, because no CA is known yet. So nothing secret is sent over
+/// it, and only a certificate with that SHA-256 is accepted. Later requests use a new connection
+/// that is verified against this CA.
 ///
 /// # Errors
-/// When there is no answer within 5 s, or it is not the expected certificate.
+/// When there is no response within 5 s, or it is not the expected certificate.
 pub async fn fetch_ca(
     server: &str,
     path: &str,
@@ -116,7 +116,7 @@ async fn fetch(
         .with_custom_certificate_verifier(Arc::new(Anybody(provider())))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    // Any name will do, for nobody looks at it.
+    // The name is not verified, so any will do.
     let name = ServerName::try_from("euston-ca")?;
     let stream = TlsConnector::from(Arc::new(config))
         .connect(name, stream)
@@ -149,7 +149,8 @@ async fn fetch(
     }
 }
 
-/// Takes every certificate. For [`fetch`], see [`fetch_ca`], and for servers of which an administrator says so.
+/// Accepts every certificate. Used by [`fetch`] (see [`fetch_ca`]), and for servers whose
+/// verification an administrator has turned off.
 #[derive(Debug)]
 pub(crate) struct Anybody(pub(crate) Arc<CryptoProvider>);
 

@@ -1,4 +1,5 @@
-//! The whole way over a loopback socket: who gets in, what the handler learns, how it ends.
+//! End-to-end tests over loopback: admission of clients, the identity that handlers see, and
+//! shutdown.
 
 // clippy.toml exempts test functions; these are their helpers.
 #![allow(clippy::unwrap_used)]
@@ -209,7 +210,7 @@ async fn a_peer_that_never_finishes_the_handshake_is_dropped_and_frees_its_slot(
     let site = site(ClientAuth::Optional, limits).await;
     let silent = TcpStream::connect(site.address).await.unwrap();
     closed_by_peer(silent).await;
-    // A busy machine may take longer for a handshake that is meant, too.
+    // On a busy machine, even a legitimate handshake may time out.
     let served =
         async { while site.get(&site.client(None), "/who").await.as_deref() != Ok("anonymous") {} };
     timeout(PATIENCE, served).await.expect("others are served");
@@ -300,7 +301,7 @@ fn an_authority_is_reused_and_damage_to_it_is_named() {
         0o600
     );
 
-    // What the reloaded CA signs is trusted by who knows only the first one.
+    // A peer that knows only the first CA trusts what the reloaded CA signs.
     let stored = first
         .ensure_client(dir.path(), "admin", "me", &["g"])
         .unwrap();

@@ -113,8 +113,8 @@ pub struct Kind {
     pub verbs: &'static [&'static str],
     /// True if PUT of an absent object creates it.
     pub create_on_update: bool,
-    /// True if authorization or admission reads its objects. A write then returns only once the
-    /// cache has it.
+    /// True if authentication, authorization or admission reads its objects. A write then returns
+    /// only once the cache has it.
     pub decides: bool,
     /// True if PUT must name the version that it replaces.
     pub update_needs_version: bool,
@@ -334,7 +334,7 @@ impl Kind {
         self.verbs.contains(&"watch")
     }
 
-    /// Marks it as a kind that authorization or admission reads.
+    /// Marks it as a kind that authentication, authorization or admission reads.
     #[must_use]
     pub fn decides(mut self) -> Self {
         self.decides = true;

@@ -153,7 +153,7 @@ async fn a_name_stays_with_the_machine_that_took_it_until_it_is_freed() {
     std::fs::remove_file(first.dir.join("node.crt")).unwrap();
     join_agent(&first).await.unwrap();
 
-    // Removing only the Secret or only the Node does not free the name: the node may still run.
+    // Removing only the Secret does not free the name: the node may still run.
     let secrets: Api<Secret> = Api::namespaced(cluster.client.clone(), "kube-system");
     let params = DeleteParams::default();
     secrets.delete("euston-node-w1", &params).await.unwrap();
