@@ -1,4 +1,4 @@
-//! What processes have used, as Linux tells it.
+//! Reads the CPU time and memory of processes from /proc.
 
 use std::fs;
 
@@ -25,7 +25,7 @@ pub fn cpu_seconds(pids: &[u32]) -> anyhow::Result<f64> {
     Ok(ticks as f64 / TICKS_PER_SECOND)
 }
 
-/// Memory that is theirs now.
+/// The total resident memory of these processes.
 pub fn rss_kib(pids: &[u32]) -> anyhow::Result<u64> {
     let of = |pid: &u32| {
         let path = format!("/proc/{pid}/status");

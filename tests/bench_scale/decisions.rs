@@ -1,4 +1,4 @@
-//! The scheduler without anything around it: pods come, are queued, decided about and counted on their nodes.
+//! The scheduler alone: pods are queued, assigned, and counted on their nodes.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// Workloads whose pods come in turns: as many as grow at one time in a busy cluster.
+/// The number of workloads whose pods are interleaved: as many as grow at once in a busy cluster.
 const IN_TURNS: usize = 10;
 
 #[derive(clap::Args)]
@@ -42,7 +42,7 @@ pub struct Row {
 }
 
 /// The rows as a table for the docs.
-#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // for people
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // only for display
 pub fn report(rows: &[Row]) -> String {
     let rows = rows.iter().map(|row| {
         vec![
@@ -67,10 +67,10 @@ pub fn report(rows: &[Row]) -> String {
     table(&head, &rows.collect::<Vec<_>>())
 }
 
-/// Every size of cluster with every sort of pods.
+/// Measures each cluster size with each type of pod.
 ///
 /// # Errors
-/// When a pod finds no place.
+/// When a pod cannot be scheduled.
 pub fn measure(args: &Args) -> anyhow::Result<Vec<Row>> {
     let spread = |label: &str, otherwise: &str| {
         json!({

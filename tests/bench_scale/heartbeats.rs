@@ -1,5 +1,5 @@
-//! What the heartbeats of many nodes cost: over lines that agents keep, and as a request each. Both ends are in this
-//! process, and the group of servers answers at once.
+//! The cost of the heartbeats of many nodes: over persistent connections, and as one request each.
+//! Both ends are in this process, and the group of servers responds at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub struct Row {
     how: &'static str,
     agents: u32,
     heartbeats: u32,
-    /// Of CPU, for both ends together.
+    /// CPU time per heartbeat, for both ends together.
     micros_each: f64,
 }
 
@@ -56,7 +56,7 @@ pub fn report(rows: &[Row]) -> String {
     table(&head, &rows.collect::<Vec<_>>())
 }
 
-/// Leads, and has another member.
+/// A group of two in which this server is the leader.
 struct Leader;
 
 #[async_trait::async_trait]
@@ -100,7 +100,7 @@ pub async fn measure(args: &Args) -> anyhow::Result<Vec<Row>> {
         let end = begin + Duration::from_secs(args.seconds.into());
         for number in 0..args.agents {
             let client = HttpsClient::new(&ca_pem, Some(&node))?;
-            // Spread over the time between two.
+            // Spread the agents over one heartbeat interval.
             let begin = begin + EVERY * number / args.agents;
             agents.spawn(agent(client, url.clone(), with_line, (begin, end)));
         }

@@ -1,5 +1,5 @@
-//! Clients that others wrote, against the real binary: Helm 4, Python's `kubernetes`, npm's
-//! `@kubernetes/client-node`. `tests/fetch-kubectl.sh` and `tests/fetch-clients.sh` get them.
+//! Stock clients against the real binary: Helm 4, Python's `kubernetes`, npm's
+//! `@kubernetes/client-node`. `tests/fetch-kubectl.sh` and `tests/fetch-clients.sh` fetch them.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -78,7 +78,7 @@ const RELEASE: &[Step] = &[
     ("uninstall shop --wait --timeout 50s", true, "uninstalled"),
     ("status shop", false, "release: not found"),
     ("uninstall shop", false, "release: not found"),
-    // A second life under the same name.
+    // A second release under the same name.
     (
         "upgrade shop CHART MODE --install --wait --timeout 50s",
         true,

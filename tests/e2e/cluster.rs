@@ -20,7 +20,8 @@ pub fn binary() -> PathBuf {
     path
 }
 
-/// Waits for a command that may take some waits of its own. One that hangs is killed and fails its test.
+/// Waits for a command, allowing for its own timeouts. A command that hangs is killed and fails the
+/// test.
 pub fn finish(child: Child, what: &str) -> Output {
     let pid = rustix::process::Pid::from_child(&child);
     let (done, output) = std::sync::mpsc::channel();
@@ -47,11 +48,11 @@ pub fn guest(name: &str) -> String {
     path.to_string_lossy().into_owned()
 }
 
-/// A port of 127.0.0.1 that nobody else is given: no other test, since each asks for the next one, and no connection, since
-/// systems take theirs from higher ports.
+/// A port of 127.0.0.1 that nothing else gets: other tests take the next number, and ephemeral
+/// ports are higher.
 pub fn free_port() -> u16 {
     static ASKED: AtomicU32 = AtomicU32::new(0);
-    // Another run of these tests begins elsewhere.
+    // Concurrent runs of these tests start at different ports.
     let first = std::process::id().wrapping_mul(100);
     loop {
         let number = first.wrapping_add(ASKED.fetch_add(1, Ordering::Relaxed));
@@ -136,7 +137,7 @@ impl Cluster {
         self.dir.join("kubeconfig")
     }
 
-    /// Kills it as the kernel would, and starts it again on what it left.
+    /// Kills it with SIGKILL, and restarts it on the same data.
     pub fn kill_and_restart(self) -> Self {
         self.kill_and_restart_with(&[])
     }
@@ -152,7 +153,7 @@ impl Cluster {
         again
     }
 
-    /// Asks it to stop and returns whether it ended well, and how long that took.
+    /// Interrupts it, and returns whether it exited successfully and how long that took.
     pub fn interrupt(mut self) -> (bool, Duration) {
         let start = Instant::now();
         let pid = rustix::process::Pid::from_child(&self.child);

@@ -1,5 +1,4 @@
-//! Guests of every kind that people compile: other languages, WASI 0.3, and what they read and log through
-//! `wasi:config` and `wasi:logging`.
+//! Guests of other languages and of WASI 0.3, and their use of `wasi:config` and `wasi:logging`.
 
 use euston_tests::wait::until;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -99,7 +98,7 @@ async fn guests_of_other_toolchains_run() {
         })
         .await;
         let log = pods.logs(&guest, &LogParams::default()).await.unwrap();
-        // In any order with what it complains of: C keeps back what it prints.
+        // The order relative to stderr is undefined, because C buffers stdout.
         assert!(
             log.contains(&format!("Hello, Kate! This is {says}")),
             "{log}"

@@ -1,4 +1,4 @@
-//! Nodes that run nothing, and pods that choose a scheduler for their way to them.
+//! Hollow nodes, and pods that select a scheduler profile to be placed on them.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -96,7 +96,7 @@ async fn open(nodes: &Api<Node>) -> usize {
             .and_then(|s| s.taints.as_ref())
             .map_or(0, Vec::len)
     };
-    // Each has the one that keeps other pods away.
+    // Each hollow node has one taint, which keeps other pods away.
     listed.items.iter().filter(|node| taints(node) == 1).count()
 }
 
@@ -119,7 +119,7 @@ async fn hollow_nodes_run_pods_where_the_scheduler_of_their_choice_puts_them() {
     })
     .await;
 
-    // As a control plane does that was too busy for its lease.
+    // As the control plane does when a node's lease was not renewed in time.
     let silent = json!({"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
     nodes
         .patch_status(

@@ -1,4 +1,4 @@
-//! Images of another registry, which wants to know who asks; and images for their files.
+//! Images from an external registry that requires authentication, and images that provide files.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::reasons::state;
 /// A registry with `team/counter:v1`, for `user` with the password `secret`.
 struct Private {
     address: SocketAddr,
-    /// It answers nobody any more.
+    /// If set, the registry is unavailable.
     down: Arc<AtomicBool>,
     _held: (tempfile::TempDir, Registry, AbortOnDropHandle<()>),
 }
@@ -175,7 +175,7 @@ async fn private_images_run_for_pods_that_have_the_secret() {
     run("stranger", "IfNotPresent", nothing.clone(), &denied).await;
     run("by-pod", "Always", by_pod.clone(), &["Succeeded"]).await;
     run("by-account", "Always", by_account, &["Succeeded"]).await;
-    // The image is on the node now, and is still not for everybody.
+    // The image is cached on the node now, but still requires credentials.
     run("late-stranger", "IfNotPresent", nothing.clone(), &denied).await;
     let never = ["Pending", "ErrImageNeverPull", "does not have"];
     run("never", "Never", nothing, &never).await;
@@ -192,7 +192,7 @@ async fn private_images_run_for_pods_that_have_the_secret() {
     })
     .await;
 
-    // Without the registry, what is here goes on running.
+    // Cached images keep working without the registry.
     private.down.store(true, Ordering::SeqCst);
     run("offline", "IfNotPresent", by_pod.clone(), &["Succeeded"]).await;
     run(

@@ -40,8 +40,7 @@ use steps::STEPS;
 /// What `kubectl edit` runs on the object's file, and what it changes.
 const EDITOR: &str = "sed -i -e s/note:.fresh/note:\\ stale/";
 
-/// Commands that only look. What they show may come a moment after what was done: statuses and events are written when
-/// there is time, and who looks sees them when they have arrived.
+/// Read-only commands, which are retried: statuses and events are written asynchronously.
 const LOOKS: &[&str] = &[
     "auth ",
     "describe ",
@@ -57,7 +56,7 @@ const LOOKS: &[&str] = &[
 struct Kubectl {
     version: String,
     path: PathBuf,
-    /// What of its environment is to be another than here.
+    /// Environment variables to override.
     envs: &'static [(&'static str, &'static str)],
 }
 
@@ -119,7 +118,8 @@ impl Kubectl {
         (out.status.success(), text)
     }
 
-    /// As [`run`](Self::run), and fails unless it does as expected: at once, or in time if it only looks.
+    /// As [`run`](Self::run), and fails unless the result is as expected. Read-only commands are
+    /// retried.
     fn expect(
         &self,
         cluster: &Cluster,
@@ -132,7 +132,7 @@ impl Kubectl {
         self.does(cluster, namespace, line, input, wanted, may_come);
     }
 
-    /// As [`expect`](Self::expect), for a command that looks at what takes a moment to come, whichever it is.
+    /// As [`expect`](Self::expect), but retries any command.
     fn comes(&self, cluster: &Cluster, namespace: &str, line: &str, wanted: (bool, &str)) {
         self.does(cluster, namespace, line, "", wanted, true);
     }
@@ -199,7 +199,7 @@ fn stock_kubectl_runs_jobs_and_scales() {
         for (line, input, succeeds, prints) in batch::STEPS {
             kubectl.expect(&cluster, &namespace, line, input, (*succeeds, prints));
         }
-        // Nothing that a Job has not counted may hold a namespace.
+        // Pods that a Job has not counted must not block the deletion of the namespace.
         let delete = format!("delete namespace {namespace} --timeout=50s");
         kubectl.expect(&cluster, "default", &delete, "", (true, "deleted"));
     }
@@ -227,7 +227,7 @@ fn stock_kubectl_asks_and_says_who_may_do_what() {
     }
 }
 
-/// A token alone is enough to be somebody, and a wrong one is not to be anybody.
+/// A token alone authenticates a user, and an invalid one is rejected.
 fn bearer(kubectl: &Kubectl, cluster: &Cluster, namespace: &str) {
     let (made, token) = kubectl.run(cluster, namespace, "create token robot", "");
     assert!(made, "{token}");
@@ -349,7 +349,7 @@ fn helm_installs_upgrades_and_removes_a_chart_with_a_kind_of_its_own() {
     }
 }
 
-/// Ten megabytes are refused in a sentence, and nothing is there afterwards.
+/// A 10 MB object is rejected with a short message, and nothing is stored.
 fn too_large(kubectl: &Kubectl, cluster: &Cluster, namespace: &str) {
     let object = format!(
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: huge}}\ndata: {{a: {}}}\n",
@@ -390,7 +390,7 @@ impl Watching {
         }
     }
 
-    /// Ctrl-C; returns what it printed after what was taken.
+    /// Sends Ctrl-C, and returns the lines that were not read yet.
     fn interrupt(mut self) -> Vec<String> {
         let pid = rustix::process::Pid::from_child(&self.child);
         rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
@@ -455,7 +455,7 @@ fn get_w_prints_every_change_in_order_until_it_is_stopped() {
             kubectl.version
         );
 
-        // A pod's way, as a user watches it.
+        // A pod's life cycle, as a user watches it.
         let watch = "get pods -l run=walker -w --no-headers";
         let watching = Watching::start(kubectl.command(&cluster, "default", watch));
         let run = "run walker --image=counter:v1 --restart=Never -- 3";
@@ -505,7 +505,8 @@ fn applications_of_knative_run_unchanged_and_sleep_when_nobody_asks() {
         let mapped = url.replace(&format!("hello.{namespace}."), "shop.");
         knative::answers(&mapped, "Hello, blue!");
         run(knative::CHANGE);
-        // Any two in a row are one of each, once the node knows.
+        // Once the node has the change, any two consecutive responses come from different
+        // revisions.
         let end = Instant::now() + PATIENCE;
         loop {
             let both = [knative::ask(&url), knative::ask(&url)].concat();

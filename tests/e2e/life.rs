@@ -175,7 +175,7 @@ async fn after_kill_9_every_object_and_every_pod_comes_back() {
     })
     .await;
     assert_eq!(uids(&client).await, before, "the same objects");
-    // What happened before is no longer known: a watch from there is told to list again.
+    // The earlier history is gone, so a watch from there is told to list again.
     let mut events = pin!(pods.watch(&WatchParams::default(), "1").await.unwrap());
     let first = events.next().await.unwrap().unwrap();
     let WatchEvent::Error(gone) = first else {

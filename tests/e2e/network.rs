@@ -1,4 +1,5 @@
-//! Two nodes, seen from outside: Ingresses on both, policies on every way, and a Deployment that sleeps.
+//! Two nodes, seen from outside: Ingresses on both, policies on every path, and a Deployment that
+//! scales to zero.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -162,7 +163,8 @@ async fn every_node_is_a_gateway_and_policies_hold_on_every_way() {
     sleeper(client, [first.0, second.0]).await;
 }
 
-/// The front end is on one node and the back end on the other: both ends of a call are asked, and the gateway too.
+/// The front end and the back end are on different nodes. Policies apply at both ends of a call,
+/// and at the gateway.
 async fn policies(client: &Client, first: SocketAddr, second: SocketAddr) {
     let api: Api<NetworkPolicy> = Api::namespaced(client.clone(), "default");
     let apply = |name: &'static str, spec: Value| {
@@ -212,13 +214,13 @@ async fn policies(client: &Client, first: SocketAddr, second: SocketAddr) {
     succeeds(first).await;
 }
 
-/// A Deployment that nobody asks for has no pods, and a thousand clients that come at once all get their answer.
+/// An idle Deployment has no pods, and a thousand concurrent clients all get their responses.
 async fn sleeper(client: &Client, gateways: [SocketAddr; 2]) {
     let labels = json!({"app": "sleeper"});
     let deployment = json!({
         "metadata": {"name": "sleeper", "annotations": {"euston.dev/scale-to-zero": "2s"}},
         "spec": {"replicas": 2, "selector": {"matchLabels": labels}, "template": {
-            // A hard limit: whoever comes when all pods are busy waits, and is not turned away.
+            // A hard limit: a request that finds all pods busy waits instead of being rejected.
             "metadata": {"labels": labels, "annotations": {"euston.dev/requests-at-once": "16"}},
             "spec": {"containers": [{"name": "main", "image": "hello:v1", "ports": [{"containerPort": 80}]}]},
         }},
@@ -255,7 +257,7 @@ async fn sleeper(client: &Client, gateways: [SocketAddr; 2]) {
         join_all(asked).await.len()
     });
     assert_eq!(join_all(burst).await.iter().sum::<usize>(), 1000);
-    // Whoever answered first, pods are made for those who come next.
+    // Whatever served the first requests, pods are created for the following ones.
     until("the Deployment wakes", || async {
         let now = api.get("sleeper").await.unwrap().metadata.generation;
         if now > asleep {
@@ -265,7 +267,7 @@ async fn sleeper(client: &Client, gateways: [SocketAddr; 2]) {
         }
     })
     .await;
-    // It has the replicas that it had before, or is asleep again on a machine that is slow.
+    // It has its previous replicas, or on a slow machine has scaled to zero again.
     let now = api.get("sleeper").await.unwrap();
     let noted = now.metadata.annotations.unwrap_or_default();
     let noted = noted.get("euston.dev/replicas-awake").cloned();

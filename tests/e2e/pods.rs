@@ -89,7 +89,7 @@ async fn a_container_that_fails_its_liveness_probe_is_restarted() {
     says(&client, "dying", &wanted).await;
     let status = container(&pods, "living", |_| true).await;
     assert_eq!(status["restartCount"], 0, "{status}");
-    // The probes were heard to their end: a guest that answers them has nothing to complain of.
+    // The probes' responses were read completely, so the guest logged no error.
     let log = pods.logs("living", &LogParams::default()).await.unwrap();
     assert_eq!(log, "");
 }
@@ -202,7 +202,7 @@ async fn long_logs_are_rotated_and_read_as_one() {
     })
     .await;
     let log = pods.logs("counter", &LogParams::default()).await.unwrap();
-    // More than the disk takes in time is dropped, and a line says how much.
+    // Output that the disk cannot keep up with is dropped, and a line says how much.
     let numbers: Vec<usize> = log.lines().filter_map(|line| line.parse().ok()).collect();
     let notes: Vec<_> = log
         .lines()
@@ -224,7 +224,7 @@ async fn long_logs_are_rotated_and_read_as_one() {
 
     let parts = log_files(&cluster.dir);
     let old = parts.iter().filter(|(name, _)| name.ends_with(".log.1"));
-    // As long as too much was not dropped for there to be more than one file.
+    // This holds if enough output was kept for more than one file.
     let all: u64 = parts.iter().map(|(_, size)| size).sum();
     assert_eq!(old.count() == 1, all >= 10 << 20, "{parts:?}");
     // A file is closed with the write that fills it.

@@ -1,4 +1,4 @@
-//! What breaks below the API: bodies that end too early, targets that look odd.
+//! Errors below the API: truncated bodies and unusual request targets.
 
 use std::io;
 
@@ -43,7 +43,7 @@ async fn a_body_that_breaks_off_changes_nothing() {
         assert!(!status.as_ref().is_ok_and(|s| s.is_success()), "{status:?}");
     }
     let maps: Api<ConfigMap> = Api::namespaced(cluster.client().await, "default");
-    // Behind the two on the server's side, and good.
+    // A valid request, which the server handles after those two.
     let whole = serde_json::from_str(&object.replace("half", "whole")).unwrap();
     maps.create(&PostParams::default(), &whole).await.unwrap();
     assert!(maps.get_opt("half").await.unwrap().is_none());

@@ -1,5 +1,5 @@
-//! Clients that mean harm, or are broken: the answer is a Status where there can be one, others
-//! are served, and nothing is held for long.
+//! Malicious and broken clients: the response is a Status where possible, other clients are served,
+//! and no resource is held for long.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -214,7 +214,7 @@ async fn more_reads_than_may_be_under_way_are_told_to_come_back() {
     let client = &plane.client;
     let flood = async || join_all((0..450).map(|_| raw::get(client, &path))).await;
     let others = async {
-        // Writes and watches have places of their own.
+        // Writes and watches have separate limits.
         let made = raw::json(client, "POST", MAPS, &sample("ConfigMap", "m")).await;
         let watch = format!("{MAPS}?watch=true&timeoutSeconds=1");
         let events = raw::events(client, &watch, JSON).await;
@@ -225,7 +225,7 @@ async fn more_reads_than_may_be_under_way_are_told_to_come_back() {
     let begun = Instant::now();
     let refused = loop {
         flooded.retain(|answer| answer.status == 429);
-        // Where the machine is busy, the first ones have waited long enough before the last ones are there.
+        // On a busy machine, the first requests time out before the last ones arrive.
         if !flooded.is_empty() || begun.elapsed() > PATIENCE {
             break flooded;
         }
@@ -270,7 +270,7 @@ async fn a_thousand_watchers_see_an_event_that_is_made_once() {
     };
     let seen: Vec<Bytes> = join_all(watches.into_iter().map(first)).await;
     assert_eq!(seen.len(), 1000);
-    // Not equal bytes alone: the same ones.
+    // The frames share one buffer, rather than being equal copies.
     assert!(seen.iter().all(|frame| frame.as_ptr() == seen[0].as_ptr()));
 }
 
@@ -326,10 +326,10 @@ impl Served {
             .unwrap()
     }
 
-    /// Sends bytes over HTTP/1 and reads what comes back until the server has no more to say.
+    /// Sends bytes over HTTP/1 and reads until the server closes the connection.
     async fn http1(&self, request: &[u8]) -> String {
         let mut stream = self.connect(b"http/1.1").await;
-        // A server that has heard enough may close before it has read all.
+        // The server may close the connection before it has read everything.
         let _ = stream.write_all(request).await;
         let mut answer = Vec::new();
         let _ = timeout(PATIENCE, stream.read_to_end(&mut answer))
@@ -346,7 +346,7 @@ impl Served {
         sender
     }
 
-    /// Others are served.
+    /// Checks that other clients are still served.
     async fn is_well(&self) {
         let path = "/api/v1/namespaces/default";
         let request =
@@ -384,7 +384,7 @@ async fn requests_over_http1_that_never_end_are_answered_or_closed() {
         (504, &json!("Timeout")),
         "{stalled}"
     );
-    // One that announces what will not be read.
+    // A body whose announced length exceeds the limit.
     let huge = served
         .http1(post("", "content-length: 1000000000000\r\n", "{").as_bytes())
         .await;
@@ -394,14 +394,14 @@ async fn requests_over_http1_that_never_end_are_answered_or_closed() {
         (413, &json!("RequestEntityTooLarge")),
         "{huge}"
     );
-    // Headers without end: in number, in length, in time.
+    // Headers that are too many, too long, or too slow.
     let many: String = (0..5000).map(|i| format!("x-{i}: {i}\r\n")).collect();
     let long = format!("x-long: {}\r\n", "y".repeat(2 << 20));
     for headers in [many, long] {
         let answer = served.http1(post("", &headers, "{}").as_bytes()).await;
         assert!(answer.is_empty() || answer.contains(" 431 "), "{answer}");
     }
-    // Only here, where it is meant: others may be slow because the machine is.
+    // The short timeout is used only here, because other requests may be slow on a busy machine.
     let impatient = ServeLimits {
         header_read_timeout: Duration::from_millis(200),
         ..ServeLimits::default()
@@ -453,7 +453,7 @@ async fn what_is_refused_before_it_is_read_is_answered_over_http1() {
         assert_eq!(status_of(&answer).0, code, "{what}: {answer}");
         assert!(answer.contains("HTTP/1.1 200 OK"), "{what}: {answer}");
     }
-    // Who asks first is told not to send it.
+    // A client that sends `Expect: 100-continue` is rejected before it sends the body.
     let asks = format!(
         "POST {MAPS} HTTP/1.1\r\nhost: localhost\r\ncontent-type: {JSON}\r\n\
          expect: 100-continue\r\ncontent-length: {length}\r\n\r\n"
@@ -470,7 +470,7 @@ async fn a_client_that_takes_its_requests_back_hurts_itself_alone() {
         let uri = format!("https://localhost{MAPS}?watch=true");
         http::Request::get(uri).body(()).unwrap()
     };
-    // Until the server has had enough, or has borne all of it.
+    // Until the server closes the connection, or has handled all of them.
     for _ in 0..20_000 {
         sender = match timeout(PATIENCE, sender.ready()).await.unwrap() {
             Ok(sender) => sender,
@@ -498,7 +498,7 @@ async fn a_client_that_does_not_read_holds_nobody_up() {
         async move { raw::json(&client, "POST", MAPS, &object).await.status }
     });
     assert!(join_all(made).await.iter().all(|&status| status == 201));
-    // A small window, and nobody who gives back what was taken of it.
+    // A small flow control window, which the client never releases.
     let (sender, connection) = h2::client::Builder::new()
         .initial_window_size(1000)
         .handshake::<_, Bytes>(served.connect(b"h2").await)
@@ -549,8 +549,8 @@ async fn an_http2_connection_that_is_idle_is_ended_and_a_busy_one_is_not() {
         "until its end"
     );
     drop(body);
-    // `sender` still stands, so it is the server that ends it.
-    // Whether it says goodbye in TLS as well is not the matter.
+    // `sender` is still alive, so it is the server that closes. Whether it also sends a TLS
+    // close_notify does not matter.
     let _ = timeout(PATIENCE, ended)
         .await
         .expect("the server ends it")

@@ -1,4 +1,4 @@
-//! API servers of others, as their clients see them through this one.
+//! Aggregated API servers, as clients see them through this server.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -18,7 +18,7 @@ use crate::raw;
 const SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 const METRICS: &str = "/apis/custom.metrics.k8s.io/v1beta2";
 
-/// An adapter of metrics that says who asked it.
+/// A metrics adapter that reports the identity of its caller.
 async fn answer(request: Request) -> Response {
     let header = |name: &str| {
         let values = request.headers().get_all(name).iter();
@@ -45,7 +45,7 @@ async fn answer(request: Request) -> Response {
     }
 }
 
-/// Says that a Service with the name `hooks`, which leads out of the cluster, serves metrics.
+/// Registers the Service `hooks`, which leads out of the cluster, as the server of a metrics API.
 async fn register(client: &Client, server: &Callee) {
     let service = json!({
         "apiVersion": "v1", "kind": "Service", "metadata": { "name": "hooks" },
@@ -117,7 +117,7 @@ async fn whoever_serves_a_group_is_asked_and_told_who_asks() {
     assert_eq!(answer.body["proxy"], "front-proxy-client");
     assert_eq!(answer.body["token"], json!([]));
     let nobody = plane.api.client("bob", &[]);
-    // Neither a method that no resource answers nor a path that is none leads around the question.
+    // Neither an unusual method nor a malformed path bypasses authorization.
     for (method, below, expect) in [
         ("GET", "/namespaces/default/pods/*/requests", 403),
         ("GET", "/namespaces/default/pods/a/requests/b/c", 403),

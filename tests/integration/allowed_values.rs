@@ -1,4 +1,4 @@
-//! What the documents of the API say of a field's values is what its validation takes.
+//! The values that the OpenAPI documents list for a field are those that its validation accepts.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::every_kind::{every_kind, path};
 use crate::raw::{self, Answer};
 
-/// What no field takes.
+/// A value that no field accepts.
 const WRONG: &str = "Wrong";
 
 /// Objects are merged, anything else is replaced.
@@ -205,7 +205,7 @@ fn cases() -> Vec<(&'static str, Value)> {
     ]
 }
 
-/// The way to the wrong value.
+/// The path to the invalid value.
 fn way(value: &Value) -> Option<Vec<String>> {
     let below = |(key, value): (String, &Value)| {
         let mut found = way(value)?;
@@ -247,7 +247,7 @@ fn allowed(document: &Value, object: &Value, way: &[String]) -> Option<Vec<Strin
     values.map(|v| v.as_str().map(str::to_owned)).collect()
 }
 
-/// What is said of the wrong value.
+/// The error message about the invalid value.
 fn complaint(answer: &Answer) -> Option<&str> {
     let causes = answer.body["details"]["causes"].as_array()?;
     let mut messages = causes.iter().filter_map(|c| c["message"].as_str());

@@ -1,4 +1,4 @@
-//! Server-side apply: who owns what, what conflicts, what goes.
+//! Server-side apply: field ownership, conflicts and removal.
 
 use euston_tests::control_plane::ControlPlane;
 use euston_tests::samples::sample;
@@ -127,7 +127,7 @@ async fn an_apply_creates_conflicts_is_forced_and_takes_away() {
     );
     assert_eq!(forced.body["metadata"]["generation"], 2);
 
-    // Shared: each of the two may leave, the last one takes it along.
+    // A shared field stays until its last owner stops applying it.
     let mut labelled = web(None);
     labelled["metadata"]["labels"] = json!({"shared": "1"});
     ok(&apply(client, WEB, "alice", &labelled).await);
@@ -363,7 +363,7 @@ async fn every_kind_is_applied_and_owned() {
         if again.body["status"] == before["status"] {
             assert_eq!(again.body, before, "{kind}: applying the same is no write");
         }
-        // Everything that was applied is owned, and shared by whoever applies it, too.
+        // Every applied field is owned, and shared with a second manager that applies it too.
         let shared = apply(client, &path, "bob", &config).await;
         ok(&shared);
         assert_eq!(owned(&shared.body, "bob", "Apply", ""), mine, "{kind}");
@@ -478,7 +478,7 @@ async fn ordinary_writes_own_what_they_change() {
         r#"Apply failed with 1 conflict: conflict with "scaler" with subresource "scale" using apps/v1: .spec.replicas"#
     );
 
-    // A write that changes nothing is none, with the owners that it read or without.
+    // A write that changes nothing is a no-op, with or without `managedFields`.
     let version = now["metadata"]["resourceVersion"].clone();
     for body in [now.clone(), {
         let mut bare = now.clone();
@@ -635,7 +635,7 @@ async fn kubectl_s_way_from_client_side_to_server_side_apply_works() {
     )
     .await);
 
-    // What the same person said before is no conflict, to kubectl alone.
+    // A field that client-side apply set is no conflict, but only for kubectl.
     let other = apply(client, WEB, "argocd", &web(Some(3))).await;
     assert_eq!(other.fields(), [".spec.replicas"], "{other:?}");
     let applied = apply(client, WEB, "kubectl", &web(Some(3))).await;
@@ -692,7 +692,7 @@ async fn many_writers_leave_few_entries_and_large_objects_are_refused() {
     let entries = now["metadata"]["managedFields"].as_array().unwrap();
     assert_eq!(entries.len(), 10, "{entries:?}");
     assert_ne!(owned(&now, "ancient-changes", "Update", ""), Value::Null);
-    // Owners count: half the bound in keys is more than the bound with them.
+    // `managedFields` count towards the size limit: keys that fill half of it exceed it with them.
     let mut large = config.clone();
     let keys = (0..30_000).map(|n| (format!("key-number-{n:018}"), Value::from("")));
     large["data"] = Value::Object(keys.collect());

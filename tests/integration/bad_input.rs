@@ -276,7 +276,7 @@ async fn metadata_is_checked_as_each_group_does_it() {
             "",
             negative,
         ),
-        // Who counts generations begins with 1, whatever is sent.
+        // Kinds that have a generation start at 1, whatever is sent.
         ("Deployment", "apis/apps/v1", "deployments", no_domain, ""),
         (
             "PodDisruptionBudget",

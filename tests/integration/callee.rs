@@ -1,4 +1,4 @@
-//! A server that the API server asks: over TLS, with a certificate of an authority of its own.
+//! A server that the API server calls, over TLS with a certificate from its own CA.
 
 use axum::Router;
 use base64::Engine;
@@ -7,12 +7,13 @@ use euston_tls::{Authority, ClientAuth, ServeLimits, loopback_sans, serve, serve
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// One that ends when dropped.
+/// The server; it stops on drop.
 pub struct Callee {
     pub port: u16,
-    /// The authority, as configurations have it. The certificate is for loopback addresses and the Service `hooks`.
+    /// The CA certificate, encoded as in configurations. The server's certificate is for loopback
+    /// addresses and the Service `hooks`.
     pub ca: String,
-    /// The same, which signs whatever is asked of it.
+    /// The CA itself, for issuing further certificates.
     pub authority: Authority,
     _end: DropGuard,
 }
@@ -38,7 +39,7 @@ impl Callee {
         }
     }
 
-    /// Where a path of it is.
+    /// The URL of a path.
     pub fn url(&self, path: &str) -> String {
         format!("https://127.0.0.1:{}{path}", self.port)
     }

@@ -22,7 +22,7 @@ use crate::raw::{self, Answer};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
-/// How many objects each question was about.
+/// The number of objects in each conversion request.
 type Asked = Arc<Mutex<Vec<usize>>>;
 
 /// Doors that have `address` in v1, and `host` and `port` in v2.
@@ -140,7 +140,7 @@ async fn a_webhook_converts_what_is_read_written_and_watched() {
         "example.org/v2"
     );
 
-    // All that nobody has seen yet is asked about at once, and once only.
+    // All objects that were not converted yet go in one request, and only once.
     asked.lock().await.clear();
     for _ in 0..2 {
         let all = raw::get(client, &doors("v2", "")).await;

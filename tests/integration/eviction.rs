@@ -1,4 +1,4 @@
-//! `pods/eviction`: budgets are respected exactly, whoever evicts at once.
+//! `pods/eviction`: budgets are respected exactly, also under concurrent evictions.
 
 use euston_tests::control_plane::ControlPlane;
 use futures::future::join_all;

@@ -94,7 +94,7 @@ async fn dependent(
     made.metadata.owner_references = serde_json::from_value(owners).unwrap();
     made.metadata.finalizers = Some(finalizers.iter().map(|&f| f.to_owned()).collect());
     if resource.kind == "Deployment" {
-        // Its own controller is not the matter here.
+        // Keep its own controller out of this test.
         made.data["spec"]["paused"] = json!(true);
     }
     if resource.kind == "Service" {
@@ -173,11 +173,11 @@ async fn a_foreground_deletion_waits_for_dependents_of_every_kind() {
         })
         .await;
     }
-    // One is still there: so is the owner.
+    // The owner stays while one dependent remains.
     let free = Patch::Merge(json!({ "metadata": { "finalizers": null } }));
     let (last, others) = apis.split_last().unwrap();
     for (_, api) in others {
-        // A pod may still have its grace.
+        // A pod may still be in its grace period.
         api.patch("owned", &PatchParams::default(), &free)
             .await
             .unwrap();

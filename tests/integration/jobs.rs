@@ -1,5 +1,5 @@
-//! Jobs over the real API, which holds their controller to Kubernetes' rules about statuses. Pods end as a
-//! dice says; the controllers are stopped and started over again meanwhile.
+//! Jobs over the real API, which enforces Kubernetes' rules for their statuses. Pods end at random,
+//! and the controllers are restarted meanwhile.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ async fn create(plane: &ControlPlane, name: &str, mut spec: Value) {
     jobs.create(&PostParams::default(), &job).await.unwrap();
 }
 
-/// Ends every pod that has not ended: one that `fails` with code 1, others well.
+/// Ends every unfinished pod: with code 1 if it `fails`, otherwise successfully.
 async fn end_pods(plane: &ControlPlane, fails: impl Fn(&Pod) -> bool) {
     let pods: Api<Pod> = Api::namespaced(plane.client.clone(), "default");
     for pod in pods.list(&ListParams::default()).await.unwrap() {
@@ -155,8 +155,8 @@ async fn no_pod_is_counted_twice_whoever_leads() {
     let leads = async {
         loop {
             let before = jobs.get("long").await.unwrap().metadata.resource_version;
-            // The next one begins before the last one has ended, as after an election, and when it has done something:
-            // how long that takes is the machine's affair.
+            // The next leader starts before the previous one has stopped, as after an election. It
+            // waits until the previous one has made progress, however long that takes.
             let _one = start_controllers(&plane);
             until("a leader works on the Job", || async {
                 let now = jobs.get("long").await.unwrap().metadata.resource_version;

@@ -34,7 +34,7 @@ async fn pages_are_one_snapshot_while_writes_go_on() {
         let this = page.metadata.resource_version.clone();
         assert_eq!(*version.get_or_insert(this.clone()), this);
         names.extend(page.iter().map(ResourceExt::name_any));
-        // Between the pages the world moves on; the list does not.
+        // Objects change between pages, but the list stays consistent.
         make(&api, std::iter::once(format!("c00-late-{}", names.len()))).await;
         if names.len() == 10 {
             api.delete("c24", &Default::default()).await.unwrap();

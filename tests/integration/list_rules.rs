@@ -99,7 +99,7 @@ async fn a_list_stands_for_the_moment_that_version_match_and_limit_say() {
         ("limit=0".into(), all()),
         ("limit=-7".into(), all()),
         ("limit=2&resourceVersion=0".into(), page(&["a", "b"], 1)),
-        // With a filter nobody knows how many there are.
+        // With a selector, the remaining count is unknown.
         ("limit=1&labelSelector=app=one".into(), Page(&["a"], None)),
         (
             format!("limit=1&labelSelector=app=one&resourceVersion={third}"),

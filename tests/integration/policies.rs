@@ -1,4 +1,4 @@
-//! ValidatingAdmissionPolicies, as those who write them and those who meet them see them.
+//! ValidatingAdmissionPolicies, as seen by their authors and by the clients that they apply to.
 
 use euston_tests::control_plane::ControlPlane;
 use euston_tests::samples::sample;
@@ -97,14 +97,14 @@ async fn a_policy_holds_from_the_moment_it_is_bound() {
         let refused = raw::json(client, "PATCH", &path, &more).await;
         check(&refused, 422, "at most 5 in default");
     }
-    // Who is not meant, and what is not.
+    // Users and objects that the policy does not match.
     let robot = plane.api.client("robot-1", &["system:masters"]);
     check(&deploy(&robot, "robots", 6).await, 201, "");
     let set = sample("ReplicaSet", "set");
     let sets = DEPLOYMENTS.replace("deployments", "replicasets");
     check(&raw::json(client, "POST", &sets, &set).await, 201, "");
 
-    // Parameters count as they are now, and whoever counts on them is not let through without.
+    // The current parameters apply, and a request is denied if required ones are missing.
     let limits = "/api/v1/namespaces/default/configmaps/limits";
     raw::json(client, "PATCH", limits, &json!({ "data": { "max": "9" } })).await;
     check(&deploy(client, "nine", 9).await, 201, "");
@@ -146,7 +146,7 @@ async fn a_policy_says_how_it_denies_and_what_becomes_of_errors() {
     let refused = raw::json(client, "POST", DEPLOYMENTS, &deployment).await;
     check(&refused, 403, &format!("failed expression: {labelled}"));
 
-    // Nobody locks themselves out.
+    // A policy cannot block changes to policies, so that an administrator cannot be locked out.
     let all = json!({
         "matchConstraints": { "resourceRules": [{ "apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"] }] },
         "validations": [{ "expression": "false" }],
@@ -241,7 +241,7 @@ async fn change(client: &Client, name: &str, spec: Value) -> Answer {
 async fn policies_change_what_is_written() {
     let plane = ControlPlane::start().await;
     let client = &plane.client;
-    // As Kubernetes' documentation has it: a sidecar, in the words of the type.
+    // The example from Kubernetes' documentation: a sidecar as an apply configuration.
     let sidecar = "Object{spec: Object.spec{template: Object.spec.template{spec: Object.spec.template.spec{
         initContainers: [Object.spec.template.spec.initContainers{name: 'proxy', image: 'proxy:v1', restartPolicy: 'Always'}]
     }}}}";

@@ -1,4 +1,5 @@
-//! ResourceQuota through the API: never exceeded and never short, whoever writes at once.
+//! ResourceQuota through the API: usage is exact and never exceeds the quota, also under concurrent
+//! writes.
 
 use euston_tests::control_plane::ControlPlane;
 use futures::StreamExt;
@@ -77,7 +78,7 @@ async fn of_a_hundred_creations_at_once_as_many_as_fit_are_done() {
         .collect();
     assert_eq!(names.len(), 17);
 
-    // Deletions give back, also when all are made at once.
+    // Deletions release quota, also when they are concurrent.
     let paths: Vec<String> = names.iter().map(|name| format!("{PODS}/{name}")).collect();
     let mut deletions: FuturesUnordered<_> = paths
         .iter()
@@ -183,7 +184,7 @@ async fn defaults_and_bounds_of_a_namespace_reach_pods_and_claims() {
     ]}});
     let made = post(&plane, "/api/v1/namespaces/default/limitranges", &range).await;
     assert_eq!(made.status, 201, "{made:?}");
-    // The quota is met by what the range gives: nothing is left out any more.
+    // The LimitRange's defaults supply the requests that the quota requires.
     let made = post(
         &plane,
         QUOTAS,

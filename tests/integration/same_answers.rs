@@ -1,4 +1,5 @@
-//! What kube-apiserver (1.34) answers, where Euston was once found to answer otherwise: both were sent the same requests.
+//! Cases in which Euston must respond as kube-apiserver 1.34 does. The expected values come from
+//! sending it the same requests.
 
 use euston_tests::control_plane::ControlPlane;
 use euston_tests::samples::sample;
@@ -10,7 +11,8 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
-/// Go's types cannot tell these from nothing. A client in Go that writes back what it read would otherwise change the object.
+/// Go's types cannot distinguish these zero values from absent fields. A Go client that writes back
+/// what it read would otherwise change the object.
 #[tokio::test]
 async fn a_zero_that_says_nothing_is_no_change() {
     let plane = ControlPlane::start().await;

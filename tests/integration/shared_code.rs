@@ -1,4 +1,4 @@
-//! What a node accepts as compiled code, and what a server accepts from whom.
+//! Which compiled code a node accepts, and which callers a server accepts.
 
 use std::sync::Arc;
 

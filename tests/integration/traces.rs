@@ -1,6 +1,5 @@
-//! What stock clients were seen to send, sent again: the essential lines of recordings of
-//! kubectl 1.32 and 1.37 and of Helm 4.3. What a client waits for has to come: success, in the
-//! form that it accepts. (Streams have tests of their own.)
+//! Replays the essential requests from recordings of kubectl 1.32 and 1.37 and of Helm 4.3. Each
+//! must succeed, in a form that the client accepts. Streams have their own tests.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Admission webhooks: servers of others that judge and change what is written.
+//! Admission webhooks: external servers that validate and mutate writes.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-/// The questions that were asked, by the path that they came to.
+/// The reviews received, with the path of each.
 type Seen = Arc<Mutex<Vec<(String, Value)>>>;
 
 /// A server of webhooks, and what it was asked.
@@ -258,7 +258,7 @@ async fn a_webhook_that_cannot_be_asked_is_as_good_as_its_policy() {
         );
         check(&made, 422, "compilation failed");
     }
-    // Nobody locks themselves out.
+    // A webhook cannot block changes to webhooks, so that an administrator cannot be locked out.
     let all = json!({ "rules": [{ "operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"] }] });
     check(
         &register(client, "Validating", &hooks, "/all", all).await,

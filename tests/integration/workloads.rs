@@ -69,7 +69,8 @@ async fn a_job_selects_its_pods_by_its_uid() {
     };
     assert_eq!((found("1").await, found("0").await), (1, 0));
 
-    // Who says nothing keeps the pods: the garbage collector takes the finalizer away.
+    // Without a propagation policy the pods are orphaned; the garbage collector removes the
+    // finalizer.
     let deleted = send(&plane, "DELETE", &path, JSON, &json!({})).await;
     assert_eq!(
         deleted.body["metadata"]["finalizers"],

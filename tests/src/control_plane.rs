@@ -40,7 +40,7 @@ impl ControlPlane {
         Self::start_as(None).await
     }
 
-    /// Starts one that shows itself to API servers of others.
+    /// Starts one with this identity for aggregated API servers.
     ///
     /// # Panics
     /// If it does not start.

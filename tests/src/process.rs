@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 /// After SIGINT; a cluster drains its connections and pods before it ends.
 const STOP_MAX: Duration = Duration::from_secs(30);
-/// After SIGKILL, to be collected.
+/// How long the process may take to exit after SIGKILL.
 const COLLECT_MAX: Duration = Duration::from_secs(10);
 /// The end of a child's log that an error shows.
 const SHOWN_BYTES: usize = 2000;

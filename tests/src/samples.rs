@@ -23,8 +23,8 @@ pub fn has_generated_names(kind: &str) -> bool {
     !["IPAddress", "APIService", "CustomResourceDefinition"].contains(&kind)
 }
 
-/// A minimal valid object of a kind, named [`object_name`]. Lists that are owned as a whole have no defaults to be
-/// filled in, so that whoever applies it a second time agrees with the first.
+/// A minimal valid object of a kind, named [`object_name`]. Its atomic lists have no fields left to
+/// default, so that a second apply does not conflict with the first.
 ///
 /// # Panics
 /// For a kind without a sample: add one, and the kind's tests exist.
@@ -33,7 +33,8 @@ pub fn sample(kind: &str, name: &str) -> Value {
     let template = json!({ "metadata": { "labels": { "app": name } }, "spec": pod_spec });
     let selector = json!({ "matchLabels": { "app": name } });
     let job = json!({ "template": { "spec": { "restartPolicy": "Never", "containers": pod_spec["containers"] } } });
-    // What nobody makes, so that tests of other kinds may go on beside a webhook or policy.
+    // Matches no object that tests create, so that tests of other kinds can run beside a webhook or
+    // policy.
     let about_nothing = json!({ "matchPolicy": "Equivalent", "namespaceSelector": {}, "objectSelector": {}, "resourceRules": [
         { "operations": ["CREATE"], "apiGroups": ["none.example.com"], "apiVersions": ["v1"], "resources": ["nones"], "scope": "*" },
     ] });

@@ -1,4 +1,5 @@
-//! The load on one cluster: Deployments are created until enough of their pods run, while one watch looks on.
+//! The load on one cluster: creates Deployments until enough pods run, and follows the pods with
+//! one watch.
 
 use std::time::{Duration, Instant};
 
@@ -19,47 +20,48 @@ use super::seen::Progress;
 use crate::costs::{cpu_seconds, rss_kib};
 
 const NAMESPACE: &str = "bench-scale";
-/// Without any news of a pod for so long, something is stuck.
+/// If no pod changes for this long, the run is stuck.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// For the last pods, once no more are asked for.
+/// The time limit for the last pods, after the last Deployment was created.
 const REST_MAX: Duration = Duration::from_secs(300);
 const CALL_MAX: Duration = Duration::from_secs(60);
 const WATCH_AGAIN: Duration = Duration::from_millis(100);
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
-/// For a namespace to go: so long, and so much more for each pod in it.
+/// The time limit for deleting a namespace: this base, plus an amount per pod.
 const CLEAN_UP_MAX: Duration = Duration::from_secs(120);
 const CLEAN_UP_OF_POD: Duration = Duration::from_millis(5);
 
-/// What is asked of a cluster.
+/// The parameters of the load.
 #[derive(Clone, Copy)]
 pub struct Load {
     pub pods: u32,
     /// Pods of each Deployment.
     pub replicas: u32,
-    /// Pods on their way at a time.
+    /// The number of pods that are starting at a time.
     pub at_once: u32,
-    /// After this no more are asked for.
+    /// No further pods are created after this time.
     pub limit: Duration,
 }
 
-/// How it went.
+/// The result of a run.
 pub struct Outcome {
     pub progress: Progress,
     pub seconds: f64,
     pub costs: Option<Costs>,
 }
 
-/// Of all servers together.
+/// The resource use of all servers together.
 #[derive(Clone, Copy)]
 pub struct Costs {
     /// CPU time for each pod.
     pub cpu_micros: f64,
-    /// For each of the second tenth of all pods, and of the ninth: while others are on their way behind them.
+    /// CPU time per pod for the second tenth of the pods, and for the ninth. In both, later pods
+    /// are starting too.
     pub early_micros: f64,
     pub late_micros: f64,
-    /// By how much their memory has grown, for each pod.
+    /// Memory growth per pod.
     pub kib: f64,
-    /// And what it is now.
+    /// Resident memory at the end.
     pub rss_kib: u64,
 }
 
@@ -71,7 +73,7 @@ pub async fn run(client: &Client, pids: &[u32], load: Load) -> anyhow::Result<Ou
     let begun = Instant::now();
     let (mut progress, mut shown) = (Progress::default(), begun);
     let (mut asked, mut index) = (0, 0);
-    // What the servers had used when so many pods were ready, at each tenth.
+    // The servers' CPU time at each tenth of the pods becoming ready.
     let mut marks = vec![(0, cpu_seconds(pids)?)];
     let last_asked = loop {
         let in_time = begun.elapsed() < load.limit;
@@ -109,7 +111,8 @@ pub async fn run(client: &Client, pids: &[u32], load: Load) -> anyhow::Result<Ou
             }
         }
         if !in_place {
-            // Its end, or it fell too far behind. The next one begins with all pods as they are.
+            // The watch ended or fell too far behind. The next one starts with the current state of
+            // all pods.
             sleep(WATCH_AGAIN).await;
             watch = Watch::open(client).await?;
         }
@@ -136,7 +139,8 @@ fn costs(marks: &[(usize, f64)], before: u64, now: anyhow::Result<u64>) -> anyho
         bail!("nothing was measured");
     };
     let cpu_micros = between(first, last);
-    // With the first tenth much begins that is not in it, and with the last one nothing does. The end is a mark of its own.
+    // Skip the first tenth, which includes work for later pods, and the last, which has none. The
+    // end has its own mark.
     let steady = marks.get(1..marks.len() - 2).unwrap_or_default();
     let mut tenths = steady.windows(2).map(|two| between(&two[0], &two[1]));
     let early_micros = tenths.next().unwrap_or(cpu_micros);
@@ -150,7 +154,7 @@ fn costs(marks: &[(usize, f64)], before: u64, now: anyhow::Result<u64>) -> anyho
     })
 }
 
-/// Makes the namespace for the load; one that a run left behind which was cut off goes first.
+/// Creates the namespace for the load, after deleting one that an interrupted run left behind.
 pub async fn make_room(client: &Client) -> anyhow::Result<()> {
     let namespaces: Api<Namespace> = Api::all(client.clone());
     if namespaces.get_metadata_opt(NAMESPACE).await?.is_some() {
@@ -185,7 +189,7 @@ pub async fn clean_up(client: &Client, pods: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Pods as they change, in lines.
+/// A watch of the pods, read line by line.
 struct Watch {
     body: Body,
     /// The beginning of a line whose end has not come yet.
@@ -212,7 +216,7 @@ impl Watch {
         })
     }
 
-    /// The next lines, some of which may take longer; `None` at its end.
+    /// The next complete lines; `None` at the end of the watch.
     async fn next(&mut self) -> anyhow::Result<Option<Vec<Vec<u8>>>> {
         let mut lines = Vec::new();
         while lines.is_empty() {

@@ -22,7 +22,7 @@ use site::{Plan, Site};
 
 /// Label and taint of hollow nodes.
 const HOLLOW: &str = "euston.dev/hollow";
-/// A hollow node has addresses for some more.
+/// Slightly fewer than a hollow node has addresses for.
 const PODS_OF_NODE: u32 = 400;
 
 #[derive(clap::Args)]
@@ -71,7 +71,7 @@ pub struct Args {
     at_once: u32,
 }
 
-/// How it went with some nodes.
+/// The results for one number of nodes.
 #[derive(Serialize)]
 pub struct Row {
     nodes: usize,
@@ -115,7 +115,7 @@ pub fn report(rows: &[Row]) -> String {
     table(&head, &lines)
 }
 
-#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // for people
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // only for display
 fn cells(row: &Row) -> [(&'static str, String); 11] {
     let whole = |number: f64| thousands(number.round() as u64);
     let times = |p50: f64, p99: f64| format!("{}, {} ms", whole(p50), whole(p99));
@@ -158,7 +158,7 @@ fn cells(row: &Row) -> [(&'static str, String); 11] {
     ]
 }
 
-/// Measures all that was asked for. Whatever happens, nothing is left behind.
+/// Runs all requested measurements, and cleans up in every case.
 pub async fn measure(args: &Args) -> anyhow::Result<Vec<Row>> {
     if let Some(kubeconfig) = &args.kubeconfig {
         return Ok(vec![Box::pin(of_others(args, kubeconfig)).await?]);
@@ -166,7 +166,7 @@ pub async fn measure(args: &Args) -> anyhow::Result<Vec<Row>> {
     let stopped = stopped()?;
     tokio::select! {
         rows = Box::pin(of_our_own(args)) => rows,
-        // What is dropped here are the servers.
+        // Dropping the other future kills the servers.
         () = stopped => Err(anyhow!("interrupted")),
     }
 }
@@ -183,11 +183,11 @@ fn stopped() -> anyhow::Result<impl Future<Output = ()>> {
     })
 }
 
-/// What the cluster number `index` gets, if it is to end after `limit`.
+/// The load for the cluster number `index`, which must end after `limit`.
 fn load(args: &Args, index: usize, nodes: u32, limit: Duration) -> Load {
     let pods = args.pods.get(index).or(args.pods.last());
     let pods = pods.map_or(1, |pods| (*pods).min(nodes.saturating_mul(PODS_OF_NODE)));
-    // A part of all, so that one tenth of them can be compared with another.
+    // Both are limited to a fraction of all pods, so that the tenths are comparable.
     Load {
         pods,
         replicas: args.replicas.min(pods.div_ceil(20)),
@@ -227,18 +227,18 @@ async fn of_our_own(args: &Args) -> anyhow::Result<Vec<Row>> {
         let ran = Box::pin(load::run(&site.client, &pids, load)).await;
         let row = match ran {
             Ok(outcome) => row(nodes as usize, &outcome)?,
-            // A process that died is the better reason.
+            // Prefer to report a process that died, which is the likelier cause.
             Err(error) => return Err(site.still_runs().err().unwrap_or(error)),
         };
         site.end().await?;
-        // Here already, should a later one fail.
+        // Print it now, in case a later run fails.
         eprintln!("{}", report(std::slice::from_ref(&row)));
         rows.push(row);
     }
     Ok(rows)
 }
 
-/// A cluster that others use too, and that goes on.
+/// Measures an existing cluster, which keeps running.
 async fn of_others(args: &Args, kubeconfig: &Path) -> anyhow::Result<Row> {
     let client = connect(kubeconfig).await?;
     let nodes = hollow_nodes(&client).await?;
@@ -256,7 +256,7 @@ async fn of_others(args: &Args, kubeconfig: &Path) -> anyhow::Result<Row> {
     };
     let cleaned = load::clean_up(&client, load.pods).await;
     let row = row(nodes, &ran?)?;
-    // Figures that are there are shown, also where something is left behind.
+    // The results are printed even if the cleanup failed.
     if let Err(error) = cleaned {
         eprintln!("bench-scale: {error:#}");
     }

@@ -1,4 +1,4 @@
-//! What a watch tells of the pods, as far as it matters.
+//! Records the times at which a watch shows each pod created, bound and ready.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -50,13 +50,13 @@ struct Condition {
 }
 
 struct Times {
-    /// `None` where it was bound before this watch saw it: nobody can say how long that took.
+    /// `None` if the pod was already bound when the watch first saw it, so its latency is unknown.
     created: Option<Instant>,
     bound: Option<Instant>,
     ready: Option<Instant>,
 }
 
-/// When each pod was where.
+/// When each pod reached each stage.
 #[derive(Default)]
 pub struct Progress {
     pods: HashMap<String, Times>,
@@ -64,7 +64,7 @@ pub struct Progress {
     pub ready: usize,
 }
 
-/// From the creation of pods on, as the watch shows it.
+/// Latencies from the creation of pods, as seen by the watch.
 pub struct Latencies {
     pub to_binding: Histogram<u64>,
     pub to_ready: Histogram<u64>,
@@ -75,7 +75,7 @@ impl Progress {
         self.pods.len()
     }
 
-    /// Takes in a line of the watch; false if the watch has lost its place and is to begin anew.
+    /// Processes a line of the watch. Returns false if the watch must be restarted.
     pub fn take(&mut self, line: &[u8], now: Instant) -> anyhow::Result<bool> {
         let shown = || String::from_utf8_lossy(line);
         let event: Event = serde_json::from_slice(line)

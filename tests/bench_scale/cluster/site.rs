@@ -1,4 +1,4 @@
-//! Servers and hollow nodes of our own, which end with the benchmark.
+//! The servers and hollow nodes that the benchmark starts and stops.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -14,9 +14,9 @@ use tokio::time::sleep;
 
 use super::{connect, hollow_nodes};
 
-/// For a server to answer, and for all to have a vote.
+/// The time limit for a server to respond, and for all to become voters.
 const SERVER_MAX: Duration = Duration::from_secs(60);
-/// For nodes to be there: so long, and so much more for each.
+/// The time limit for nodes to register: this base, plus an amount per node.
 const NODES_MAX: Duration = Duration::from_secs(60);
 const NODE_MAX: Duration = Duration::from_millis(50);
 const POLL: Duration = Duration::from_millis(100);
@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy)]
 pub struct Plan<'a> {
     pub euston: &'a Path,
-    /// Of the first server; the others have the next ones.
+    /// The first server's address; the others take the following ones.
     pub address: Ipv4Addr,
     pub servers: u32,
     pub nodes: u32,
@@ -74,13 +74,13 @@ impl Site {
         self.servers.iter().map(Process::id).collect()
     }
 
-    /// An error if a process ended by itself, with what it said last.
+    /// Fails with the end of its log if a process has exited.
     pub fn still_runs(&mut self) -> anyhow::Result<()> {
         let mut all = self.servers.iter_mut().chain([&mut self.nodes]);
         all.try_for_each(Process::still_runs)
     }
 
-    /// Ends all at once: nobody needs what is there any more.
+    /// Kills all processes; their data is no longer needed.
     pub async fn end(mut self) -> anyhow::Result<()> {
         self.nodes.kill().await?;
         for server in &mut self.servers {
@@ -92,7 +92,7 @@ impl Site {
 
 fn euston(binary: &Path, home: &Path) -> Command {
     let mut command = Command::new(binary);
-    // Where it would note its session; that keeps it out of the user's own.
+    // Keeps its session record out of the user's home directory.
     command.env_clear().env("HOME", home);
     command
 }

@@ -1,4 +1,4 @@
-//! Who may do what, as users of kubectl ask and say it.
+//! Authorization through kubectl.
 
 use super::steps::Step;
 

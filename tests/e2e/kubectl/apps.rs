@@ -38,7 +38,7 @@ fn play(kubectl: &Kubectl, cluster: &Cluster, namespace: &str, steps: &[Step]) {
             Some((name, rest)) if name.bytes().all(|byte| byte.is_ascii_uppercase()) => {
                 let look = format!("get {rest}");
                 let value = kubectl.does(cluster, namespace, &look, "", wanted, true);
-                // Before an older one of that name.
+                // Inserted first, so that it shadows an older variable of that name.
                 known.insert(0, (format!("${name}"), value));
             }
             _ => kubectl.expect(cluster, namespace, &line, &input, wanted),

@@ -1,4 +1,4 @@
-//! Work that ends, and scaling, as users of kubectl see them.
+//! Jobs, CronJobs and scaling through kubectl.
 
 use super::steps::Step;
 
@@ -16,7 +16,7 @@ spec:
       containers: [{ name: main, image: "envprint:v1" }]
 "#;
 
-/// Each index ends with its own number: all but the first one fail, and it does not suffer.
+/// Each index exits with its own number, so all but the first fail. The first is unaffected.
 const HALF: &str = r#"
 apiVersion: batch/v1
 kind: Job

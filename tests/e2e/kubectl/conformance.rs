@@ -45,7 +45,7 @@ const PRINTED: &[(&str, &[&str])] = &[
 ];
 
 const STEPS: &[Step] = &[
-    // Volumes follow what they are made of.
+    // Volumes follow changes of their sources.
     (
         "wait pod/follows --for=condition=Ready --timeout=50s",
         "",
@@ -113,7 +113,7 @@ const STEPS: &[Step] = &[
         true,
         "condition met",
     ),
-    // Generations count changes of the spec, and the end.
+    // The generation counts changes of the spec, and the deletion.
     (
         "get pod follows -o jsonpath={.metadata.generation}{.status.observedGeneration}",
         "",

@@ -1,4 +1,4 @@
-//! Kinds that users define: what they see of them.
+//! Custom resources through kubectl.
 
 use super::steps::Step;
 
@@ -146,7 +146,8 @@ pub const STEPS: &[Step] = &[
         "get shirts",
         "",
         false,
-        // Not that type, or not that path, by the age of what kubectl remembers of discovery.
+        // The message names an unknown type or an unknown path, depending on kubectl's discovery
+        // cache.
         "the server ",
     ),
 ];

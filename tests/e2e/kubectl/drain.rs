@@ -58,7 +58,7 @@ fn a_node_is_drained_when_the_budget_allows_it() {
         true,
         "condition met",
     );
-    // The only one may not go. The node takes no new pods all the same.
+    // The budget protects the only replica, but the node is cordoned anyway.
     let end = Instant::now() + PATIENCE;
     loop {
         let line = "drain node-1 --timeout=1s";
@@ -81,7 +81,7 @@ fn a_node_is_drained_when_the_budget_allows_it() {
     settled(&["node-2", "node-2"]);
     expect("uncordon node-1", true, "node/node-1 uncordoned");
 
-    // This one bears the heat for a second.
+    // This pod tolerates the taint for one second.
     let patient = r#"run patient --image=hello:v1 --overrides={"spec":{"nodeName":"node-2","tolerations":[{"key":"oven","operator":"Exists","effect":"NoExecute","tolerationSeconds":1}]}}"#;
     expect(patient, true, "pod/patient created");
     expect("taint nodes node-2 oven=hot:NoExecute", true, "tainted");

@@ -1,4 +1,4 @@
-//! Guests that keep things together through `wasi:keyvalue`, and those who look after them.
+//! Guests that share data through `wasi:keyvalue`, and the administration of that data.
 
 use std::process::{Command, Stdio};
 
@@ -26,7 +26,7 @@ spec:
   containers: [{name: main, image: tally:v1, ports: [{containerPort: 80}]}]
 "#;
 
-/// One in another namespace, which is held short.
+/// A pod in another namespace, which has a small quota.
 const HELD: &str = r#"
 apiVersion: v1
 kind: ResourceQuota
@@ -40,7 +40,7 @@ spec:
   containers: [{name: main, image: tally:v1, ports: [{containerPort: 80}]}]
 "#;
 
-/// Asks a pod, through the API server: so it is known which one answers.
+/// Sends a request to one particular pod, through the API server's proxy.
 async fn ask(client: &kube::Client, pod: &str, path: &str) -> Result<String, String> {
     let (namespace, pod) = pod.split_once('/').unwrap_or(("default", pod));
     let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}/proxy{path}");
@@ -190,7 +190,7 @@ async fn replicas_on_all_nodes_keep_one_count_and_no_more_than_they_may() {
         "{said}"
     );
 
-    // What was in a namespace is not in the next of its name.
+    // A new namespace of the same name does not inherit the data.
     run("delete namespace other --timeout=60s", "", "deleted");
     run("create namespace other", "", "created");
     assert_eq!(kv(&cluster, "-n other list"), (true, String::new()));

@@ -1,4 +1,4 @@
-//! Applications of Knative Serving: unchanged manifests, and what answers.
+//! Knative Serving applications from unchanged manifests.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -8,7 +8,8 @@ use euston_tests::wait::PATIENCE;
 
 use super::steps::Step;
 
-/// As in Knative's own first steps, with an image of this cluster. It sleeps soon, so that the test need not wait.
+/// As in Knative's tutorial, with an image of this cluster. It scales to zero early, to keep the
+/// test short.
 const BLUE: &str = r#"
 apiVersion: serving.knative.dev/v1
 kind: Service
@@ -21,7 +22,7 @@ spec:
         - { image: "hello:v1", ports: [{ containerPort: 8080 }], env: [{ name: NAME, value: blue }] }
 "#;
 
-/// The same with another revision, half of the requests, which it gets by and by, and a name for the new one.
+/// The same with a second, named revision that gradually gets half of the requests.
 const GREEN: &str = r#"
 apiVersion: serving.knative.dev/v1
 kind: Service
@@ -63,7 +64,7 @@ spec:
   template: { spec: { containers: [{ image: "nobody/has:this" }] } }
 "#;
 
-/// Another name for it, and a claim that keeps one from it.
+/// A further domain for it, and a claim that denies it another.
 const DOMAINS: &str = r#"
 apiVersion: serving.knative.dev/v1beta1
 kind: DomainMapping
@@ -170,7 +171,8 @@ pub const END: &[Step] = &[
     ),
 ];
 
-/// Waits until an application answers with this: the node hears of it a moment after its Route is ready.
+/// Waits until an application responds with this. The node learns of a Route shortly after it is
+/// ready.
 pub fn answers(url: &str, wanted: &str) {
     let end = Instant::now() + PATIENCE;
     loop {

@@ -1,4 +1,4 @@
-//! Probes, hooks, last words, debugging and resizing of pods, as users of kubectl see them.
+//! Probes, hooks, termination messages, debugging and resizing of pods, through kubectl.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -10,8 +10,8 @@ use super::steps::Step;
 use super::{Kubectl, at_hand};
 use crate::cluster::{Cluster, finish};
 
-/// `careful` is Ready only after its hook and by its probe; `ailing` never answers well; `remote`
-/// speaks gRPC's health protocol and is not serving what it is asked for second.
+/// `careful` is Ready only after its hook and its probe; `ailing` always fails its probe; `remote`
+/// speaks gRPC's health protocol and reports its second probed service as not serving.
 const PODS: &str = r#"
 apiVersion: v1
 kind: Pod
@@ -94,7 +94,7 @@ const STEPS: &[Step] = &[
         true,
         "Readiness probe failed: service unhealthy (responded with \"NOT_SERVING\")",
     ),
-    // Who cannot be asked is not judged.
+    // A probe that cannot run does not count as a failure.
     (
         "events --for=pod/remote",
         "",
@@ -107,7 +107,7 @@ const STEPS: &[Step] = &[
         true,
         "0",
     ),
-    // What a program says at its end.
+    // The termination message.
     (
         "run last --image=toolbox:v1 --restart=Never -- write /dev/termination-log so long",
         "",
@@ -126,7 +126,7 @@ const STEPS: &[Step] = &[
         true,
         "so long",
     ),
-    // Somebody looks at the files of a container from beside it.
+    // A debug container reads the files of its target.
     (
         "debug careful --image=toolbox:v1 --target=main -c look -- cat /proc/1/root/data/ready",
         "",

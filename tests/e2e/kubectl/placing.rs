@@ -1,4 +1,4 @@
-//! Where pods go because of other pods: apart from each other, and into the place of less important ones.
+//! Scheduling that depends on other pods: anti-affinity and preemption.
 
 use super::at_hand;
 use crate::cluster::Cluster;

@@ -1,4 +1,4 @@
-//! What kubectl can do and people seldom ask of it.
+//! Rarely used features of kubectl.
 
 use super::steps::Step;
 
@@ -101,7 +101,7 @@ pub const STEPS: &[Step] = &[
         false,
         "namespaces \"default\" is forbidden: this namespace may not be deleted",
     ),
-    // What leads to the API comes back.
+    // The Service `kubernetes` is recreated.
     ("delete service kubernetes -n default", "", true, "deleted"),
     (
         "wait --for=create service/kubernetes -n default --timeout=50s",
@@ -109,7 +109,7 @@ pub const STEPS: &[Step] = &[
         true,
         "condition met",
     ),
-    // A policy holds from the moment it is there.
+    // A policy applies as soon as it is created.
     (
         "apply -f -",
         POLICY,

@@ -1,5 +1,5 @@
-//! What Kubernetes' conformance tests of Services and names look at, with Wasm guests on two nodes. Pods ask for others: one
-//! of them fetches what it is told to, through the API server's proxy.
+//! What Kubernetes' conformance tests of Services and DNS check, with Wasm guests on two nodes. One
+//! pod acts as the client: it fetches the URLs that it receives through the API server's proxy.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -81,7 +81,7 @@ metadata: { name: by-hand }
 spec: { ports: [{ name: first, port: 80 }, { name: second, port: 81 }] }
 "#;
 
-/// Whoever asks the API server's proxy for this path has `client` ask for the URL.
+/// A request for this path through the API server's proxy makes `client` fetch the appended URL.
 const FETCH: &str = "get --raw /api/v1/namespaces/default/pods/client/proxy/fetch?url=http://";
 
 /// Names as pods know them, and which pod answers.
@@ -92,7 +92,7 @@ const NAMES: &[(&str, &str)] = &[
     ("changes.default.svc.cluster.local/", "web-"),
     ("second.named/", "web-2"),
     ("second.named.default.svc.cluster.local/", "web-2"),
-    // Two ports of a Service that lead to two slices, which somebody wrote.
+    // Two ports of a Service that lead to two manually created slices.
     ("by-hand/", "web-1"),
     ("by-hand:81/", "web-2"),
     // No node has that address, and pods find the Service there all the same.
@@ -145,7 +145,7 @@ fn services_lead_to_their_pods_by_every_name_and_kind() {
     expect(NO_ALIAS, "", "patched");
     comes(&format!("{FETCH}changes/"), "web-1");
 
-    // From outside, a client stays with its pod, whichever way it comes, as long as that is wanted.
+    // With session affinity, an external client stays with one pod through either node.
     let ways = ["127.0.0.1:31081", "127.0.0.2:31081"];
     answer_from(&ways, 1);
     let line = r#"patch service faithful -p {"spec":{"sessionAffinity":"None"}}"#;
@@ -155,7 +155,7 @@ fn services_lead_to_their_pods_by_every_name_and_kind() {
     assert_eq!(get("127.0.0.2:21080"), "", "a hostPort at another hostIP");
 }
 
-/// Waits until requests on these ways are answered by so many pods in all.
+/// Waits until requests to these addresses are answered by `pods` distinct pods in total.
 fn answer_from(ways: &[&str], pods: usize) {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -174,7 +174,7 @@ fn answer_from(ways: &[&str], pods: usize) {
     }
 }
 
-/// All that is answered there; nothing where nobody is.
+/// The complete response; empty if nothing listens.
 fn get(address: &str) -> String {
     let address: SocketAddr = address.parse().unwrap();
     let Ok(mut stream) = TcpStream::connect_timeout(&address, PATIENCE) else {

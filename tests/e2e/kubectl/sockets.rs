@@ -11,7 +11,8 @@ use euston_tests::wait::PATIENCE;
 use super::{Watching, at_hand};
 use crate::cluster::{Cluster, free_port};
 
-/// The servers are on one node, who asks them on the other. `both` has a store that only its neighbour reaches.
+/// The servers are on one node and their clients on the other. `both` has a store that only its
+/// other containers reach.
 const PODS: &str = r#"
 apiVersion: v1
 kind: Pod
@@ -113,7 +114,7 @@ const STEPS: &[super::steps::Step] = &[
         false,
         "nobody",
     ),
-    // On the loopback that the containers of a pod share, and nobody else.
+    // On the loopback interface, which only the containers of a pod share.
     (
         "exec both -c store -- pantry localhost:6379 GET oat",
         "",
@@ -126,7 +127,7 @@ const STEPS: &[super::steps::Step] = &[
         true,
         "3 answered",
     ),
-    // One side has said all, and hears the answer.
+    // After a half-close, the client still receives the response.
     (
         "exec both -c wires -- wires tell servers:7000 3000000",
         "",
@@ -164,7 +165,7 @@ const STEPS: &[super::steps::Step] = &[
         true,
         "RYE",
     ),
-    // All the sockets that a pod may have, and all went well with it.
+    // A guest that reaches its socket limit is refused and keeps running.
     (
         "exec both -c wires -- wires greedy",
         "",
@@ -191,7 +192,7 @@ fn guests_reach_each_other_over_sockets() {
     for (line, input, succeeds, prints) in begin {
         kubectl.expect(&cluster, "default", line, input, (*succeeds, prints));
     }
-    // The other node hears of them a moment after they are ready.
+    // The other node learns of them shortly after they are ready.
     for (line, prints) in [
         ("exec both -c store -- pantry pantry:6379 PING", "PONG"),
         ("exec both -c wires -- wires ask servers:53 hello", "HELLO"),
@@ -208,7 +209,7 @@ fn guests_reach_each_other_over_sockets() {
     for (line, input, succeeds, prints) in rest {
         kubectl.expect(&cluster, "default", line, input, (*succeeds, prints));
     }
-    // Who does not read is sent no more than the buffers between hold.
+    // A peer that does not read is sent no more than the buffers hold.
     let push = "exec both -c wires -- wires push servers:7001";
     let (success, taken) = kubectl.run(&cluster, "default", push, "");
     let taken: usize = taken
@@ -267,11 +268,12 @@ fn guests_reach_each_other_over_sockets() {
     }
     let log = "logs servers -c switch";
     kubectl.expect(&cluster, "default", log, "", (true, "GET /door?x=1 "));
-    // Not with Ctrl-C: what a shell starts in the background ignores that, and this command goes by it.
+    // Not with Ctrl-C: a shell's background jobs ignore SIGINT, and this command inherits that.
     drop(proxying);
 }
 
-/// Asks for another protocol, says something in it, and returns all that is answered until as much came back.
+/// Requests a protocol upgrade, sends `text`, and returns everything received until as many bytes
+/// came back.
 fn switch(address: &str, path: &str, text: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     let patience = Duration::from_secs(30);
@@ -307,7 +309,7 @@ fn exchange(address: &str, question: &[u8]) -> Vec<u8> {
             Ok(length) => return answer[..length].to_vec(),
             Err(error) => assert!(Instant::now() < until, "{address} does not answer: {error}"),
         }
-        // Nobody there is an answer that comes at once.
+        // A closed port fails at once, so pause before the retry.
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -323,7 +325,7 @@ fn question(name: &str) -> Vec<u8> {
     bytes
 }
 
-/// Asks a store, and returns all that it says until it hangs up.
+/// Sends a request to a store, and returns all data until the connection closes.
 fn ask(address: &str, question: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();

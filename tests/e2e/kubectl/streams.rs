@@ -74,14 +74,14 @@ const STEPS: &[super::steps::Step] = &[
         false,
         "cannot be run as a command: it is an HTTP server",
     ),
-    // Joins what runs.
+    // Attaches to a running container.
     (
         "run talk -i --rm --restart=Never --image=toolbox:v1",
         "hello\nbye\n",
         true,
         "you said \"bye\"",
     ),
-    // It says all that it has to say before anybody can join.
+    // It prints all its output before kubectl can attach.
     (
         "run short -i --rm --restart=Never --image=toolbox:v1 -- echo flour",
         "",
@@ -265,7 +265,7 @@ fn forwards(kubectl: &Kubectl, cluster: &Cluster, namespace: &str, target: &str)
     forwarding.interrupt();
 }
 
-/// Connections as a load generator opens them: all are there before the first asks.
+/// Opens all connections before the first request, as a load generator does.
 fn at_once(port: &str, version: &str) {
     let open = || TcpStream::connect(("127.0.0.1", port.parse().unwrap())).unwrap();
     let connections: Vec<_> = (0..200).map(|_| open()).collect();

@@ -1,11 +1,11 @@
-//! `kubectl top`: figures that are true, of pods that use much, little and nothing.
+//! `kubectl top` reports accurate usage for busy, large and idle pods.
 
 use euston_tests::wait::until;
 
 use super::{Kubectl, at_hand};
 use crate::cluster::Cluster;
 
-/// One that wants all CPU and may have a fifth of one, one that holds 64 MiB, and one that nobody calls.
+/// A spinning pod limited to a fifth of a CPU, one that holds 64 MiB, and an idle one.
 const PODS: &str = "
 apiVersion: v1
 kind: Pod

@@ -55,7 +55,7 @@ const DATA_STAYS: &[Step] = &[
 ];
 
 const CLAIM_GOES: &[Step] = &[
-    // Before that, what is known of it is from before the kill.
+    // Until then, its status is from before the kill.
     (
         "wait pod/db-0 --for=jsonpath={.status.containerStatuses[0].restartCount}=1 --timeout=50s",
         "",
@@ -64,7 +64,7 @@ const CLAIM_GOES: &[Step] = &[
     ),
     READY,
     ("exec db-0 -- cat /data/a", "", true, "eggs"),
-    // More is a matter of asking.
+    // A claim can be expanded.
     (
         "patch pvc data -p {\"spec\":{\"resources\":{\"requests\":{\"storage\":\"2Gi\"}}}}",
         "",
@@ -172,7 +172,7 @@ const ALL_SORTS: &[Step] = &[
     ),
     ("exec greedy -- cat /tmp/a", "", false, ""),
     ("exec -i greedy -- put /tmp/a", LARGE, true, ""),
-    // A file takes a block of the disk at least, which is more than may be here.
+    // A file takes at least one disk block, which exceeds this volume's limit.
     ("exec -i files -- put /small/a", "x", true, ""),
     (
         "wait pod/files --for=jsonpath={.status.reason}=Evicted --timeout=50s",

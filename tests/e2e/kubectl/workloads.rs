@@ -73,7 +73,7 @@ metadata: { name: web }
 spec: { minAvailable: 50%, selector: { matchLabels: { app: web } } }
 "#;
 
-/// Both name their node, and go past the scheduler.
+/// Both name their node, and so bypass the scheduler.
 const DOOR: &str = r#"
 apiVersion: v1
 kind: Pod
@@ -104,7 +104,7 @@ const LOG_UPDATED: &str = "rollout status daemonset/log --timeout=60s";
 const WEB_UPDATED: &str = "rollout status deployment/web --timeout=60s";
 
 pub const STEPS: &[Step] = &[
-    // Replicas with names.
+    // A StatefulSet.
     ("apply -f -", DB, true, "created"),
     (DB_UPDATED, "", true, "3 new pods have been updated"),
     (NAMES, "", true, "db-0=first,db-1=first,db-2=first,"),
@@ -195,7 +195,7 @@ pub const STEPS: &[Step] = &[
         "met",
     ),
     ("delete statefulset guard", "", true, "deleted"),
-    // One for each node.
+    // A DaemonSet.
     ("apply -f -", LOG, true, "created"),
     (LOG_UPDATED, "", true, "successfully rolled out"),
     (
@@ -244,7 +244,7 @@ pub const STEPS: &[Step] = &[
         "0",
     ),
     ("delete daemonset log", "", true, "deleted"),
-    // What came before ReplicaSets.
+    // A ReplicationController.
     ("apply -f -", OLD, true, "created"),
     ("scale rc old --replicas=2", "", true, "scaled"),
     (

@@ -1,4 +1,5 @@
-//! A node's agent and the only server, each killed and started again: every pod is what it was.
+//! A node's agent and the only server are each killed and restarted, and every pod keeps its
+//! identity.
 
 use std::collections::BTreeMap;
 
@@ -91,7 +92,7 @@ async fn pods_come_back_with_their_agent_and_go_on_without_their_server() {
     agent = site.agent(1);
     let after = started_again(&pods, 1).await;
     assert!(before.keys().eq(after.keys()), "{before:?}, {after:?}");
-    // What was printed before is there, and how it ended.
+    // The previous container's log and termination state are available.
     counted(&pods, true).await;
     counted(&pods, false).await;
     let pod = pods.get("count").await.unwrap();
@@ -105,7 +106,7 @@ async fn pods_come_back_with_their_agent_and_go_on_without_their_server() {
     let http = web::client();
     until("the Service answers", || get(&http, &url)).await;
 
-    // Without a server, all goes on as it was.
+    // The pods keep serving without a server.
     server.kill();
     for _ in 0..20 {
         get(&http, &url).await.unwrap();

@@ -1,4 +1,4 @@
-//! Nodes that are lost, and one that only seemed to be.
+//! Lost nodes, and a node that only appears to be lost.
 
 use std::fs::File;
 use std::io::Read;
@@ -109,7 +109,8 @@ pub(super) fn signal(machine: &Machine, signal: Signal) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pods_of_lost_nodes_run_elsewhere_and_none_runs_twice() {
     let site = Site::new(77);
-    // Only one: each change of leaders begins the wait for a node that hangs anew, and on a busy machine there are many.
+    // A single server: each leader change restarts the wait for a hung node, and a busy machine has
+    // many.
     let server = site.server(1, None, &["--no-agent"]);
     let mut agents = [site.agent(1), site.agent(2), site.agent(3)];
     let client = server.client().await;
@@ -128,7 +129,7 @@ async fn pods_of_lost_nodes_run_elsewhere_and_none_runs_twice() {
     let first = successor(&client, "").await;
     let first_uid = first.metadata.uid.clone().unwrap();
 
-    // A node stops where it stands. It does not know, and its pod is replaced.
+    // A node is suspended without noticing it, and its pod is replaced.
     let stopped = place(&first).to_owned();
     let at = |name: &str| usize::from(name.as_bytes()[1] - b'1');
     let mut log = until("the pod has a log", || async {
@@ -145,7 +146,7 @@ async fn pods_of_lost_nodes_run_elsewhere_and_none_runs_twice() {
     assert_ne!(place(&second), stopped);
     elsewhere(&client, "web", 6, &stopped).await;
 
-    // It goes on, and finds out before its pod does anything.
+    // It resumes, and learns of that before its pod runs again.
     let woken = Timestamp::now();
     signal(&agents[at(&stopped)], Signal::CONT);
     let nodes: Api<Node> = Api::all(client.clone());
@@ -170,7 +171,7 @@ async fn pods_of_lost_nodes_run_elsewhere_and_none_runs_twice() {
     let times = text.lines().filter_map(|line| line.split(' ').next());
     let times: Vec<Timestamp> = times.filter_map(|time| time.parse().ok()).collect();
     assert!(!times.is_empty(), "{text:?}");
-    // It may have been stopped in the middle of a slice of a millisecond, which it ends.
+    // It may have been suspended during a time slice of one millisecond, which it finishes.
     let late = times.iter().filter(|time| **time > woken).count();
     assert!(late <= 1, "{late} lines are from after it was replaced");
 

@@ -1,7 +1,8 @@
-//! Nodes that cannot reach each other for a while, and a network that is slow.
+//! Nodes that cannot reach each other for a while, and a slow network.
 //!
-//! The test runs itself again in a network namespace of its own. There, a routing rule drops what is sent to one node's agent:
-//! its heartbeats still arrive, so that the cluster takes it for well, and only the tunnels that others have to it are dead.
+//! The test runs itself again in its own network namespace. There, a routing rule drops traffic to
+//! one node's agent. Its heartbeats still arrive, so the cluster considers it healthy, and only the
+//! tunnels to it are dead.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -20,9 +21,9 @@ use crate::web;
 const NAME: &str = "servers::partition::what_was_cut_off_is_reached_again_as_if_nothing_had_been";
 /// Set in the second run.
 const IN_NAMESPACE: &str = "EUSTON_OWN_NETWORK";
-/// Longer than a node waits for another that says nothing.
+/// Longer than a node waits for a silent peer.
 const CUT: Duration = Duration::from_secs(20);
-/// Bytes that are sent over a slow network: many times what is under way at once.
+/// The bytes sent over the slow network: many times what is in flight at once.
 const LONG: usize = 3_000_000;
 
 #[test]
@@ -82,7 +83,7 @@ async fn create(client: &kube::Client, name: &str, main: Value, port: u16) {
     services.create(&params, &service).await.unwrap();
 }
 
-/// Sends so many bytes and hears how many have arrived.
+/// Sends `bytes` bytes and checks the count that the server reports.
 async fn count(at: &str, bytes: usize) -> Result<(), String> {
     let exchange = async {
         let mut stream = TcpStream::connect(at).await?;
@@ -100,7 +101,7 @@ async fn count(at: &str, bytes: usize) -> Result<(), String> {
 
 async fn in_namespace() {
     ip("link set lo up");
-    // Behind the rules to come: it is what delivers everything, and stands first.
+    // Move the rule for local delivery, which is first by default, behind the rules added later.
     ip("rule add pref 100 lookup local");
     ip("rule del pref 0");
     let site = Site::new(78);
@@ -131,14 +132,14 @@ async fn in_namespace() {
         "to {}/32 ipproto tcp dport 10250 blackhole",
         site.address(102)
     );
-    // A connection that is open, and knows nothing of it.
+    // A connection that was opened before the partition.
     let mut open = TcpStream::connect(&wires).await.unwrap();
     open.write_all(b"half of it").await.unwrap();
     ip(&format!("rule add pref 10 {cut}"));
     let begun = Instant::now();
     open.write_all(b"and the rest").await.unwrap();
     let mut answer = Vec::new();
-    // It breaks, or ends without an answer: nobody waits for ever.
+    // It fails or ends without a response, instead of hanging.
     let _ = open.read_to_end(&mut answer).await;
     assert_eq!(answer, b"", "the node was cut off");
     let ended = begun.elapsed();

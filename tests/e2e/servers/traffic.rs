@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use super::*;
 use crate::web;
 
-/// Clients of each way in, one request after the other.
+/// Clients per entry point; each sends requests sequentially.
 const CLIENTS: usize = 4;
 const NODE_PORT: u16 = 30_478;
 
@@ -50,7 +50,8 @@ impl Traffic {
         traffic
     }
 
-    /// Waits until a hundred more were answered, so that whatever has just changed was asked; no request may have failed.
+    /// Waits for a hundred more responses, so that the latest change was exercised. No request may
+    /// have failed.
     pub(super) async fn went_on(&self, during: &str) {
         let before = self.answered.load(Ordering::Relaxed);
         until("requests are answered", || async {
@@ -111,7 +112,7 @@ async fn requests_go_on_whatever_changes() {
     let leader = leader(&list);
     let leads = |server: &Machine| server.said("name") == leader;
     let at = servers.iter().position(leads).unwrap();
-    // Of one that stays.
+    // A client of a server that stays up.
     let client = servers[(at + 1) % 3].client().await;
     let create = PostParams::default();
     let deployments: Api<Deployment> = Api::namespaced(client.clone(), "default");
@@ -158,7 +159,8 @@ async fn requests_go_on_whatever_changes() {
     servers[at].kill();
     rolled_out(&client, 3).await;
     traffic.went_on("a change of leader, and a rollout").await;
-    // Half of the pods are there. What they were asked and had not answered is asked elsewhere, since it only reads.
+    // Half of the pods are on this node. Their unanswered requests are retried elsewhere, because
+    // they only read.
     agents[1].kill();
     available(&client, "web", 4).await;
     traffic.went_on("the loss of a node").await;

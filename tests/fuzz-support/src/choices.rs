@@ -1,4 +1,4 @@
-//! Structure made of bytes.
+//! Derives structured input from a fuzzer's bytes.
 
 /// Reads choices from bytes. It never fails: where the bytes are at their end, everything is zero or empty, so whatever
 /// a fuzzer cuts off or appends changes as little as possible.
@@ -13,7 +13,7 @@ impl<'a> Choices<'a> {
         Self { rest: bytes }
     }
 
-    /// Whether nothing is left to choose by.
+    /// Whether all bytes are consumed.
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
@@ -27,7 +27,7 @@ impl<'a> Choices<'a> {
         *first
     }
 
-    /// Yes or no.
+    /// A boolean.
     pub fn flag(&mut self) -> bool {
         self.byte() & 1 == 1
     }
@@ -52,7 +52,7 @@ impl<'a> Choices<'a> {
         u64::from_le_bytes(bytes)
     }
 
-    /// Some bytes, with their number in front as two.
+    /// A byte string with a two-byte length prefix.
     pub fn bytes(&mut self) -> &'a [u8] {
         let len = u16::from_le_bytes([self.byte(), self.byte()]);
         let (bytes, rest) = self.rest.split_at(self.rest.len().min(len.into()));
@@ -65,7 +65,7 @@ impl<'a> Choices<'a> {
         std::mem::take(&mut self.rest)
     }
 
-    /// What [`Choices::bytes`] reads as `bytes`; for seeds.
+    /// Encodes `bytes` so that [`Choices::bytes`] reads them; for seeds.
     ///
     /// # Panics
     /// For more than 65,535 bytes.

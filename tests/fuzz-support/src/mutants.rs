@@ -1,14 +1,14 @@
-//! Bytes that are nearly those of a seed: as much of a fuzzer's work as an ordinary test can do. A fuzzer is led by the code
-//! that it reaches; this is not, and finds only what is near.
+//! Random mutations of seeds, for fuzzing in an ordinary test. Unlike a fuzzer, this is not guided
+//! by coverage, so it finds only inputs close to the seeds.
 
-/// Numbers at whose edges decoders err.
+/// Boundary values, which decoders often mishandle.
 const EDGES: [u8; 8] = [0, 1, 7, 8, 0x7f, 0x80, 0xfe, 0xff];
 /// Longer ones take more time and find nothing else.
 const BYTES_MAX: usize = 4096;
 
-/// Makes the same bytes of the same inputs.
+/// A deterministic generator of mutations.
 pub(crate) struct Mutants {
-    /// Of xorshift64*, never 0.
+    /// The state of xorshift64*, never 0.
     random: u64,
 }
 

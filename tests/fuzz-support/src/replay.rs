@@ -13,16 +13,16 @@ pub type Target = (&'static str, fn(&[u8]));
 /// Bytes to begin with: the target that they are for, and the bytes.
 pub type Seed = (&'static str, Vec<u8>);
 
-/// Set, [`replay`] also writes the seeds into the corpus, for a fuzzer to begin with.
+/// If set, [`replay`] also writes the seeds into the corpus, for a fuzzer to start with.
 const WRITE_SEEDS: &str = "EUSTON_FUZZ_SEEDS";
-/// Set, [`replay`] also runs so many changed seeds and files through every target.
+/// If set, [`replay`] also runs this many mutations of the seeds and files through every target.
 const MUTANTS: &str = "EUSTON_FUZZ_MUTANTS";
 
-/// Runs every seed, and every file of a corpus (`corpus/TARGET/FILE`), through the target that it is for.
+/// Runs every seed, and every file of a corpus (`corpus/TARGET/FILE`), through its target.
 ///
 /// # Panics
-/// With what the target says, after the name of the seed or file. If a target has nothing to run, or a folder no target:
-/// either would be a check that is not made.
+/// If a target panics, after naming the seed or file. Also if a target has no input or a folder has
+/// no target, because either would skip a check.
 pub fn replay(corpus: &Path, targets: &[Target], seeds: &[Seed]) {
     let known: BTreeSet<&str> = targets.iter().map(|(name, _)| *name).collect();
     for (name, _) in seeds {
@@ -63,7 +63,7 @@ fn run(target: &fn(&[u8]), bytes: &[u8], what: &str) {
     }
 }
 
-/// What finds something is left in the corpus.
+/// A mutation that makes the target panic is saved in the corpus.
 fn run_mutants(target: &fn(&[u8]), inputs: &[Vec<u8>], count: u64, folder: &Path) {
     let mut mutants = Mutants::new();
     for number in 0..count {

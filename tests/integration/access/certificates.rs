@@ -1,4 +1,4 @@
-//! Certificate signing requests: who asks, who approves, who signs.
+//! Certificate signing requests: the permissions to request, approve and sign.
 
 use euston_tests::control_plane::ControlPlane;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ fn request(name: &str) -> Value {
             "request": CSR.trim(),
             "signerName": "kubernetes.io/kube-apiserver-client",
             "usages": ["client auth"],
-            // Whoever says who they are is not believed.
+            // The server ignores the identity that the request claims.
             "username": "root", "groups": ["system:masters"],
         },
     })

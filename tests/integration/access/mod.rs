@@ -1,4 +1,4 @@
-//! Who may do what: roles, bindings, questions about them, impersonation.
+//! Authorization: roles, bindings, access reviews and impersonation.
 
 mod certificates;
 mod nodes;
@@ -43,7 +43,7 @@ async fn with_token(client: &Client, method: &str, path: &str, token: &str) -> A
     }
 }
 
-/// Waits until a GET is answered so: what pods decide follows them with the cache.
+/// Waits until a GET has this status. Permissions that depend on pods change when the cache does.
 async fn becomes(client: &Client, path: &str, expect: u16) {
     let what = format!("GET {path} is {expect}");
     wait::until(&what, async || match get(client, path).await {

@@ -1,4 +1,4 @@
-//! What an agent may: what concerns its node and the pods on it.
+//! The permissions of an agent, which are limited to its node and the pods on it.
 
 use euston_tests::control_plane::ControlPlane;
 use serde_json::{Value, json};
@@ -91,7 +91,7 @@ async fn a_node_reads_what_its_pods_refer_to_and_nothing_else() {
     check("/apis/discovery.k8s.io/v1/endpointslices", 200).await;
     check("/api/v1/nodes", 200).await;
     check("/apis/apps/v1/deployments", 403).await;
-    // Labels draw Services to a pod.
+    // Labels decide which Services select a pod.
     let labels = json!({ "metadata": { "labels": { "a": "b" } } }).to_string();
     let (path, kind) = (
         format!("{NS}/pods/mine/status"),

@@ -1,4 +1,4 @@
-//! Nobody gets through a door that no role opens.
+//! Every request that no role allows is denied.
 
 use euston_tests::control_plane::ControlPlane;
 use kube::Client;
@@ -64,10 +64,10 @@ async fn an_unauthorised_identity_is_refused_on_every_endpoint_with_every_verb()
     let plane = ControlPlane::start().await;
     let jane = plane.api.client("jane", &["people"]);
     let nobody = plane.api.client("", &[]);
-    // A name that a node has is nothing without the group that the CA signs for.
+    // A node's user name grants nothing without the nodes' group.
     let pretender = plane.api.client("system:node:n", &[]);
     let mut asked = 0;
-    // Everybody who is known may ask these about themselves.
+    // Every authenticated user may create these reviews of their own access.
     let open = [
         "selfsubjectaccessreviews",
         "selfsubjectrulesreviews",
@@ -121,7 +121,7 @@ async fn paths_beside_the_resources_have_their_own_doors() {
         check(&jane, "GET", path, 200).await;
         check(&jane, "DELETE", path, 403).await;
     }
-    // Clients of registries show what they know when they are asked.
+    // Registry clients send their credentials only after a challenge.
     let answer = raw::get(&nobody, "/v2/").await;
     assert_eq!(answer.outcome(), (401, "Unauthorized"));
     assert_eq!(answer.header("www-authenticate"), "Basic realm=\"euston\"");
@@ -133,7 +133,7 @@ async fn paths_beside_the_resources_have_their_own_doors() {
         check(&jane, "GET", path, 403).await;
         check(&jane, "PUT", path, 403).await;
     }
-    // What does not exist is nobody's business either.
+    // Paths that do not exist are forbidden too.
     check(&jane, "GET", "/api/v1/unicorns", 403).await;
     check(&plane.client, "GET", "/api/v1/unicorns", 404).await;
     check(&plane.client, "GET", "/metrics", 200).await;

@@ -1,4 +1,4 @@
-//! Rules as they are given, taken away, asked about and passed on.
+//! Granting, revoking, reviewing and delegating permissions.
 
 use euston_tests::control_plane::ControlPlane;
 use http::Request;
@@ -18,7 +18,7 @@ async fn a_right_is_there_with_its_binding_and_gone_with_it() {
     let roles = format!("{RBAC}/namespaces/default/roles");
     let bindings = format!("{RBAC}/namespaces/default/rolebindings");
     made(&plane, &roles, role("reader", &["get,list - pods"])).await;
-    // Over and over: a decision made from yesterday's rules would show.
+    // Repeated, to catch decisions that use stale rules.
     for _ in 0..20 {
         assert_eq!(get(&jane, PODS).await, 403);
         made(&plane, &bindings, binding("b", "Role/reader", "jane")).await;
@@ -44,7 +44,7 @@ async fn a_right_is_there_with_its_binding_and_gone_with_it() {
     assert_eq!(get(&jane, services).await, 403);
     assert_eq!(get(&jane, &format!("{services}/one")).await, 404);
     assert_eq!(get(&jane, &format!("{services}/two")).await, 403);
-    // A list of one object is that object's.
+    // A list that selects one name is authorized as access to that object.
     let one = format!("{services}?fieldSelector=metadata.name%3Done");
     assert_eq!(get(&jane, &one).await, 200);
     let two = format!("{services}?fieldSelector=metadata.name%3Dtwo");
@@ -143,7 +143,7 @@ async fn nobody_grants_what_they_do_not_hold() {
     )
     .await;
     assert_eq!(missing.status, 404, "{missing:?}");
-    // A change counts as well, and what changes no right does not.
+    // Updates are checked too, unless they change no permission.
     let path = format!("{}/one", local("roles"));
     let patch = async |path: &str, patch: Value| {
         let kind = "application/merge-patch+json";
@@ -160,7 +160,7 @@ async fn nobody_grants_what_they_do_not_hold() {
         patch(&others, json!({ "metadata": { "labels": { "a": "b" } } })).await,
         200
     );
-    // With `bind` and `escalate`, who may not themselves may give.
+    // With `bind` and `escalate`, a user may grant permissions that they lack.
     let mut verbs = role("grants", &["escalate rbac.authorization.k8s.io roles"]);
     let mut bind = rule("bind rbac.authorization.k8s.io roles");
     bind["resourceNames"] = json!(["secrets"]);
@@ -224,7 +224,7 @@ async fn questions_are_answered_and_not_kept() {
     assert_eq!(answer.body["status"]["allowed"], true);
     let nothing = ask(&jane, "selfsubjectaccessreviews", json!({ "spec": {} })).await;
     assert_eq!(nothing.status, 422, "{nothing:?}");
-    // About others only who may ask.
+    // Reviewing another user's access needs a permission.
     let spec = json!({ "spec": { "user": "tom", "resourceAttributes": about("get", "pods", "") } });
     assert_eq!(ask(&jane, "subjectaccessreviews", spec).await.status, 403);
     let spec = json!({ "spec": { "user": "jane", "resourceAttributes": about("get", "pods", "default") } });
@@ -332,7 +332,7 @@ async fn whoever_may_asks_as_somebody_else() {
     .await;
     check(&tom, &[masters], 400, "Impersonate-User").await;
     check(&tom, &[("Impersonate-Group", "")], 400, "Impersonate-User").await;
-    // An administrator may be anybody, and then has that one's rights only.
+    // An administrator may impersonate any user, and then has only that user's permissions.
     check(&plane.client, &[jane], 200, "PodList").await;
     check(
         &plane.client,

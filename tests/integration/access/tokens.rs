@@ -1,4 +1,4 @@
-//! Tokens: whose they are, for how long, and what they die with.
+//! Tokens: their identity, their lifetime, and the objects that they are bound to.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -94,7 +94,7 @@ async fn a_token_makes_its_bearer_the_service_account() {
     assert_eq!(status(PODS, &token).await, 200);
     assert_eq!(status(SECRETS, &token).await, 403);
     assert_eq!(status("/openid/v1/jwks", &token).await, 200);
-    // What is no token, or no longer quite this one, is nobody's: 401, and not the 403 of the anonymous.
+    // A malformed or altered token gets 401, not the 403 of anonymous requests.
     let half = &token[..token.len() - 4];
     for other in [
         "hello",
@@ -140,7 +140,7 @@ async fn a_token_makes_its_bearer_the_service_account() {
     let review = json!({ "spec": { "token": token, "audiences": ["vault"] } });
     let answer = post(&plane.client, path, &review).await;
     assert_eq!(answer.body["status"]["authenticated"], false, "{answer:?}");
-    // Whoever may not ask learns nothing.
+    // A caller without the permission learns nothing.
     assert_eq!(with_token(&nobody, "POST", path, &token).await.status, 403);
     assert_eq!(
         with_token(&nobody, "POST", WHOAMI, &token).await.status,
@@ -195,7 +195,7 @@ async fn a_token_ends_with_its_account_and_with_what_it_is_bound_to() {
     })
     .await;
     assert_eq!(works(&plane, &of_secret).await, 401);
-    // Others of the same name are others.
+    // A new object of the same name does not revive the token.
     made(&plane, PODS, pod).await;
     assert_eq!(works(&plane, &of_pod).await, 401);
     let stale = ask(&plane.client, "robot", bound("Pod", "p", pod_uid)).await;
@@ -308,7 +308,7 @@ async fn pods_get_the_token_of_their_account_mounted() {
         .body;
     assert!(pod["spec"]["volumes"].is_null(), "{pod}");
     assert_eq!(pod["spec"]["imagePullSecrets"], json!([{ "name": "pull" }]));
-    // The pod's own word counts more.
+    // The pod's setting overrides the service account's.
     let spec = json!({ "serviceAccountName": "quiet", "automountServiceAccountToken": true });
     assert!(!create("c", spec).await.body["spec"]["volumes"].is_null());
     let spec = json!({ "serviceAccountName": "plain", "automountServiceAccountToken": false });

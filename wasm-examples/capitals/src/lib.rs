@@ -92,7 +92,7 @@ async fn answer(connection: TcpSocket) {
         }
     }
     drop(outgoing);
-    // Whether the client heard it all is its own matter.
+    // It does not matter here whether the client received everything.
     let _ = sent.await;
 }
 

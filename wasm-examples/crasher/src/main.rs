@@ -33,7 +33,7 @@ fn unknown(words: &[&str]) -> ! {
     exit::with(2);
 }
 
-/// A trap without a word, as a C program's abort gives.
+/// Traps without a message, like `abort` in a C program.
 #[inline(never)]
 fn bake_too_long() -> ! {
     #[cfg(target_arch = "wasm32")]
@@ -44,7 +44,7 @@ fn bake_too_long() -> ! {
 
 /// Deeper than any stack.
 #[inline(never)]
-#[allow(unconditional_recursion)] // the point of it
+#[allow(unconditional_recursion)] // the overflow is intended
 fn recurse(n: u64) -> u64 {
     black_box(recurse(black_box(n + 1)) + n)
 }

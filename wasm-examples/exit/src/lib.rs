@@ -7,7 +7,7 @@ use std::io::Write;
 
 /// Ends the program with this code, of which the low eight bits count.
 pub fn with(code: i32) -> ! {
-    // What is left over when this fails has nowhere to go.
+    // There is no way to report a failure here.
     let _ = std::io::stdout().flush();
     #[cfg(target_env = "p2")]
     wasip2::cli::exit::exit_with_code(code as u8);

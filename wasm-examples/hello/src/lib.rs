@@ -13,7 +13,7 @@ use web::{Reply, Request};
 const SLOW_MS_MAX: u64 = 60_000;
 /// The most that `/bytes` sends.
 const BYTES_MAX: u64 = 1 << 30;
-/// Bytes that go to and fro at once. Each piece is a call of the host, whatever its size.
+/// The chunk size for bodies. Each chunk is one host call, whatever its size.
 const PIECE: usize = 64 << 10;
 
 static ASKED_ONCE: AtomicBool = AtomicBool::new(false);
@@ -144,7 +144,7 @@ fn copy(from: &mut dyn Read, to: &mut dyn Write) -> io::Result<u64> {
     io::copy(&mut BufReader::with_capacity(PIECE, from), to)
 }
 
-/// Streams `?n=` bytes; with `?then=panic` it falls over when all of them are sent.
+/// Streams `?n=` bytes; with `?then=panic` it panics after sending them.
 fn bytes(request: &Request, out: ResponseOutparam) {
     let asked = request.param("n").and_then(|n| n.parse().ok());
     let n: u64 = asked.unwrap_or(1 << 20).min(BYTES_MAX);
@@ -156,7 +156,7 @@ fn bytes(request: &Request, out: ResponseOutparam) {
     }
 }
 
-/// Streams `?n=` lines with `?ms=` between them; with `?then=panic` it falls over at the end.
+/// Streams `?n=` lines with `?ms=` between them; with `?then=panic` it panics at the end.
 fn drip(request: &Request, out: ResponseOutparam) {
     let number = |name| request.param(name).and_then(|value| value.parse().ok());
     let lines: u64 = number("n").unwrap_or(10).min(1_000_000);

@@ -19,14 +19,14 @@ use std::net::{TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
 
 const ADDRESS: &str = "0.0.0.0:6379";
-/// Answers that a client has not read. Until it reads them, nothing more is read from it.
+/// The limit on buffered responses. Beyond it, nothing is read from the client until it reads them.
 const ANSWERS_MAX: usize = 256 << 10;
 
 struct Client {
     stream: TcpStream,
     asked: Vec<u8>,
     answers: Vec<u8>,
-    /// It has said all, or may say no more.
+    /// Nothing more is read from this client.
     ended: bool,
 }
 
@@ -61,7 +61,7 @@ fn serve(address: &str) -> io::Result<()> {
         let ready = poll::wait(&interests)?;
         for (client, ready) in clients.iter_mut().zip(&ready[1..]) {
             if *ready && client.serve(&mut shelf).is_err() {
-                // It went without a word.
+                // The connection is broken.
                 client.ended = true;
                 client.answers.clear();
             }

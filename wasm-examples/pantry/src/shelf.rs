@@ -1,4 +1,4 @@
-//! What is kept, and what can be asked of it.
+//! The stored data, and the commands on it.
 
 use std::collections::HashMap;
 

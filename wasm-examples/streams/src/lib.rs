@@ -181,7 +181,7 @@ fn echo(request: Request) -> Result<Response, ErrorCode> {
         }
         drop(output);
         let entries = [("x-length".to_owned(), total.to_string().into_bytes())];
-        // Nobody left to read it is no error.
+        // It is not an error if the reader is gone.
         let _ = trailers_later
             .write(Ok(Fields::from_list(&entries).ok()))
             .await;
@@ -212,7 +212,7 @@ async fn upload(request: Request) -> Result<Response, ErrorCode> {
     text(200, format!("{total} bytes\n{}", trailers.concat()))
 }
 
-/// So many bytes, with a content-length; then it may fall over.
+/// Sends `n` bytes with a content-length, and then optionally panics.
 fn bytes(n: u64, then_panic: bool) -> Response {
     let entries = [("content-length".to_owned(), n.to_string().into_bytes())];
     let (mut writer, body) = wit_stream::new();
@@ -235,7 +235,7 @@ fn bytes(n: u64, then_panic: bool) -> Response {
     response
 }
 
-/// Server-sent events, with pauses between them; it may fall over before the end.
+/// Server-sent events with pauses between them; optionally panics before the end.
 fn events(request: u32, n: u64, ms: u64, then_panic: bool) -> Result<Response, ErrorCode> {
     stream("text/event-stream", async move |mut out| {
         for event in 1..=n {

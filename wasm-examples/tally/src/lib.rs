@@ -49,7 +49,7 @@ fn answer(request: &Request) -> Result<String, Error> {
     let key = request.param("key").unwrap_or("cookies");
     let number = |name| request.param(name).and_then(|n| n.parse().ok());
     Ok(match request.path.as_str() {
-        // One more, and how many that makes.
+        // Increments the counter and returns its new value.
         "/" => format!(
             "{}\n",
             atomics::increment(&bucket, key, number("by").unwrap_or(1))?
@@ -91,7 +91,7 @@ fn answer(request: &Request) -> Result<String, Error> {
     })
 }
 
-/// Adds one to a number, so many times, as it is done with values of any kind: read, change, write if nobody else has.
+/// Increments a number `times` times by compare-and-swap, which works for values of any type.
 fn bake(bucket: &Bucket, key: &str, times: i64) -> Result<i64, Error> {
     let mut sum = 0;
     for _ in 0..times {
@@ -110,7 +110,7 @@ fn bake(bucket: &Bucket, key: &str, times: i64) -> Result<i64, Error> {
     Ok(sum)
 }
 
-/// Several at a time.
+/// The batch operations.
 fn shelf(bucket: &Bucket) -> Result<String, Error> {
     let pair = |key: &str, value: &str| (key.to_owned(), value.as_bytes().to_vec());
     batch::set_many(

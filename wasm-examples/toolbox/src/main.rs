@@ -60,7 +60,7 @@ fn run(tool: &str, rest: &[&str]) -> io::Result<()> {
         // Words into a file.
         ("write", [path, words @ ..]) => std::fs::write(path, words.join(" ")),
         ("rm", [path]) => std::fs::remove_file(path),
-        // Whether somebody is at a terminal.
+        // Whether standard input and output are terminals.
         ("tty", _) => {
             let (input, output) = (io::stdin().is_terminal(), io::stdout().is_terminal());
             writeln!(io::stdout(), "terminal in: {input}, out: {output}")
@@ -72,7 +72,7 @@ fn run(tool: &str, rest: &[&str]) -> io::Result<()> {
     }
 }
 
-/// Every line as it comes, so that whoever is attached sees it at once.
+/// Echoes each line as it arrives, so that an attached client sees it at once.
 fn repeat() -> io::Result<()> {
     for line in io::stdin().lock().lines() {
         let line = line?;

@@ -1,4 +1,4 @@
-//! A GET, waited for.
+//! A blocking GET request.
 
 use std::io::Read;
 use wasip2::http::outgoing_handler;

@@ -152,7 +152,8 @@ pub fn stream(
         Ok(()) => {
             let _ = OutgoingBody::finish(body, None);
         }
-        // Dropped without `finish`, the body ends in an error: nobody takes a part for the whole.
+        // Dropped without `finish`, the body ends in an error, so the client knows that it is
+        // incomplete.
         Err(error) => eprintln!("the response broke off: {error}"),
     }
 }
@@ -172,7 +173,7 @@ fn start(
     Some((response, body))
 }
 
-/// There is no response to be made; says so with the only thing left.
+/// Reports an internal error to the host when no response can be built.
 fn refuse(out: ResponseOutparam) {
     let reason = Some("the guest could not form a response".to_owned());
     ResponseOutparam::set(out, Err(ErrorCode::InternalError(reason)));

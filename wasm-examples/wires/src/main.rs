@@ -54,7 +54,7 @@ fn count(port: &str) -> io::Result<()> {
     for stream in listen(port)?.incoming() {
         let mut stream = stream?;
         let bytes = io::copy(&mut stream, &mut io::sink())?;
-        // Its client may not want to know.
+        // The client may have closed the connection without waiting for this.
         let _ = write!(stream, "{bytes}");
     }
     Ok(())
@@ -135,7 +135,7 @@ fn push(to: &str) -> io::Result<()> {
     stream.set_nonblocking(true)?;
     let piece = vec![7; 10_000];
     let (mut taken, mut full) = (0, 0);
-    // Full for a while, and not just until the next turn of who carries it.
+    // Require the buffer to stay full for a while, not just until the host next forwards data.
     while full < 20 {
         match stream.write(&piece) {
             Ok(length) => {
@@ -206,7 +206,7 @@ fn greedy() -> io::Result<()> {
     };
     println!("refused after {} sockets: {why}", kept.len());
     drop(kept);
-    // Nobody accepts these, and nobody reads them.
+    // These connections are never accepted or read.
     let listener = TcpListener::bind("0.0.0.0:0")?;
     let to = ("127.0.0.1", listener.local_addr()?.port());
     let mut kept = Vec::new();

@@ -2,7 +2,7 @@
 
 use super::Step;
 
-/// Two pods that stay.
+/// Two pods that keep running.
 const LONG: &str = r#"
 apiVersion: batch/v1
 kind: Job
@@ -56,7 +56,7 @@ spec:
       containers: [{ name: main, image: "crasher:v1", args: [exit, "1"] }]
 "#;
 
-/// An index that is given up at once, in spite of what it might have tried.
+/// An index that fails at once, although it has retries left.
 const GIVEN_UP: &str = r#"
 apiVersion: batch/v1
 kind: Job
@@ -73,7 +73,7 @@ spec:
       containers: [{ name: main, image: "crasher:v1", args: [exit, "$(JOB_COMPLETION_INDEX)"] }]
 "#;
 
-/// The first index ends at once, the others hardly ever.
+/// The first index ends at once; the others run for a long time.
 const ENOUGH: &str = r#"
 apiVersion: batch/v1
 kind: Job
@@ -107,7 +107,7 @@ spec:
 const LONG_PHASES: &str = "get pods -l app=long -o jsonpath=[{.items[*].status.phase}]";
 
 pub const STEPS: &[Step] = &[
-    // A pod that lost its owner is found again, one that lost its labels is let go.
+    // An orphaned pod is adopted, and one that lost its labels is released.
     ("apply -f -", LONG, true, "created"),
     (LONG_PHASES, "", true, "[Running Running]"),
     (
@@ -201,7 +201,7 @@ pub const STEPS: &[Step] = &[
     ),
     ("delete jobs -l part=jobs", "", true, "\"long\" deleted"),
     (LONG_PHASES, "", true, "[]"),
-    // What fails is tried again where it is.
+    // A failed container is restarted in its pod.
     ("apply -f -", AGAIN, true, "created"),
     (
         "wait job/again --for=condition=Complete --timeout=60s",

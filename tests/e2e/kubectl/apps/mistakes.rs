@@ -1,4 +1,4 @@
-//! What people get wrong, and what becomes of it.
+//! Common mistakes in workloads, and their effects.
 
 use super::Step;
 
@@ -118,7 +118,7 @@ pub const STEPS: &[Step] = &[
     ),
     ("describe hpa two", "", true, "AmbiguousSelector"),
     ("delete hpa one two", "", true, "deleted"),
-    // A quota that comes too late takes nothing away.
+    // A quota that is created later removes no existing pods.
     ("create quota few --hard=pods=1", "", true, "created"),
     ("get quota few", "", true, "pods: 3/1"),
     ("scale deployment two --replicas=2", "", true, "scaled"),
@@ -154,7 +154,7 @@ pub const STEPS: &[Step] = &[
         true,
         "[Running Running]",
     ),
-    // Numbers and dates that nobody meant.
+    // Extreme numbers and dates.
     ("apply -f -", NUMBERS, true, "created"),
     (
         "wait job/nothing job/crowd --for=condition=Complete --timeout=60s",

@@ -1,8 +1,8 @@
-//! Which node a pod gets, and whose place it takes (sig-scheduling).
+//! Node selection and preemption (sig-scheduling).
 
 use super::Step;
 
-/// Each wants a node that there is not yet, or never.
+/// Each requires a node that does not exist yet, or never will.
 const PICKY: &str = r#"
 apiVersion: v1
 kind: Pod
@@ -46,11 +46,11 @@ spec:
   containers: [{ name: main, image: "toolbox:v1", args: [sleep], ports: [{ containerPort: 80, hostPort: 21018, protocol: UDP }] }]
 "#;
 
-/// What only one node has, and how much of it.
+/// An extended resource that only one node has.
 const SLOTS: &str = r#"patch node node-1 --subresource=status -p {"status":{"capacity":{"example.com/slot":"2"},"allocatable":{"example.com/slot":"2"}}}"#;
 const NO_SLOTS: &str = r#"patch node node-1 --subresource=status -p {"status":{"capacity":{"example.com/slot":null},"allocatable":{"example.com/slot":null}}}"#;
 
-/// The finalizer keeps the pod to be looked at when it had to go.
+/// The finalizer keeps a preempted pod for inspection.
 const CHEAP: &str = r#"
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
@@ -134,7 +134,7 @@ pub const STEPS: &[Step] = &[
         true,
         "node-1",
     ),
-    // A port of a node is one pod's, whatever address it names.
+    // A host port belongs to one pod, whatever address it names.
     ("apply -f -", DOOR, true, "created"),
     (
         "wait pod/door --for=condition=Ready --timeout=60s",
@@ -162,7 +162,7 @@ pub const STEPS: &[Step] = &[
         true,
         "met",
     ),
-    // Who matters less makes room, and is told why.
+    // A pod of lower priority is preempted, and its status says why.
     (SLOTS, "", true, "patched"),
     ("apply -f -", CHEAP, true, "created"),
     (
@@ -200,7 +200,7 @@ pub const STEPS: &[Step] = &[
     ),
     ("get pod dear", "", false, "NotFound"),
     ("delete pod vital", "", true, "deleted"),
-    // Of several, the least important one.
+    // Of several candidates, the one with the lowest priority is preempted.
     ("apply -f -", CROWD, true, "created"),
     (
         "wait rs/cheap rs/dear --for=jsonpath={.status.readyReplicas}=1 --timeout=60s",

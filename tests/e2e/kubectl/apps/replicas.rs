@@ -78,7 +78,7 @@ const WEB_SIZES: &str = "get rs -l app=web --sort-by=.metadata.annotations.deplo
 const WEB_UPDATED: &str = "rollout status deployment/web --timeout=60s";
 
 pub const STEPS: &[Step] = &[
-    // Pods that nobody owns are taken in, and let go when they no longer match.
+    // Orphaned pods are adopted, and released when they no longer match.
     ("apply -f -", ORPHANS, true, "created"),
     ("apply -f -", HOMES, true, "created"),
     (
@@ -112,7 +112,7 @@ pub const STEPS: &[Step] = &[
         "replicationcontroller/b condition met",
     ),
     ("delete pod waif-a waif-b", "", true, "deleted"),
-    // A quota that is too small is said by the owner, for as long as it matters.
+    // The owner reports an exceeded quota for as long as it is exceeded.
     ("create quota few --hard=count/pods=3", "", true, "created"),
     ("scale rc b --replicas=3", "", true, "scaled"),
     (
@@ -135,7 +135,7 @@ pub const STEPS: &[Step] = &[
         "[]",
     ),
     ("delete quota few", "", true, "deleted"),
-    // Nobody is evicted against a budget, until the budget allows it.
+    // A pod is not evicted until its budget allows it.
     ("scale rs a --replicas=2", "", true, "scaled"),
     ("apply -f -", BUDGET, true, "created"),
     (
@@ -175,7 +175,7 @@ pub const STEPS: &[Step] = &[
         "Success",
     ),
     ("wait pod/$POD --for=delete --timeout=60s", "", true, ""),
-    // What others say in a status stays.
+    // Status conditions that other clients wrote are kept.
     (
         r#"patch rs a --subresource=status -p {"status":{"conditions":[{"type":"Patched","status":"True"}]}}"#,
         "",
@@ -196,7 +196,7 @@ pub const STEPS: &[Step] = &[
         "Patched",
     ),
     ("delete rs,rc -l part=replicas", "", true, "\"b\" deleted"),
-    // In the middle of an update that never works, both revisions grow as they are.
+    // During a stuck update, both revisions scale proportionally.
     ("apply -f -", WEB, true, "created"),
     (WEB_UPDATED, "", true, "successfully rolled out"),
     (

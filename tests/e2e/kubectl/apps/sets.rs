@@ -2,7 +2,7 @@
 
 use super::Step;
 
-/// Replicas are Ready when somebody says so.
+/// A replica is Ready while the test's file `/data/ready` exists.
 const PEERS: &str = r#"
 apiVersion: apps/v1
 kind: StatefulSet
@@ -59,7 +59,7 @@ const DAEMONS_READY: &str =
     "wait daemonset/daemon --for=jsonpath={.status.numberReady}=2 --timeout=60s";
 
 pub const STEPS: &[Step] = &[
-    // Each replica waits for those before it to be well.
+    // Each replica waits for its predecessors to be Ready.
     ("apply -f -", PEERS, true, "created"),
     (PEER_PHASES, "", true, "[Running]"),
     ("exec peer-0 -- write /data/ready yes", "", true, ""),
@@ -74,7 +74,7 @@ pub const STEPS: &[Step] = &[
         true,
         "met",
     ),
-    // Nor does a set that is not well lose any.
+    // A set with unready replicas does not scale down.
     ("exec peer-0 -- rm /data/ready", "", true, ""),
     ("exec peer-1 -- rm /data/ready", "", true, ""),
     ("exec peer-2 -- rm /data/ready", "", true, ""),
@@ -97,7 +97,7 @@ pub const STEPS: &[Step] = &[
         true,
         "[peer-0 peer-1 peer-2][]",
     ),
-    // It waits for the last one that ails no longer than for its turn.
+    // The replica that is to be removed need not be Ready itself.
     ("exec peer-2 -- write /data/ready yes", "", true, ""),
     ("exec peer-1 -- write /data/ready yes", "", true, ""),
     (
@@ -106,7 +106,7 @@ pub const STEPS: &[Step] = &[
         true,
         "",
     ),
-    // Unless they are to come and go at once.
+    // With parallel pod management, they start and stop together.
     ("apply -f -", CROWD, true, "created"),
     (
         "get pods -l app=crowd -o jsonpath=[{.items[*].status.phase}]",
@@ -121,7 +121,7 @@ pub const STEPS: &[Step] = &[
         true,
         "",
     ),
-    // What others say in a status stays.
+    // Status conditions that other clients wrote are kept.
     (
         r#"patch statefulset crowd --subresource=status -p {"status":{"conditions":[{"type":"Patched","status":"True"}]}}"#,
         "",
@@ -163,7 +163,7 @@ pub const STEPS: &[Step] = &[
     ),
     ("wait pod/$POD --for=delete --timeout=60s", "", true, ""),
     (DAEMONS_READY, "", true, "met"),
-    // Going back from an update that never works restarts nobody who did not take part.
+    // Rolling back a stuck update does not restart the pods that were not updated.
     (
         "set image daemonset/daemon main=missing:v1",
         "",
@@ -233,7 +233,7 @@ pub const STEPS: &[Step] = &[
         true,
         "",
     ),
-    // Its history is made of objects that people may look at, and delete.
+    // Its history consists of ControllerRevisions, which users can read and delete.
     (
         "POD=get controllerrevisions -l app=daemon --sort-by=.revision -o jsonpath={.items[-1:].metadata.name}",
         "",
