@@ -38,7 +38,7 @@ pub(crate) async fn run(count: u32, args: AgentArgs, global: &Global) -> anyhow:
         client,
         name: name.clone(),
         count,
-        // Nothing listens at this address.
+        // Hollow nodes serve nothing, so any address will do.
         address: args.address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
     });
     let registered = tokio::select! {

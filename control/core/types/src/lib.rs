@@ -1,12 +1,12 @@
-//! Facts about Kubernetes' built-in types, and what is made of them where a request comes in. No I/O.
+//! The schemas of Kubernetes' built-in types, and the decoding of requests with them. No I/O.
 //!
 //! ```text
-//! schema    which fields a type has, what tells the items of its lists apart
+//! schema    the fields of a type, and the merge keys of its lists
 //! decode    from a body to a typed object: unknown, duplicate and mistyped fields by their paths
 //! yaml      a body in YAML as JSON, and the other way
 //! manifest  the documents of a file, as kubectl reads them
 //! patch     JSON patch, merge patch, strategic merge patch
-//! paging    where a list goes on
+//! paging    continue tokens of lists
 //! ```
 
 pub mod decode;

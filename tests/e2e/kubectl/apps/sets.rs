@@ -97,7 +97,7 @@ pub const STEPS: &[Step] = &[
         true,
         "[peer-0 peer-1 peer-2][]",
     ),
-    // The replica that is to be removed need not be Ready itself.
+    // The lowest unready replica is removed in its turn, without becoming Ready.
     ("exec peer-2 -- write /data/ready yes", "", true, ""),
     ("exec peer-1 -- write /data/ready yes", "", true, ""),
     (

@@ -1,12 +1,12 @@
-//! Pages of bbolt, the library that etcd keeps its database with.
+//! The page format of bbolt, etcd's storage library.
 //!
 //! ```text
-//! page:                u64 id | u16 kind | u16 elements | u32 further pages that it takes up | elements | keys and values
-//! element of a leaf:   u32 flags | u32 place of its key | u32 length of the key | u32 length of the value behind it
-//! element of a branch: u32 place of its key | u32 length of the key | u64 id of the page below
+//! page:                u64 id | u16 kind | u16 elements | u32 overflow pages | elements | keys and values
+//! element of a leaf:   u32 flags | u32 offset of its key | u32 length of the key | u32 length of the value behind it
+//! element of a branch: u32 offset of its key | u32 length of the key | u64 id of the page below
 //! ```
-//! Numbers are little endian; places count from where the element begins. Pages 0 and 1 say where the rest is, and the newer of
-//! them that is whole holds. Source: `page.go`, `bucket.go` and `db.go` of bbolt 1.3.
+//! Numbers are little endian; offsets are relative to the element. Pages 0 and 1 are meta pages,
+//! and the newer valid one applies. Source: `page.go`, `bucket.go` and `db.go` of bbolt 1.3.
 
 /// Of a page, before its elements.
 pub(super) const HEADER_BYTES: usize = 16;

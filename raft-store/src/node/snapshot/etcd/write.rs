@@ -1,12 +1,12 @@
-//! Writing a database from one end to the other.
+//! Writes a bbolt database sequentially.
 //!
 //! ```text
 //! meta | meta | free pages: none | buckets | of each bucket: leaves, then the branches above them, the highest last
 //! ```
 //! Empty buckets have no page of their own.
 //!
-//! The first pages say where the last ones are. So what is in the buckets is asked for twice, first to see how much room it takes;
-//! nothing has to be kept for that but a key of every page.
+//! The first pages point to the last ones, so the buckets are read twice, first to compute their
+//! size. That needs only one key per page in memory.
 
 use std::io::{self, Write};
 use std::iter;
