@@ -74,7 +74,7 @@ pub struct PodNet {
 
 /// Another container of the pod listens on the port already.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("port {port} of the pod is in use by another container of it")]
+#[error("port {port} is in use by another container of the pod")]
 pub struct PortInUse {
     /// The port.
     pub port: u16,

@@ -115,33 +115,33 @@ macro_rules! parameters {
 
 parameters! {
     ALLOW_BOOKMARKS "allowWatchBookmarks" "boolean"
-        "Ask a watch for BOOKMARK events, which tell how far it has come.";
-    CONTINUE "continue" "string" "The token of the list's previous part.";
+        "Request BOOKMARK events, which report the watch's resourceVersion.";
+    CONTINUE "continue" "string" "The continue token of the previous page.";
     FIELDS "fieldSelector" "string" "Only objects whose fields match.";
     LABELS "labelSelector" "string" "Only objects whose labels match.";
-    LIMIT "limit" "integer" "At most that many objects; the rest follows by the continue token.";
-    VERSION "resourceVersion" "string" "How recent the answer must be, or where a watch starts.";
-    VERSION_MATCH "resourceVersionMatch" "string" "How resourceVersion is meant: Exact or NotOlderThan.";
+    LIMIT "limit" "integer" "The maximum number of objects in a page.";
+    VERSION "resourceVersion" "string" "The minimum resourceVersion of the response, or the start of a watch.";
+    VERSION_MATCH "resourceVersionMatch" "string" "How resourceVersion is applied: Exact or NotOlderThan.";
     INITIAL_EVENTS "sendInitialEvents" "boolean"
         "Begin a watch with the objects that exist, then a bookmark that marks their end.";
-    TIMEOUT "timeoutSeconds" "integer" "End a list or watch after so many seconds.";
+    TIMEOUT "timeoutSeconds" "integer" "The timeout of a list or watch.";
     WATCH "watch" "boolean" "Stream changes instead of listing objects.";
-    PRETTY "pretty" "string" "If true, the answer is indented.";
-    DRY_RUN "dryRun" "string" "All: do everything but store the outcome.";
-    MANAGER "fieldManager" "string" "The name under which the fields of this change are owned.";
+    PRETTY "pretty" "string" "If true, the response is indented.";
+    DRY_RUN "dryRun" "string" "All: process the request without storing the result.";
+    MANAGER "fieldManager" "string" "The field manager of this change.";
     VALIDATION "fieldValidation" "string"
-        "What becomes of unknown and duplicate fields: Ignore, Warn or Strict.";
-    FORCE "force" "boolean" "Server-side apply only: take over fields that others own.";
+        "The handling of unknown and duplicate fields: Ignore, Warn or Strict.";
+    FORCE "force" "boolean" "Server-side apply only: take over fields of other field managers.";
     GRACE "gracePeriodSeconds" "integer" "Seconds until the object is deleted by force.";
     ORPHAN "orphanDependents" "boolean" "Deprecated; see propagationPolicy.";
     PROPAGATION "propagationPolicy" "string"
-        "What becomes of dependents: Orphan, Background or Foreground.";
-    CONTAINER "container" "string" "Which container; needed if the pod has several.";
-    FOLLOW "follow" "boolean" "Keep streaming what is written.";
-    LIMIT_BYTES "limitBytes" "integer" "Stop after so many bytes.";
-    PREVIOUS "previous" "boolean" "The container's run before this one.";
-    SINCE_SECONDS "sinceSeconds" "integer" "Only what was written in the last so many seconds.";
-    TAIL "tailLines" "integer" "Begin so many lines before the end.";
+        "The deletion of dependents: Orphan, Background or Foreground.";
+    CONTAINER "container" "string" "The container; required if the pod has several.";
+    FOLLOW "follow" "boolean" "Stream new log lines.";
+    LIMIT_BYTES "limitBytes" "integer" "The maximum number of bytes.";
+    PREVIOUS "previous" "boolean" "Return the log of the previous container instance.";
+    SINCE_SECONDS "sinceSeconds" "integer" "Only lines that are at most this many seconds old.";
+    TAIL "tailLines" "integer" "The number of lines from the end of the log.";
     TIMESTAMPS "timestamps" "boolean" "Begin every line with its time.";
 }
 

@@ -163,7 +163,7 @@ impl Migrations {
         let api = kind.api(&self.shared.client, &namespace);
         unless_gone(api.patch(&name, &options, &patch).await)
             .map(drop)
-            .attempting(|| format!("write {} {namespace}/{name} anew", kind.qualified()))
+            .attempting(|| format!("rewrite {} {namespace}/{name}", kind.qualified()))
     }
 
     /// Writes the migration's status. `version` is the resourceVersion of the first list.

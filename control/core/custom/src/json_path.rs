@@ -310,7 +310,7 @@ impl<'a> Reader<'a> {
         if digits.is_empty() {
             return Ok(None);
         }
-        let bad = || format!("{digits:?} is no index");
+        let bad = || format!("invalid index {digits:?}");
         digits.parse().map(Some).map_err(|_| bad())
     }
 
@@ -349,7 +349,7 @@ impl<'a> Reader<'a> {
             let (word, rest) = self.rest.split_at(end);
             self.rest = rest;
             let value = serde_json::from_str(word);
-            Operand::Value(value.map_err(|_| format!("{word:?} is no value"))?)
+            Operand::Value(value.map_err(|_| format!("invalid value {word:?}"))?)
         };
         self.spaces();
         Ok(Filter {

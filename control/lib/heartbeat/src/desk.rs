@@ -269,7 +269,7 @@ impl Desk {
         let noted = self.ledger(|ledger, now| {
             for node in nodes {
                 if ledger.heard(node, now) {
-                    tracing::info!(%node, "a silent node is heard again");
+                    tracing::info!(%node, "a node has resumed its heartbeats");
                 }
             }
         });
@@ -470,15 +470,15 @@ async fn open_line(State(desk): State<Desk>, mut request: Request) -> Response {
         return refusal(StatusCode::UPGRADE_REQUIRED, &why);
     };
     let Ok(place) = desk.0.lines.clone().try_acquire_owned() else {
-        let why = "too many nodes keep a line to this server; ask another one";
+        let why = "this server has too many heartbeat connections; use another server";
         return refusal(StatusCode::TOO_MANY_REQUESTS, why);
     };
     let desk = Arc::downgrade(&desk.0);
     tokio::spawn(async move {
         match tokio::time::timeout(REQUEST_TIMEOUT, upgrade).await {
             Ok(Ok(upgraded)) => attend(desk, node, TokioIo::new(upgraded)).await,
-            Ok(Err(error)) => tracing::debug!(%node, %error, "a line for heartbeats broke off"),
-            Err(_) => tracing::debug!(%node, "a line for heartbeats was not taken up"),
+            Ok(Err(error)) => tracing::debug!(%node, %error, "a heartbeat connection failed"),
+            Err(_) => tracing::debug!(%node, "the upgrade of a heartbeat connection timed out"),
         }
         drop(place);
     });
@@ -513,14 +513,14 @@ async fn attend(desk: Weak<Inner>, node: String, mut line: impl AsyncRead + Asyn
 async fn names(request: Request) -> Result<Vec<String>, Response> {
     let peer = request.extensions().get::<PeerIdentity>();
     if !peer.is_some_and(|peer| peer.organizations.iter().any(|o| o == MASTERS)) {
-        let why = "only servers pass heartbeats on";
+        let why = "only servers may forward heartbeats";
         return Err(refusal(StatusCode::FORBIDDEN, why));
     }
     let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect();
     match tokio::time::timeout(REQUEST_TIMEOUT, body).await {
         Ok(Ok(body)) => serde_json::from_slice(&body.to_bytes())
             .map_err(|error| refusal(StatusCode::BAD_REQUEST, &error.to_string())),
-        _ => Err(refusal(StatusCode::BAD_REQUEST, "the body did not come")),
+        _ => Err(refusal(StatusCode::BAD_REQUEST, "cannot read the request body")),
     }
 }
 
@@ -534,7 +534,7 @@ async fn relayed(State(desk): State<Desk>, request: Request) -> Response {
         Some(granted) => Json(granted).into_response(),
         None => refusal(
             StatusCode::SERVICE_UNAVAILABLE,
-            "this server does not lead, or cannot tell",
+            "this server is not the leader, or cannot confirm that it is",
         ),
     }
 }

@@ -10,7 +10,7 @@ use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
 
 use crate::identity::certificates;
 use crate::resolvers::{ClientVerifier, CurrentKey, ServerVerifier};
-use crate::trust::Anybody;
+use crate::trust::InsecureSkipVerify;
 use crate::{Identity, Renewable, TlsError, Trust};
 
 /// Whether a server insists on a client certificate. A certificate that is shown and does not
@@ -132,7 +132,7 @@ pub(crate) fn trusting_config(identity: Option<&Identity>) -> Result<ClientConfi
             source,
         })?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody(provider())));
+        .with_custom_certificate_verifier(Arc::new(InsecureSkipVerify(provider())));
     shown(builder, identity)
 }
 

@@ -113,7 +113,7 @@ async fn fetch(
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody(provider())))
+        .with_custom_certificate_verifier(Arc::new(InsecureSkipVerify(provider())))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     // The name is not verified, so any will do.
@@ -152,9 +152,9 @@ async fn fetch(
 /// Accepts every certificate. Used by [`fetch`] (see [`fetch_ca`]), and for servers whose
 /// verification an administrator has turned off.
 #[derive(Debug)]
-pub(crate) struct Anybody(pub(crate) Arc<CryptoProvider>);
+pub(crate) struct InsecureSkipVerify(pub(crate) Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for InsecureSkipVerify {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -129,8 +129,8 @@ impl Strategy for ApiServiceStrategy {
     fn columns(&self) -> &'static [Column] {
         const COLUMNS: &[Column] = &[
             NAME,
-            Column::string("Service", "Who serves it: this server, or a Service."),
-            Column::string("Available", "Whether it answers."),
+            Column::string("Service", "The Service that serves it, or Local."),
+            Column::string("Available", "Whether it responds."),
             AGE,
         ];
         COLUMNS

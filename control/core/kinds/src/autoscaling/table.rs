@@ -17,8 +17,8 @@ const SHOWN_MAX: usize = 2;
 
 pub(super) const COLUMNS: &[Column] = &[
     NAME,
-    Column::string("Reference", "What is scaled."),
-    Column::string("Targets", "What is measured, and what is aimed at."),
+    Column::string("Reference", "The scaled workload."),
+    Column::string("Targets", "Current and target values of its metrics."),
     Column::string("MinPods", "The least number of pods."),
     Column::string("MaxPods", "The largest number of pods."),
     Column::string("Replicas", "The number of pods as last seen."),

@@ -282,13 +282,13 @@ impl Strategy for CertificateSigningRequestStrategy {
         const COLUMNS: &[Column] = &[
             NAME,
             AGE,
-            Column::string("SignerName", "Who is asked to sign."),
-            Column::string("Requestor", "Who asks."),
+            Column::string("SignerName", "The requested signer."),
+            Column::string("Requestor", "The requesting user."),
             Column::string(
                 "RequestedDuration",
                 "For how long the certificate should be good.",
             ),
-            Column::string("Condition", "What became of it."),
+            Column::string("Condition", "Its approval and issuance."),
         ];
         COLUMNS
     }

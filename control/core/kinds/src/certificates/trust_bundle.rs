@@ -82,7 +82,7 @@ impl Strategy for ClusterTrustBundleStrategy {
     fn columns(&self) -> &'static [Column] {
         const COLUMNS: &[Column] = &[
             NAME,
-            Column::string("SignerName", "Whose certificates it is for."),
+            Column::string("SignerName", "The signer that it belongs to."),
         ];
         COLUMNS
     }

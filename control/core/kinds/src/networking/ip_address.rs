@@ -52,7 +52,7 @@ impl Strategy for IpAddressStrategy {
     fn columns(&self) -> &'static [Column] {
         const COLUMNS: &[Column] = &[
             NAME,
-            Column::string("ParentRef", "What the address belongs to."),
+            Column::string("ParentRef", "The owner of the address."),
             AGE,
         ];
         COLUMNS

@@ -62,7 +62,7 @@ impl Strategy for RuntimeClassStrategy {
     fn columns(&self) -> &'static [Column] {
         const COLUMNS: &[Column] = &[
             NAME,
-            Column::string("Handler", "What the node's runtime calls it."),
+            Column::string("Handler", "The name of the runtime handler."),
             AGE,
         ];
         COLUMNS

@@ -88,7 +88,7 @@ impl Strategy for ResourceClaimStrategy {
     fn columns(&self) -> &'static [Column] {
         const COLUMNS: &[Column] = &[
             NAME,
-            Column::string("State", "Whether it got its devices, and who uses them."),
+            Column::string("State", "Whether its devices are allocated and reserved."),
             AGE,
         ];
         COLUMNS

@@ -112,7 +112,7 @@ impl Strategy for CsiDriverStrategy {
                 "StorageCapacity",
                 "Pods go only where the driver says there is room.",
             ),
-            Column::string("TokenRequests", "Whose tokens the driver gets."),
+            Column::string("TokenRequests", "The audiences of the driver's tokens."),
             boolean("RequiresRepublish", "The driver is called again and again."),
             Column::string("Modes", "How long its volumes live."),
             AGE,

@@ -53,7 +53,7 @@ impl Strategy for CsiStorageCapacityStrategy {
         const COLUMNS: &[Column] = &[
             NAME,
             Column::string("StorageClassName", "The class that there is room for."),
-            Column::string("Capacity", "How much room there is."),
+            Column::string("Capacity", "The available capacity."),
         ];
         COLUMNS
     }

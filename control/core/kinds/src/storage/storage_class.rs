@@ -106,7 +106,7 @@ impl Strategy for StorageClassStrategy {
     fn columns(&self) -> &'static [Column] {
         const COLUMNS: &[Column] = &[
             NAME,
-            Column::string("Provisioner", "Who makes the volumes."),
+            Column::string("Provisioner", "The provisioner of its volumes."),
             Column::string(
                 "ReclaimPolicy",
                 "What becomes of a volume whose claim is gone.",

@@ -71,7 +71,7 @@ impl Strategy for StorageVersionMigrationStrategy {
     fn columns(&self) -> &'static [Column] {
         const COLUMNS: &[Column] = &[
             NAME,
-            Column::string("Resource", "What is written anew."),
+            Column::string("Resource", "The resource that is migrated."),
             AGE,
         ];
         COLUMNS

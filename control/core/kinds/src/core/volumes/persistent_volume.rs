@@ -98,7 +98,7 @@ impl Strategy for PersistentVolumeStrategy {
     fn columns(&self) -> &'static [Column] {
         const COLUMNS: &[Column] = &[
             NAME,
-            Column::string("Capacity", "How much fits."),
+            Column::string("Capacity", "The storage capacity."),
             Column::string("Access Modes", "How it may be mounted."),
             Column::string(
                 "Reclaim Policy",

@@ -114,7 +114,7 @@ impl Strategy for PersistentVolumeClaimStrategy {
             NAME,
             Column::string("Status", "Whether it has a volume."),
             Column::string("Volume", "The volume it has."),
-            Column::string("Capacity", "How much fits."),
+            Column::string("Capacity", "The storage capacity."),
             Column::string("Access Modes", "How it may be mounted."),
             Column::string("StorageClass", "The class that it names."),
             Column::string("VolumeAttributesClass", "Its settings that may change."),
