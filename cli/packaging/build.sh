@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds a tarball, a Debian package and their checksums for Linux. See docs/install.md.
+# Builds a tarball, a Debian package and their checksums for Linux. See docs/guides/install.md.
 set -euo pipefail
 umask 022
 

@@ -1,4 +1,4 @@
-//! The flags and the configuration file of the cloud controllers. See docs/cloud.md.
+//! The flags and the configuration file of the cloud controllers. See docs/operations/cloud.md.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

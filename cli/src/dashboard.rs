@@ -1,4 +1,4 @@
-//! `euston dashboard`. See docs/dashboard.md.
+//! `euston dashboard`. See docs/guides/dashboard.md.
 
 use std::io::Write;
 use std::process::Stdio;

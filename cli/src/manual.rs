@@ -22,7 +22,7 @@ fn markdown(root: Command) -> String {
     let mut root = root.disable_help_subcommand(true);
     root.build();
     let mut page = "# Command reference\n\n\
-        Generated with `euston manual > docs/cli.md`. The options of a command also apply to its subcommands.\n"
+        Generated with `euston manual > docs/reference/cli.md`. The options of a command also apply to its subcommands.\n"
         .to_owned();
     section(&mut page, &mut root, &[]);
     page
@@ -115,10 +115,10 @@ mod tests {
 
     #[test]
     fn the_committed_reference_is_current() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/cli.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/cli.md");
         assert!(
             std::fs::read_to_string(path).unwrap() == markdown(Cli::command()),
-            "run: target/debug/euston manual > docs/cli.md"
+            "run: target/debug/euston manual > docs/reference/cli.md"
         );
     }
 

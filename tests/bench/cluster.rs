@@ -26,7 +26,7 @@ impl Setting<'_> {
         let file = self.guest.with_file_name(format!("{name}.wasm"));
         anyhow::ensure!(
             file.is_file(),
-            "there is no {}; docs/benchmarks.md says how to build it",
+            "there is no {}; docs/internals/benchmarks.md says how to build it",
             file.display()
         );
         Ok(file)

@@ -1,4 +1,4 @@
-//! Measures how the control plane does with many nodes and pods. docs/benchmarks.md shows how to use it.
+//! Measures how the control plane does with many nodes and pods. docs/internals/benchmarks.md shows how to use it.
 //!
 //! ```sh
 //! bench-scale scheduler                                  # decisions alone, in memory

@@ -218,7 +218,7 @@ async fn the_manuals_defaults_let_a_plain_pod_meet_restricted() {
     let plane = ControlPlane::start().await;
     let client = &plane.client;
     label(client, "enforce", "restricted").await;
-    let manual = include_str!("../../docs/pod-policies.md");
+    let manual = include_str!("../../docs/operations/pod-policies.md");
     let mut blocks = manual.split("```");
     let block = blocks.find(|block| block.contains("kind: MutatingAdmissionPolicy\n"));
     let documents = block.unwrap().trim_start_matches("yaml").split("\n---\n");

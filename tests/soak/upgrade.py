@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Upgrades three servers and two agents one at a time under load, as docs/upgrades.md describes.
+"""Upgrades three servers and two agents one at a time under load, as docs/operations/upgrades.md describes.
 
 Fails if a request or a write fails, an acknowledged write is lost, or a bare pod is destroyed. Needs root, iproute2 and
 a C compiler.

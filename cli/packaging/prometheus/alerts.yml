@@ -1,4 +1,4 @@
-# Alerts for a Euston cluster. docs/production.md has a runbook for each.
+# Alerts for a Euston cluster. docs/operations/production.md has a runbook for each.
 groups:
   - name: euston-cluster
     rules:

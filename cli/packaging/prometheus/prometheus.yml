@@ -1,4 +1,4 @@
-# Scrapes the servers and nodes of a Euston cluster; see docs/monitoring.md.
+# Scrapes the servers and nodes of a Euston cluster; see docs/operations/monitoring.md.
 # Replace the host names, and put alerts.yml, nodes.yml, ca.crt and token beside this file.
 global:
   scrape_interval: 15s

@@ -1,4 +1,4 @@
-//! `euston deploy`: from a built guest to a URL. See docs/deploy.md.
+//! `euston deploy`: from a built guest to a URL. See docs/guides/deploy.md.
 
 mod args;
 mod artifact;

@@ -1,5 +1,5 @@
 //! Fuzz targets for audit policies, the traffic reports of nodes, and what OIDC providers and their clients send. `control/fuzz` has their binaries;
-//! see docs/fuzzing.md. Not part of the public interface.
+//! see docs/internals/fuzzing.md. Not part of the public interface.
 
 use euston_access::{Action, Asked, User};
 use fuzz_support::Target;

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Euston's exec cloud provider for Amazon EC2 and Network Load Balancers. See docs/cloud-providers.md.
+"""Euston's exec cloud provider for Amazon EC2 and Network Load Balancers. See docs/operations/cloud-providers.md.
 
 Reads one JSON request from stdin and writes one JSON response to stdout. Needs boto3, which finds the credentials.
 """

@@ -1,4 +1,4 @@
-//! Cloud providers, their controllers, and the node autoscaler. See docs/cloud.md.
+//! Cloud providers, their controllers, and the node autoscaler. See docs/operations/cloud.md.
 //!
 //! A module imports only modules on lower lines.
 //!

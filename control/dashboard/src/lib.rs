@@ -1,4 +1,4 @@
-//! The dashboard: its assets, and the proxy to the API. See docs/dashboard.md.
+//! The dashboard: its assets, and the proxy to the API. See docs/guides/dashboard.md.
 
 mod allowed;
 mod deploy;

@@ -1,5 +1,5 @@
 //! Fuzz target: etcd requests are translated, applied to the store's state machine, and turned into
-//! responses. `raft-store/fuzz` has its binary; see docs/fuzzing.md. Not part of the public
+//! responses. `raft-store/fuzz` has its binary; see docs/internals/fuzzing.md. Not part of the public
 //! interface.
 
 use fuzz_support::{Choices, Target};

@@ -1,4 +1,4 @@
-//! Fuzz target: what other members send, up to the store's inbox. `raft-store/fuzz` has its binary; see docs/fuzzing.md.
+//! Fuzz target: what other members send, up to the store's inbox. `raft-store/fuzz` has its binary; see docs/internals/fuzzing.md.
 //! Not part of the public interface.
 
 use fuzz_support::{Choices, Target};

@@ -1,5 +1,5 @@
 //! Fuzz targets: every decoder of the store, and its state machine. `raft-store/fuzz` has a binary for each; see
-//! docs/fuzzing.md. Not part of the public interface.
+//! docs/internals/fuzzing.md. Not part of the public interface.
 
 #[cfg(test)]
 mod tests;

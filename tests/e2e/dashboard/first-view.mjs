@@ -1,4 +1,4 @@
-// Measures the dashboard's first view on a cluster of hollow nodes. See docs/dashboard.md.
+// Measures the dashboard's first view on a cluster of hollow nodes. See docs/guides/dashboard.md.
 //
 //   EUSTON=target/release/euston node tests/e2e/dashboard/first-view.mjs [PODS [RUNS]]
 

@@ -1,4 +1,4 @@
-//! docs/annotations.md has a row for each `euston.dev/` key of the product, and for no other.
+//! docs/reference/annotations.md has a row for each `euston.dev/` key of the product, and for no other.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ fn the_reference_has_exactly_the_keys_of_the_source() {
     }
     assert!(used.contains("euston.dev/scale-to-zero"), "{used:?}");
 
-    let page = read("docs/annotations.md");
+    let page = read("docs/reference/annotations.md");
     let first_cells = page
         .lines()
         .filter_map(|line| line.strip_prefix('|')?.split('|').next());
@@ -38,6 +38,6 @@ fn the_reference_has_exactly_the_keys_of_the_source() {
     let unused: Vec<_> = documented.difference(&used).collect();
     assert!(
         undocumented.is_empty() && unused.is_empty(),
-        "no row in docs/annotations.md: {undocumented:?}; not in the source: {unused:?}"
+        "no row in docs/reference/annotations.md: {undocumented:?}; not in the source: {unused:?}"
     );
 }

@@ -7,6 +7,7 @@ use super::{read, tracked_files};
 
 /// Built by `wasm-examples/build.sh`, and so not tracked.
 const BUILT_GUESTS: &str = "wasm-examples/dist";
+const INDEX: &str = "docs/README.md";
 
 fn pages(files: &[String]) -> BTreeMap<&str, Page> {
     let markdown = files.iter().filter(|file| file.ends_with(".md"));
@@ -69,20 +70,20 @@ fn every_relative_link_and_anchor_resolves() {
 }
 
 #[test]
-fn the_readme_links_to_every_page() {
+fn the_index_links_to_every_page() {
     let Some(files) = tracked_files() else { return };
-    let readme = Page::parse(&read("README.md"));
-    let linked: Vec<_> = readme
+    let index = Page::parse(&read(INDEX));
+    let linked: Vec<_> = index
         .links
         .iter()
-        .filter_map(|link| Some(resolve("README.md", link)?.0))
+        .filter_map(|link| Some(resolve(INDEX, link)?.0))
         .collect();
     let unlinked: Vec<_> = files
         .iter()
         .filter(|file| file.starts_with("docs/") && file.ends_with(".md"))
-        .filter(|file| !linked.contains(file))
+        .filter(|file| file.as_str() != INDEX && !linked.contains(file))
         .collect();
-    assert!(unlinked.is_empty(), "not in README.md: {unlinked:#?}");
+    assert!(unlinked.is_empty(), "not in {INDEX}: {unlinked:#?}");
 }
 
 /// Whether a word is acceptable: it is not a repository path, or it names one that exists.

@@ -1,4 +1,4 @@
-//! Runs the commands of docs/quick-start.md against the real binary, with stock kubectl and curl.
+//! Runs the commands of docs/guides/quick-start.md against the real binary, with stock kubectl and curl.
 //!
 //! Every command of an `sh` block must succeed. A `text` block after it is the expected output of its last command,
 //! which is repeated until it matches. The test re-executes itself in a network namespace, so the documented ports
@@ -207,7 +207,7 @@ async fn expect(command: &str, expected: &str, output: impl Fn() -> Result<Strin
 async fn follow_the_page() {
     let mut terminal = Terminal::new();
     let mut cluster = None;
-    let steps = steps(Page::parse(&read("docs/quick-start.md")));
+    let steps = steps(Page::parse(&read("docs/guides/quick-start.md")));
     assert!(steps.iter().filter(|step| step.expected.is_some()).count() > 1);
     for Step { command, expected } in steps {
         println!("$ {command}");

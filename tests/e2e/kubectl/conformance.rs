@@ -1,4 +1,4 @@
-//! What Kubernetes' conformance tests of nodes and volumes look at, with Wasm guests. docs/conformance.md says which of
+//! What Kubernetes' conformance tests of nodes and volumes look at, with Wasm guests. docs/reference/conformance.md says which of
 //! them that is, and what differs.
 
 use super::at_hand;

@@ -28,7 +28,7 @@ fn every_alert_fires_for_its_condition_and_has_a_runbook() {
         "",
     )
     .unwrap();
-    let others = [cases, in_repository("docs/production.md")];
+    let others = [cases, in_repository("docs/operations/production.md")];
     let others = others.map(|path| std::fs::read_to_string(path).unwrap());
     for line in shipped("alerts.yml").lines() {
         if let Some((_, alert)) = line.split_once("- alert: ") {
@@ -37,7 +37,7 @@ fn every_alert_fires_for_its_condition_and_has_a_runbook() {
     }
 }
 
-/// Follows docs/monitoring.md, with shorter intervals.
+/// Follows docs/operations/monitoring.md, with shorter intervals.
 async fn start(site: &Site, mut command: Command, listen: &str) -> Process {
     let dir = site.dir.path();
     site.kubectl(1, "apply -f -", &shipped("rbac.yaml"))

@@ -1,4 +1,4 @@
-//! The recipe of docs/images.md for limiting a team to its own repositories.
+//! The recipe of docs/guides/images.md for limiting a team to its own repositories.
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, binary, guest};
 
 /// The YAML block of the manual's section.
 fn recipe() -> &'static str {
-    let manual = include_str!("../../../docs/images.md");
+    let manual = include_str!("../../../docs/guides/images.md");
     let (_, section) = manual.split_once("## Push rights for a team").unwrap();
     let (_, block) = section.split_once("```yaml\n").unwrap();
     block.split_once("```").unwrap().0

@@ -1,4 +1,4 @@
-//! After a recovery every machine follows the new cluster. The commands are those of docs/recovery.md.
+//! After a recovery every machine follows the new cluster. The commands are those of docs/operations/recovery.md.
 
 mod copies;
 mod full_store;

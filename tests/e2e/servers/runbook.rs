@@ -8,7 +8,12 @@ use crate::cluster::finish;
 use crate::docs::markdown::Page;
 
 pub(super) const NOTE: &str = "written before the recovery";
-const PAGES: [&str; 4] = ["backup", "recovery", "servers", "volumes"];
+const PAGES: [&str; 4] = [
+    "operations/backup",
+    "operations/recovery",
+    "operations/servers",
+    "guides/volumes",
+];
 
 impl Site {
     pub(super) fn kubectl(&self, server: &str) -> Kubectl {

@@ -1,4 +1,4 @@
-//! The data of claims through the runbooks of docs/volumes.md and docs/backup.md.
+//! The data of claims through the runbooks of docs/guides/volumes.md and docs/operations/backup.md.
 
 mod archives;
 mod pools;

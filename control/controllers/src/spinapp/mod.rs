@@ -1,6 +1,6 @@
 //! SpinKube's SpinApp: a Deployment, a Service and, if needed, a Secret with the runtime configuration.
 //!
-//! [`plan`], [`runtime_config`] and [`status`] are pure. See docs/spinkube.md.
+//! [`plan`], [`runtime_config`] and [`status`] are pure. See docs/guides/spinkube.md.
 
 mod app;
 mod definitions;

@@ -1,4 +1,4 @@
-//! Fuzz targets: selectors and durations. `control/fuzz` has their binaries; see docs/fuzzing.md. Not part of the
+//! Fuzz targets: selectors and durations. `control/fuzz` has their binaries; see docs/internals/fuzzing.md. Not part of the
 //! public interface.
 
 use fuzz_support::Target;

@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_every_package_and_version() {
-        let manual = include_str!("../../../../docs/interfaces.md");
+        let manual = include_str!("../../../../docs/reference/interfaces.md");
         for row in TABLE {
             for name in row.names {
                 let (package, _) = name.split_once('/').unwrap();

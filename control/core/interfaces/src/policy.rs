@@ -1,4 +1,4 @@
-//! The capability policy of a namespace, and the capability that each import needs. See docs/pod-policies.md.
+//! The capability policy of a namespace, and the capability that each import needs. See docs/operations/pod-policies.md.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,5 @@
 //! The API group `metrics.euston.dev`: the recent HTTP traffic of workloads and pods. Nothing is stored; the API server
-//! queries the nodes. See docs/monitoring.md.
+//! queries the nodes. See docs/operations/monitoring.md.
 
 use euston_api::field::ErrorList;
 use euston_model::kind::{Kind, VirtualSource};

@@ -1,5 +1,5 @@
 //! Fuzz targets: bodies in protobuf, and the mapping between the two forms. `control/fuzz` has a binary for each; see
-//! docs/fuzzing.md. Not part of the public interface.
+//! docs/internals/fuzzing.md. Not part of the public interface.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is what is looked for")]
 

@@ -1,4 +1,4 @@
-//! The fuzz target of this crate; see docs/fuzzing.md.
+//! The fuzz target of this crate; see docs/internals/fuzzing.md.
 
 use fuzz_support::Target;
 

@@ -1,4 +1,4 @@
-//! Fuzz targets: bodies in JSON and YAML, patches, continue tokens. `control/fuzz` has a binary for each; see docs/fuzzing.md. Not part
+//! Fuzz targets: bodies in JSON and YAML, patches, continue tokens. `control/fuzz` has a binary for each; see docs/internals/fuzzing.md. Not part
 //! of the public interface.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is what is looked for")]

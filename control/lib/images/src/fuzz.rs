@@ -1,4 +1,4 @@
-//! Fuzz targets: what registries and images may hold. `control/fuzz` has their binaries; see docs/fuzzing.md. Not
+//! Fuzz targets: what registries and images may hold. `control/fuzz` has their binaries; see docs/internals/fuzzing.md. Not
 //! part of the public interface.
 
 use std::collections::HashSet;

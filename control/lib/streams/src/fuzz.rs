@@ -1,5 +1,5 @@
 //! Fuzz targets for client input over SPDY and WebSocket. `control/fuzz` has a binary for each; see
-//! docs/fuzzing.md. Not part of the public interface.
+//! docs/internals/fuzzing.md. Not part of the public interface.
 
 use fuzz_support::Target;
 

@@ -1,4 +1,4 @@
-//! Exports traces and pod logs over OTLP/HTTP. `docs/tracing.md` is the manual.
+//! Exports traces and pod logs over OTLP/HTTP. `docs/operations/tracing.md` is the manual.
 //!
 //! | Module | Responsibility |
 //! | --- | --- |

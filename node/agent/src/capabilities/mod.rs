@@ -1,4 +1,4 @@
-//! Enforces the capability policy of each namespace on the programs that this node runs. See docs/pod-policies.md.
+//! Enforces the capability policy of each namespace on the programs that this node runs. See docs/operations/pod-policies.md.
 //!
 //! A container gets a [`Confinement`] once its image is resolved to a digest. That fixes the capabilities that it is
 //! denied, and [`deny`] removes their backends. When the policy changes, a container that has too much is stopped.

@@ -1,4 +1,4 @@
-//! Request metrics per workload, for Prometheus and as JSON. `docs/workload-metrics.md` describes both.
+//! Request metrics per workload, for Prometheus and as JSON. `docs/reference/workload-metrics.md` describes both.
 
 use super::text::{Sample, Text};
 use euston_network::traffic::{DURATION_BOUNDS_MICROS, Snapshot, Workload, WorkloadCounts};

@@ -1,4 +1,4 @@
-//! Request metrics per workload. `docs/workload-metrics.md` defines them.
+//! Request metrics per workload. `docs/reference/workload-metrics.md` defines them.
 //!
 //! [`Traffic`] holds the counters, in a `family` of series for each set of labels. `observe` updates them on the request path,
 //! and records spans there.

@@ -1,4 +1,4 @@
-//! A fuzz target for host calls with arbitrary pointers and sizes (docs/fuzzing.md).
+//! A fuzz target for host calls with arbitrary pointers and sizes (docs/internals/fuzzing.md).
 //!
 //! One guest reads orders from standard input: a WASI 0.1 call and its arguments. For any input,
 //! the host must perform or reject the call, the guest must exit or trap, and nothing outside its

@@ -124,7 +124,10 @@ fn every_pattern_names_a_field_of_the_api() {
 
 #[test]
 fn the_limits_page_has_the_same_table() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/limits.md");
+    let page = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/limits.md"
+    );
     let page = std::fs::read_to_string(page).unwrap();
     let lines = page.lines();
     let lines = lines.skip_while(|line| *line != "| Object | Setting | Reason |");

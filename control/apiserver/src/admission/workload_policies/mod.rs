@@ -1,4 +1,4 @@
-//! The policies that a Namespace sets for its pods: Pod Security and the capability policy. See docs/pod-policies.md.
+//! The policies that a Namespace sets for its pods: Pod Security and the capability policy. See docs/operations/pod-policies.md.
 //!
 //! Pod Security is enforced here. The capability policy is enforced by nodes, and only causes warnings here.
 
