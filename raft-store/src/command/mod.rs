@@ -132,6 +132,11 @@ impl Command {
         }
         let message = proto::Command::decode(entry.slice(HEADER_BYTES..))
             .map_err(|error| DecodeError::Protobuf(error.to_string()))?;
+        // The checksum does not cover the format.
+        if matches!(message.kind, Some(proto::Kind::ExemptTxn(_))) != (format == FORMAT_EXEMPT_TXN)
+        {
+            return Err(DecodeError::Missing("the format of its kind"));
+        }
         match message.kind {
             Some(proto::Kind::Txn(txn)) => Ok(Self::Txn(txn.try_into()?)),
             Some(proto::Kind::ExemptTxn(txn)) => Ok(Self::ExemptTxn(txn.try_into()?)),

@@ -192,7 +192,8 @@ proptest! {
         cut in any::<Option<Index>>(),
         twice in any::<bool>(),
     ) {
-        let mut body = every_command().swap_remove(which).encode()[HEADER_BYTES..].to_vec();
+        let entry = every_command().swap_remove(which).encode();
+        let mut body = entry[HEADER_BYTES..].to_vec();
         if twice {
             body.extend_from_within(..);
         }
@@ -204,7 +205,7 @@ proptest! {
         if let Some(cut) = cut {
             body.truncate(cut.index(body.len() + 1));
         }
-        if let Ok(command) = decode(&sealed(&body)) {
+        if let Ok(command) = decode(&fuzz::sealed(format_of(&entry), &body)) {
             // What came in can go out again, and be applied.
             let again = decode(&command.encode());
             prop_assert_eq!(again.as_ref(), Ok(&command));
