@@ -229,3 +229,26 @@ variables.flavour = "{{{{ flavour }}}}"
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_request_while_the_last_pod_terminates_wakes_the_deployment() {
+    let cluster = Cluster::start(&[]);
+    let api = Api(cluster.client().await);
+    cluster.push_guests(&["hello"]);
+    // The hook keeps the pod serving after the scale-down, however slow the test is.
+    let container = json!({"lifecycle": {"preStop": {"sleep": {"seconds": 25}}}});
+    let hello = deployment("hello", container, json!([]));
+    api.call(Method::POST, DEPLOYMENTS, hello).await;
+    node_port(&api.0, "hello", 31_815).await;
+    let slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices?labelSelector=kubernetes.io/service-name%3Dhello";
+    api.until("its pod terminates", slices, |list| {
+        list["items"][0]["endpoints"][0]["conditions"]["terminating"] == true
+    })
+    .await;
+    let path = format!("{DEPLOYMENTS}/hello");
+    let generation = |object: &Value| object["metadata"]["generation"].as_u64();
+    let asleep = generation(&api.call(Method::GET, &path, Value::Null).await);
+    get_once("http://127.0.0.1:31815/").await.unwrap();
+    api.until("it is scaled up", &path, |now| generation(now) > asleep)
+        .await;
+}

@@ -41,7 +41,7 @@ const READ_FOR: Duration = Duration::from_secs(10);
 pub struct Load {
     /// Requests whose response has not ended, including held ones.
     pub active: usize,
-    /// The active requests that wait for a pod; at least one while a warm standby serves.
+    /// The active requests that wait for a pod; at least one while a warm standby or a terminating pod serves.
     pub held: usize,
     /// The sum of request durations: it grows by three seconds in a second with three concurrent
     /// requests.
@@ -115,7 +115,7 @@ impl Counts {
 
 impl Demand {
     /// The current load and, if the Service is idle, when its last request ended. `has_pods` is
-    /// whether it has endpoints.
+    /// whether it has ready endpoints.
     fn read(&self, has_pods: bool) -> (Load, Option<Instant>) {
         let mut counts = self.counts.lock();
         let before = counts.at;
@@ -267,6 +267,14 @@ impl Stay {
             let key = (def.namespace.clone(), def.name.clone());
             table.busy().lock().insert(key);
         }
+        let endpoints = service.endpoints();
+        // A terminating pod serves it, like a standby: it is not held, and a new pod is needed all the same.
+        if !endpoints.has_ready() && !endpoints.is_empty() {
+            let (_, first) = demand.wake(table.is_outage());
+            if first {
+                table.tell_held();
+            }
+        }
         Some(Self {
             busy,
             held: None,
@@ -406,7 +414,7 @@ impl ServiceTable {
             // Cleared before reading, so that a concurrent request adds the Service to the set
             // again.
             demand.is_read.store(false, Ordering::SeqCst);
-            let (load, idle_since) = demand.read(!service.endpoints().is_empty());
+            let (load, idle_since) = demand.read(service.endpoints().has_ready());
             loads.push((service.clone(), load));
             let keep = idle_since.is_none_or(|since| since.elapsed() < READ_FOR);
             if keep {

@@ -411,6 +411,33 @@ async fn who_had_the_last_pod_answers_until_there_is_another() {
 }
 
 #[tokio::test]
+async fn a_request_that_a_terminating_pod_serves_asks_for_a_new_pod() {
+    let net = net();
+    sleeper(&net, "web-1");
+    net.listen(ip("10.128.0.2"), 8080, echo("pod")).unwrap();
+    endpoints(&net, &[("10.128.0.2", "n1")]);
+    get(&net, "http://web/").await.unwrap();
+    let slice = json!({
+        "metadata": {"namespace": "shop", "name": "web-1", "labels": {"kubernetes.io/service-name": "web"}},
+        "addressType": "IPv4", "ports": [{"port": 8080}],
+        "endpoints": [{"addresses": ["10.128.0.2"], "nodeName": "n1", "targetRef": {"kind": "Pod"},
+            "conditions": {"ready": false, "serving": true, "terminating": true}}],
+    });
+    let table = net.table();
+    table.apply_slice(&serde_json::from_value(slice).unwrap());
+    let held = || table.loads()[0].1.held;
+    assert_eq!(held(), 0, "no request has come since the scale-down");
+    let told = table.held();
+    assert!(get(&net, "http://web/").await.unwrap().starts_with("pod "));
+    assert!(told.has_changed().unwrap(), "the autoscaler was not told");
+    assert_eq!(held(), 1);
+    endpoints(&net, &[]);
+    assert_eq!(held(), 1, "the demand ended with the old pod");
+    endpoints(&net, &[("10.128.0.3", "n1")]);
+    assert_eq!(held(), 0);
+}
+
+#[tokio::test]
 async fn who_stands_in_answers_to_the_end_though_another_comes() {
     let net = net();
     let set: SetKey = ("shop".into(), "web-1".into());

@@ -74,6 +74,14 @@ pub(super) struct Total {
 }
 
 impl Total {
+    /// Whether a node has counted more requests than at an earlier moment.
+    pub(super) fn has_requests_since(&self, before: &Self) -> bool {
+        self.sums.iter().any(|(node, [_, requests])| {
+            let before = before.sums.get(node);
+            before.is_some_and(|[_, before]| requests > before)
+        })
+    }
+
     /// What was measured since an earlier moment, on the average: requests at a time, or in a second.
     pub(super) fn since(&self, before: &Self, passed: Duration, measure: Measure) -> f64 {
         let (which, unit) = match measure {

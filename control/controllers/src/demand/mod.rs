@@ -7,6 +7,7 @@
 pub(crate) mod annotations;
 mod decider;
 mod feed;
+mod late;
 mod marks;
 mod standby;
 mod wish;
@@ -33,6 +34,7 @@ use crate::informers::{BY_CONTROLLER, services_for, services_scaled_by};
 use crate::run::{Reconcile, run_controller};
 use decider::{Decider, Settings};
 use feed::{Feed, Total};
+use late::LateRequests;
 use marks::Marks;
 use wish::{Measure, Wish};
 
@@ -100,6 +102,7 @@ struct Controller {
     recorder: EventRecorder,
     began: Instant,
     apps: Mutex<HashMap<ObjectKey, App>>,
+    late: LateRequests,
     /// The ReplicaSet for the template of now, with the generation of the Deployment that this is known of.
     sets: Mutex<HashMap<ObjectKey, (i64, String)>>,
 }
@@ -149,6 +152,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         recorder: EventRecorder::new(shared.client.clone(), "scale-to-zero", None),
         began: Instant::now(),
         apps: Mutex::default(),
+        late: LateRequests::default(),
         sets: Mutex::default(),
         shared: shared.clone(),
     };
@@ -211,11 +215,16 @@ impl Reconcile for Controller {
             .and_then(|status| status.ready_replicas);
         let ready = u32::try_from(ready.unwrap_or(0)).unwrap_or(0);
         let nodes = feed::ready(&self.shared.informers.nodes);
-        let (total, heard) = self.feed.total(&services, &nodes);
+        let (mut total, heard) = self.feed.total(&services, &nodes);
+        let is_watched = replicas == 0 && self.late.count(key, &mut total, Instant::now());
         let active = total.active;
         if replicas == 0 && active == 0 {
             self.apps.lock().remove(key);
-            return Ok(Next::Done);
+            return Ok(if is_watched {
+                Next::After(EVERY)
+            } else {
+                Next::Done
+            });
         }
         if active == 0 && is_beginning(&deployment) {
             // Nobody can have asked for what was never there: the time without requests begins with its first pod.
@@ -231,7 +240,7 @@ impl Reconcile for Controller {
             let app = apps.entry(key.clone());
             let app = app.or_insert_with(|| App::new(&total, now));
             let since = self.began.elapsed();
-            app.look(total, (now, since), wish.measure, &settings);
+            app.look(total.clone(), (now, since), wish.measure, &settings);
             app.decider.decide(since, ready, &settings)
         };
         // A node that is not heard may have requests.
@@ -246,6 +255,7 @@ impl Reconcile for Controller {
                 app.awake_since = Instant::now();
             }
             self.scale(key, &deployment, wanted, note).await?;
+            self.late.scaled(key, wanted, total, Instant::now());
         }
         Ok(Next::After(EVERY))
     }
@@ -262,9 +272,13 @@ impl Controller {
     ) -> Result<(), Error> {
         let mut annotations = json!({(REPLICAS_AWAKE): note});
         if replicas == 0 {
-            let set = self.replica_set(key, deployment);
-            let grant =
-                set.and_then(|set| standby::issue(&self.shared.informers, deployment, &set));
+            let (client, informers) = (&self.shared.client, &self.shared.informers);
+            let grant = match self.replica_set(key, deployment) {
+                Some(set) => standby::issue(client, informers, deployment, &set)
+                    .await
+                    .attempting(|| format!("read the pods of Deployment {key}"))?,
+                None => None,
+            };
             annotations[GRANT] = json!(grant.map(|grant| json!(grant).to_string()));
         }
         self.patch(key, deployment, annotations, json!({"replicas": replicas}))

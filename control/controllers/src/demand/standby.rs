@@ -1,6 +1,6 @@
 //! Issues and checks the standby grants of Deployments; see [`euston_api::standby`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use euston_api::keyvalue;
@@ -9,6 +9,8 @@ use euston_client::{ObjectKey, WorkQueue};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::ListParams;
+use kube::{Api, Client};
 
 use super::annotation;
 use crate::informers::{BY_CONTROLLER, BY_STANDBY_CONFIG, Informers, ROOT_CA_CONFIG_MAP};
@@ -23,21 +25,49 @@ pub(super) fn read(deployment: &Deployment) -> Option<Grant> {
 }
 
 /// The grant for the ready pods of the Deployment's ReplicaSet `set`; `None` if it has none.
-pub(super) fn issue(informers: &Informers, deployment: &Deployment, set: &str) -> Option<Grant> {
-    let namespace = deployment.metadata.namespace.as_deref()?;
-    let owner = informers.replica_sets.get(namespace, set)?;
-    let pods = informers
-        .pods
-        .by_index(BY_CONTROLLER, owner.metadata.uid.as_deref()?);
-    let pods: Vec<_> = pods.iter().filter_map(granted).take(PODS_MAX).collect();
+pub(super) async fn issue(
+    client: &Client,
+    informers: &Informers,
+    deployment: &Deployment,
+    set: &str,
+) -> Result<Option<Grant>, kube::Error> {
+    let namespace = deployment.metadata.namespace.as_deref().unwrap_or_default();
+    let owner = informers.replica_sets.get(namespace, set);
+    let Some(uid) = owner.and_then(|owner| owner.metadata.uid.clone()) else {
+        return Ok(None);
+    };
+    let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let is_pinned = |image: &Option<String>| image.as_ref().is_some_and(|one| one.contains('@'));
+    let containers = deployment
+        .spec
+        .template
+        .spec
+        .iter()
+        .flat_map(|spec| &spec.containers);
+    let uses_tags = !containers.map(|container| &container.image).all(is_pinned);
+    let (mut pods, mut images) = (Vec::new(), BTreeSet::new());
+    for pod in informers.pods.by_index(BY_CONTROLLER, &uid) {
+        let Some(granted) = granted(&pod).filter(|_| pods.len() < PODS_MAX) else {
+            continue;
+        };
+        pods.push(granted);
+        if uses_tags {
+            // The shared cache omits the container statuses of running pods. This controller may list pods, but not get them.
+            let name = format!("metadata.name={}", ObjectKey::of(&pod.metadata).name);
+            let mut whole = api.list(&ListParams::default().fields(&name)).await?.items;
+            let statuses = whole.pop().and_then(|pod| pod.status?.container_statuses);
+            images.extend(statuses.into_iter().flatten().map(|status| status.image_id));
+        }
+    }
     let template = deployment.spec.template.metadata.as_ref();
     let buckets = template.and_then(|meta| annotation(meta, keyvalue::ANNOTATION));
-    (!pods.is_empty()).then(|| Grant {
+    Ok((!pods.is_empty()).then(|| Grant {
         replica_set: set.to_owned(),
         pods,
         buckets: keyvalue::declared(buckets).map(str::to_owned).collect(),
         config: config_versions(informers, deployment),
-    })
+        images,
+    }))
 }
 
 fn granted(pod: &Arc<Pod>) -> Option<GrantedPod> {

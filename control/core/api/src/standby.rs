@@ -4,7 +4,7 @@
 //! accepts their tokens and lets their nodes use their buckets. The autoscaler removes it when the template or the configuration
 //! changes. Writing one needs the right to edit the Deployment, which already allows running such pods.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +25,9 @@ pub struct Grant {
     pub buckets: Vec<String>,
     /// The resource version of each `configmap/NAME` and `secret/NAME` that they use; empty if it does not exist.
     pub config: BTreeMap<String, String>,
+    /// The IDs of the images that they run by tag. Being recorded here keeps them from being pruned if the tag moves.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub images: BTreeSet<String>,
 }
 
 /// A pod in a [`Grant`].

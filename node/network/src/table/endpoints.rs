@@ -125,6 +125,8 @@ pub struct EndpointSet {
     addresses: AHashSet<IpAddr>,
     /// Whether each of them has a name of its own.
     headless: bool,
+    /// Whether an endpoint is ready, and not merely serving while it terminates.
+    any_ready: bool,
 }
 
 /// Endpoints that refused this request: few, so that a list beats a set.
@@ -153,6 +155,11 @@ impl Tried {
 }
 
 impl EndpointSet {
+    /// Whether an endpoint is ready. Otherwise any endpoints that there are belong to terminating pods.
+    pub(crate) fn has_ready(&self) -> bool {
+        self.any_ready
+    }
+
     /// Computes the set. `before` is the set that it replaces: endpoints that stay keep their
     /// counts of requests in flight.
     pub(crate) fn compute<'a>(
@@ -249,6 +256,7 @@ impl EndpointSet {
         hosts.near.clear();
         let addresses = hosts.all.iter().map(|e| e.addr.ip()).collect();
         Self {
+            any_ready,
             ports,
             hosts,
             addresses,
