@@ -239,6 +239,8 @@ impl ApiServer {
             let (registry, shutdown) = (registry.clone(), config.shutdown.clone());
             tokio::spawn(servers::run(registry, address.into(), shutdown));
         }
+        let pruning = maintenance::prune_images(config.images.clone(), registry.storage().clone());
+        tokio::spawn(config.shutdown.clone().run_until_cancelled_owned(pruning));
         tokio::spawn(maintenance::run(
             registry,
             access,

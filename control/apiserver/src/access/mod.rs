@@ -4,6 +4,7 @@
 //! revokes a permission returns once this server's cache has it. Other servers apply it as their
 //! caches catch up.
 
+mod image_usage;
 mod impersonation;
 mod index;
 mod ingress;
@@ -24,6 +25,7 @@ use parking_lot::MappedRwLockReadGuard;
 
 use crate::resources::table::Table;
 use crate::storage::{Derived, ResourceCache, Storage};
+pub use image_usage::ImageUsage;
 use index::PolicyIndex;
 use ingress::CertificateIndex;
 use nodes::NodeIndex;

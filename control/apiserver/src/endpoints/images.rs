@@ -13,6 +13,7 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use euston_access::user::ANONYMOUS;
+use euston_images::Usage;
 use euston_model::error::ApiError;
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, Request};
@@ -20,6 +21,7 @@ use http::{HeaderMap, HeaderValue, Request};
 use super::filters::error_response;
 use super::request_info::RequestInfo;
 use super::{Api, audited};
+use crate::access::ImageUsage;
 use crate::audit;
 
 /// Without it, clients of registries do not show what they know.
@@ -43,10 +45,18 @@ pub(super) async fn authorize(
             if allowed.is_err() && user.name == ANONYMOUS {
                 return Err(ApiError::unauthorized());
             }
-            allowed
+            allowed.map(|()| user)
         });
-        let Err(error) = allowed else {
-            return next.run(Request::from_parts(parts, body)).await;
+        let error = match allowed {
+            Ok(user) => {
+                let usage: Arc<dyn Usage> = Arc::new(ImageUsage {
+                    storage: api.registry.storage().clone(),
+                    client: Some((user, api.access.clone())),
+                });
+                parts.extensions.insert(usage);
+                return next.run(Request::from_parts(parts, body)).await;
+            }
+            Err(error) => error,
         };
         let mut response = error_response(&error, &parts);
         if error.code == 401 {

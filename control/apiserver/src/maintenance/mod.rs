@@ -1,6 +1,7 @@
-//! Periodic tasks: compaction, event expiry, quota recalculation, signing key refresh, and repair of built-in objects
-//! and IPAddresses.
+//! Periodic tasks: compaction, event expiry, quota recalculation, signing key refresh, pruning of images, and repair of
+//! built-in objects and IPAddresses.
 
+mod images;
 mod ip_addresses;
 
 use std::collections::VecDeque;
@@ -18,6 +19,8 @@ use crate::endpoints::DiscoveryCache;
 use crate::registry::{Precondition, Registry};
 use crate::resources::Resource;
 use crate::storage::{Entry, ObjectKey};
+
+pub use images::prune_images;
 
 /// History older than this is compacted, which limits how long a client can page through a list or
 /// wait to resume a watch (kube-apiserver's `etcd-compaction-interval`).

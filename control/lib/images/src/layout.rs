@@ -30,6 +30,8 @@ pub(crate) const TAR_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 pub(crate) const TITLE: &str = "org.opencontainers.image.title";
 /// The annotation with the time of creation, RFC 3339.
 pub(crate) const CREATED: &str = "org.opencontainers.image.created";
+/// The annotation, with the value `true`, of a manifest that is removed once it is untagged and unused.
+pub(crate) const AUTO_PRUNE: &str = "euston.dev/auto-prune";
 /// Set by `oras push` on the archive of a directory.
 const ORAS_UNPACK: &str = "io.deis.oras.content.unpack";
 /// Set by BuildKit on index entries that are attestations.

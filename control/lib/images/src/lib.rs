@@ -20,6 +20,7 @@ mod files;
 #[doc(hidden)]
 pub mod fuzz;
 mod layout;
+mod listing;
 mod needs;
 mod package;
 mod reference;
@@ -43,7 +44,8 @@ pub use needs::{Needs, world};
 pub use package::Package;
 pub use reference::{Reference, ReferenceError, Version};
 pub use registry::{
-    Alone, BlobStream, Catalog, CatalogError, HttpSiblings, Limits, OpenError, Registry,
-    SiblingBody, SiblingError, Siblings, Stored, Swap,
+    Alone, AutoPruner, BlobStream, Catalog, CatalogError, HttpSiblings, ImageNames, Limits,
+    OpenError, PruneError, Registry, SiblingBody, SiblingError, Siblings, Stored, Swap, Usage,
+    UsageError,
 };
 pub use spin::SpinBundle;

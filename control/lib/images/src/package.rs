@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::contents::{Contents, Kind, NotWasm};
-use crate::layout::{CREATED, IMAGE_CONFIG, Layer, MANIFEST, WASM_CONFIG, WASM_LAYER};
+use crate::layout::{AUTO_PRUNE, CREATED, IMAGE_CONFIG, Layer, MANIFEST, WASM_CONFIG, WASM_LAYER};
 use crate::{Digest, spin};
 
 /// An image in memory. Unless it is [dated](Self::dated), its digest depends only on its content.
@@ -16,6 +16,7 @@ pub struct Package {
     config_type: &'static str,
     config: Value,
     created: Option<String>,
+    auto_prune: bool,
 }
 
 impl std::fmt::Debug for Package {
@@ -50,6 +51,7 @@ impl Package {
             config_type: WASM_CONFIG,
             config,
             created: None,
+            auto_prune: false,
         })
     }
 
@@ -71,6 +73,7 @@ impl Package {
             config_type: IMAGE_CONFIG,
             config,
             created: None,
+            auto_prune: false,
         })
     }
 
@@ -79,6 +82,13 @@ impl Package {
     pub fn dated(mut self) -> Self {
         self.created = Some(format!("{:.0}", Timestamp::now()));
         self.config["created"] = json!(self.created);
+        self
+    }
+
+    /// Has the cluster's registry remove the image once it has no tag and nothing uses it. This changes its digest.
+    #[must_use]
+    pub fn auto_pruned(mut self) -> Self {
+        self.auto_prune = true;
         self
     }
 
@@ -111,6 +121,9 @@ impl Package {
         });
         if let Some(created) = &self.created {
             manifest["annotations"] = json!({CREATED: created});
+        }
+        if self.auto_prune {
+            manifest["annotations"][AUTO_PRUNE] = json!("true");
         }
         manifest.to_string().into()
     }

@@ -8,7 +8,6 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kube::client::Body;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::Deserialize;
 
 use super::ImageError;
 use super::error::About;
@@ -71,7 +70,8 @@ impl Call<'_> {
         let head = Request::builder()
             .method(Method::HEAD)
             .uri(format!("/v2/{name}/blobs/{encoded}"));
-        let there = [StatusCode::OK, StatusCode::NOT_FOUND];
+        // The response to HEAD has no body, so the next request gets the reason for a refusal.
+        let there = [StatusCode::OK, StatusCode::NOT_FOUND, StatusCode::FORBIDDEN];
         let found = self.send(head, Bytes::new(), &there).await?;
         if found.status() == StatusCode::OK {
             return Ok(());
@@ -108,29 +108,14 @@ impl Call<'_> {
         reader.manifest(&reference.version).await
     }
 
-    /// Whether another tag of the repository points to the same manifest.
-    pub(super) async fn is_shared(
+    /// The body of a response, as JSON.
+    pub(super) async fn json<T: serde::de::DeserializeOwned>(
         &self,
-        reference: &Reference,
-        tag: &str,
-    ) -> Result<bool, ImageError> {
-        #[derive(Deserialize)]
-        struct Tags {
-            tags: Vec<String>,
-        }
-        let (digest, _) = self.manifest(reference).await?;
-        let path = format!("/v2/{}/tags/list", reference.name);
-        for other in self.pages(path, |p: Tags| p.tags).await? {
-            let version = Version::Tag(other.clone());
-            let other_reference = Reference {
-                version,
-                ..reference.clone()
-            };
-            if other != tag && self.manifest(&other_reference).await?.0 == digest {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        response: Response<Body>,
+    ) -> Result<T, ImageError> {
+        let bytes = self.read(response).await?;
+        serde_json::from_slice(&bytes)
+            .map_err(|e| self.about.damaged(format!("the list cannot be read: {e}")))
     }
 
     /// All pages of a list, following `Link` headers.
@@ -151,10 +136,7 @@ impl Call<'_> {
                 .and_then(|l| l.to_str().ok())
                 .and_then(|l| l.strip_prefix('<')?.split_once('>'))
                 .map(|(path, _)| path.to_owned());
-            let bytes = self.read(response).await?;
-            let page = serde_json::from_slice(&bytes)
-                .map_err(|e| self.about.damaged(format!("the list cannot be read: {e}")))?;
-            let page = items(page);
+            let page = items(self.json(response).await?);
             if page.is_empty() {
                 break;
             }

@@ -11,6 +11,7 @@ mod cluster_hosts;
 mod elsewhere;
 mod error;
 mod found;
+mod manage;
 mod puller;
 mod push;
 mod read;
@@ -18,18 +19,18 @@ mod settings;
 mod throttle;
 
 use bytes::Bytes;
-use http::{Request, StatusCode};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::contents::Contents;
-use crate::layout::{CREATED, Layout};
-use crate::{Digest, Reference, Version};
-use call::{Call, encode};
+use crate::layout::Layout;
+use crate::{Digest, Reference};
+use call::Call;
 pub use cluster_hosts::names_server;
 pub(crate) use elsewhere::is_docker_hub;
 use error::About;
 pub use error::ImageError;
 pub use found::{Found, FoundFiles};
+pub use manage::Listed;
 pub use puller::{Opened, Puller};
 use read::{Reader, Via};
 pub use settings::{Mirror, RegistryCa, RegistrySettings};
@@ -52,22 +53,6 @@ pub struct Pulled {
     pub digest: Digest,
     /// The Wasm binary; its digest was checked.
     pub wasm: Bytes,
-}
-
-/// One line of the list of images.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Listed {
-    /// The repository.
-    pub name: String,
-    /// The tag.
-    pub tag: String,
-    /// The manifest's digest.
-    pub digest: Digest,
-    /// Bytes of everything the image refers to.
-    pub size: u64,
-    /// When it was pushed, RFC 3339, where the manifest says so.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub created: Option<String>,
 }
 
 /// Everything about one image.
@@ -150,78 +135,6 @@ impl ImageClient {
     /// As [`ImageClient::pull`], and when the program is not Wasm.
     pub async fn inspect(&self, reference: &str) -> Result<Inspected, ImageError> {
         self.find("inspect image", reference).await?.inspect().await
-    }
-
-    /// Every tag of every repository, in order.
-    ///
-    /// # Errors
-    /// When the registry cannot be reached or refuses.
-    pub async fn list(&self) -> Result<Vec<Listed>, ImageError> {
-        #[derive(Deserialize)]
-        struct Catalog {
-            repositories: Vec<String>,
-        }
-        #[derive(Deserialize)]
-        struct Tags {
-            tags: Vec<String>,
-        }
-        let mut listed = Vec::new();
-        let call = Call {
-            client: &self.client,
-            about: about("list", "images".to_owned()),
-        };
-        let names = call.pages("/v2/_catalog".to_owned(), |p: Catalog| p.repositories);
-        for name in names.await? {
-            let path = format!("/v2/{name}/tags/list");
-            let tags = match call.pages(path, |p: Tags| p.tags).await {
-                // Deleted since the catalogue was read.
-                Err(ImageError::NotFound { .. }) => continue,
-                tags => tags?,
-            };
-            for tag in tags {
-                let reference = Reference {
-                    host: None,
-                    name: name.clone(),
-                    version: Version::Tag(tag.clone()),
-                };
-                let (digest, manifest) = match call.manifest(&reference).await {
-                    Err(ImageError::NotFound { .. }) => continue,
-                    found => found?,
-                };
-                listed.push(Listed {
-                    name: name.clone(),
-                    tag,
-                    digest,
-                    size: manifest.references().map(|d| d.size).sum(),
-                    created: manifest.annotations.get(CREATED).cloned(),
-                });
-            }
-        }
-        Ok(listed)
-    }
-
-    /// Deletes a tag, or with `NAME@DIGEST` a manifest and every tag of it. The bytes go once
-    /// nothing else needs them.
-    ///
-    /// # Errors
-    /// When it is not there, or the registry cannot be reached or refuses.
-    pub async fn delete(&self, reference: &str) -> Result<(), ImageError> {
-        let reference = built_in(reference)?;
-        let call = self.call("delete image", &reference);
-        // A tag alone would leave its manifest behind, with nothing that names it. Deleting the
-        // manifest takes other tags of the same content along, so it is only done for the last one.
-        let shared = match &reference.version {
-            Version::Digest(_) => true,
-            Version::Tag(tag) => call.is_shared(&reference, tag).await?,
-        };
-        let version = match (&reference.version, shared) {
-            (Version::Tag(_), false) => Version::Digest(call.manifest(&reference).await?.0),
-            (version, _) => version.clone(),
-        };
-        let path = format!("/v2/{}/manifests/{}", reference.name, encode(&version));
-        call.send(Request::delete(path), Bytes::new(), &[StatusCode::ACCEPTED])
-            .await?;
-        Ok(())
     }
 }
 

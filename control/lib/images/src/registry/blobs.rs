@@ -1,24 +1,59 @@
-//! Content-addressed files.
+//! Content-addressed files, which are checked against their digest before they are used.
 
-use std::collections::HashSet;
-use std::fs::{self, File};
-use std::io;
+use std::collections::{HashMap, HashSet};
+use std::fs::{self, File, Metadata};
+use std::io::{self, BufReader, Seek};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use parking_lot::Mutex;
+use sha2::{Digest as _, Sha256};
+use tokio::sync::Notify;
 
 use super::OpenError;
 use super::uploads::Scratch;
 use crate::Digest;
 
+/// Read-ahead from disk per download.
+pub(super) const READ_BYTES: usize = 64 << 10;
+/// An unmodified file is not hashed again for this long, so that a push, or a rollout to many nodes, hashes it once.
+const VERIFIED_FOR: Duration = Duration::from_secs(30);
+/// Larger files are hashed one at a time, and readers of the same file share the result. Smaller ones never wait.
+const SMALL_BYTES_MAX: u64 = 4 << 20;
+
 /// The folder of blobs, one file each, named by its hexadecimal digest.
 ///
-/// A file's time of modification says when somebody last relied on it: see [`Blobs::keep`].
+/// A file's modification time is when it was last needed: see [`Blobs::touch`].
 pub(super) struct Blobs {
     dir: PathBuf,
-    /// Held where a file is looked at and then removed, renewed or replaced, so that what was
-    /// just renewed is not removed for its old time.
-    order: Arc<Mutex<()>>,
+    /// The files that were intact recently. Also held while a file is examined and then removed, touched or
+    /// replaced, so that a decision about one file is not applied to its successor.
+    verified: Arc<Mutex<HashMap<Digest, (Stamp, Instant)>>>,
+    hashing_large: Arc<tokio::sync::Mutex<()>>,
+    /// Notified when a damaged file was removed.
+    pub(super) dropped: Arc<Notify>,
+}
+
+/// The metadata that changes when a file is written or replaced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Stamp {
+    inode: u64,
+    size: u64,
+    modified: (i64, i64),
+    changed: (i64, i64),
+}
+
+impl Stamp {
+    fn of(metadata: &Metadata) -> Self {
+        Self {
+            inode: metadata.ino(),
+            size: metadata.len(),
+            modified: (metadata.mtime(), metadata.mtime_nsec()),
+            changed: (metadata.ctime(), metadata.ctime_nsec()),
+        }
+    }
 }
 
 impl Blobs {
@@ -26,7 +61,9 @@ impl Blobs {
         fs::create_dir_all(dir).map_err(OpenError::at("create", dir))?;
         Ok(Self {
             dir: dir.to_path_buf(),
-            order: Arc::default(),
+            verified: Arc::default(),
+            hashing_large: Arc::default(),
+            dropped: Arc::default(),
         })
     }
 
@@ -34,67 +71,123 @@ impl Blobs {
         self.dir.join(digest.hex())
     }
 
-    /// The blob's size, `None` if it is not here; and a promise that it stays for as long as an
-    /// unused blob does, counted from now.
-    pub(super) async fn keep(&self, digest: &Digest) -> io::Result<Option<u64>> {
-        let (path, order) = (self.path(digest), Arc::clone(&self.order));
+    /// Restarts the grace period of a blob without verifying it. Returns its size; `None` if it is not here.
+    pub(super) async fn touch(&self, digest: &Digest) -> io::Result<Option<u64>> {
+        let (digest, path, verified) = (*digest, self.path(digest), self.verified.clone());
         blocking(move || {
-            let _order = lock(&order);
-            let Some(file) = present(File::options().append(true).open(path))? else {
+            let mut verified = verified.lock();
+            let Some(file) = present(File::open(path))? else {
                 return Ok(None);
             };
+            let before = Stamp::of(&file.metadata()?);
             file.set_modified(SystemTime::now())?;
-            Ok(Some(file.metadata()?.len()))
+            if let Some((stamp, _)) = verified.get_mut(&digest)
+                && *stamp == before
+            {
+                *stamp = Stamp::of(&file.metadata()?);
+            }
+            Ok(Some(before.size))
         })
         .await
     }
 
-    /// The blob for reading, with its size; `None` if it is not here.
+    /// As [`Blobs::touch`], but also `None` if the blob is damaged.
+    pub(super) async fn keep(&self, digest: &Digest) -> io::Result<Option<u64>> {
+        if self.touch(digest).await?.is_none() {
+            return Ok(None);
+        }
+        Ok(self.open_blob(digest).await?.map(|(_, size)| size))
+    }
+
+    /// Opens a blob for a reader that verifies it, and returns its size.
+    pub(super) async fn open_unverified(
+        &self,
+        digest: &Digest,
+    ) -> io::Result<Option<(tokio::fs::File, u64)>> {
+        let opened = self.open_file(digest).await?;
+        Ok(opened.map(|(file, stamp)| (file.into(), stamp.size)))
+    }
+
+    /// Opens a blob and returns its size; `None` if it is not here, is damaged or cannot be read. A damaged file is
+    /// removed. An unreadable one stays until a good copy replaces it, because the error may be temporary.
     pub(super) async fn open_blob(
         &self,
         digest: &Digest,
     ) -> io::Result<Option<(tokio::fs::File, u64)>> {
-        let Some(file) = present(tokio::fs::File::open(self.path(digest)).await)? else {
+        let Some((mut file, stamp)) = self.open_file(digest).await? else {
             return Ok(None);
         };
-        let size = file.metadata().await?.len();
-        Ok(Some((file, size)))
+        let check = Check {
+            digest: *digest,
+            path: self.path(digest),
+            verified: self.verified.clone(),
+            dropped: self.dropped.clone(),
+        };
+        if check.is_verified(stamp) {
+            return Ok(Some((file.into(), stamp.size)));
+        }
+        let turn = if stamp.size > SMALL_BYTES_MAX {
+            Some(self.hashing_large.clone().lock_owned().await)
+        } else {
+            None
+        };
+        // Continues if the caller gives up, so that a retry finds the result.
+        blocking(move || {
+            let _turn = turn;
+            let is_intact = check.run(&mut file)?;
+            Ok(is_intact.then(|| (file.into(), stamp.size)))
+        })
+        .await
+    }
+
+    async fn open_file(&self, digest: &Digest) -> io::Result<Option<(File, Stamp)>> {
+        let path = self.path(digest);
+        blocking(move || {
+            let Some(file) = present(File::open(path))? else {
+                return Ok(None);
+            };
+            let stamp = Stamp::of(&file.metadata()?);
+            Ok(Some((file, stamp)))
+        })
+        .await
     }
 
     /// Makes a finished file the blob `digest`. The caller has checked the content and synced the
     /// file; what this adds is that the name survives a crash.
     pub(super) async fn adopt(&self, file: Scratch, digest: Digest) -> io::Result<()> {
-        let (dir, path, order) = (
-            self.dir.clone(),
-            self.path(&digest),
-            Arc::clone(&self.order),
-        );
+        let (dir, path, verified) = (self.dir.clone(), self.path(&digest), self.verified.clone());
         blocking(move || {
             {
-                let _order = lock(&order);
+                let mut verified = verified.lock();
+                let adopted = File::options().append(true).open(file.path())?;
+                adopted.set_modified(SystemTime::now())?;
                 fs::rename(file.path(), &path)?;
+                verified.insert(digest, (Stamp::of(&adopted.metadata()?), Instant::now()));
             }
             File::open(dir)?.sync_all()
         })
         .await
     }
 
-    /// Removes what nothing refers to and nobody has relied on since `cutoff`, and answers which
-    /// of the `referenced` are missing. Removing is best effort: a file that stays costs disk, and
-    /// the next time finds it again.
+    /// Removes the files that nothing refers to and that were last needed before `cutoff`, and returns those
+    /// of the `referenced` that are missing. Removing is best effort: the next call tries again.
     pub(super) async fn tidy(
         &self,
         referenced: Arc<HashSet<Digest>>,
         cutoff: SystemTime,
     ) -> io::Result<Vec<Digest>> {
-        let (dir, order) = (self.dir.clone(), Arc::clone(&self.order));
+        let (dir, verified) = (self.dir.clone(), self.verified.clone());
         blocking(move || {
+            verified
+                .lock()
+                .retain(|_, (_, at)| at.elapsed() < VERIFIED_FOR);
             let mut missing = referenced.as_ref().clone();
             for entry in fs::read_dir(dir)? {
                 let entry = entry?;
                 let digest = entry.file_name().to_str().and_then(Digest::from_hex);
                 if !digest.is_some_and(|digest| missing.remove(&digest)) {
-                    remove_unused(&entry.path(), cutoff, &order);
+                    let _order = verified.lock();
+                    remove_unused(&entry.path(), cutoff);
                 }
             }
             Ok(missing.into_iter().collect())
@@ -103,19 +196,55 @@ impl Blobs {
     }
 }
 
-fn remove_unused(path: &Path, cutoff: SystemTime, order: &Mutex<()>) {
-    let _order = lock(order);
+/// The comparison of one file with its digest.
+struct Check {
+    digest: Digest,
+    path: PathBuf,
+    verified: Arc<Mutex<HashMap<Digest, (Stamp, Instant)>>>,
+    dropped: Arc<Notify>,
+}
+
+impl Check {
+    fn is_verified(&self, now: Stamp) -> bool {
+        let known = self.verified.lock().get(&self.digest).copied();
+        known.is_some_and(|(stamp, at)| stamp == now && at.elapsed() < VERIFIED_FOR)
+    }
+
+    /// Whether the file is intact. Leaves it at its start.
+    fn run(&self, file: &mut File) -> io::Result<bool> {
+        let (digest, stamp) = (self.digest, Stamp::of(&file.metadata()?));
+        if self.is_verified(stamp) {
+            return Ok(true);
+        }
+        let mut hasher = Sha256::new();
+        let mut reader = BufReader::with_capacity(READ_BYTES, &*file);
+        if let Err(error) = io::copy(&mut reader, &mut hasher) {
+            tracing::warn!(%digest, %error, "cannot read this server's copy of an image blob");
+            return Ok(false);
+        }
+        let is_intact = Digest::from_hasher(hasher) == digest;
+        let mut verified = self.verified.lock();
+        if is_intact {
+            verified.insert(digest, (stamp, Instant::now()));
+            drop(verified);
+            file.rewind()?;
+        } else if present(fs::metadata(&self.path))?.is_some_and(|now| now.ino() == stamp.inode) {
+            tracing::warn!(%digest, "this server's copy of an image blob is damaged; removing it");
+            verified.remove(&digest);
+            fs::remove_file(&self.path)?;
+            self.dropped.notify_one();
+        }
+        Ok(is_intact)
+    }
+}
+
+fn remove_unused(path: &Path, cutoff: SystemTime) {
     let used = fs::metadata(path).and_then(|metadata| metadata.modified());
     if used.is_ok_and(|used| used < cutoff)
         && let Err(e) = fs::remove_file(path)
     {
         tracing::debug!(path = %path.display(), error = %e, "cannot remove an unused blob");
     }
-}
-
-/// It guards nothing in memory, so a panic elsewhere does not spoil it.
-fn lock(order: &Mutex<()>) -> std::sync::MutexGuard<'_, ()> {
-    order.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn present<T>(opened: io::Result<T>) -> io::Result<Option<T>> {

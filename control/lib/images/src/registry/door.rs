@@ -1,7 +1,8 @@
-//! Where the other servers of the cluster ask for blobs, and bring them.
+//! Where the other servers of the cluster ask for blobs, bring them, and continue uploads that began here.
 //!
 //! ```text
-//! GET, HEAD, PUT  /euston/v1/blobs/sha256/HEX
+//! GET, HEAD, PUT                 /euston/v1/blobs/sha256/HEX
+//! HEAD, GET, PATCH, PUT, DELETE  /euston/v1/uploads/v2/NAME/blobs/uploads/ID
 //! ```
 //! It answers from this server's disk alone, so that servers never ask each other in circles.
 
@@ -11,16 +12,18 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{any, get};
 use http::header::CONTENT_LENGTH;
-use http::{Extensions, StatusCode};
+use http::{Extensions, Method, StatusCode};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
 
+use super::blobs::READ_BYTES;
 use super::copies::Copies;
 use super::error::OciError;
-use super::http::READ_BYTES;
+use super::route::{self, Route};
+use super::upload_api::{self, FORWARDED};
 use crate::Digest;
 
 /// Blobs that are received at one time. One more waits for as long as a server may take to answer,
@@ -54,15 +57,32 @@ pub(super) fn router(
             "/euston/v1/blobs/sha256/{hex}",
             get(give).head(tell).put(take),
         )
+        .route(&format!("{FORWARDED}/{{*path}}"), any(continue_upload))
         .with_state(door)
 }
 
 impl Door {
-    fn enter(&self, extensions: &Extensions, hex: &str) -> Result<Digest, OciError> {
-        if !(self.may)(extensions) {
-            let why = "only servers of the cluster may exchange blobs here; clients use /v2/";
-            return Err(OciError::denied(why.to_owned()));
+    fn authorize(&self, extensions: &Extensions) -> Result<(), OciError> {
+        if (self.may)(extensions) {
+            return Ok(());
         }
+        let why = "only servers of the cluster may exchange blobs here; clients use /v2/";
+        Err(OciError::denied(why.to_owned()))
+    }
+
+    /// Opens a blob. If verifying it takes so long that the other server would give up, that continues in the background.
+    /// The other server verifies what it receives.
+    async fn open(&self, digest: &Digest) -> Result<(tokio::fs::File, u64), OciError> {
+        let (blobs, limit) = (&self.copies.blobs, self.copies.limits.sibling_idle / 2);
+        let found = match timeout(limit, blobs.open_blob(digest)).await {
+            Ok(found) => found?,
+            Err(_) => blobs.open_unverified(digest).await?,
+        };
+        found.ok_or_else(|| OciError::blob_unknown(digest))
+    }
+
+    fn enter(&self, extensions: &Extensions, hex: &str) -> Result<Digest, OciError> {
+        self.authorize(extensions)?;
         Digest::from_hex(hex).ok_or_else(|| {
             let hex: String = hex.chars().take(80).collect();
             OciError::digest_invalid(format!("{hex:?} is not a digest's hexadecimal part"))
@@ -76,8 +96,8 @@ async fn tell(
     request: Request,
 ) -> Result<Response, OciError> {
     let digest = door.enter(request.extensions(), &hex)?;
-    let size = door.copies.blobs.keep(&digest).await?;
-    let size = size.ok_or_else(|| OciError::blob_unknown(&digest))?;
+    door.copies.blobs.touch(&digest).await?;
+    let (_, size) = door.open(&digest).await?;
     Ok([(CONTENT_LENGTH, size)].into_response())
 }
 
@@ -87,8 +107,7 @@ async fn give(
     request: Request,
 ) -> Result<Response, OciError> {
     let digest = door.enter(request.extensions(), &hex)?;
-    let found = door.copies.blobs.open_blob(&digest).await?;
-    let (file, size) = found.ok_or_else(|| OciError::blob_unknown(&digest))?;
+    let (file, size) = door.open(&digest).await?;
     let body = Body::from_stream(ReaderStream::with_capacity(file, READ_BYTES));
     Ok(([(CONTENT_LENGTH, size)], body).into_response())
 }
@@ -114,4 +133,21 @@ async fn take(
     }
     door.copies.blobs.adopt(file, digest).await?;
     Ok(StatusCode::CREATED.into_response())
+}
+
+/// The other server has authorized the client. HEAD asks whether the upload is here.
+async fn continue_upload(State(door): State<Door>, request: Request) -> Result<Response, OciError> {
+    door.authorize(request.extensions())?;
+    let (parts, body) = request.into_parts();
+    let path = parts.uri.path();
+    let Route::Upload { name, id } = route::parse(path.strip_prefix(FORWARDED).unwrap_or(path))?
+    else {
+        return Err(OciError::method(&parts.method, path));
+    };
+    let slot = door.copies.uploads.get(&name, &id);
+    let slot = slot.ok_or_else(|| OciError::upload_unknown(&id))?;
+    if parts.method == Method::HEAD {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    upload_api::continue_here(&door.copies, (&name, &id), &slot, &parts, body).await
 }

@@ -40,7 +40,8 @@ impl OciError {
     }
 
     pub(super) fn blob_unknown(digest: &Digest) -> Self {
-        let message = format!("there is no blob {digest}");
+        let message =
+            format!("no server has an intact copy of the blob {digest}; push its image again");
         Self::new(StatusCode::NOT_FOUND, "BLOB_UNKNOWN", message)
     }
 
@@ -59,7 +60,9 @@ impl OciError {
 
     pub(super) fn upload_unknown(id: &str) -> Self {
         let id: String = id.chars().take(64).collect();
-        let message = format!("there is no upload {id:?}; it was finished, cancelled, or expired");
+        let message = format!(
+            "there is no upload {id:?}; it was finished or cancelled, it expired, or its server is down"
+        );
         Self::new(StatusCode::NOT_FOUND, "BLOB_UPLOAD_UNKNOWN", message)
     }
 
@@ -69,6 +72,10 @@ impl OciError {
             "BLOB_UPLOAD_INVALID",
             message,
         )
+    }
+
+    pub(super) fn bad_query(message: String) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "UNSUPPORTED", message)
     }
 
     pub(super) fn bad_page(message: String) -> Self {
@@ -117,6 +124,7 @@ impl OciError {
                 let message = format!("repository {name:?}: {sentence}; delete some images first");
                 Self::denied(message)
             }
+            IndexError::UnknownPart(digest) => Self::manifest_blob_unknown(&digest),
             IndexError::Damaged(..) => {
                 tracing::error!(error = %sentence, "the image registry's index is damaged");
                 Self::new(StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN", sentence)
@@ -140,6 +148,7 @@ pub(super) fn index_sentence(error: &IndexError) -> String {
         IndexError::Damaged(name, e) => {
             format!("the index of repository {name:?} cannot be understood: {e}")
         }
+        IndexError::UnknownPart(digest) => format!("it has no manifest {digest}"),
         IndexError::Full(max) => {
             format!("it holds {max} manifests, which is the limit")
         }

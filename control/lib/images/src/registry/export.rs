@@ -18,29 +18,31 @@ impl Registry {
         let references = self.inner.index.references().await;
         let references = references.map_err(|e| io::Error::other(index_sentence(&e)))?;
         for digest in &references {
-            self.inner.copies.blobs.keep(digest).await?;
+            self.inner.copies.blobs.touch(digest).await?;
         }
         Ok(references.into_iter().collect())
     }
 
-    /// Opens a blob and returns its size. One that this server lacks is first copied from another.
+    /// Opens a verified blob and returns its size. One that is missing or damaged on this server is first copied from another.
     ///
     /// # Errors
-    /// When no reachable server has it.
+    /// When no reachable server has an intact copy. The message names the blob's images. The kind is
+    /// [`io::ErrorKind::NotFound`] if every server has answered, so that a retry cannot help.
     pub async fn open_blob(&self, digest: Digest) -> io::Result<(tokio::fs::File, u64)> {
         let copies = &self.inner.copies;
-        let why = match copies.bring(digest).await {
+        let (kind, why) = match copies.bring(digest).await {
             Ok(()) => match copies.blobs.open_blob(&digest).await? {
                 Some(opened) => return Ok(opened),
-                None => "it was just removed".to_owned(),
+                None => (io::ErrorKind::Other, "it was just removed".to_owned()),
             },
             Err(Missing::Nowhere) => {
-                "no server has it; push its image again, or delete it".to_owned()
+                let why = "no server has an intact copy; push the image again, or delete it";
+                (io::ErrorKind::NotFound, why.to_owned())
             }
-            Err(Missing::Unreachable(why)) => why,
+            Err(Missing::Unreachable(why)) => (io::ErrorKind::Other, why),
         };
-        Err(io::Error::other(format!(
-            "cannot read the image blob {digest}: {why}"
-        )))
+        let images = self.inner.index.describe_images(&digest);
+        let message = format!("cannot read the blob {digest} of {images}: {why}");
+        Err(io::Error::new(kind, message))
     }
 }

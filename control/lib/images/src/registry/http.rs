@@ -1,4 +1,4 @@
-//! The verbs of the registry.
+//! Dispatches requests, serves reads, and accepts manifests.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -9,27 +9,22 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, LINK, LOCATION, RANGE};
-use http::{HeaderMap, HeaderName, Method, StatusCode};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, LINK};
+use http::{HeaderMap, HeaderName, Method};
+use jiff::Timestamp;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::Registry;
-use super::copies::{Incoming, Missing};
+use super::copies::{Effort, Incoming, Missing};
 use super::error::OciError;
-use super::repository::Entry;
+use super::protocol::{CONTENT_DIGEST, Query, created};
+use super::repository::{self, Entry, Push};
 use super::route::{self, Route};
-use super::uploads::Upload;
-use crate::layout::{INDEX, MANIFEST, Manifest};
+use super::{Registry, upload_api};
+use crate::layout::{DOCKER_LIST, DOCKER_MANIFEST, INDEX, MANIFEST, Manifest};
 use crate::{Digest, Version};
 
-const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 const API_VERSION: HeaderName = HeaderName::from_static("docker-distribution-api-version");
-const UPLOAD_ID: HeaderName = HeaderName::from_static("docker-upload-uuid");
-/// Names in one page of the catalogue or of a tag list, unless fewer are asked for.
-const PAGE_MAX: usize = 1000;
-/// Read-ahead from disk per download.
-pub(super) const READ_BYTES: usize = 64 << 10;
 
 pub(super) fn router(registry: Registry) -> Router {
     Router::new()
@@ -48,46 +43,6 @@ async fn handle(State(registry): State<Registry>, request: Request) -> Response 
     let version = http::HeaderValue::from_static("registry/2.0");
     response.headers_mut().insert(API_VERSION, version);
     response
-}
-
-/// The query's parameters that the registry knows.
-#[derive(Default)]
-struct Query {
-    digest: Option<String>,
-    mount: Option<String>,
-    n: Option<String>,
-    last: Option<String>,
-}
-
-impl Query {
-    fn parse(query: Option<&str>) -> Self {
-        let mut found = Self::default();
-        for (key, value) in form_urlencoded::parse(query.unwrap_or("").as_bytes()) {
-            match key.as_ref() {
-                "digest" => found.digest = Some(value.into_owned()),
-                "mount" => found.mount = Some(value.into_owned()),
-                "n" => found.n = Some(value.into_owned()),
-                "last" => found.last = Some(value.into_owned()),
-                _ => {}
-            }
-        }
-        found
-    }
-
-    fn page_size(&self) -> Result<usize, OciError> {
-        match &self.n {
-            None => Ok(PAGE_MAX),
-            Some(n) => n
-                .parse::<usize>()
-                .map(|n| n.min(PAGE_MAX))
-                .map_err(|_| OciError::bad_page(format!("n={n:?} is not a number"))),
-        }
-    }
-}
-
-fn parse_digest(text: &str) -> Result<Digest, OciError> {
-    text.parse()
-        .map_err(|e: crate::digest::DigestError| OciError::digest_invalid(e.to_string()))
 }
 
 impl Registry {
@@ -109,21 +64,22 @@ impl Registry {
                 self.put_manifest(&name, &version, headers, body).await
             }
             (&Method::DELETE, Route::Manifest { name, version }) => {
-                self.delete_manifest(&name, &version).await
+                self.delete_manifest(&name, &version, &parts).await
             }
+            (&Method::GET, Route::Images { name }) => self.images(&name).await,
+            (&Method::DELETE, Route::Unused { name }) => self.delete_unused(&name, &parts).await,
             (_, Route::Blob { digest, .. }) if read => {
                 self.get_blob(digest, parts.method == Method::HEAD).await
             }
             (&Method::POST, Route::NewUpload { name }) => {
-                self.begin_upload(&name, &query, body).await
+                upload_api::begin(&self.inner.copies, &name, &query, body).await
             }
-            (_, Route::Upload { name, id }) => match parts.method {
-                Method::GET => self.upload_status(&name, &id).await,
-                Method::PATCH => self.append_upload(&name, &id, headers, body).await,
-                Method::PUT => self.finish_upload(&name, &id, &query, headers, body).await,
-                Method::DELETE => self.cancel_upload(&name, &id).await,
-                ref other => Err(OciError::method(other, parts.uri.path())),
-            },
+            (
+                &Method::GET | &Method::PATCH | &Method::PUT | &Method::DELETE,
+                Route::Upload { name, id },
+            ) => {
+                upload_api::continue_anywhere(&self.inner.copies, (&name, &id), &parts, body).await
+            }
             (method, _) => Err(OciError::method(method, parts.uri.path())),
         }
     }
@@ -151,30 +107,30 @@ impl Registry {
         version: &Version,
         head: bool,
     ) -> Result<Response, OciError> {
-        let repository = self.inner.index.repository(name).await;
-        let repository = repository
-            .map_err(|e| OciError::index(name, e))?
-            .ok_or_else(|| OciError::name_unknown(name))?;
+        let repository = self.existing(name).await?;
         let (digest, entry) = repository
             .find(version)
             .ok_or_else(|| OciError::manifest_unknown(name, version))?;
+        let head = head.then_some(Effort::All);
         self.content(digest, &entry.media_type, head).await
     }
 
     async fn get_blob(&self, digest: Digest, head: bool) -> Result<Response, OciError> {
+        let head = head.then_some(Effort::Majority);
         self.content(digest, "application/octet-stream", head).await
     }
 
+    /// With `head`, only the size is looked for.
     async fn content(
         &self,
         digest: Digest,
         media_type: &str,
-        head: bool,
+        head: Option<Effort>,
     ) -> Result<Response, OciError> {
         let copies = &self.inner.copies;
-        let found = if head {
+        let found = if let Some(effort) = head {
             let body = Body::empty();
-            let size = copies.size(digest).await;
+            let size = copies.size(digest, effort).await;
             size.map(|size| Incoming { size, body })
         } else {
             copies.read(digest).await
@@ -211,13 +167,24 @@ impl Registry {
             .get(CONTENT_TYPE)
             .and_then(|v| v.to_str().ok())
             .map(|v| v.split(';').next().unwrap_or(v).trim());
-        let entry = describe(&bytes, content_type)?;
+        let (entry, parts) = describe(&bytes, content_type)?;
         let tag = match version {
+            Version::Tag(tag) if repository::is_reserved(tag) => {
+                let why = format!("the tag {tag:?} is reserved");
+                return Err(OciError::manifest_invalid(why));
+            }
             Version::Tag(tag) => Some(tag.as_str()),
             Version::Digest(_) => None,
         };
         self.place(digest, &bytes, &entry).await?;
-        let put = self.inner.index.put(name, tag, digest, &entry).await;
+        let push = Push {
+            tag,
+            digest,
+            entry: &entry,
+            at: Timestamp::now().as_second(),
+        };
+        let index = &self.inner.index;
+        let put = index.put(name, &push, &parts, self.recent_since()).await;
         put.map_err(|e| OciError::index(name, e))?;
         Ok(created(&format!("/v2/{name}/manifests/{digest}"), digest))
     }
@@ -269,141 +236,10 @@ impl Registry {
             ))),
         }
     }
-
-    async fn delete_manifest(&self, name: &str, version: &Version) -> Result<Response, OciError> {
-        // The blobs that nothing refers to any more go in the background, on every server.
-        let deleted = self.inner.index.delete(name, version).await;
-        let deleted = deleted.map_err(|e| OciError::index(name, e))?;
-        if deleted {
-            Ok(StatusCode::ACCEPTED.into_response())
-        } else {
-            Err(OciError::manifest_unknown(name, version))
-        }
-    }
-
-    async fn begin_upload(
-        &self,
-        name: &str,
-        query: &Query,
-        body: Body,
-    ) -> Result<Response, OciError> {
-        // Blobs are shared by all repositories, so mounting is finding.
-        if let Some(mount) = &query.mount {
-            let digest = parse_digest(mount)?;
-            if self.inner.copies.blobs.keep(&digest).await?.is_some() {
-                return Ok(created(&format!("/v2/{name}/blobs/{digest}"), digest));
-            }
-        }
-        let expected = query.digest.as_deref().map(parse_digest).transpose()?;
-        let id = self
-            .inner
-            .copies
-            .uploads
-            .begin(name)
-            .await?
-            .ok_or_else(|| {
-                OciError::too_many("too many uploads are in progress; try again shortly".to_owned())
-            })?;
-        match expected {
-            None => Ok(accepted(name, &id, 0)),
-            Some(expected) => self.complete(name, &id, None, body, expected).await,
-        }
-    }
-
-    async fn upload_status(&self, name: &str, id: &str) -> Result<Response, OciError> {
-        let slot = self.slot(name, id)?;
-        let upload = slot.lock().await;
-        let upload = upload
-            .as_ref()
-            .ok_or_else(|| OciError::upload_unknown(id))?;
-        let mut response = accepted(name, id, upload.size());
-        *response.status_mut() = StatusCode::NO_CONTENT;
-        Ok(response)
-    }
-
-    async fn append_upload(
-        &self,
-        name: &str,
-        id: &str,
-        headers: &HeaderMap,
-        body: Body,
-    ) -> Result<Response, OciError> {
-        let slot = self.slot(name, id)?;
-        let mut slot = slot.lock().await;
-        let upload = slot.as_mut().ok_or_else(|| OciError::upload_unknown(id))?;
-        check_range(upload, content_range(headers)?)?;
-        let limits = &self.inner.limits;
-        upload
-            .append(body, limits.blob_bytes_max, limits.body_idle)
-            .await?;
-        Ok(accepted(name, id, upload.size()))
-    }
-
-    async fn finish_upload(
-        &self,
-        name: &str,
-        id: &str,
-        query: &Query,
-        headers: &HeaderMap,
-        body: Body,
-    ) -> Result<Response, OciError> {
-        let digest = query.digest.as_deref().ok_or_else(|| {
-            OciError::digest_invalid("finishing an upload needs ?digest=".to_owned())
-        })?;
-        let expected = parse_digest(digest)?;
-        let range = content_range(headers)?;
-        self.complete(name, id, range, body, expected).await
-    }
-
-    async fn complete(
-        &self,
-        name: &str,
-        id: &str,
-        range: Option<(u64, u64)>,
-        body: Body,
-        expected: Digest,
-    ) -> Result<Response, OciError> {
-        let slot = self.slot(name, id)?;
-        let mut slot = slot.lock().await;
-        let upload = slot.as_mut().ok_or_else(|| OciError::upload_unknown(id))?;
-        check_range(upload, range)?;
-        let limits = &self.inner.limits;
-        upload
-            .append(body, limits.blob_bytes_max, limits.body_idle)
-            .await?;
-        let Some(upload) = slot.take() else {
-            return Err(OciError::upload_unknown(id));
-        };
-        self.inner.copies.uploads.forget(id);
-        let (file, digest) = upload.finish().await?;
-        if digest != expected {
-            return Err(OciError::digest_invalid(format!(
-                "the uploaded bytes have the digest {digest} and not {expected}"
-            )));
-        }
-        self.inner.copies.blobs.adopt(file, digest).await?;
-        Ok(created(&format!("/v2/{name}/blobs/{digest}"), digest))
-    }
-
-    async fn cancel_upload(&self, name: &str, id: &str) -> Result<Response, OciError> {
-        let slot = self.slot(name, id)?;
-        drop(slot.lock().await.take());
-        self.inner.copies.uploads.forget(id);
-        Ok(StatusCode::NO_CONTENT.into_response())
-    }
-
-    fn slot(
-        &self,
-        name: &str,
-        id: &str,
-    ) -> Result<std::sync::Arc<tokio::sync::Mutex<Option<Upload>>>, OciError> {
-        let slot = self.inner.copies.uploads.get(name, id);
-        slot.ok_or_else(|| OciError::upload_unknown(id))
-    }
 }
 
-/// Reads a manifest far enough to know its type and what it needs.
-fn describe(bytes: &[u8], content_type: Option<&str>) -> Result<Entry, OciError> {
+/// Reads a manifest far enough to know its type, what it needs, and the manifests that it lists.
+fn describe(bytes: &[u8], content_type: Option<&str>) -> Result<(Entry, Vec<Digest>), OciError> {
     let manifest: Manifest = serde_json::from_slice(bytes)
         .map_err(|e| OciError::manifest_invalid(format!("the manifest cannot be read: {e}")))?;
     if manifest.schema_version != 2 {
@@ -426,55 +262,16 @@ fn describe(bytes: &[u8], content_type: Option<&str>) -> Result<Entry, OciError>
     } else {
         INDEX
     };
-    Ok(Entry {
+    // BuildKit's cache lists layers in an index.
+    let types = [MANIFEST, INDEX, DOCKER_MANIFEST, DOCKER_LIST];
+    let parts = manifest.manifests.iter();
+    let parts = parts.filter(|part| types.contains(&part.media_type.as_str()));
+    let entry = Entry {
         media_type: named.or(given).unwrap_or(fallback).to_owned(),
         size: bytes.len() as u64,
         references: manifest.references().map(|d| d.digest).collect(),
-    })
-}
-
-/// `Content-Range: START-END` of a chunk, both inclusive; clients that stream send none.
-fn content_range(headers: &HeaderMap) -> Result<Option<(u64, u64)>, OciError> {
-    let Some(value) = headers.get(CONTENT_RANGE) else {
-        return Ok(None);
     };
-    let text = String::from_utf8_lossy(value.as_bytes());
-    let range = text.strip_prefix("bytes ").unwrap_or(&text);
-    let range = range.split('/').next().unwrap_or(range);
-    range
-        .split_once('-')
-        .and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)))
-        .map(Some)
-        .ok_or_else(|| OciError::range_invalid(format!("Content-Range {text:?} is not START-END")))
-}
-
-fn check_range(upload: &Upload, range: Option<(u64, u64)>) -> Result<(), OciError> {
-    match range {
-        Some((start, _)) if start != upload.size() => Err(OciError::range_invalid(format!(
-            "the chunk begins at {start} and the upload holds {} bytes",
-            upload.size()
-        ))),
-        _ => Ok(()),
-    }
-}
-
-fn created(location: &str, digest: Digest) -> Response {
-    let headers = [
-        (LOCATION, location.to_owned()),
-        (CONTENT_DIGEST, digest.to_string()),
-    ];
-    (StatusCode::CREATED, headers).into_response()
-}
-
-fn accepted(name: &str, id: &str, size: u64) -> Response {
-    let headers = [
-        (LOCATION, format!("/v2/{name}/blobs/uploads/{id}")),
-        // The last byte's index; "0-0" also stands for nothing yet, as clients expect.
-        (RANGE, format!("0-{}", size.saturating_sub(1))),
-        (UPLOAD_ID, id.to_owned()),
-        (CONTENT_LENGTH, "0".to_owned()),
-    ];
-    (StatusCode::ACCEPTED, headers).into_response()
+    Ok((entry, parts.map(|part| part.digest).collect()))
 }
 
 fn next_page(path: &str, n: usize, names: &[String], more: bool) -> HeaderMap {

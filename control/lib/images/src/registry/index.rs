@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::catalog::{Catalog, CatalogError, Stored, Swap};
-use super::repository::{Entry, Repository};
+use super::repository::{Push, Repository};
 use crate::{Digest, Version};
 
 /// For one answer of the catalogue: more than the replicated store takes before it gives up by itself.
@@ -16,6 +16,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(15);
 /// For one change, however many others change the same repository. Each time that somebody else was
 /// faster one change happened, so this many seconds are thousands of pushes.
 const CHANGE_MAX: Duration = Duration::from_secs(30);
+/// Images that a message about a blob names. Further ones are counted.
+const NAMED_MAX: usize = 10;
 
 /// Why the index did not answer, or did not change.
 #[derive(Debug)]
@@ -25,6 +27,8 @@ pub(super) enum IndexError {
     Damaged(String, io::Error),
     /// A repository holds as many manifests as it may: so many.
     Full(usize),
+    /// An index lists this manifest, which its repository does not have.
+    UnknownPart(Digest),
 }
 
 impl From<CatalogError> for IndexError {
@@ -50,7 +54,10 @@ impl Index {
     }
 
     /// A repository as it is now, with its version; `None` if there is no such repository.
-    async fn versioned(&self, name: &str) -> Result<Option<(u64, Arc<Repository>)>, IndexError> {
+    pub(super) async fn versioned(
+        &self,
+        name: &str,
+    ) -> Result<Option<(u64, Arc<Repository>)>, IndexError> {
         match answer("reading an entry", self.catalog.get(name)).await? {
             Some(stored) => Ok(Some((stored.version, self.understand(name, &stored)?))),
             None => {
@@ -91,33 +98,79 @@ impl Index {
         Ok(repository.map(|repository| page(repository.tags.keys(), last, limit)))
     }
 
-    /// All digests in use.
-    pub(super) async fn references(&self) -> Result<HashSet<Digest>, IndexError> {
+    /// Every repository, with its name and version.
+    pub(super) async fn repositories(
+        &self,
+    ) -> Result<Vec<(String, u64, Arc<Repository>)>, IndexError> {
         let loaded = self.load().await?;
         self.lock().retain(|name, _| loaded.contains_key(name));
-        let mut references = HashSet::new();
-        for (name, stored) in &loaded {
-            references.extend(self.understand(name, stored)?.references());
-        }
-        Ok(references)
+        let decode = |(name, stored): (String, Stored)| {
+            let repository = self.understand(&name, &stored)?;
+            Ok((name, stored.version, repository))
+        };
+        loaded.into_iter().map(decode).collect()
     }
 
-    /// Adds a manifest whose blobs are all where they must be, and points a tag to it.
+    /// All digests in use.
+    pub(super) async fn references(&self) -> Result<HashSet<Digest>, IndexError> {
+        let repositories = self.repositories().await?;
+        let all = repositories.iter().flat_map(|(_, _, one)| one.references());
+        Ok(all.collect())
+    }
+
+    /// The images that contain a blob, for a message. Uses the index as it was last read, so it never waits.
+    pub(super) fn describe_images(&self, blob: &Digest) -> String {
+        let known = self.lock().clone();
+        let mut images: Vec<String> = (known.iter())
+            .flat_map(|(name, (_, repository))| repository.images_with(name, blob))
+            .collect();
+        images.sort();
+        let rest = images.split_off(images.len().min(NAMED_MAX)).len();
+        match (images.as_slice(), rest) {
+            ([], _) => "a deleted image".to_owned(),
+            ([image], _) => format!("the image {image}"),
+            (_, 0) => format!("the images {}", images.join(", ")),
+            _ => format!("the images {} and {rest} more", images.join(", ")),
+        }
+    }
+
+    /// Adds a manifest whose blobs are all where they must be. `parts` are the manifests that it lists, if it is an index.
+    ///
+    /// It writes even if nothing changes, so that a concurrent [`Index::replace`] fails.
     pub(super) async fn put(
         &self,
         name: &str,
-        tag: Option<&str>,
-        digest: Digest,
-        entry: &Entry,
+        push: &Push<'_>,
+        parts: &[Digest],
+        recent_since: i64,
     ) -> Result<(), IndexError> {
         let add = |old: &Repository| {
-            let next = old.with(tag, digest, entry);
+            if let Some(part) = parts.iter().find(|part| !old.manifests.contains_key(part)) {
+                return Err(IndexError::UnknownPart(*part));
+            }
+            let next = old.after(push, recent_since);
             if next.manifests.len() > self.manifests_max {
                 return Err(IndexError::Full(self.manifests_max));
             }
-            Ok(Some(next).filter(|next| next != old))
+            Ok(Some(next))
         };
         self.change(name, add).await.map(drop)
+    }
+
+    /// Writes a repository, or removes an empty one. False if it is no longer at `version`.
+    pub(super) async fn replace(
+        &self,
+        name: &str,
+        version: u64,
+        next: &Repository,
+    ) -> Result<bool, IndexError> {
+        let value = if next.manifests.is_empty() {
+            None
+        } else {
+            Some(next.encode().map_err(CatalogError::Disk)?)
+        };
+        let swapped = answer("a change", self.catalog.swap(name, version, value)).await?;
+        Ok(swapped == Swap::Done)
     }
 
     /// Removes a tag, or a manifest with every tag that points to it. False if it was not there.
@@ -143,19 +196,13 @@ impl Index {
             let Some(next) = edit(&old)? else {
                 return Ok(false);
             };
-            let value = if next.manifests.is_empty() {
-                None
-            } else {
-                Some(next.encode().map_err(CatalogError::Disk)?)
-            };
-            match answer("a change", self.catalog.swap(name, version, value)).await? {
-                Swap::Done => return Ok(true),
-                Swap::Moved if Instant::now() < deadline => {}
-                Swap::Moved => {
-                    return Err(IndexError::Catalog(CatalogError::Unavailable(format!(
-                        "concurrent changes to the repository kept conflicting for {CHANGE_MAX:?}"
-                    ))));
-                }
+            if self.replace(name, version, &next).await? {
+                return Ok(true);
+            }
+            if Instant::now() >= deadline {
+                return Err(IndexError::Catalog(CatalogError::Unavailable(format!(
+                    "concurrent changes to the repository kept conflicting for {CHANGE_MAX:?}"
+                ))));
             }
         }
     }

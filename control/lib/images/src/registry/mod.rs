@@ -12,7 +12,11 @@
 //! Where several servers are one registry, the index is a [`Catalog`] that they share, and each
 //! has a folder of blobs. A push is answered when more than half of the [`Siblings`] and this server
 //! have its blobs, and the index refers to them; the other servers fetch them afterwards (`upkeep`), or
-//! earlier if they are asked for one (`copies`). Uploads stay where they began.
+//! earlier if they are asked for one (`copies`). An upload stays where it began, and the other servers forward its
+//! requests (`upload_api`).
+//!
+//! A blob is verified before it is used (`blobs`) and in the background (`scrub`). A damaged file is removed, and from
+//! then on is repaired like any missing one. `prune` removes untagged images that the cluster's [`Usage`] does not name.
 //!
 //! ```text
 //! http -> copies.bring, copies.spread   every blob on a majority, kept for the grace period
@@ -26,13 +30,19 @@ mod door;
 mod error;
 mod export;
 mod http;
+mod image_api;
 mod index;
 mod over_http;
+mod protocol;
+mod prune;
 mod repository;
 mod route;
+mod scrub;
 mod siblings;
 mod upkeep;
+mod upload_api;
 mod uploads;
+mod usage;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,7 +60,12 @@ use uploads::Uploads;
 
 pub use catalog::{Catalog, CatalogError, Stored, Swap};
 pub use over_http::{HttpSiblings, SiblingBody};
+pub use prune::{AutoPruner, PruneError};
 pub use siblings::{Alone, BlobStream, SiblingError, Siblings};
+pub use usage::{ImageNames, Usage, UsageError};
+
+/// Manifests that are pushed at one time. Each is held in memory.
+const PUSHES_MAX: usize = 64;
 
 /// Bounds of a registry.
 #[derive(Clone, Copy, Debug)]
@@ -59,8 +74,8 @@ pub struct Limits {
     pub blob_bytes_max: u64,
     /// Largest manifest. Default 4 MiB, the least that the specification asks for.
     pub manifest_bytes_max: usize,
-    /// Uploads of blobs under way at one time, and as many of manifests; one more is answered 429, and a
-    /// client tries again. Default 64.
+    /// Unfinished uploads of blobs. One more replaces the upload that has been idle longest, or is answered 429 if
+    /// none can be replaced. It also limits the manifests that are pushed at one time, to at most 64. Default 1,024.
     pub uploads_max: usize,
     /// An upload that received nothing for so long is forgotten. Default 15 minutes.
     pub upload_idle: Duration,
@@ -69,13 +84,15 @@ pub struct Limits {
     /// Manifests per repository; one more is refused until some are deleted. Default 10,000.
     pub manifests_max: usize,
     /// A blob that no manifest refers to may belong to a push that is under way; it stays for so long
-    /// after somebody relied on it. Default 1 hour, far more than [`Limits::push_max`].
+    /// after it was last needed. A manifest that was pushed by digest is not pruned for as long. Default 1 hour, far more than [`Limits::push_max`].
     pub grace: Duration,
     /// How long to wait for another server's answer, or for the next piece of a blob from it. Default 5 s.
     pub sibling_idle: Duration,
     /// How long a push may take to bring its blobs to enough servers. What was copied until then stays, so that
     /// the next try goes on from there. Default 200 s, so that clients that wait for 4 minutes learn the reason.
     pub push_max: Duration,
+    /// The interval at which every blob is verified. Default 6 hours.
+    pub scrub_every: Duration,
 }
 
 impl Default for Limits {
@@ -83,13 +100,14 @@ impl Default for Limits {
         Self {
             blob_bytes_max: 512 << 20,
             manifest_bytes_max: 4 << 20,
-            uploads_max: 64,
+            uploads_max: 1024,
             upload_idle: Duration::from_secs(15 * 60),
             body_idle: Duration::from_secs(60),
             manifests_max: 10_000,
             grace: Duration::from_secs(60 * 60),
             sibling_idle: Duration::from_secs(5),
             push_max: Duration::from_secs(200),
+            scrub_every: Duration::from_secs(6 * 60 * 60),
         }
     }
 }
@@ -134,6 +152,7 @@ struct Inner {
     /// Places for manifests being pushed.
     pushes: Semaphore,
     _upkeep: AbortOnDropHandle<()>,
+    _scrub: AbortOnDropHandle<()>,
 }
 
 impl std::fmt::Debug for Registry {
@@ -233,12 +252,14 @@ impl Registry {
             catalog,
             kept,
         };
+        let scrub = scrub::run(index.clone(), copies.clone());
         Self {
             inner: Arc::new(Inner {
                 limits,
                 copies,
                 index,
-                pushes: Semaphore::new(limits.uploads_max),
+                pushes: Semaphore::new(limits.uploads_max.min(PUSHES_MAX)),
+                _scrub: AbortOnDropHandle::new(tokio::spawn(scrub)),
                 _upkeep: AbortOnDropHandle::new(tokio::spawn(upkeep.run())),
             }),
         }
@@ -250,7 +271,7 @@ impl Registry {
         http::router(self.clone())
     }
 
-    /// Where the other servers ask for blobs and bring them (`/euston/v1/blobs/sha256/HEX`; [`HttpSiblings`] is
+    /// Where the other servers exchange blobs and forward uploads (below `/euston/v1`; [`HttpSiblings`] is
     /// the other end), to be merged into the API server's router. `may` says, by a request's extensions,
     /// whether it comes from a server of the cluster; others are answered 403.
     pub fn sibling_router(

@@ -56,8 +56,7 @@ where
         digest: Digest,
         content: Option<(u64, BlobStream)>,
     ) -> Result<Response<Body>, SiblingError> {
-        let uri = format!("{}{}", sibling.trim_end_matches('/'), door::path(&digest));
-        let mut request = Request::builder().method(method).uri(uri);
+        let mut request = Request::builder().method(method).uri(door::path(&digest));
         let body = match content {
             Some((size, content)) => {
                 request = request.header(CONTENT_LENGTH, size);
@@ -65,9 +64,20 @@ where
             }
             None => Body::empty(),
         };
-        let body = body.map_err(Into::into).boxed_unsync();
-        let request = request
-            .body(body)
+        let request = request.body(body);
+        let request = request.map_err(|e| SiblingError::new(e.to_string()))?;
+        self.send_to(sibling, request).await
+    }
+
+    async fn send_to(
+        &self,
+        sibling: &str,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, SiblingError> {
+        let mut request = request.map(|body| body.map_err(Into::into).boxed_unsync());
+        let uri = format!("{}{}", sibling.trim_end_matches('/'), request.uri());
+        *request.uri_mut() = uri
+            .parse()
             .map_err(|e| SiblingError::new(format!("its address cannot be used: {e}")))?;
         let answered = (self.send)(request).await;
         answered
@@ -131,6 +141,14 @@ where
             StatusCode::CREATED => Ok(()),
             _ => Err(refusal(response).await),
         }
+    }
+
+    async fn send(
+        &self,
+        sibling: &str,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, SiblingError> {
+        self.send_to(sibling, request).await
     }
 }
 

@@ -14,6 +14,10 @@ pub(super) enum Route {
     Catalog,
     /// `/v2/NAME/tags/list`
     Tags { name: String },
+    /// `/v2/NAME/_euston/images`
+    Images { name: String },
+    /// `/v2/NAME/_euston/unused`
+    Unused { name: String },
     /// `/v2/NAME/manifests/REFERENCE`
     Manifest { name: String, version: Version },
     /// `/v2/NAME/blobs/DIGEST`
@@ -52,6 +56,12 @@ pub(super) fn parse(path: &str) -> Result<Route, RouteError> {
     };
     if let Some(name) = rest.strip_suffix("/tags/list") {
         return Ok(Route::Tags { name: named(name)? });
+    }
+    if let Some(name) = rest.strip_suffix("/_euston/images") {
+        return Ok(Route::Images { name: named(name)? });
+    }
+    if let Some(name) = rest.strip_suffix("/_euston/unused") {
+        return Ok(Route::Unused { name: named(name)? });
     }
     if let Some(name) = rest
         .strip_suffix("/blobs/uploads/")
@@ -184,6 +194,15 @@ mod tests {
                 "/v2/a/blobs/sha256:1".into(),
                 Err(RouteError::BadDigest("sha256:1".into())),
             ),
+            (
+                "/v2/a/b/_euston/images".into(),
+                Ok(Route::Images { name: name("a/b") }),
+            ),
+            (
+                "/v2/a/_euston/unused".into(),
+                Ok(Route::Unused { name: name("a") }),
+            ),
+            ("/v2/_euston/unused".into(), Err(RouteError::NoSuchPath)),
             ("/v2/a".into(), Err(RouteError::NoSuchPath)),
             ("/v2/a/referrers/x".into(), Err(RouteError::NoSuchPath)),
             ("/v2x/a/tags/list".into(), Err(RouteError::NoSuchPath)),

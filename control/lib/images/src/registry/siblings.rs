@@ -1,8 +1,10 @@
 //! The other servers of a cluster, as far as the registry needs them.
 
 use async_trait::async_trait;
+use axum::body::Body;
 use bytes::Bytes;
 use futures::stream::BoxStream;
+use http::{Request, Response};
 
 use crate::Digest;
 
@@ -57,6 +59,20 @@ pub trait Siblings: Send + Sync + 'static {
         size: u64,
         content: BlobStream,
     ) -> Result<(), SiblingError>;
+
+    /// Sends a request, whose URI is a path, to the server's [`sibling_router`](super::Registry::sibling_router).
+    /// Without it, an upload must continue on the server where it began.
+    ///
+    /// # Errors
+    /// When the server did not answer.
+    async fn send(
+        &self,
+        sibling: &str,
+        _request: Request<Body>,
+    ) -> Result<Response<Body>, SiblingError> {
+        let why = format!("requests cannot be sent to {sibling}");
+        Err(SiblingError::new(why))
+    }
 }
 
 /// The siblings of the only server.

@@ -1,8 +1,8 @@
 //! What a server does on its own: fetches the blobs that it lacks, removes those that nobody
 //! uses, and once takes over an index that was kept in files.
 //!
-//! Level-driven: each round looks at everything anew. A change of the index, a retry that is due
-//! or the clock begins the next one.
+//! Level-driven: each round looks at everything anew. A change of the index, a damaged blob, a retry
+//! that is due or the clock begins the next one.
 
 use std::collections::HashMap;
 use std::fs;
@@ -70,6 +70,7 @@ impl Upkeep {
         loop {
             // Before the round reads, so that what changes meanwhile begins another one.
             changes.borrow_and_update();
+            self.copies.uploads.expire();
             self.take_over().await;
             let wait = match self.round(&mut backlog).await {
                 Ok(wait) => {
@@ -86,6 +87,7 @@ impl Upkeep {
             };
             tokio::select! {
                 Ok(()) = changes.changed() => {}
+                () = self.copies.blobs.dropped.notified() => {}
                 () = tokio::time::sleep(wait) => {}
             }
             tokio::time::sleep(ROUND_PAUSE).await;
@@ -111,7 +113,10 @@ impl Upkeep {
             .buffer_unordered(COPIES_AT_ONCE);
         while let Some((digest, outcome)) = copied.next().await {
             let failure = outcome.err().map(|missing| match missing {
-                Missing::Nowhere => "no server has it".to_owned(),
+                Missing::Nowhere => {
+                    let images = self.index.describe_images(&digest);
+                    format!("no server has an intact copy; push {images} again")
+                }
                 Missing::Unreachable(why) => why,
             });
             backlog.tried(digest, failure, Instant::now());

@@ -17,6 +17,9 @@ use tokio::time::{Instant, timeout};
 use super::{Limits, OpenError};
 use crate::Digest;
 
+/// When there is no room for another upload, one of the same repository is discarded only if it has been idle for so long.
+const ABANDONED_AFTER: Duration = Duration::from_secs(10);
+
 /// A file that goes away with this, unless it is moved elsewhere before.
 pub(super) struct Scratch(PathBuf);
 
@@ -36,7 +39,8 @@ impl Drop for Scratch {
 /// One upload.
 pub(super) struct Upload {
     scratch: Scratch,
-    file: File,
+    /// Closed between requests, so that abandoned uploads hold no file descriptors.
+    file: Option<File>,
     hasher: Sha256,
     size: u64,
 }
@@ -58,10 +62,23 @@ impl Upload {
         let file = File::create_new(&path).await?;
         Ok(Self {
             scratch: Scratch(path),
-            file,
+            file: Some(file),
             hasher: Sha256::new(),
             size: 0,
         })
+    }
+
+    async fn file(&mut self) -> io::Result<&mut File> {
+        let file = match self.file.take() {
+            Some(file) => file,
+            None => {
+                File::options()
+                    .append(true)
+                    .open(self.scratch.path())
+                    .await?
+            }
+        };
+        Ok(self.file.insert(file))
     }
 
     /// Where the bytes are.
@@ -82,11 +99,23 @@ impl Upload {
         bytes_max: u64,
         idle: Duration,
     ) -> Result<(), AppendError> {
+        let received = self.receive(body, bytes_max, idle).await;
+        self.flush().await.map_err(AppendError::Io)?;
+        self.file = None;
+        received
+    }
+
+    async fn receive(
+        &mut self,
+        body: Body,
+        bytes_max: u64,
+        idle: Duration,
+    ) -> Result<(), AppendError> {
         let mut stream = body.into_data_stream();
         loop {
             let chunk = match timeout(idle, stream.next()).await {
                 Err(_) => return Err(AppendError::Stalled(idle)),
-                Ok(None) => break,
+                Ok(None) => return Ok(()),
                 Ok(Some(Err(e))) => return Err(AppendError::Broken(e)),
                 Ok(Some(Ok(chunk))) => chunk,
             };
@@ -95,24 +124,32 @@ impl Upload {
             }
             self.write(&chunk).await.map_err(AppendError::Io)?;
         }
-        self.flush().await.map_err(AppendError::Io)
     }
 
     /// Appends bytes; they are in the file for others to read after a [`Upload::flush`].
     pub(super) async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all(bytes).await?;
+        self.file().await?.write_all(bytes).await?;
         self.hasher.update(bytes);
         self.size += bytes.len() as u64;
         Ok(())
     }
 
     pub(super) async fn flush(&mut self) -> io::Result<()> {
-        self.file.flush().await
+        self.file().await?.flush().await
     }
 
     /// Syncs the file and hands it out with the digest of its content.
-    pub(super) async fn finish(self) -> io::Result<(Scratch, Digest)> {
-        self.file.sync_all().await?;
+    pub(super) async fn finish(mut self) -> io::Result<(Scratch, Digest)> {
+        // Only flushing reports a failure of the last write.
+        self.flush().await?;
+        let file = self.file().await?;
+        file.sync_all().await?;
+        // A write that failed during an earlier request has been hashed, but is not in the file.
+        let stored = file.metadata().await?.len();
+        if stored != self.size {
+            let why = format!("{stored} of {} bytes were stored", self.size);
+            return Err(io::Error::other(why));
+        }
         Ok((self.scratch, Digest::from_hasher(self.hasher)))
     }
 }
@@ -125,12 +162,21 @@ fn remove(path: &Path) {
     }
 }
 
+/// `None` once the upload was finished or discarded. An async lock: the body is written under it, so
+/// that two requests never mix their bytes.
+pub(super) type SharedUpload = Arc<tokio::sync::Mutex<Option<Upload>>>;
+
 struct Slot {
     repository: String,
     touched: Instant,
-    /// `None` once it was finished or discarded. An async lock: the body is written under it, so
-    /// that two requests never mix their bytes.
-    upload: Arc<tokio::sync::Mutex<Option<Upload>>>,
+    upload: SharedUpload,
+}
+
+impl Slot {
+    /// Whether no request is using it.
+    fn is_idle(&self) -> bool {
+        Arc::strong_count(&self.upload) == 1
+    }
 }
 
 /// Every upload under way, by id.
@@ -161,40 +207,43 @@ impl Uploads {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins an upload and returns its id; `None` if too many are under way.
-    pub(super) async fn begin(&self, repository: &str) -> io::Result<Option<String>> {
+    /// Discards the uploads that have been idle for [`Limits::upload_idle`].
+    pub(super) fn expire(&self) {
+        let idle = self.limits.upload_idle;
+        self.slots()
+            .retain(|_, slot| slot.touched.elapsed() < idle || !slot.is_idle());
+    }
+
+    /// Begins an upload and returns its id. At the limit, it replaces the upload that has been idle longest. `None` if
+    /// all others are in use, or are new and in the same repository.
+    pub(super) async fn begin(
+        &self,
+        repository: &str,
+    ) -> io::Result<Option<(String, SharedUpload)>> {
+        self.expire();
         let id = uuid::Uuid::new_v4().to_string();
-        let path = self.dir.join(&id);
-        let upload = Arc::new(tokio::sync::Mutex::new(None));
-        {
-            let mut slots = self.slots();
-            let idle = self.limits.upload_idle;
-            slots.retain(|_, slot| {
-                // One whose lock is held is receiving right now.
-                slot.touched.elapsed() < idle || slot.upload.try_lock().is_err()
+        let mut upload = Upload::create(self.dir.join(&id)).await?;
+        upload.file = None;
+        let mut slots = self.slots();
+        if slots.len() >= self.limits.uploads_max {
+            let replaceable = slots.iter().filter(|(_, slot)| {
+                slot.is_idle()
+                    && (slot.repository != repository || slot.touched.elapsed() >= ABANDONED_AFTER)
             });
-            if slots.len() >= self.limits.uploads_max {
+            let oldest = replaceable.min_by_key(|(_, slot)| slot.touched);
+            let Some(oldest) = oldest.map(|(id, _)| id.clone()) else {
                 return Ok(None);
-            }
-            slots.insert(
-                id.clone(),
-                Slot {
-                    repository: repository.to_owned(),
-                    touched: Instant::now(),
-                    upload: Arc::clone(&upload),
-                },
-            );
+            };
+            slots.remove(&oldest);
         }
-        match Upload::create(path).await {
-            Ok(created) => {
-                *upload.lock().await = Some(created);
-                Ok(Some(id))
-            }
-            Err(e) => {
-                self.forget(&id);
-                Err(e)
-            }
-        }
+        let upload = Arc::new(tokio::sync::Mutex::new(Some(upload)));
+        let slot = Slot {
+            repository: repository.to_owned(),
+            touched: Instant::now(),
+            upload: Arc::clone(&upload),
+        };
+        slots.insert(id.clone(), slot);
+        Ok(Some((id, upload)))
     }
 
     /// A file for bytes that arrive in one go, without an id by which a client could come back.
@@ -202,12 +251,8 @@ impl Uploads {
         Upload::create(self.dir.join(uuid::Uuid::new_v4().to_string())).await
     }
 
-    /// The upload `id` of `repository`, locked by whoever locks it; also marks it as in use.
-    pub(super) fn get(
-        &self,
-        repository: &str,
-        id: &str,
-    ) -> Option<Arc<tokio::sync::Mutex<Option<Upload>>>> {
+    /// The upload `id` of `repository`. Restarts its idle time.
+    pub(super) fn get(&self, repository: &str, id: &str) -> Option<SharedUpload> {
         let mut slots = self.slots();
         let slot = slots.get_mut(id).filter(|s| s.repository == repository)?;
         slot.touched = Instant::now();

@@ -3,7 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 mod elsewhere;
+mod prune;
 mod registry;
+mod repair;
 mod shared;
 mod simulation;
 mod support;
+mod uploads;

@@ -695,6 +695,6 @@ async fn a_blob_damaged_on_disk_is_not_handed_on() {
         let blob = site.dir.join("blobs/sha256").join(Digest::of(MODULE).hex());
         std::fs::write(blob, b"\0asm\x02\0\0\0").unwrap();
         let error = site.client().pull("app:v1").await.unwrap_err().to_string();
-        assert!(error.contains("arrived with the digest"), "{error}");
+        assert!(error.contains("no server has an intact copy"), "{error}");
     }
 }

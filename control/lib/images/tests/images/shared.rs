@@ -124,17 +124,8 @@ async fn a_push_whose_index_answer_was_lost_can_be_repeated() {
 }
 
 #[tokio::test]
-async fn a_client_that_turns_to_another_server_finds_its_blobs_but_not_its_upload() {
+async fn a_client_that_turns_to_another_server_finds_its_blobs() {
     let cluster = Cluster::start(3, limits()).await;
-    let begun = Request::post("/v2/app/blobs/uploads/").body(Body::empty());
-    let begun = cluster.send(0, begun.unwrap()).await;
-    let upload = begun.headers["location"].to_str().unwrap();
-    let go_on = || Request::patch(upload).body(LAYER.into()).unwrap();
-    let elsewhere = cluster.send(1, go_on()).await;
-    assert_eq!(elsewhere.status, StatusCode::NOT_FOUND);
-    assert!(elsewhere.text().contains("BLOB_UPLOAD_UNKNOWN"));
-    assert_eq!(cluster.send(0, go_on()).await.status, StatusCode::ACCEPTED);
-
     for blob in [b"{}", LAYER] {
         cluster.send(0, post_blob("app", blob)).await;
     }

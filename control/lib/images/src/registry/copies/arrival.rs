@@ -14,9 +14,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::io::ReaderStream;
 
 use super::Copies;
-use super::search::{Holder, Missing};
+use super::search::{Effort, Holder, Missing};
 use crate::Digest;
-use crate::registry::http::READ_BYTES;
+use crate::registry::blobs::READ_BYTES;
 use crate::registry::siblings::SiblingError;
 
 /// The end of a blob that readers do not get before its digest was checked. So a wrong blob never
@@ -50,7 +50,7 @@ pub(in crate::registry) struct Incoming {
 }
 
 impl Copies {
-    /// Copies a blob to this server, if it is not here.
+    /// Copies a blob to this server, if it is missing or damaged here.
     pub(in crate::registry) async fn bring(
         self: &Arc<Self>,
         digest: Digest,
@@ -155,7 +155,7 @@ impl Copies {
         if self.blobs.keep(&digest).await?.is_some() {
             return Ok(None);
         }
-        let mut search = self.search(digest);
+        let mut search = self.search(digest, Effort::All);
         let mut attempt = 0;
         loop {
             let holder = search.next().await?;

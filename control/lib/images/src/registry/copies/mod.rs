@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 
 pub(super) use arrival::Incoming;
-pub(super) use search::Missing;
+pub(super) use search::{Effort, Missing};
 pub(super) use spread::TooFew;
 
 use super::Limits;
@@ -33,7 +33,7 @@ pub(super) struct Copies {
     pub(super) blobs: Blobs,
     pub(super) uploads: Uploads,
     pub(super) limits: Limits,
-    siblings: Arc<dyn Siblings>,
+    pub(super) siblings: Arc<dyn Siblings>,
     /// What the index referred to when it was read last: if such a blob is not found, a server
     /// that has it is down.
     referenced: RwLock<Arc<HashSet<Digest>>>,
@@ -73,10 +73,10 @@ impl Copies {
     }
 
     /// The size of a blob, wherever it is; its holder keeps it for as long as an unused blob is kept.
-    pub(super) async fn size(&self, digest: Digest) -> Result<u64, Missing> {
+    pub(super) async fn size(&self, digest: Digest, effort: Effort) -> Result<u64, Missing> {
         match self.blobs.keep(&digest).await? {
             Some(size) => Ok(size),
-            None => Ok(self.search(digest).next().await?.size),
+            None => Ok(self.search(digest, effort).next().await?.size),
         }
     }
 
@@ -96,7 +96,7 @@ impl Copies {
     }
 
     /// Another server's answer to a question, within bounds.
-    async fn answer<T>(
+    pub(super) async fn answer<T>(
         &self,
         limit: Duration,
         asked: impl Future<Output = Result<T, SiblingError>>,

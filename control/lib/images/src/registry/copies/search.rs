@@ -27,6 +27,16 @@ impl From<io::Error> for Missing {
     }
 }
 
+/// When a search gives up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::registry) enum Effort {
+    /// When every server has answered or timed out. A blob that was just uploaded is on only one.
+    All,
+    /// Soon after most have said that they lack the blob. For a client that will then upload it, which repairs it although a
+    /// server is down.
+    Majority,
+}
+
 /// What the servers said so far.
 #[derive(Debug)]
 struct Tally {
@@ -76,13 +86,13 @@ pub(super) struct Search<'a> {
 
 impl Copies {
     /// Asks every other server at once. This one does not have it.
-    pub(super) fn search(&self, digest: Digest) -> Search<'_> {
+    pub(super) fn search(&self, digest: Digest, effort: Effort) -> Search<'_> {
         let siblings = self.siblings.list();
         let tally = Tally {
             servers: siblings.len() + 1,
             without: 1,
             failed: Vec::new(),
-            referenced: self.is_referenced(&digest),
+            referenced: effort == Effort::All && self.is_referenced(&digest),
         };
         let ask = |sibling: String| -> BoxFuture<'_, Answer> {
             Box::pin(async move {
@@ -94,7 +104,10 @@ impl Copies {
         Search {
             asked: siblings.into_iter().map(ask).collect(),
             tally,
-            patience: self.limits.sibling_idle / 10,
+            patience: match effort {
+                Effort::All => self.limits.sibling_idle,
+                Effort::Majority => self.limits.sibling_idle / 10,
+            },
         }
     }
 }

@@ -6,7 +6,7 @@ use tokio_util::io::ReaderStream;
 
 use super::{Copies, majority};
 use crate::Digest;
-use crate::registry::http::READ_BYTES;
+use crate::registry::blobs::READ_BYTES;
 use crate::registry::siblings::SiblingError;
 
 /// Too few servers have the blobs.

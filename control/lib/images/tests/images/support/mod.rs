@@ -52,6 +52,8 @@ pub enum Fault {
     LoseAnswer,
     /// Nothing happens, for ever.
     Hang,
+    /// It arrives after this time.
+    Delay(Duration),
     /// The answer's body has other bytes.
     Lie,
     /// The answer's body ends early.
@@ -178,6 +180,7 @@ impl Net {
         match fault {
             Some(Fault::Refuse) => return Err("connection refused, as was planned".to_owned()),
             Some(Fault::Hang) => std::future::pending().await,
+            Some(Fault::Delay(delay)) => tokio::time::sleep(delay).await,
             _ => {}
         }
         let router = self.servers.lock().unwrap().get(&to).cloned().flatten();
@@ -185,7 +188,7 @@ impl Net {
         let response = router.oneshot(request.map(Body::new)).await.unwrap();
         let (parts, body) = response.into_parts();
         let body = match fault {
-            None => body,
+            None | Some(Fault::Delay(_)) => body,
             Some(Fault::LoseAnswer) => return Err("connection reset".to_owned()),
             Some(fault) => {
                 let mut bytes = body.collect().await.unwrap().to_bytes().to_vec();

@@ -1,0 +1,60 @@
+//! Query parameters and response headers that several handlers share.
+
+use axum::response::{IntoResponse, Response};
+use http::header::LOCATION;
+use http::{HeaderName, StatusCode};
+
+use super::error::OciError;
+use crate::Digest;
+
+pub(super) const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
+/// Names in one page of the catalogue or of a tag list, unless fewer are asked for.
+const PAGE_MAX: usize = 1000;
+
+/// The query's parameters that the registry knows.
+#[derive(Default)]
+pub(super) struct Query {
+    pub(super) digest: Option<String>,
+    pub(super) mount: Option<String>,
+    n: Option<String>,
+    pub(super) last: Option<String>,
+}
+
+impl Query {
+    pub(super) fn parse(query: Option<&str>) -> Self {
+        let mut found = Self::default();
+        for (key, value) in form_urlencoded::parse(query.unwrap_or("").as_bytes()) {
+            match key.as_ref() {
+                "digest" => found.digest = Some(value.into_owned()),
+                "mount" => found.mount = Some(value.into_owned()),
+                "n" => found.n = Some(value.into_owned()),
+                "last" => found.last = Some(value.into_owned()),
+                _ => {}
+            }
+        }
+        found
+    }
+
+    pub(super) fn page_size(&self) -> Result<usize, OciError> {
+        match &self.n {
+            None => Ok(PAGE_MAX),
+            Some(n) => n
+                .parse::<usize>()
+                .map(|n| n.min(PAGE_MAX))
+                .map_err(|_| OciError::bad_page(format!("n={n:?} is not a number"))),
+        }
+    }
+}
+
+pub(super) fn parse_digest(text: &str) -> Result<Digest, OciError> {
+    text.parse()
+        .map_err(|e: crate::digest::DigestError| OciError::digest_invalid(e.to_string()))
+}
+
+pub(super) fn created(location: &str, digest: Digest) -> Response {
+    let headers = [
+        (LOCATION, location.to_owned()),
+        (CONTENT_DIGEST, digest.to_string()),
+    ];
+    (StatusCode::CREATED, headers).into_response()
+}

@@ -1,0 +1,149 @@
+//! Blobs that are damaged on disk.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use bytes::Bytes;
+use euston_images::{Digest, ImageClient, Limits};
+use http::StatusCode;
+use tokio::io::AsyncReadExt;
+
+use crate::support::{Cluster, get, head, manifest, push, until};
+
+const LAYER: &[u8] = b"\0asm\x01\0\0\0";
+/// Other bytes of the same length, a truncated file, and an empty one.
+const DAMAGE: [&[u8]; 3] = [b"\0asm\x02\0\0\0", b"\0asm", b""];
+
+fn limits() -> Limits {
+    Limits {
+        sibling_idle: Duration::from_secs(60),
+        ..Limits::default()
+    }
+}
+
+/// Servers that all have the image `app:v1`.
+async fn replicated(servers: usize, limits: Limits) -> Cluster {
+    let cluster = Cluster::start(servers, limits).await;
+    let pushed = push(cluster.router(0), "app", "v1", LAYER).await;
+    assert_eq!(pushed.status, StatusCode::CREATED);
+    let all = cluster.catalog.references();
+    let everywhere = || all.iter().all(|digest| cluster.copies(digest) == servers);
+    until("every server has the image", everywhere).await;
+    cluster
+}
+
+fn client(cluster: &Cluster, index: usize) -> ImageClient {
+    ImageClient::new(kube::Client::new(cluster.router(index), "default"))
+}
+
+#[tokio::test]
+async fn a_read_replaces_a_damaged_copy_with_the_only_intact_one() {
+    let (cluster, digest) = (replicated(3, limits()).await, Digest::of(LAYER));
+    for damage in DAMAGE {
+        for index in [0, 1] {
+            std::fs::write(cluster.blob(index, &digest), damage).unwrap();
+        }
+        let answer = cluster
+            .send(0, get(format!("/v2/app/blobs/{digest}")))
+            .await;
+        assert_eq!(answer.body.unwrap(), LAYER);
+        let found = cluster
+            .send(1, head(format!("/v2/app/blobs/{digest}")))
+            .await;
+        assert_eq!(found.headers["content-length"], "8");
+        until("all copies are intact", || cluster.copies(&digest) == 3).await;
+    }
+}
+
+#[tokio::test]
+async fn a_copy_that_cannot_be_read_is_served_from_another_server() {
+    let (cluster, digest) = (replicated(3, limits()).await, Digest::of(LAYER));
+    let path = cluster.blob(0, &digest);
+    // Opening it succeeds and reading fails, as with a bad sector.
+    std::os::unix::fs::symlink(path.parent().unwrap(), cluster.servers[0].dir.join("link"))
+        .unwrap();
+    std::fs::rename(cluster.servers[0].dir.join("link"), &path).unwrap();
+    let answer = cluster
+        .send(0, get(format!("/v2/app/blobs/{digest}")))
+        .await;
+    assert_eq!(answer.body.unwrap(), LAYER);
+    assert_eq!(cluster.copies(&digest), 3);
+}
+
+#[tokio::test]
+async fn the_scrub_repairs_what_no_client_reads() {
+    let scrub_every = Duration::from_millis(50);
+    let cluster = replicated(
+        3,
+        Limits {
+            scrub_every,
+            ..limits()
+        },
+    )
+    .await;
+    let all = cluster.catalog.references();
+    for (index, digest) in all.iter().enumerate() {
+        std::fs::write(cluster.blob(index, digest), DAMAGE[index]).unwrap();
+    }
+    let intact = || all.iter().all(|digest| cluster.copies(digest) == 3);
+    until("all copies are intact", intact).await;
+}
+
+#[tokio::test]
+async fn a_push_replaces_a_blob_that_is_damaged_on_every_running_server() {
+    for (servers, running) in [(1, 1), (3, 3), (3, 2)] {
+        let (mut cluster, digest) = (replicated(servers, limits()).await, Digest::of(LAYER));
+        (running..servers).for_each(|index| cluster.kill(index));
+        for damage in DAMAGE {
+            for index in 0..running {
+                std::fs::write(cluster.blob(index, &digest), damage).unwrap();
+            }
+            let (client, wasm) = (client(&cluster, 0), Bytes::from_static(LAYER));
+            client.push("app:v1", wasm).await.unwrap();
+            assert_eq!(client.pull("app:v1").await.unwrap().wasm, LAYER);
+            until("all copies are intact", || {
+                cluster.copies(&digest) == servers
+            })
+            .await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_backup_reads_intact_content_or_learns_which_images_are_lost() {
+    let (cluster, digest) = (replicated(3, limits()).await, Digest::of(LAYER));
+    let registry = cluster.servers[0].registry.as_ref().unwrap();
+    std::fs::write(cluster.blob(0, &digest), DAMAGE[0]).unwrap();
+    let (mut file, size) = registry.open_blob(digest).await.unwrap();
+    let mut content = Vec::new();
+    file.read_to_end(&mut content).await.unwrap();
+    assert_eq!((&content[..], size), (LAYER, 8));
+
+    push(cluster.router(1), "team/copy", "v2", LAYER).await;
+    push(cluster.router(1), "other", "v1", b"other").await;
+    for (index, damage) in DAMAGE.iter().enumerate() {
+        std::fs::write(cluster.blob(index, &digest), damage).unwrap();
+    }
+    assert!(
+        registry
+            .retain_referenced()
+            .await
+            .unwrap()
+            .contains(&digest)
+    );
+    let error = registry.open_blob(digest).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::NotFound);
+    let expect = "of the images app:v1, team/copy:v2: no server has an intact copy";
+    assert!(error.to_string().contains(expect), "{error}");
+}
+
+#[tokio::test]
+async fn an_image_whose_manifest_is_lost_can_be_listed_and_deleted() {
+    let cluster = replicated(1, limits()).await;
+    let digest = Digest::of(manifest(LAYER).to_string().as_bytes());
+    std::fs::write(cluster.blob(0, &digest), "").unwrap();
+    let client = client(&cluster, 0);
+    assert_eq!(client.list().await.unwrap()[0].digest, digest);
+    client.delete("app:v1").await.unwrap();
+    assert!(cluster.catalog.contents().is_empty());
+}
