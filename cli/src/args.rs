@@ -372,7 +372,7 @@ pub(crate) enum ImageCommand {
         #[arg(value_name = "NAME:TAG")]
         name: String,
     },
-    /// List the images
+    /// List the images, including untagged ones
     List,
     /// Show an image's type, capabilities, imports, exports, size and digest
     Inspect {
@@ -386,6 +386,15 @@ pub(crate) enum ImageCommand {
         /// NAME:TAG or NAME@DIGEST
         #[arg(value_name = "NAME:TAG")]
         name: String,
+    },
+    /// Delete the untagged images that no workload, revision or standby uses
+    Prune {
+        /// Repositories to prune [default: all in which you may delete]
+        #[arg(value_name = "NAME")]
+        repositories: Vec<String>,
+        /// Only print what would be deleted
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 

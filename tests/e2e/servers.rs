@@ -2,6 +2,7 @@
 //! of a machine, what is saved and brought back.
 
 mod backup;
+mod balancer;
 mod certificates;
 mod cloud;
 mod code;

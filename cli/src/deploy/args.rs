@@ -18,6 +18,9 @@ pub(crate) struct DeployArgs {
     /// Namespace [default: that of the kubeconfig context]
     #[arg(short, long, value_parser = |text: &str| checked(text, names::dns1123_label))]
     pub(super) namespace: Option<String>,
+    /// Repository of the image in the cluster's registry, such as team/app [default: the workload's name]
+    #[arg(long, value_name = "NAME", value_parser = repository)]
+    pub(super) repository: Option<String>,
     /// Set an environment variable; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = env)]
     pub(super) env: Vec<(String, String)>,
@@ -104,6 +107,14 @@ fn duration(text: &str) -> Result<Duration, String> {
     match euston_api::cron::duration(text).map(u64::try_from) {
         Ok(Ok(nanos @ 1..)) => Ok(Duration::from_nanos(nanos)),
         _ => Err("expected a duration such as 30s or 5m".into()),
+    }
+}
+
+fn repository(text: &str) -> Result<String, String> {
+    match text.parse::<euston_images::Reference>() {
+        Ok(reference) if reference.name == text => Ok(reference.name),
+        Ok(_) => Err("expected a name without a host, tag or digest".to_owned()),
+        Err(error) => Err(error.to_string()),
     }
 }
 

@@ -29,6 +29,7 @@ impl Artifact {
             }
             error.context(format!("cannot deploy {}", args.path.display()))
         })?;
+        let source = source.auto_pruned();
         let problems = source.problems();
         ensure!(
             problems.is_empty(),
@@ -51,7 +52,7 @@ impl Artifact {
         let plan = Plan::new(
             args,
             guest,
-            &source.digest().to_string(),
+            &source.package().digest().to_string(),
             config.transpose()?,
         )?;
         Ok(Self {

@@ -45,6 +45,7 @@ impl Workload {
 
 pub(super) struct Plan {
     pub(super) name: String,
+    pub(super) repository: String,
     pub(super) image: String,
     pub(super) workload: Workload,
     pub(super) env: BTreeMap<String, String>,
@@ -69,8 +70,10 @@ impl Plan {
             .variable
             .iter()
             .map(|(name, value)| (variable_env_name(name), value.clone()));
+        let repository = args.repository.clone().unwrap_or_else(|| name.clone());
         let mut plan = Self {
-            image: format!("{name}@{digest}"),
+            image: format!("{repository}@{digest}"),
+            repository,
             name,
             workload: workload(args, guest)?,
             env: args.env.iter().cloned().chain(variables).collect(),

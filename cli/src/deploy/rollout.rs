@@ -144,18 +144,20 @@ async fn apply(
         }
         target.apply(&object, true).await?;
     }
-    source
-        .push(
-            &ImageClient::new(target.client.clone()),
-            &format!("{name}:deploy"),
-        )
-        .await?;
+    // The tag moves last. Until then the registry protects the image from pruning, which a tag would not do if
+    // another deployment of the same name moved it.
+    let (images, tag) = (
+        ImageClient::new(target.client.clone()),
+        format!("{}:deploy", plan.repository),
+    );
+    images.push_untagged(&tag, source.package()).await?;
     for kind in obsolete {
         target.delete(kind, name).await?;
     }
     for object in &objects {
         target.apply(object, false).await?;
     }
+    images.push_tag(&tag, source.package()).await?;
     Ok(replicas)
 }
 
@@ -194,7 +196,7 @@ async fn observe(target: &Target, plan: &Plan) -> anyhow::Result<Progress> {
     ensure!(!workload.is_null(), "{} {name} was deleted", kind(plan));
     let containers = &workload["spec"]["template"]["spec"]["containers"];
     // Admission may have added a registry to the name.
-    let digest = plan.image.trim_start_matches(name.as_str());
+    let digest = plan.image.trim_start_matches(plan.repository.as_str());
     ensure!(
         items(containers)
             .iter()

@@ -2,6 +2,7 @@
 
 mod check;
 mod inspect;
+mod prune;
 mod report;
 mod source;
 
@@ -98,7 +99,7 @@ async fn execute(
             }
         }
         ImageCommand::List => {
-            let listed = images.list().await?;
+            let listed = images.list_all().await?;
             match format {
                 Format::Json => output::json(&listed),
                 Format::Text => output::text(&list(&listed)),
@@ -106,8 +107,19 @@ async fn execute(
         }
         // It may need no cluster.
         ImageCommand::Inspect { .. } => Ok(()),
+        ImageCommand::Prune {
+            repositories,
+            dry_run,
+        } => {
+            let names = repositories
+                .iter()
+                .map(|name| local_name(name, url).to_owned());
+            prune::run(images, names.collect(), dry_run, format).await
+        }
         ImageCommand::Delete { name } => {
-            images.delete(local_name(&name, url)).await?;
+            for warning in images.delete_with_warnings(local_name(&name, url)).await? {
+                eprintln!("warning: {name}: {warning}");
+            }
             match format {
                 Format::Json => output::json(&json!({"deleted": name})),
                 Format::Text => output::text(&format!("{name} deleted\n")),
@@ -155,7 +167,7 @@ fn list(listed: &[Listed]) -> String {
             let digest = l.digest.hex();
             vec![
                 l.name.clone(),
-                l.tag.clone(),
+                if l.tag.is_empty() { "<none>" } else { &l.tag }.to_owned(),
                 digest.get(..12).unwrap_or(&digest).to_owned(),
                 output::size(l.size),
                 l.created.clone().unwrap_or_else(|| "<unknown>".to_owned()),

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::bail;
 use bytes::Bytes;
-use euston_images::{Digest, ImageClient, Package, Pushed};
+use euston_images::Package;
 use euston_sandbox::ImageInfo;
 use euston_spin::{MANIFEST_FILE, Project};
 
@@ -83,17 +83,15 @@ impl Source {
         self.verdict.warnings.clone()
     }
 
-    /// The digest of the image that [`Self::push`] stores. It does not depend on the time.
-    pub(crate) fn digest(&self) -> Digest {
-        self.package.digest()
+    /// Has the registry remove the image once it is untagged and unused.
+    pub(crate) fn auto_pruned(mut self) -> Self {
+        self.package = self.package.auto_pruned();
+        self
     }
 
-    /// Pushes it as `name`.
-    ///
-    /// # Errors
-    /// When the name is invalid, or the registry cannot be reached or refuses.
-    pub(crate) async fn push(&self, images: &ImageClient, name: &str) -> anyhow::Result<Pushed> {
-        Ok(images.push_package(name, &self.package).await?)
+    /// The image. Its digest does not depend on the time.
+    pub(crate) fn package(&self) -> &Package {
+        &self.package
     }
 }
 

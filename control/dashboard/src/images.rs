@@ -39,7 +39,7 @@ fn unusable(error: impl ToString) -> Failure {
 
 pub(crate) async fn list(shared: &Shared) -> Result<Value, Failure> {
     let images = ImageClient::new(shared.cluster.client.clone());
-    let listed = timeout(LIST_TIMEOUT, images.list()).await;
+    let listed = timeout(LIST_TIMEOUT, images.list_all()).await;
     Ok(json!(listed.map_err(timed_out)??))
 }
 

@@ -9,7 +9,7 @@ use super::users::{Kubectl, kubeconfig, run, status};
 use crate::cluster::{Cluster, binary, guest};
 
 /// The YAML block of the manual's section.
-fn recipe() -> &'static str {
+pub(super) fn recipe() -> &'static str {
     let manual = include_str!("../../../docs/guides/images.md");
     let (_, section) = manual.split_once("## Push rights for a team").unwrap();
     let (_, block) = section.split_once("```yaml\n").unwrap();
@@ -46,6 +46,28 @@ async fn a_team_changes_only_its_own_repositories() {
         let error = push(&counter, name).unwrap_err();
         assert!(error.contains("403"), "{name}: {error}");
     }
+
+    admin(
+        "create rolebinding ci --clusterrole=edit --serviceaccount=shop:ci -n shop",
+        "",
+    );
+    let deploy = |flags: &[&str]| {
+        let mut command = Command::new(binary());
+        command.args(["deploy", &hello, "-n", "shop", "-o", "json"]);
+        run(command.args(flags).arg("--kubeconfig").arg(&team), "")
+    };
+    let error = deploy(&[]).unwrap_err();
+    assert!(
+        error.contains(r#"shop:ci" cannot post path "/v2/hello/"#),
+        "{error}"
+    );
+    let error = deploy(&["--repository", "shop/hello:v1"]).unwrap_err();
+    assert!(error.contains("without a host, tag or digest"), "{error}");
+    let deployed = deploy(&["--repository", "shop/hello"]).unwrap();
+    assert!(
+        deployed.contains(r#""image":"shop/hello@sha256:"#),
+        "{deployed}"
+    );
 
     let blob = Digest::of(&std::fs::read(&hello).unwrap());
     for (method, path, code) in [

@@ -12,7 +12,7 @@ import { ImageCapabilities } from "./capabilities";
 
 export function ImagesPage(): VNode {
   const [filter, setFilter] = useState("");
-  const id = ({ name, tag }: Image): string => `${name}:${tag}`;
+  const id = ({ name, tag, digest }: Image): string => (tag ? `${name}:${tag}` : `${name}@${digest}`);
   return (
     <>
       <Header title="Images">
@@ -25,7 +25,7 @@ export function ImagesPage(): VNode {
           filter={filter}
           empty={<Empty title="No images">Deploy a .wasm file, or push one with euston image push.</Empty>}
           columns={{
-            Image: (image) => <a href={href("images", id(image))}>{id(image)}</a>,
+            Image: (image) => <a href={href("images", id(image))}>{image.tag ? id(image) : `${image.name} (untagged)`}</a>,
             Digest: (image) => <code title={image.digest}>{shortImage(image.digest)}</code>,
             Size: (image) => bytes(image.size),
             Age: (image) => age(image.created),
