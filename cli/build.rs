@@ -1,4 +1,4 @@
-//! Adds the linker options that make a release binary smaller, where they work.
+//! For release builds: records the commit, and adds the linker options that make the binary smaller where they work.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -16,6 +16,9 @@ fn main() {
     if !env::var("PROFILE").is_ok_and(|profile| profile == "release") {
         return;
     }
+    if let Some(commit) = commit() {
+        println!("cargo::rustc-env=EUSTON_COMMIT={commit}");
+    }
     if link_probe(FOLD).is_some() {
         println!("cargo::rustc-link-arg-bins={FOLD}");
     }
@@ -23,6 +26,24 @@ fn main() {
     if uses_host_libc() && link_probe(PACK_RELOCATIONS).is_some_and(|probe| runs(&probe)) {
         println!("cargo::rustc-link-arg-bins={PACK_RELOCATIONS}");
     }
+}
+
+/// The checked-out commit, unless the sources are no Git checkout or the caller has set `EUSTON_COMMIT`.
+fn commit() -> Option<String> {
+    println!("cargo::rerun-if-env-changed=EUSTON_COMMIT");
+    if env::var_os("EUSTON_COMMIT").is_some() || !Path::new("../.git").exists() {
+        return None;
+    }
+    let git = |arguments: &[&str]| {
+        let output = Command::new("git").arg("rev-parse").args(arguments).output();
+        let output = output.ok().filter(|output| output.status.success())?;
+        Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
+    };
+    let log = git(&["--git-path", "logs/HEAD"])?;
+    if Path::new(&log).exists() {
+        println!("cargo::rerun-if-changed={log}");
+    }
+    git(&["--short=8", "HEAD"])
 }
 
 /// False if another target or a configured linker may select an older C library than this machine's.

@@ -9,7 +9,9 @@ use crate::{cluster, output};
 
 /// The Kubernetes API that this program serves and speaks.
 const KUBERNETES: &str = "v1.37.0";
-/// A cluster that does not answer in this time is reported as such.
+/// Set by `build.rs` for release builds, or by the packager.
+const COMMIT: Option<&str> = option_env!("EUSTON_COMMIT");
+/// For the cluster's response.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Prints the versions of program and cluster; a cluster that cannot be asked is not an error.
@@ -25,7 +27,7 @@ pub(crate) async fn run(args: &VersionArgs, global: &Global) -> anyhow::Result<(
     };
     match global.output {
         Format::Json => output::json(&json!({
-            "client": {"version": client, "kubernetes": KUBERNETES},
+            "client": {"version": client, "kubernetes": KUBERNETES, "commit": COMMIT},
             "server": match &server {
                 Some(Ok((url, version))) => json!({"url": url, "version": version}),
                 Some(Err(e)) => json!({"error": e}),
@@ -34,6 +36,7 @@ pub(crate) async fn run(args: &VersionArgs, global: &Global) -> anyhow::Result<(
         })),
         Format::Text => {
             let mut text = format!("Client: euston {client} (Kubernetes {KUBERNETES})\n");
+            text.extend(COMMIT.map(|commit| format!("Commit: {commit}\n")));
             match server {
                 Some(Ok((url, version))) => text.push_str(&format!("Server: {version} at {url}\n")),
                 Some(Err(e)) => text.push_str(&format!("Server: unknown: {e}\n")),
