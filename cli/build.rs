@@ -35,7 +35,10 @@ fn commit() -> Option<String> {
         return None;
     }
     let git = |arguments: &[&str]| {
-        let output = Command::new("git").arg("rev-parse").args(arguments).output();
+        let output = Command::new("git")
+            .arg("rev-parse")
+            .args(arguments)
+            .output();
         let output = output.ok().filter(|output| output.status.success())?;
         Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
     };

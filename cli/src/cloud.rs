@@ -12,7 +12,7 @@ use euston_scheduler::Profile;
 use serde::Deserialize;
 
 use crate::args::{DevArgs, ServerArgs, duration};
-use crate::place::Place;
+use crate::data_dir::DataDir;
 use crate::plane::Pki;
 use crate::registration::Provider;
 
@@ -68,7 +68,7 @@ struct Host<'a> {
     owns_agents: bool,
 }
 
-pub(crate) fn of_dev(args: &DevArgs, place: &Place, pki: &Pki) -> anyhow::Result<Option<Cloud>> {
+pub(crate) fn of_dev(args: &DevArgs, place: &DataDir, pki: &Pki) -> anyhow::Result<Option<Cloud>> {
     let url = format!("https://127.0.0.1:{}", args.api_port);
     args.cloud.build(Host {
         provider: args.pods.registration.cloud_provider,

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use clap::Args;
-use euston_agent::{AgentConfig, PortWish};
+use euston_agent::{AgentConfig, ListenPort};
 
 /// The ports of a node that are for the world outside.
 #[derive(Args, Debug, Clone)]
@@ -11,10 +11,10 @@ pub(crate) struct GatewayArgs {
     /// HTTP port for Ingresses on each node's address, or `off` [default: 80 if permitted, else the first free port
     /// from 8080]
     #[arg(long, value_name = "PORT", value_parser = wish)]
-    pub(crate) ingress_http: Option<PortWish>,
+    pub(crate) ingress_http: Option<ListenPort>,
     /// HTTPS port for Ingresses, or `off` [default: 443 if permitted, else the first free port from 8443]
     #[arg(long, value_name = "PORT", value_parser = wish)]
-    pub(crate) ingress_https: Option<PortWish>,
+    pub(crate) ingress_https: Option<ListenPort>,
     /// Additional local address, such as an IPv6 one, for node ports, Ingresses and DNS; may be repeated
     #[arg(long, value_name = "IP")]
     pub(crate) also_at: Vec<IpAddr>,
@@ -33,12 +33,12 @@ impl GatewayArgs {
     }
 }
 
-fn wish(text: &str) -> Result<PortWish, String> {
+fn wish(text: &str) -> Result<ListenPort, String> {
     if text == "off" {
-        return Ok(PortWish::Off);
+        return Ok(ListenPort::Off);
     }
     match text.parse() {
-        Ok(port) if port > 0 => Ok(PortWish::Fixed(port)),
+        Ok(port) if port > 0 => Ok(ListenPort::Fixed(port)),
         _ => Err("a port from 1 to 65535 is expected, or off".to_owned()),
     }
 }
@@ -50,8 +50,8 @@ mod tests {
     #[test]
     fn ports_are_numbers_or_off() {
         for (text, expect) in [
-            ("80", Some(PortWish::Fixed(80))),
-            ("off", Some(PortWish::Off)),
+            ("80", Some(ListenPort::Fixed(80))),
+            ("off", Some(ListenPort::Off)),
             ("0", None),
             ("70000", None),
             ("auto", None),

@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
 use crate::args::{Format, Global};
-use crate::place::Place;
+use crate::data_dir::DataDir;
 use crate::server::{backup, retirement};
 use crate::{cluster, machine, output, permissions};
 
@@ -195,7 +195,7 @@ fn show(file: &Path, found: &SnapshotStatus, format: Format) -> anyhow::Result<(
 /// A new cluster of one server with what a file holds.
 async fn restore(file: &Path, name: &str, data_dir: &Path, format: Format) -> anyhow::Result<()> {
     let name = machine::name(Some(name))?;
-    let place = Place::open(Some(data_dir), "")?.lock().await?;
+    let place = DataDir::open(Some(data_dir), "")?.lock().await?;
     let config = raft_store::Config::new(name.clone(), place.store());
     let (path, skipped) = (file.to_owned(), revisions_to_skip());
     let group = tokio::task::spawn_blocking(move || raft_store::restore(&path, &config, skipped))
@@ -221,7 +221,7 @@ async fn force_new(data_dir: &Path, format: Format) -> anyhow::Result<()> {
     let store = if alone {
         data_dir.to_owned()
     } else {
-        Place::open(Some(data_dir), "")?.store()
+        DataDir::open(Some(data_dir), "")?.store()
     };
     if raft_store::Config::new("", &store).is_begun() {
         permissions::restrict(&store, permissions::OF_STORE);

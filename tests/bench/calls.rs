@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use euston_network::{
-    Body, Caller, HttpHandler, OutsideClient, OutsideConfig, PodNet, PodNetConfig, RemoteTransport,
+    Body, Caller, EgressClient, HttpHandler, OutsideConfig, PodNet, PodNetConfig, RemoteTransport,
     SendOptions, ServiceTable, Undelivered, full,
 };
 use http::{Request, Response};
@@ -82,7 +82,7 @@ async fn in_process(seconds: Duration) -> anyhow::Result<f64> {
             service_cidr: "10.96.0.0/16".parse()?,
         },
         Arc::new(ServiceTable::new("node")),
-        OutsideClient::new(OutsideConfig::default()),
+        EgressClient::new(OutsideConfig::default()),
         Arc::new(OneNode),
     );
     net.set_node("node", "10.128.0.0/18".parse()?);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
-use euston_heartbeat::desk::{Desk, Group};
-use euston_heartbeat::{BEAT_PATH, EVERY, Line, Terms};
+use euston_heartbeat::desk::{Group, HeartbeatService};
+use euston_heartbeat::{BEAT_PATH, EVERY, HeartbeatConfig, Line};
 use euston_tests::markdown::{table, thousands};
 use euston_tls::{
     Authority, ClientAuth, HttpsClient, ServeLimits, loopback_sans, serve, server_config,
@@ -84,7 +84,7 @@ pub async fn measure(args: &Args) -> anyhow::Result<Vec<Row>> {
     let authority = Authority::load_or_create(dir.path())?;
     let ca_pem = authority.ca_pem().to_owned();
     let itself = authority.issue_server("server", &["system:masters"], &loopback_sans(1))?;
-    let desk = Desk::start(Arc::new(Leader), Terms::default(), None);
+    let desk = HeartbeatService::start(Arc::new(Leader), HeartbeatConfig::default(), None);
     let tls = server_config(&ca_pem, &itself, ClientAuth::Optional)?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("https://{}", listener.local_addr()?);

@@ -10,8 +10,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::args::AgentArgs;
+use crate::data_dir::DataDir;
 use crate::machine;
-use crate::place::Place;
 
 /// Joins the cluster, or loads the stored identity, and renews it until `stop`. Returns a configuration that
 /// authenticates as the node, and the known servers.
@@ -19,7 +19,7 @@ pub(super) async fn join(
     args: &AgentArgs,
     name: &str,
     address: IpAddr,
-    place: &Place,
+    place: &DataDir,
     stop: &CancellationToken,
 ) -> anyhow::Result<(AgentConfig, Vec<String>)> {
     let join = AgentJoin {

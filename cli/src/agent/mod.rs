@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
 use crate::args::{AgentArgs, Format};
-use crate::place::Place;
+use crate::data_dir::DataDir;
 use crate::registration::Provider;
 use crate::signals::Signals;
 use crate::{machine, node, output, plane};
@@ -92,14 +92,14 @@ struct Node {
     /// Ends the renewal of certificates.
     staying: CancellationToken,
     /// Holds the lock on the data directory.
-    _place: Place,
+    _place: DataDir,
 }
 
 impl Node {
     async fn start(args: &AgentArgs) -> anyhow::Result<Self> {
         let name = machine::name(args.name.as_deref())?;
         let address = machine::address(args.address)?;
-        let place = Place::open(Some(&args.data_dir), "")?.lock().await?;
+        let place = DataDir::open(Some(&args.data_dir), "")?.lock().await?;
         plane::until_free(&[SocketAddr::new(address, args.agent_port)]).await;
         let staying = CancellationToken::new();
         let (mut config, servers) = identity::join(args, &name, address, &place, &staying).await?;

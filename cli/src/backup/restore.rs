@@ -17,7 +17,7 @@ use super::recovery::Marker;
 use super::s3_options::S3Options;
 use super::transfer::{self, Depth};
 use super::volume_entries::{STAGED, State};
-use crate::place::Place;
+use crate::data_dir::DataDir;
 
 /// Inside the data directory, which may be a mount point, so that its entries can be renamed into place.
 const STAGING: &str = ".restore";
@@ -87,7 +87,7 @@ impl Restore<'_> {
     pub(super) async fn run(&self) -> anyhow::Result<Restored> {
         let (location, name) = catalog::find(self.source, self.s3, Clusters::Refuse).await?;
         let existed = self.data_dir.exists();
-        let place = Place::open(Some(self.data_dir), "")?.lock().await?;
+        let place = DataDir::open(Some(self.data_dir), "")?.lock().await?;
         let restored = self.unpack(&location, &name, place.path()).await;
         if let Err(error) = remove(&place.path().join(STAGING)) {
             tracing::warn!(%error, "cannot remove {STAGING} from the data directory");

@@ -7,7 +7,7 @@ use euston_apiserver::encryption::Encryption;
 use euston_tls::Authority;
 use raft_store::{Config, Store};
 
-use crate::place::Place;
+use crate::data_dir::DataDir;
 
 /// Warns if a sole server is about to make a new CA for existing data.
 ///
@@ -17,7 +17,7 @@ pub(crate) async fn check_ca(name: &str, data_dir: &Path) -> anyhow::Result<()> 
     if !data_dir.is_dir() {
         return Ok(());
     }
-    let place = Place::open(Some(data_dir), "")?;
+    let place = DataDir::open(Some(data_dir), "")?;
     let config = Config::new(name, place.store());
     if Authority::exists(&place.pki()) || !config.is_begun() {
         return Ok(());

@@ -8,15 +8,15 @@ use anyhow::Context;
 use axum::Router;
 use euston_agent::Agent;
 use euston_apiserver::{ApiServer, MASTERS};
-use euston_heartbeat::Terms;
-use euston_images::Alone;
+use euston_heartbeat::HeartbeatConfig;
+use euston_images::NoPeers;
 use euston_join::JoinService;
 use kube::Client;
 
 use super::nodes;
 use crate::args::{DevArgs, NODES_MAX};
+use crate::data_dir::DataDir;
 use crate::kubeconfig;
-use crate::place::Place;
 use crate::plane::{self, Parts, Pki, Plane};
 use crate::server::group::StoreGroup;
 
@@ -25,7 +25,7 @@ const AGENT_STOP: Duration = Duration::from_secs(5);
 
 /// A running cluster.
 pub(crate) struct Cluster {
-    pub(crate) place: Place,
+    pub(crate) place: DataDir,
     /// Where the API is served.
     pub(crate) url: String,
     /// The API, in process, with all rights.
@@ -41,7 +41,7 @@ pub(crate) struct Cluster {
 pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
     let api_options = args.api.options()?;
     let provider_keys = args.encryption.load()?;
-    let place = Place::open(args.data_dir.as_deref(), "euston-dev-")?;
+    let place = DataDir::open(args.data_dir.as_deref(), "euston-dev-")?;
     let place = place.lock().await?;
     // Bind the port first: a conflict is the most likely failure, and the cheapest to detect.
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.api_port));
@@ -52,7 +52,7 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
     let listener = plane::listen(address).await?;
     let code = place.code_cache();
     let (store, runtime) = tokio::try_join!(open_store(&place), plane::make_runtime(&code))?;
-    let images = plane::open_registry(&place.images(), &store, Arc::new(Alone)).await?;
+    let images = plane::open_registry(&place.images(), &store, Arc::new(NoPeers)).await?;
     // A handful of signatures and small files; not worth a thread of its own.
     let pki = Pki::open(&place.pki(), &euston_tls::loopback_sans(NODES_MAX))?;
     let url = format!("https://{address}");
@@ -78,7 +78,7 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
         provider_keys,
         terms: group
             .as_ref()
-            .map_or_else(Terms::one_process, |_| Terms::default()),
+            .map_or_else(HeartbeatConfig::one_process, |_| HeartbeatConfig::default()),
     };
     let routes = |api: &ApiServer| {
         let client = api.client("system:euston:join", &[MASTERS]);
@@ -117,7 +117,7 @@ impl Cluster {
     }
 }
 
-async fn open_store(place: &Place) -> anyhow::Result<raft_store::Store> {
+async fn open_store(place: &DataDir) -> anyhow::Result<raft_store::Store> {
     let dir = place.store();
     let config = raft_store::Config::new("dev", &dir);
     Box::pin(raft_store::Store::open(config))

@@ -8,8 +8,8 @@ use euston_sandbox::Runtime;
 use kube::Client;
 
 use crate::args::DevArgs;
+use crate::data_dir::DataDir;
 use crate::node;
-use crate::place::Place;
 use crate::plane::Pki;
 
 /// The default eviction thresholds.
@@ -26,7 +26,7 @@ pub(crate) fn name(number: u8) -> String {
 /// When one cannot start.
 pub(crate) async fn start(
     args: &DevArgs,
-    place: &Place,
+    place: &DataDir,
     url: &str,
     pki: &Pki,
     runtime: &Runtime,
@@ -54,7 +54,7 @@ pub(crate) async fn start(
 
 fn config(
     number: u8,
-    place: &Place,
+    place: &DataDir,
     url: &str,
     pki: &Pki,
     runtime: &Runtime,

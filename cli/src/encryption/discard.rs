@@ -6,13 +6,13 @@ use anyhow::{Context, anyhow, ensure};
 use euston_apiserver::encryption;
 use raft_store::{Config, Store};
 
-use crate::place::Place;
+use crate::data_dir::DataDir;
 
 /// Returns the number of deleted values.
 pub(super) async fn run(name: &str, data_dir: &Path) -> anyhow::Result<usize> {
     let config = Config::new(name, data_dir.join("store"));
     ensure!(config.is_begun(), "{} holds no store", data_dir.display());
-    let _locked = Place::open(Some(data_dir), "")?.lock().await?;
+    let _locked = DataDir::open(Some(data_dir), "")?.lock().await?;
     let store = Box::pin(Store::open(config)).await;
     let store =
         store.with_context(|| format!("cannot open the store in {}", data_dir.display()))?;

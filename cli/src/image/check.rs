@@ -1,7 +1,7 @@
 //! Checks whether guests can run on a node, without compiling them.
 
 use bytes::Bytes;
-use euston_images::{Contents, Needs, world};
+use euston_images::{Contents, ImageRequirements, world};
 use euston_sandbox::{Entries, ImageInfo};
 use euston_spin::{App, Component, Content};
 use serde::Serialize;
@@ -52,14 +52,14 @@ pub(super) struct Binary {
     pub(super) world: Option<String>,
     #[serde(flatten)]
     pub(super) contents: Contents,
-    pub(super) needs: Needs,
+    pub(super) needs: ImageRequirements,
 }
 
 impl From<Contents> for Binary {
     fn from(contents: Contents) -> Self {
         Self {
             world: world(&contents),
-            needs: Needs::of(&contents),
+            needs: ImageRequirements::of(&contents),
             contents,
         }
     }

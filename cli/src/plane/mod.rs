@@ -1,6 +1,6 @@
 //! A control plane in this process: the API server on its port, and controllers and scheduler where the store leads.
 
-mod hearing;
+mod heartbeat;
 mod leading;
 mod parts;
 mod pki;
@@ -15,8 +15,8 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use axum::Router;
 use euston_apiserver::{ApiServer, FrontProxy, ImageCatalog, MASTERS};
-use euston_heartbeat::{Desk, Terms};
-use euston_images::{Registry, Siblings};
+use euston_heartbeat::{HeartbeatConfig, HeartbeatService};
+use euston_images::{Registry, RegistryPeers};
 use euston_sandbox::{Compiler, Runtime, RuntimeConfig};
 use euston_tls::{ClientAuth, HttpsClient, ServeLimits};
 use raft_store::Store;
@@ -53,7 +53,7 @@ pub(crate) struct Config<'a> {
     pub(crate) api_options: euston_apiserver::Options,
     pub(crate) provider_keys: crate::encryption::ProviderKeys,
     /// How soon nodes are missed.
-    pub(crate) terms: Terms,
+    pub(crate) terms: HeartbeatConfig,
 }
 
 /// A running control plane.
@@ -83,8 +83,8 @@ impl Plane {
             identity: config.pki.front_proxy.clone(),
             ca_pem: ca_pem.to_owned(),
         };
-        let members = Arc::new(hearing::Members::new(config.store.clone()));
-        let desk = Desk::start(members, config.terms, Some(node_client.clone()));
+        let members = Arc::new(heartbeat::Members::new(config.store.clone()));
+        let desk = HeartbeatService::start(members, config.terms, Some(node_client.clone()));
         let api_config = euston_apiserver::Config {
             store: config.store.clone(),
             images: config.images,
@@ -247,7 +247,7 @@ pub(crate) async fn listen(address: SocketAddr) -> anyhow::Result<TcpListener> {
 pub(crate) async fn open_registry(
     dir: &Path,
     store: &Store,
-    siblings: Arc<dyn Siblings>,
+    siblings: Arc<dyn RegistryPeers>,
 ) -> anyhow::Result<Registry> {
     let catalog = Arc::new(ImageCatalog::new(store.clone()));
     Ok(Registry::open_shared(dir, catalog, siblings).await?)

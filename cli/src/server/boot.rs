@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::Router;
 use euston_agent::Agent;
-use euston_images::{HttpSiblings, Siblings};
+use euston_images::{HttpSiblings, RegistryPeers};
 use euston_join::client::{JOIN_PATIENCE, ServerJoin, join_server};
 use euston_tls::HttpsClient;
 use kube::Client;
@@ -18,7 +18,7 @@ use super::operations::{self, Operations};
 use super::retirement::watch::Watch;
 use super::{code, duplicate, node, retirement};
 use crate::args::ServerArgs;
-use crate::place::Place;
+use crate::data_dir::DataDir;
 use crate::plane::{self, Parts, Pki, Plane};
 use crate::{machine, output};
 
@@ -45,7 +45,7 @@ pub(crate) enum Origin {
 pub(crate) struct Server {
     pub(crate) name: String,
     pub(crate) origin: Origin,
-    pub(crate) place: Place,
+    pub(crate) place: DataDir,
     /// Where the API is served.
     pub(crate) api: SocketAddr,
     pub(crate) peer: SocketAddr,
@@ -70,7 +70,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     );
     let api_options = args.api.options()?;
     let provider_keys = args.encryption.load()?;
-    let place = Place::open(Some(&args.data_dir), "")?.lock().await?;
+    let place = DataDir::open(Some(&args.data_dir), "")?.lock().await?;
     retirement::marker::check(&place.store())?;
     duplicate::check(&place.pki(), peer).await?;
     let of_agent = (!args.no_agent).then(|| SocketAddr::new(address, args.agent_port));
@@ -213,7 +213,7 @@ impl Server {
 async fn begin(
     args: &ServerArgs,
     name: &str,
-    place: &Place,
+    place: &DataDir,
     peer: SocketAddr,
 ) -> anyhow::Result<(Origin, Start)> {
     if raft_store::Config::new(name, place.store()).is_begun() {
@@ -260,7 +260,7 @@ async fn begin(
 }
 
 /// The other servers, as far as images need them.
-fn siblings(store: &Store, pki: &Pki) -> anyhow::Result<Arc<dyn Siblings>> {
+fn siblings(store: &Store, pki: &Pki) -> anyhow::Result<Arc<dyn RegistryPeers>> {
     let client = HttpsClient::new(pki.authority.ca_pem(), Some(&pki.node_client))?;
     let send = move |request| {
         let client = client.clone();

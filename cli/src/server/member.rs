@@ -9,7 +9,7 @@ use euston_tls::{ClientAuth, PeerIdentity};
 use raft_store::{Error, Start, Store};
 use raft_store_peer::{Caller, PeerConfig, PeerNetwork, PeerTls};
 
-use crate::place::Place;
+use crate::data_dir::DataDir;
 use crate::plane::{Pki, SERVERS};
 pub(crate) use crate::store::StoreOptions;
 
@@ -25,14 +25,14 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Opens the store in `place`, which begins as `start` says if it is new, and connects it with the others.
+    /// Opens the store in `data_dir`, which begins as `start` says if it is new, and connects it with the others.
     ///
     /// # Errors
     /// When the port is taken, or the store is damaged.
     pub(crate) async fn open(
         options: &StoreOptions,
         name: &str,
-        place: &Place,
+        place: &DataDir,
         pki: &Pki,
         listen: SocketAddr,
         start: Start,

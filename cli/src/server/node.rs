@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use euston_agent::{Agent, AgentConfig, Heartbeat};
-use euston_heartbeat::Terms;
+use euston_heartbeat::HeartbeatConfig;
 use euston_sandbox::Runtime;
 
 use crate::args::{ServerArgs, duration};
-use crate::place::Place;
+use crate::data_dir::DataDir;
 use crate::plane::Pki;
 
 /// Flags for the detection of lost nodes.
@@ -31,9 +31,11 @@ fn node_loss_timeout(text: &str) -> Result<Duration, String> {
 }
 
 impl LivenessOptions {
-    pub(super) fn terms(&self) -> Terms {
-        self.node_loss_timeout
-            .map_or_else(Terms::default, Terms::with_node_loss_timeout)
+    pub(super) fn terms(&self) -> HeartbeatConfig {
+        self.node_loss_timeout.map_or_else(
+            HeartbeatConfig::default,
+            HeartbeatConfig::with_node_loss_timeout,
+        )
     }
 }
 
@@ -42,7 +44,7 @@ pub(super) async fn start(
     args: &ServerArgs,
     name: &str,
     api: SocketAddr,
-    place: &Place,
+    place: &DataDir,
     pki: &Pki,
     runtime: Runtime,
 ) -> anyhow::Result<Agent> {

@@ -17,7 +17,7 @@ use crate::args::{ServerArgs, duration};
 use crate::backup::{
     NODE_GRACE, Recovery, Restore, S3Options, Schedule, ScheduleOptions, Source, VolumeSource,
 };
-use crate::place::Place;
+use crate::data_dir::DataDir;
 use crate::plane::{Parts, Pki, Plane};
 use crate::volume_transfer::Transfers;
 use crate::{certificate, kubeconfig, machine};
@@ -70,7 +70,7 @@ pub(super) fn open_pki(
     args: &ServerArgs,
     name: &str,
     api: SocketAddr,
-    place: &Place,
+    place: &DataDir,
 ) -> anyhow::Result<Pki> {
     let pki = Pki::open(&place.pki(), &sans(args, name, api))?;
     let url = format!("https://{api}");
@@ -83,7 +83,7 @@ pub(super) fn open_pki(
 /// The parts of a server that the routes and tasks use.
 pub(super) struct Operations<'a> {
     pub(super) options: &'a OperationsOptions,
-    pub(super) place: &'a Place,
+    pub(super) place: &'a DataDir,
     pub(super) pki: &'a Pki,
     pub(super) member: &'a Member,
     pub(super) images: &'a Registry,

@@ -18,7 +18,7 @@ pub(crate) use args::StoreArgs;
 pub(crate) use tuning::StoreOptions;
 
 use crate::args::Format;
-use crate::place::Place;
+use crate::data_dir::DataDir;
 use crate::signals::Signals;
 use crate::{output, permissions, plane};
 
@@ -31,7 +31,7 @@ pub(crate) async fn run(args: StoreArgs, format: Format) -> anyhow::Result<()> {
     let mut signals = Signals::new()?;
     let config = config(&args)?;
     permissions::restrict(
-        Place::open(Some(&args.data_dir), "")?.path(),
+        DataDir::open(Some(&args.data_dir), "")?.path(),
         permissions::OF_STORE,
     );
     // Each client connection takes a file descriptor.

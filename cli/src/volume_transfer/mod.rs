@@ -14,6 +14,6 @@ pub(crate) use lock::Lock;
 pub(crate) use nodes::Chunks;
 use nodes::Nodes;
 pub(crate) use operations::{Outcome, Transfers, point_to};
-pub(crate) use placement::Survey;
+pub(crate) use placement::PlacementInputs;
 pub(crate) use pods::{has_controller, has_ended, node_of, reschedule, using};
 pub(crate) use service::{Reply, claim_path, router};

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::nodes::Upload;
 use super::placement::is_ready;
-use super::{Chunks, Lock, Nodes, Survey, pods};
+use super::{Chunks, Lock, Nodes, PlacementInputs, pods};
 use crate::output;
 
 /// For the controller to provision the volume of a claim that has none.
@@ -56,7 +56,7 @@ fn directory_of(volume: &PersistentVolume) -> anyhow::Result<Directory> {
 
 /// The requested node, with a warning if the claim's pods cannot run there; or else the best node other than `except`.
 fn destination(
-    survey: &Survey,
+    survey: &PlacementInputs,
     requested: Option<&str>,
     except: Option<&str>,
     warnings: &mut Vec<String>,
@@ -140,7 +140,7 @@ impl Transfers {
         archive: Chunks,
     ) -> anyhow::Result<Outcome> {
         let (client, mut warnings) = (self.client(), Vec::new());
-        let survey = Survey::read(client, claim).await?;
+        let survey = PlacementInputs::read(client, claim).await?;
         let volume = match self.volume_of(claim).await? {
             Some(volume) => volume,
             None => {
@@ -227,7 +227,10 @@ impl Transfers {
             .volume_of(claim)
             .await?
             .context("it has no volume yet")?;
-        let (source, survey) = (directory_of(&volume)?, Survey::read(client, claim).await?);
+        let (source, survey) = (
+            directory_of(&volume)?,
+            PlacementInputs::read(client, claim).await?,
+        );
         let node = destination(&survey, node, Some(&source.node), &mut warnings)?;
         ensure!(node != source.node, "it is on the node {node} already");
         ensure!(

@@ -58,7 +58,7 @@ impl Workload {
 }
 
 /// What the choice for one claim depends on.
-pub(crate) struct Survey {
+pub(crate) struct PlacementInputs {
     namespace: String,
     /// Those that use the claim.
     workloads: Vec<Workload>,
@@ -72,7 +72,7 @@ pub(super) fn is_ready(node: &Node) -> bool {
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-impl Survey {
+impl PlacementInputs {
     pub(crate) async fn read(
         client: &Client,
         claim: &PersistentVolumeClaim,
@@ -162,7 +162,7 @@ mod tests {
             let spec = json!({"template": {"spec": pod}, "volumeClaimTemplates": templates});
             let set = from_value(json!({"metadata": {"name": "db"}, "spec": spec})).unwrap();
             let taints = json!({"taints": [{"key": "k", "effect": "NoSchedule"}]});
-            let survey = Survey {
+            let survey = PlacementInputs {
                 namespace: "shop".to_owned(),
                 workloads: vec![Workload::of_set(set, "data-db-1").unwrap()],
                 nodes: vec![

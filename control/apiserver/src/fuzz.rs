@@ -1,7 +1,7 @@
 //! Fuzz targets for audit policies, the traffic reports of nodes, and what OIDC providers and their clients send. `control/fuzz` has their binaries;
 //! see docs/internals/fuzzing.md. Not part of the public interface.
 
-use euston_access::{Action, Asked, User};
+use euston_access::{Action, RequestAttributes, User};
 use fuzz_support::Target;
 
 use crate::access::oidc::Settings;
@@ -43,8 +43,8 @@ pub fn audit_policy(data: &[u8]) {
         Ok(policy) => {
             let (verb, path) = ("get", "/version");
             for asked in [
-                Asked::Path { verb, path },
-                Asked::Resource(Action::default()),
+                RequestAttributes::Path { verb, path },
+                RequestAttributes::Resource(Action::default()),
             ] {
                 policy.decide(&User::anonymous(), &asked);
             }

@@ -1,6 +1,6 @@
 //! Short notations for users and requests in unit tests.
 
-use euston_access::{Action, Asked, User};
+use euston_access::{Action, RequestAttributes, User};
 
 /// `NAME GROUP...`
 pub fn user(text: &str) -> User {
@@ -9,16 +9,16 @@ pub fn user(text: &str) -> User {
 }
 
 /// `VERB /PATH`, or `VERB RESOURCE[.GROUP][/SUBRESOURCE] [NAMESPACE [NAME]]`.
-pub fn asked(text: &str) -> Asked<'_> {
+pub fn asked(text: &str) -> RequestAttributes<'_> {
     let mut words = text.split(' ');
     let mut next = || words.next().unwrap_or_default();
     let (verb, path) = (next(), next());
     if path.starts_with('/') {
-        return Asked::Path { verb, path };
+        return RequestAttributes::Path { verb, path };
     }
     let (resource, subresource) = path.split_once('/').unwrap_or((path, ""));
     let (resource, group) = resource.split_once('.').unwrap_or((resource, ""));
-    Asked::Resource(Action {
+    RequestAttributes::Resource(Action {
         verb,
         group,
         resource,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use euston_api::labels::{NAMESPACE_NODE_LEASE, NAMESPACE_SYSTEM};
 use euston_api::local_path::is_ephemeral;
-use euston_client::{Api, EventRecorder, Informer, Selection, errors, lean};
+use euston_client::{Api, EventRecorder, Informer, Selection, errors, without_managed_fields};
 use euston_join::tokens;
 use euston_scheduler::Profile;
 use euston_scheduler::simulation::{Simulation, Volumes};
@@ -145,7 +145,7 @@ impl Live {
         profiles: Vec<Profile>,
         stop: &CancellationToken,
     ) -> Option<Self> {
-        let follow = lean(&client);
+        let follow = without_managed_fields(&client);
         let live = Self {
             join,
             profiles,

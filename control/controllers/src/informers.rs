@@ -7,7 +7,7 @@ use euston_api::labels;
 use euston_api::scaling::SCALED_BY;
 use euston_api::standby::{GRANT, Grant};
 use euston_api::volumes::{claim_class, free_class, local_path_node};
-use euston_client::{Api, Informer, Selection, lean};
+use euston_client::{Api, Informer, Selection, without_managed_fields};
 use k8s_openapi::api::apps::v1::{
     ControllerRevision, DaemonSet, Deployment, ReplicaSet, StatefulSet,
 };
@@ -186,7 +186,7 @@ impl Informers {
         pods: Informer<Pod>,
         shutdown: &CancellationToken,
     ) -> Self {
-        let client = &lean(client);
+        let client = &without_managed_fields(client);
         let stop = || shutdown.clone();
         Self {
             pods,

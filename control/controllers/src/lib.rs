@@ -20,6 +20,7 @@ mod disruption;
 mod endpoints;
 mod endpointslice;
 mod error;
+mod failed_pods;
 mod garbage;
 mod history;
 mod informers;
@@ -37,7 +38,6 @@ mod replicaset;
 mod run;
 mod serviceaccount;
 mod servicecidr;
-mod setbacks;
 #[cfg(test)]
 mod sim;
 mod spinapp;

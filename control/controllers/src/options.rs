@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use euston_heartbeat::Desk;
+use euston_heartbeat::HeartbeatService;
 
 use crate::certificates::CertificateSigner;
 use crate::error::Error;
@@ -31,7 +31,7 @@ pub struct Options {
     pub signer: Option<Arc<dyn CertificateSigner>>,
     /// The service that receives node heartbeats. With `None`, all nodes are monitored through
     /// their Leases.
-    pub heartbeats: Option<Desk>,
+    pub heartbeats: Option<HeartbeatService>,
     /// A node without heartbeats whose lease was not renewed for this long is treated as unreachable. Default 40 s.
     pub node_monitor_grace: Duration,
     /// Terminated pods kept in the cluster; the oldest above this are deleted. 0 keeps all. Default 12,500.

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use ahash::{HashMap, HashMapExt};
 use euston_client::ObjectKey;
 
-use crate::census::{Census, Query};
-use crate::company::{Company, Namespaces};
-use crate::familiar::Familiar;
+use crate::company::{InterPodConstraints, Namespaces};
 use crate::framework::Events;
 use crate::journal::Journal;
+use crate::locality::LocalityIndex;
 use crate::node::{NodeFacts, NodeInfo, Usage};
 use crate::pod::PodInfo;
+use crate::topology_counts::{Query, TopologyCounts};
 
 /// A pod on a node.
 struct Placed {
@@ -37,8 +37,8 @@ pub struct Cache {
     /// Preempting pods, by nominated node.
     nominated: HashMap<Arc<str>, Vec<Arc<PodInfo>>>,
     namespaces: Namespaces,
-    census: Census,
-    familiar: Familiar,
+    census: TopologyCounts,
+    familiar: LocalityIndex,
     journal: Journal,
 }
 
@@ -158,7 +158,7 @@ impl Cache {
     }
 
     /// The counts prepared by [`look_around`](Self::look_around).
-    pub(crate) fn census(&self) -> &Census {
+    pub(crate) fn census(&self) -> &TopologyCounts {
         &self.census
     }
 
@@ -349,7 +349,7 @@ impl Cache {
 }
 
 /// The counts that a pod's inter-pod constraints need.
-fn queries(company: &Company) -> impl Iterator<Item = Query> {
+fn queries(company: &InterPodConstraints) -> impl Iterator<Item = Query> {
     let near = company
         .near
         .iter()

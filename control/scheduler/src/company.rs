@@ -2,6 +2,9 @@
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/> and
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/>.
 
+#[allow(deprecated)]
+pub use crate::compat::Company;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -129,7 +132,7 @@ impl Among {
 
 /// All inter-pod constraints of a pod.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Company {
+pub struct InterPodConstraints {
     /// Required affinity terms.
     pub near: Vec<Arc<Term>>,
     /// Required anti-affinity terms.
@@ -140,7 +143,7 @@ pub struct Company {
     pub spread: Vec<Spread>,
 }
 
-impl Company {
+impl InterPodConstraints {
     /// Reads `affinity` and `topologySpreadConstraints`.
     pub fn of_pod(namespace: &str, labels: &Labels, spec: &PodSpec) -> Self {
         let affinity = spec.affinity.as_ref();

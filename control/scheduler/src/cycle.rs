@@ -47,7 +47,7 @@ pub struct Diagnosis {
 }
 
 /// A filter's rejection of a node. The reasons are returned separately.
-pub(crate) struct Objection {
+pub(crate) struct FilterFailure {
     /// Events that may make the node feasible.
     cured_by: Events,
     /// Whether preemption on the node may help.
@@ -265,7 +265,7 @@ impl Scheduler {
         node: &NodeInfo,
         gone: &[Arc<PodInfo>],
         views: &Views<'_>,
-    ) -> Option<Objection> {
+    ) -> Option<FilterFailure> {
         self.reasons.clear();
         for filter in &self.plugins.filters {
             if !filter.applies(pod) {
@@ -273,7 +273,7 @@ impl Scheduler {
             }
             filter.filter(pod, node, &mut self.reasons);
             if !self.reasons.is_empty() {
-                return Some(Objection {
+                return Some(FilterFailure {
                     cured_by: filter.cured_by(),
                     eased: filter.eased_by_eviction(pod, node),
                 });
@@ -282,7 +282,7 @@ impl Scheduler {
         for (_, view) in views {
             view.filter(node, gone, &mut self.reasons);
             if !self.reasons.is_empty() {
-                return Some(Objection {
+                return Some(FilterFailure {
                     cured_by: view.cured_by(),
                     eased: view.eased_by_eviction(node),
                 });

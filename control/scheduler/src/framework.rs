@@ -1,5 +1,8 @@
 //! The plugin traits. Plugins are pure functions of a pod, a node and the cache.
 
+#[doc(hidden)]
+pub use crate::compat::Survey;
+
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -138,7 +141,7 @@ pub trait Filter: Send + Sync {
 
 /// A plugin whose result for a node depends on the pods of other nodes. It computes cluster-wide
 /// state once per pod, like a `PreFilter` plugin in Kubernetes.
-pub trait Survey: Send + Sync {
+pub trait PreFilter: Send + Sync {
     /// The plugin's name in Kubernetes.
     fn name(&self) -> &'static str;
 
@@ -146,7 +149,7 @@ pub trait Survey: Send + Sync {
     fn survey<'a>(&self, pod: &'a PodInfo, cache: &'a Cache) -> Option<Box<dyn View + 'a>>;
 }
 
-/// The state that a [`Survey`] computed for one pod. It filters and scores by topology domain, so
+/// The state that a [`PreFilter`] computed for one pod. It filters and scores by topology domain, so
 /// nodes with equal values for its topology keys get equal results.
 pub trait View {
     /// The topology keys that this view uses.
@@ -247,12 +250,12 @@ pub struct Plugins {
     /// A node must pass all of these. The cheap ones come first.
     pub filters: Vec<Box<dyn Filter>>,
     /// Plugins that both filter and score, each with its score weight. They run after `filters`.
-    pub surveys: Vec<(i64, Box<dyn Survey>)>,
+    pub surveys: Vec<(i64, Box<dyn PreFilter>)>,
     /// Score plugins with their weights.
     pub scores: Vec<(i64, Box<dyn Score>)>,
     /// The percentage of nodes that must be found feasible before the search stops. 0 derives it
     /// from the cluster's size.
     pub sample_percent: usize,
-    /// Default spread constraints for pods that have none. See `habits.rs`.
+    /// Default spread constraints for pods that have none. See `default_constraints.rs`.
     pub spread: Vec<TopologySpreadConstraint>,
 }

@@ -16,14 +16,14 @@
 
 mod bind;
 mod cache;
-mod census;
 pub mod company;
+mod compat;
 pub mod cycle;
+mod default_constraints;
 mod evict;
-mod familiar;
 pub mod framework;
-mod habits;
 mod journal;
+mod locality;
 mod metrics;
 mod node;
 mod plugins;
@@ -40,6 +40,7 @@ mod run;
 mod settings;
 pub mod simulation;
 mod storage;
+mod topology_counts;
 pub mod volumes;
 
 pub use cache::Cache;

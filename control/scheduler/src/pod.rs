@@ -8,7 +8,7 @@ use euston_api::volumes::{PodClaim, pod_claims};
 use euston_client::ObjectKey;
 use k8s_openapi::api::core::v1::{Pod, PodSpec, Toleration};
 
-use crate::company::Company;
+use crate::company::InterPodConstraints;
 use crate::resources::Resources;
 use crate::volumes::Demand;
 
@@ -53,7 +53,7 @@ pub struct PodInfo {
     /// Whether it may preempt lower-priority pods.
     pub preempts: bool,
     /// Its inter-pod affinity and spread constraints.
-    pub company: Company,
+    pub company: InterPodConstraints,
     /// Its PersistentVolumeClaims.
     pub claims: Vec<PodClaim>,
     /// The node requirements of its claims. Set only during a scheduling cycle.
@@ -92,7 +92,7 @@ impl PodInfo {
                 .as_ref()
                 .map_or(0, |time| time.0.as_second()),
             leaving: pod.metadata.deletion_timestamp.is_some(),
-            company: Company::of_pod(namespace, &labels, spec),
+            company: InterPodConstraints::of_pod(namespace, &labels, spec),
             labels,
             scored_cpu_milli: assume(requests.cpu_milli, ASSUMED_CPU_MILLI),
             scored_memory: assume(requests.memory, ASSUMED_MEMORY),
@@ -138,7 +138,7 @@ impl PodInfo {
         Self {
             owner: self.is_spread_by_owner().then(|| "".into()),
             images: Vec::new(),
-            company: Company::default(),
+            company: InterPodConstraints::default(),
             ..self.clone()
         }
     }

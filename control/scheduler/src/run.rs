@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use ahash::{HashMap, HashSet};
 use euston_api::selector::LabelSelector;
 use euston_client::{
-    ChangeBatch, Changes, EventRecorder, EventType, Informer, ObjectKey, Selection, lean,
+    ChangeBatch, Changes, EventRecorder, EventType, Informer, ObjectKey, Selection,
+    without_managed_fields,
 };
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::{Namespace, Node, ObjectReference, Pod};
@@ -19,9 +20,9 @@ use tokio_util::sync::CancellationToken;
 use crate::bind::{Bound, Outcome, bind, choose};
 use crate::cache::Cache;
 use crate::cycle::{Decision, Diagnosis, Scheduler};
+use crate::default_constraints::spread;
 use crate::evict::{Evicted, make_room};
 use crate::framework::Events;
-use crate::habits::spread;
 use crate::metrics::{Attempt, Recorder};
 use crate::node::NodeFacts;
 use crate::pod::{PodInfo, Situation, scheduler_of, situation};
@@ -110,7 +111,7 @@ async fn run_until_shutdown(
     options: Options,
     shutdown: CancellationToken,
 ) -> Result<(), Error> {
-    let follow = lean(&client);
+    let follow = without_managed_fields(&client);
     let nodes: Informer<Node> = Informer::start(follow.clone(), Selection::all(), shutdown.clone());
     let storage = Informed::start(&follow, pods.clone(), &shutdown);
     let namespaces: Informer<Namespace> =

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cache::Cache;
 use crate::cycle::Scheduler;
-use crate::habits::spread;
+use crate::default_constraints::spread;
 use crate::node::NodeInfo;
 use crate::pod::{PodInfo, Situation, scheduler_of, situation};
 use crate::preempt::Budget;

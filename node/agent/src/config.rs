@@ -1,7 +1,7 @@
 //! How an agent is started, and why it could not be.
 
 use crate::pressure::threshold::EvictionThresholds;
-use euston_network::PortWish;
+use euston_network::ListenPort;
 use euston_platform::resources;
 use k8s_openapi::api::core::v1::Taint;
 use std::collections::BTreeMap;
@@ -89,9 +89,9 @@ pub struct AgentConfig {
     /// The part of it that is kept for critical pods, which end last.
     pub shutdown_grace_critical: Duration,
     /// The port on which Ingresses are served without TLS.
-    pub ingress_http: PortWish,
+    pub ingress_http: ListenPort,
     /// The port on which they are served with TLS.
-    pub ingress_https: PortWish,
+    pub ingress_https: ListenPort,
     /// The port on which the node tells other programs what the cluster's names stand for, if it does.
     pub dns_port: Option<u16>,
     /// The range that nodes' pod ranges are cut from. What a node has from elsewhere is known by its Node.
@@ -126,8 +126,8 @@ impl AgentConfig {
             shared_code: true,
             allow_host_path: false,
             workload_metrics: true,
-            ingress_http: PortWish::Auto,
-            ingress_https: PortWish::Auto,
+            ingress_http: ListenPort::Auto,
+            ingress_https: ListenPort::Auto,
             dns_port: None,
             labels: BTreeMap::new(),
             taints: Vec::new(),

@@ -3,7 +3,7 @@
 use crate::node::Node;
 use crate::pod::bound::BoundPod;
 use crate::volumes::local_path;
-use euston_client::{Api, Informer, Selection, lean};
+use euston_client::{Api, Informer, Selection, without_managed_fields};
 use k8s_openapi::api::core::v1::{Namespace, Node as ApiNode, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass, NetworkPolicy};
@@ -25,7 +25,7 @@ pub(crate) struct Informers {
 impl Informers {
     /// Follows pods until the node shuts down, and the rest until `stop`.
     pub(crate) fn start(node: &Node, stop: &CancellationToken) -> Self {
-        let client = || lean(&node.config.client);
+        let client = || without_managed_fields(&node.config.client);
         let mine = Selection::fields(format!("spec.nodeName={}", node.config.node_name));
         let (by_claim, claims_of) = local_path::pod_index();
         Self {

@@ -27,6 +27,7 @@
 
 mod capabilities;
 mod checkpoint;
+mod compat;
 mod config;
 mod configs;
 mod disk;
@@ -52,8 +53,9 @@ mod status_writer;
 mod volumes;
 mod worker;
 
+pub use compat::*;
 pub use config::{AgentConfig, AgentError, Capacity, Heartbeat};
-pub use euston_network::PortWish;
+pub use euston_network::ListenPort;
 pub use hollow::{HollowConfig, HollowNodes, TAINT as HOLLOW_TAINT};
 pub use images::compose_spin_component;
 pub use pressure::threshold::{BadThreshold, EvictionThresholds};
@@ -81,7 +83,7 @@ use crate::volumes::populate::VolumeManager;
 use euston_client::EventRecorder;
 use euston_images::Puller;
 use euston_network::{
-    Dns, NodePorts, NodePortsConfig, OutsideClient, OutsideConfig, PodNet, PodNetConfig,
+    Dns, EgressClient, NodePorts, NodePortsConfig, OutsideConfig, PodNet, PodNetConfig,
     ServiceTable,
 };
 use euston_sandbox::{Runtime, RuntimeConfig};
@@ -186,7 +188,7 @@ impl Agent {
                 service_cidr: config.service_cidr.parse()?,
             },
             table,
-            OutsideClient::new(OutsideConfig {
+            EgressClient::new(OutsideConfig {
                 extra_roots_pem: config.ca_pem.clone(),
             }),
             transport.clone(),

@@ -10,13 +10,13 @@ use crate::host::wasi_config;
 use crate::images::{For, Launch, secrets};
 use crate::network::sync;
 use crate::node::Node;
+use crate::pod::annotations::RequestLimits;
 use crate::pod::bound::BoundPod;
 use crate::pod::desire::{PullPolicy, as_container};
-use crate::pod::wishes::RequestLimits;
 use crate::volumes::populate::{self, Part};
 use crate::volumes::{self, Content};
 use euston_client::reference;
-use euston_sandbox::{Filler, HostDir, Mount, Reuse, SharedEnv};
+use euston_sandbox::{HostDir, LazyPopulator, Mount, Reuse, SharedEnv};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{ConfigMapProjection, Container, Pod, PodSpec, VolumeMount};
 use std::net::IpAddr;
@@ -246,7 +246,7 @@ pub(crate) fn fill_later(
     mounts: &mut [Mount],
     spec: &PodSpec,
     dir: &Path,
-    filler: &Arc<dyn Filler>,
+    filler: &Arc<dyn LazyPopulator>,
 ) {
     let volumes = spec.volumes.iter().flatten();
     for volume in volumes.filter(|volume| Part::Tokens.has(volume)) {

@@ -9,10 +9,10 @@
 //! - [`PodNet`] owns the pods of this node (address, ports, handlers) and routes a request: into a
 //!   pod of this node by a function call, to another node through [`RemoteTransport`], through a
 //!   Service to a ready endpoint, or outside under [`policy`].
-//! - [`netpolicy`] evaluates NetworkPolicies; `doors` enforces them on requests.
+//! - [`netpolicy`] evaluates NetworkPolicies; `enforcement` enforces them on requests.
 //! - `activator` counts the requests of Services that scale with them; `waiting` holds those
 //!   requests until there is a pod.
-//! - `standin` has the warm standbys, which serve requests while a pod starts.
+//! - `standby` has the warm standbys, which serve requests while a pod starts.
 //! - [`Dns`] resolves cluster names for programs outside pods.
 //! - [`NodePorts`] serves the node ports of Services on the node's own address.
 //! - [`Gateway`] serves Ingresses, on the node's own address too.
@@ -30,8 +30,9 @@ mod accept;
 mod activator;
 mod body;
 mod cidr;
+mod compat;
 mod dns;
-mod doors;
+mod enforcement;
 mod error;
 mod gateway;
 mod handler;
@@ -46,11 +47,11 @@ mod podnet;
 pub mod policy;
 mod protocol;
 mod route;
-mod shares;
 pub mod sockets;
-mod standin;
+mod standby;
 mod table;
 pub mod traffic;
+mod traffic_split;
 pub mod tunnel;
 mod waiting;
 mod wire;
@@ -58,22 +59,23 @@ mod wire;
 pub use activator::{Demand, Load};
 pub use body::{Body, BoxError, empty, full, plain};
 pub use cidr::{Cidr, CidrError};
+pub use compat::*;
 pub use dns::Dns;
-pub use doors::{sent_by, source_address};
+pub use enforcement::{sent_by, source_address};
 pub use error::SendError;
 pub use gateway::{
     Backend as IngressBackend, BadCertificate, Certificates, FORCE_TLS, Gateway, GatewayConfig,
-    IngressDef, PortRef, PortWish, Route, Routes,
+    IngressDef, ListenPort, PortRef, Route, Routes,
 };
 pub use handler::{HttpHandler, RemoteTransport, Undelivered};
 pub use ipam::{IpPool, PoolExhausted};
 pub use message::restore_scheme;
 pub use nodeport::{NodePortEvent, NodePorts, NodePortsConfig};
-pub use outside::{OutsideClient, OutsideConfig, PodRoots, PodTls, TlsSetupError};
+pub use outside::{EgressClient, OutsideConfig, PodRoots, PodTls, TlsSetupError};
 pub use podnet::{PodNet, PodNetConfig, PortInUse};
 pub use protocol::BackendProtocol;
 pub use route::{Caller, SendOptions};
-pub use standin::{SetKey, StandIn, StandIns};
+pub use standby::{SetKey, WarmStandby, WarmStandbys};
 pub use table::{
     Backend, Endpoint, EndpointSet, Hints, HostPort, LastEndpoint, Place, PortDef, Scope, Service,
     ServiceDef, ServiceTable, SliceDef, Tried,

@@ -5,7 +5,7 @@
 //! connection itself.
 
 use crate::accept::ConnectionLimit;
-use crate::gateway::{Calm, arriving, closing};
+use crate::gateway::{TimeoutStream, arriving, closing};
 use crate::message::normalize_response;
 use crate::sockets::carry;
 use crate::table::{Service, Use};
@@ -292,7 +292,7 @@ async fn serve(
             Ok::<_, Infallible>(if chunked { closing(response) } else { response })
         }
     });
-    wire::serve(Calm::new(stream), service, false, close, DRAIN_MAX).await;
+    wire::serve(TimeoutStream::new(stream), service, false, close, DRAIN_MAX).await;
 }
 
 /// Serves the health check that tells load balancers whether to send a Service's traffic to this
@@ -310,7 +310,7 @@ async fn serve_health(
         };
         async move { Ok::<_, Infallible>(answer) }
     });
-    wire::serve(Calm::new(stream), service, false, close, DRAIN_MAX).await;
+    wire::serve(TimeoutStream::new(stream), service, false, close, DRAIN_MAX).await;
 }
 
 fn health(service: &Service) -> Response<Body> {

@@ -76,7 +76,7 @@ impl PodTls {
 
 /// The HTTP client for destinations that are not pods. It has two pools, so that a guest that names
 /// an address directly can never reuse a connection opened for a Service's endpoint.
-pub struct OutsideClient {
+pub struct EgressClient {
     roots: Arc<NodeRoots>,
     /// For pods without CAs of their own.
     shared: PodTls,
@@ -92,7 +92,7 @@ struct Clients {
     pinned: Client<HttpsConnector<pinned::Pinned>, Body>,
 }
 
-impl OutsideClient {
+impl EgressClient {
     /// A client that uses the proxies of the environment (`HTTPS_PROXY`, `HTTP_PROXY`, `NO_PROXY`), except for the
     /// endpoints of Services. Nothing is opened or read yet.
     pub fn new(config: OutsideConfig) -> Self {

@@ -4,14 +4,14 @@
 //! largest of them, and would be copied from function to function.
 
 use crate::activator::Stay;
-use crate::doors::sent_by;
+use crate::enforcement::sent_by;
 use crate::gateway::PortRef;
 use crate::handler::{HttpHandler, RemoteTransport, Undelivered};
 use crate::message::add_forwarded;
 use crate::names::{self, Resolved};
 use crate::netpolicy::{NetPolicies, Peer};
 use crate::nodeport::failure_status;
-use crate::outside::{Limits, OutsideClient, PodRoots, PodTls, redirect};
+use crate::outside::{EgressClient, Limits, PodRoots, PodTls, redirect};
 use crate::route::{Caller, POD_RESPONSE_MAX, SendOptions};
 use crate::sockets::{Behind, Sockets, Wire};
 use crate::table::{Endpoint, InFlight, Place, Scope, Service, ServiceTable, Tried, Use};
@@ -63,7 +63,7 @@ pub struct PodNet {
     lost: Mutex<AHashSet<Box<str>>>,
     /// Serializes changes to `pods` and `nodes`. Requests never take it.
     writer: Mutex<()>,
-    outside: OutsideClient,
+    outside: EgressClient,
     remote: Arc<dyn RemoteTransport>,
     pub(crate) sockets: Sockets,
     policies: Arc<NetPolicies>,
@@ -85,7 +85,7 @@ impl PodNet {
     pub fn new(
         config: PodNetConfig,
         table: Arc<ServiceTable>,
-        outside: OutsideClient,
+        outside: EgressClient,
         remote: Arc<dyn RemoteTransport>,
     ) -> Self {
         Self {
@@ -131,7 +131,7 @@ impl PodNet {
         queued.filter(|(_, queued)| *queued > 0).collect()
     }
 
-    pub(crate) fn outside(&self) -> &OutsideClient {
+    pub(crate) fn outside(&self) -> &EgressClient {
         &self.outside
     }
 

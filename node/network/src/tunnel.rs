@@ -1,12 +1,12 @@
 //! Tunnels a request between two nodes. Its destination pod, method and URI travel in the headers
 //! of an HTTP/2 request between the agents; bodies and trailers stream unchanged.
 
-use crate::doors::Sender;
+use crate::enforcement::Sender;
 use crate::error::chain;
 use crate::lend::lend;
 use crate::message::ClientTls;
 use crate::netpolicy::Peer;
-use crate::standin::InPlaceOf;
+use crate::standby::InPlaceOf;
 use crate::{BackendProtocol, Body, BoxError, SendError, Undelivered, empty, full, plain};
 use bytes::Bytes;
 use http::{

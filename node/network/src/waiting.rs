@@ -2,7 +2,7 @@
 //! necessary.
 
 use crate::activator::Stay;
-use crate::standin::Substitute;
+use crate::standby::Substitute;
 use crate::table::{InFlight, Scope, Service, Tried};
 use crate::traffic::error_type;
 use crate::{Body, PodNet, SendError, SendOptions, Undelivered};

@@ -3,7 +3,7 @@
 use crate::message::{self, HEAD_BYTES_MAX};
 use crate::netpolicy::Peer;
 use crate::{Body, PodNet, Undelivered, plain};
-use euston_tls::Outward;
+use euston_tls::ResponseBody;
 use http::uri::Authority;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
@@ -56,7 +56,11 @@ pub(crate) async fn serve<S>(
     let service = service_fn(move |request: Request<Incoming>| {
         let method = request.method().clone();
         let answer = service.call(request);
-        async move { answer.await.map(|answer| Outward::answer(&method, answer)) }
+        async move {
+            answer
+                .await
+                .map(|answer| ResponseBody::answer(&method, answer))
+        }
     });
     let connection = builder.serve_connection(TokioIo::new(io), service);
     tokio::pin!(connection);

@@ -6,9 +6,9 @@
 
 use async_trait::async_trait;
 use euston_network::{
-    Body, Caller, HttpHandler, NodePorts, NodePortsConfig, OutsideClient, OutsideConfig, PodNet,
-    PodNetConfig, RemoteTransport, SendError, SendOptions, ServiceTable, SetKey, StandIn,
-    Undelivered, full, netpolicy::PodIdentity, tunnel,
+    Body, Caller, EgressClient, HttpHandler, NodePorts, NodePortsConfig, OutsideConfig, PodNet,
+    PodNetConfig, RemoteTransport, SendError, SendOptions, ServiceTable, SetKey, Undelivered,
+    WarmStandby, full, netpolicy::PodIdentity, tunnel,
 };
 use http::{Request, Response};
 use http_body_util::{BodyExt, Limited};
@@ -100,7 +100,7 @@ fn net() -> Arc<PodNet> {
             service_cidr: "10.96.0.0/16".parse().unwrap(),
         },
         Arc::new(ServiceTable::new("n1")),
-        OutsideClient::new(OutsideConfig::default()),
+        EgressClient::new(OutsideConfig::default()),
         Arc::new(OtherNode),
     );
     net.set_node("n1", "10.128.0.0/18".parse().unwrap());
@@ -341,10 +341,10 @@ fn sleeper(net: &PodNet, replica_set: &str) {
         .apply_service(&serde_json::from_value(object).unwrap());
 }
 
-fn stand_in(name: &str, port: u16) -> StandIn {
+fn stand_in(name: &str, port: u16) -> WarmStandby {
     let labels = [("app".to_owned(), "web".to_owned())].into();
     let labels: std::collections::BTreeMap<String, String> = labels;
-    StandIn {
+    WarmStandby {
         handler: echo(name),
         pod: Arc::new(PodIdentity::new(
             ("shop", "web-1-x"),

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use euston_network::netpolicy::PodIdentity;
 use euston_network::sockets::{LookupError, PIPE_BYTES_MAX, Stream, TcpPort, UdpPort, Wire};
 use euston_network::{
-    Body, Caller, Dns, HttpHandler, NodePortEvent, NodePorts, NodePortsConfig, OutsideClient,
+    Body, Caller, Dns, EgressClient, HttpHandler, NodePortEvent, NodePorts, NodePortsConfig,
     OutsideConfig, PodNet, PodNetConfig, RemoteTransport, SendOptions, ServiceTable, Undelivered,
     full,
 };
@@ -81,7 +81,7 @@ fn cluster() -> Cluster {
             cluster_cidr: "10.128.0.0/9".parse().unwrap(),
             service_cidr: "10.96.0.0/16".parse().unwrap(),
         };
-        let outside = OutsideClient::new(OutsideConfig::default());
+        let outside = EgressClient::new(OutsideConfig::default());
         let table = Arc::new(ServiceTable::new(name));
         let net = PodNet::new(config, table, outside, Arc::new(Over(pipes.clone())));
         net.set_node("n1", "10.128.0.0/18".parse().unwrap());

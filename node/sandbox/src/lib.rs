@@ -23,6 +23,7 @@
 mod admission;
 mod advice;
 mod command;
+mod compat;
 mod component;
 mod container;
 mod cpu;
@@ -45,6 +46,7 @@ mod trap;
 mod window;
 
 pub use self::http::body::{Body, BoxError, empty, full};
+pub use compat::*;
 pub use component::Component;
 pub use container::{Container, Usage};
 pub use cpu::meter::Paused;
@@ -52,7 +54,7 @@ pub use error::{HandleError, ImageError, OutboundError, ResizeError, SandboxErro
 pub use exit::{Exit, ExitReason};
 pub use host::blobstore::Blobstore;
 pub use host::keyvalue::{KeyValue, KeyValueError, Swapped, Versioned};
-pub use host::mount::{Filler, HostDir, Mount};
+pub use host::mount::{HostDir, LazyPopulator, Mount};
 pub use host::services::Extensions;
 pub use host::{databases, sockets};
 pub use image::check::{check, unsupported_imports};

@@ -21,7 +21,7 @@ use crate::limits::MemoryAccount;
 use crate::plan::{Machine, PoolPlan};
 use crate::pool::Pool;
 use crate::spec::ContainerSpec;
-use crate::tally::{RuntimeUsage, Tally};
+use crate::tally::{RuntimeMetrics, RuntimeUsage};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -87,7 +87,7 @@ pub(crate) struct Host {
     plan: PoolPlan,
     linkers: Linkers,
     cache: CodeCache,
-    pub(crate) tally: Tally,
+    pub(crate) tally: RuntimeMetrics,
     images: Mutex<HashMap<blake3::Hash, Arc<Preparing>>>,
     compiler: Option<Compiler>,
     compiling: Queues,
@@ -131,7 +131,7 @@ impl Runtime {
                 plan,
                 linkers,
                 cache,
-                tally: Tally::default(),
+                tally: RuntimeMetrics::default(),
                 ticker,
                 threads,
             }),

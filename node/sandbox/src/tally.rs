@@ -67,7 +67,7 @@ impl Outcome {
 
 /// Counters of one runtime; they only grow.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct RuntimeMetrics {
     requests: [AtomicU64; Outcome::ALL.len()],
     /// Images whose code came from disk.
     pub(crate) loaded: AtomicU64,
@@ -77,7 +77,7 @@ pub(crate) struct Tally {
     pub(crate) fetched: AtomicU64,
 }
 
-impl Tally {
+impl RuntimeMetrics {
     pub(crate) fn request<T>(&self, result: &Result<T, HandleError>) {
         self.requests[Outcome::of(result) as usize].fetch_add(1, Ordering::Relaxed);
     }
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn every_outcome_has_its_own_count() {
-        let tally = Tally::default();
+        let tally = RuntimeMetrics::default();
         tally.request(&Ok(()));
         tally.request(&Err::<(), _>(HandleError::BadRequest(String::new())));
         let counts = tally.requests();

@@ -22,6 +22,7 @@
 //!   between members of this store, but not with etcd's.
 
 mod cluster;
+mod coalescing;
 mod codec;
 mod config;
 mod context;
@@ -40,7 +41,6 @@ mod plain;
 mod route;
 mod serve;
 mod snapshot;
-mod together;
 mod translate;
 mod turns;
 mod watch;

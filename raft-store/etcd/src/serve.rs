@@ -17,10 +17,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::coalescing::{CoalescingConnection, Gathering};
 use crate::config::EtcdConfig;
 use crate::context::Context;
 use crate::route::Routes;
-use crate::together::{Gathering, Together};
 
 /// The ALPN names of the two protocols.
 pub(crate) const ALPN_H2: &[u8] = b"h2";
@@ -197,7 +197,7 @@ impl Server {
         C: Future<Output = hyper::Result<()>>,
         I: AsyncWrite + Unpin,
     {
-        let mut together = Together::new(connection, io);
+        let mut together = CoalescingConnection::new(connection, io);
         let result = tokio::select! {
             result = &mut together => result,
             () = self.context.stop.cancelled() => {

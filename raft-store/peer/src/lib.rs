@@ -46,7 +46,7 @@ mod snapshot_in;
 mod snapshot_out;
 #[cfg(test)]
 mod tests;
-mod trouble;
+mod unreachable;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

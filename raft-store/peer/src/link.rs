@@ -21,7 +21,7 @@ use crate::config::PeerConfig;
 use crate::handshake;
 use crate::proto::peer_client::PeerClient;
 use crate::proto::{Handshake, HelloRequest, MembersRequest, MembersResponse};
-use crate::trouble::Trouble;
+use crate::unreachable::UnreachableReason;
 
 /// The largest message, decoded; a sender of this crate makes none much larger than [`crate::queue::BATCH_BYTES`].
 /// A larger frame comes in pieces, so that no message needs a bound in the hundreds of megabytes.
@@ -46,16 +46,24 @@ pub(crate) struct Link {
 
 impl Link {
     /// Connects, within [`PeerConfig::connect_timeout`].
-    pub(crate) async fn connect(address: &Address, config: &PeerConfig) -> Result<Self, Trouble> {
+    pub(crate) async fn connect(
+        address: &Address,
+        config: &PeerConfig,
+    ) -> Result<Self, UnreachableReason> {
         let limit = config.connect_timeout;
         match timeout(limit, Self::connect_unbounded(address, config)).await {
             Ok(result) => result,
-            Err(_) => Err(Trouble::Connect(format!("no connection within {limit:?}"))),
+            Err(_) => Err(UnreachableReason::Connect(format!(
+                "no connection within {limit:?}"
+            ))),
         }
     }
 
-    async fn connect_unbounded(address: &Address, config: &PeerConfig) -> Result<Self, Trouble> {
-        let connect = |error: std::io::Error| Trouble::Connect(error.to_string());
+    async fn connect_unbounded(
+        address: &Address,
+        config: &PeerConfig,
+    ) -> Result<Self, UnreachableReason> {
+        let connect = |error: std::io::Error| UnreachableReason::Connect(error.to_string());
         let host = (address.host.as_str(), address.port);
         let tcp = TcpStream::connect(host).await.map_err(connect)?;
         // Frames are small and urgent.
@@ -64,10 +72,10 @@ impl Link {
             None => Either::Left(tcp),
             Some(tls) => {
                 let name = ServerName::try_from(address.host.clone())
-                    .map_err(|error| Trouble::Connect(error.to_string()))?;
+                    .map_err(|error| UnreachableReason::Connect(error.to_string()))?;
                 let connector = TlsConnector::from(Arc::clone(&tls.client));
                 let stream = connector.connect(name, tcp).await;
-                Either::Right(stream.map_err(|error| Trouble::Tls(error.to_string()))?)
+                Either::Right(stream.map_err(|error| UnreachableReason::Tls(error.to_string()))?)
             }
         };
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
@@ -81,7 +89,7 @@ impl Link {
             .keep_alive_while_idle(true)
             .handshake(TokioIo::new(io))
             .await
-            .map_err(|error| Trouble::Connect(error.to_string()))?;
+            .map_err(|error| UnreachableReason::Connect(error.to_string()))?;
         // Its error is the error of the calls on it.
         let driver = tokio::spawn(async move { drop(connection.await) });
         let origin = http::Uri::builder()
@@ -93,7 +101,7 @@ impl Link {
             .authority(address.authority())
             .path_and_query("/")
             .build()
-            .map_err(|error| Trouble::Connect(error.to_string()))?;
+            .map_err(|error| UnreachableReason::Connect(error.to_string()))?;
         let client = PeerClient::with_origin(Channel(sender), origin)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
             .max_decoding_message_size(MESSAGE_BYTES_MAX);
@@ -104,14 +112,17 @@ impl Link {
     }
 
     /// Fetches the member list.
-    pub(crate) async fn members(&self, limit: Duration) -> Result<MembersResponse, Trouble> {
+    pub(crate) async fn members(
+        &self,
+        limit: Duration,
+    ) -> Result<MembersResponse, UnreachableReason> {
         let request = MembersRequest {
             version: handshake::VERSION,
         };
         match timeout(limit, self.client().members(request)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) => Err(Trouble::of_status(&status)),
-            Err(_) => Err(Trouble::Silent(limit)),
+            Ok(Err(status)) => Err(UnreachableReason::of_status(&status)),
+            Err(_) => Err(UnreachableReason::Silent(limit)),
         }
     }
 
@@ -124,7 +135,7 @@ impl Link {
         &self,
         handshake: Handshake,
         limit: Duration,
-    ) -> Result<Duration, Trouble> {
+    ) -> Result<Duration, UnreachableReason> {
         let begun = Instant::now();
         let request = HelloRequest {
             handshake: Some(handshake),
@@ -132,8 +143,8 @@ impl Link {
         let mut client = self.client();
         match timeout(limit, client.hello(request)).await {
             Ok(Ok(_)) => Ok(begun.elapsed()),
-            Ok(Err(status)) => Err(Trouble::of_status(&status)),
-            Err(_) => Err(Trouble::Silent(limit)),
+            Ok(Err(status)) => Err(UnreachableReason::of_status(&status)),
+            Err(_) => Err(UnreachableReason::Silent(limit)),
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::peer::Peer;
 use crate::proto::Handshake;
 use crate::sender;
 use crate::snapshot_out;
-use crate::trouble::Said;
+use crate::unreachable::LogDeduplicator;
 
 /// The most unknown members that may be connected at once: more than a group has.
 const STRANGERS_MAX: usize = 8;
@@ -44,7 +44,7 @@ pub(crate) struct Network {
     /// Empty until serving begins, and again when it has ended: the inbox keeps the store alive.
     inbox: watch::Sender<Option<Inbox>>,
     table: RwLock<Table>,
-    refusals_said: Mutex<Said<(u64, Reason)>>,
+    refusals_said: Mutex<LogDeduplicator<(u64, Reason)>>,
 }
 
 #[derive(Default)]
@@ -71,7 +71,7 @@ impl Network {
             runtime: Handle::current(),
             inbox: watch::Sender::new(None),
             table: RwLock::default(),
-            refusals_said: Mutex::new(Said::new(REFUSALS_SAID_MAX)),
+            refusals_said: Mutex::new(LogDeduplicator::new(REFUSALS_SAID_MAX)),
         }
     }
 

@@ -20,7 +20,7 @@ use crate::peer::Peer;
 use crate::proto::frames_request::What;
 use crate::proto::{Batch, FramesRequest, Handshake, Part};
 use crate::queue::BATCH_BYTES;
-use crate::trouble::{Said, Trouble};
+use crate::unreachable::{LogDeduplicator, UnreachableReason};
 
 /// The shortest interval between reports to the core that a member is unreachable.
 const REPORT_EVERY: Duration = Duration::from_millis(200);
@@ -57,7 +57,7 @@ pub(crate) async fn run(network: Arc<Network>, peer: Arc<Peer>) {
             inbox,
             backoff,
             attempt: 0,
-            said: Said::new(TROUBLES_SAID_MAX),
+            said: LogDeduplicator::new(TROUBLES_SAID_MAX),
             reported: None,
             reported_removed: None,
             shortcut: None,
@@ -76,7 +76,7 @@ struct Sender {
     backoff: Backoff,
     /// Chooses among the member's urls.
     attempt: usize,
-    said: Said<&'static str>,
+    said: LogDeduplicator<&'static str>,
     reported: Option<Instant>,
     reported_removed: Option<Instant>,
     shortcut: Option<Instant>,
@@ -100,11 +100,11 @@ impl Sender {
     }
 
     /// Connects and sends until something fails, or the member is to be called elsewhere.
-    async fn session(&mut self) -> Result<(), Trouble> {
+    async fn session(&mut self) -> Result<(), UnreachableReason> {
         let mut urls = self.peer.urls.subscribe();
         let url = choose(&urls.borrow_and_update(), self.attempt)?;
-        let address =
-            Address::parse(&url, self.network.config.tls.is_some()).map_err(Trouble::Url)?;
+        let address = Address::parse(&url, self.network.config.tls.is_some())
+            .map_err(UnreachableReason::Url)?;
         let link = Link::connect(&address, &self.network.config).await?;
         let limit = self.network.config.connect_timeout;
         let round_trip = link.hello(self.handshake(), limit).await?;
@@ -115,8 +115,8 @@ impl Sender {
         let moved = urls.wait_for(|urls| !urls.contains(&url));
         let result = tokio::select! {
             ended = frames => match ended {
-                Ok(_) => Err(Trouble::Away("it closed the stream".to_owned())),
-                Err(status) => Err(Trouble::of_status(&status)),
+                Ok(_) => Err(UnreachableReason::Away("it closed the stream".to_owned())),
+                Err(status) => Err(UnreachableReason::of_status(&status)),
             },
             Err(trouble) = self.watch_over(&link) => Err(trouble),
             // The sender of urls lives in the peer.
@@ -129,7 +129,7 @@ impl Sender {
     }
 
     /// Measures round trips and reports dropped frames, until the member stops responding.
-    async fn watch_over(&mut self, link: &Link) -> Result<Infallible, Trouble> {
+    async fn watch_over(&mut self, link: &Link) -> Result<Infallible, UnreachableReason> {
         let every = self.network.config.round_trip_interval;
         loop {
             let next = tokio::time::Instant::now() + every;
@@ -173,7 +173,7 @@ impl Sender {
         }
     }
 
-    fn failed(&mut self, trouble: &Trouble, was_connected: bool) {
+    fn failed(&mut self, trouble: &UnreachableReason, was_connected: bool) {
         self.attempt = self.attempt.wrapping_add(1);
         if !was_connected {
             // Queued frames are stale: Raft has resent them, or will.
@@ -213,11 +213,11 @@ impl Sender {
 }
 
 /// The url for this attempt.
-fn choose(urls: &[String], attempt: usize) -> Result<String, Trouble> {
+fn choose(urls: &[String], attempt: usize) -> Result<String, UnreachableReason> {
     let urls = &urls[..urls.len().min(URLS_MAX)];
     match attempt.checked_rem(urls.len()) {
         Some(index) => Ok(urls[index].clone()),
-        None => Err(Trouble::Url("none is known".to_owned())),
+        None => Err(UnreachableReason::Url("none is known".to_owned())),
     }
 }
 
@@ -297,6 +297,6 @@ mod tests {
         let urls = ["a".to_owned(), "b".to_owned()];
         let tried: Vec<_> = (0..3).map(|attempt| choose(&urls, attempt)).collect();
         assert_eq!(tried, ["a", "b", "a"].map(|url| Ok(url.to_owned())));
-        assert!(matches!(choose(&[], 0), Err(Trouble::Url(_))));
+        assert!(matches!(choose(&[], 0), Err(UnreachableReason::Url(_))));
     }
 }

@@ -29,7 +29,7 @@ use crate::link::{
 use crate::network::Network;
 use crate::proto::peer_server::PeerServer;
 use crate::service::PeerService;
-use crate::trouble::Said;
+use crate::unreachable::LogDeduplicator;
 
 /// Calls at one time on a connection: a member makes two.
 const STREAMS_MAX: u32 = 8;
@@ -80,7 +80,7 @@ struct Server {
     network: Arc<Network>,
     acceptor: Option<TlsAcceptor>,
     service: PeerServer<PeerService>,
-    tls_said: Mutex<Said<IpAddr>>,
+    tls_said: Mutex<LogDeduplicator<IpAddr>>,
 }
 
 /// Accepts connections until the network ends; the port is free when this returns.
@@ -92,7 +92,7 @@ pub(crate) async fn run(network: Arc<Network>, inbox: Inbox, listener: TcpListen
         service: PeerServer::new(service)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX),
-        tls_said: Mutex::new(Said::new(TLS_SAID_MAX)),
+        tls_said: Mutex::new(LogDeduplicator::new(TLS_SAID_MAX)),
         network: Arc::clone(&network),
     });
     network

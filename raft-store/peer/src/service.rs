@@ -20,7 +20,7 @@ use crate::proto::{
 };
 use crate::serve::Connection;
 use crate::snapshot_in;
-use crate::trouble::Said;
+use crate::unreachable::LogDeduplicator;
 
 /// Members that are remembered for invalid frames, so that each is logged once.
 const NONSENSE_SAID_MAX: usize = 16;
@@ -29,7 +29,7 @@ const NONSENSE_SAID_MAX: usize = 16;
 pub(crate) struct PeerService {
     network: Arc<Network>,
     inbox: Inbox,
-    nonsense_said: Arc<Mutex<Said<u64>>>,
+    nonsense_said: Arc<Mutex<LogDeduplicator<u64>>>,
 }
 
 impl PeerService {
@@ -37,7 +37,7 @@ impl PeerService {
         Self {
             network,
             inbox,
-            nonsense_said: Arc::new(Mutex::new(Said::new(NONSENSE_SAID_MAX))),
+            nonsense_said: Arc::new(Mutex::new(LogDeduplicator::new(NONSENSE_SAID_MAX))),
         }
     }
 

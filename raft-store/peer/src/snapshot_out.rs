@@ -22,7 +22,7 @@ use crate::peer::Peer;
 use crate::proto::snapshot_request::What;
 use crate::proto::{SnapshotBegin, SnapshotEnd, SnapshotRequest};
 use crate::queue::BATCH_BYTES;
-use crate::trouble::Trouble;
+use crate::unreachable::UnreachableReason;
 
 /// Chunks between the thread that reads them and the connection: one is sent while the next is read.
 const CHUNKS_WAITING: usize = 2;
@@ -110,15 +110,17 @@ async fn send(
     network: &Arc<Network>,
     peer: &Arc<Peer>,
     snapshot: SnapshotOut,
-) -> Result<(), Trouble> {
+) -> Result<(), UnreachableReason> {
     let header_bytes = snapshot.header.len();
     if header_bytes > HEADER_BYTES_MAX {
-        return Err(Trouble::Broken(format!(
+        return Err(UnreachableReason::Broken(format!(
             "its header has {header_bytes} bytes; the limit is {HEADER_BYTES_MAX}"
         )));
     }
     let Some(inbox) = network.inbox().await else {
-        return Err(Trouble::Away("the peer transport has shut down".to_owned()));
+        return Err(UnreachableReason::Away(
+            "the peer transport has shut down".to_owned(),
+        ));
     };
     let urls = peer.urls.borrow().clone();
     let link = connect_to_any(&urls, &network.config).await?;
@@ -139,24 +141,26 @@ async fn send(
     let result = tokio::select! {
         answer = client.snapshot(outgoing) => match answer {
             Ok(_) => Ok(()),
-            Err(status) => Err(Trouble::of_status(&status)),
+            Err(status) => Err(UnreachableReason::of_status(&status)),
         },
-        stalled = progress.stalled(&network.config) => Err(Trouble::Silent(stalled)),
+        stalled = progress.stalled(&network.config) => Err(UnreachableReason::Silent(stalled)),
     };
     // A local failure explains the other side's error, so it takes precedence.
     let failed = progress.failed.lock().take();
     match failed {
-        Some(error) => Err(Trouble::Broken(format!("reading it failed: {error}"))),
+        Some(error) => Err(UnreachableReason::Broken(format!(
+            "reading it failed: {error}"
+        ))),
         None => result,
     }
 }
 
-async fn connect_to_any(urls: &[String], config: &PeerConfig) -> Result<Link, Trouble> {
-    let mut last = Trouble::Url("none is known".to_owned());
+async fn connect_to_any(urls: &[String], config: &PeerConfig) -> Result<Link, UnreachableReason> {
+    let mut last = UnreachableReason::Url("none is known".to_owned());
     for url in urls.iter().take(URLS_MAX) {
         let connected = match Address::parse(url, config.tls.is_some()) {
             Ok(address) => Link::connect(&address, config).await,
-            Err(why) => Err(Trouble::Url(why)),
+            Err(why) => Err(UnreachableReason::Url(why)),
         };
         match connected {
             Ok(link) => return Ok(link),

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use raft::Storage as _;
 
-use super::chores::{self, Chores};
+use super::background::{self, BackgroundTasks};
 use super::core::{Core, broken, panicked};
 use super::dir::DataDir;
 use super::frame::Proposal;
@@ -47,7 +47,7 @@ pub(super) struct Parts {
     pub(super) dir: DataDir,
     pub(super) cluster_id: u64,
     pub(super) member_id: u64,
-    pub(super) chores: Chores,
+    pub(super) chores: BackgroundTasks,
     pub(super) config: Config,
     /// Where the log's thread reports to.
     pub(super) requests: Requests,
@@ -310,9 +310,9 @@ impl Driver {
         }
     }
 
-    fn chore_done(&mut self, outcome: chores::Outcome) -> Result<(), StopCause> {
+    fn chore_done(&mut self, outcome: background::Outcome) -> Result<(), StopCause> {
         match outcome {
-            chores::Outcome::Snapshot { position, bytes } => {
+            background::Outcome::Snapshot { position, bytes } => {
                 tracing::debug!(index = position.index, bytes, "wrote a snapshot");
                 self.parts.snapshot_bytes = bytes;
                 if !self.scrubs_running.is_empty() {
@@ -322,12 +322,12 @@ impl Driver {
                 self.parts.core.log_mut().compact(position, kept)?;
                 self.purge_due = true;
             }
-            chores::Outcome::SnapshotFailed(error) if reserve::is_full(&error) => {
+            background::Outcome::SnapshotFailed(error) if reserve::is_full(&error) => {
                 tracing::error!(%error, "no disk space for a snapshot; the log grows until space is available");
                 self.retry_snapshot();
             }
             // Any other error may be a failed sync, after which the disk's content is unknown.
-            chores::Outcome::SnapshotFailed(error) => {
+            background::Outcome::SnapshotFailed(error) => {
                 return Err(StopCause::Disk {
                     what: format!(
                         "writing a snapshot to {}",
@@ -336,7 +336,7 @@ impl Driver {
                     error: error.to_string().into(),
                 });
             }
-            chores::Outcome::Purged(result) => {
+            background::Outcome::Purged(result) => {
                 if let Some(error) = self.parts.health.failure() {
                     return Err(StopCause::Disk {
                         what: "syncing the log".to_owned(),
@@ -347,7 +347,7 @@ impl Driver {
                     tracing::error!(%error, "removing old log files failed; retrying after the next snapshot");
                 }
             }
-            chores::Outcome::Lost(what) => {
+            background::Outcome::Lost(what) => {
                 tracing::error!(what, "a background task was lost; retrying");
                 self.retry_snapshot();
             }

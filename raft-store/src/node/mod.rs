@@ -6,8 +6,8 @@
 //! ```
 
 mod audit;
+mod background;
 mod change;
-mod chores;
 mod core;
 mod dir;
 mod driver;

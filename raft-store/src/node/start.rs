@@ -7,7 +7,7 @@ use raft::RawNode;
 use raft::eraftpb::ConfState;
 use tokio::sync::{oneshot, watch};
 
-use super::chores::Chores;
+use super::background::BackgroundTasks;
 use super::core::{Core, HEARTBEAT_TICKS, LEASE_TICKS, Options, TURNS_END_TICKS, broken};
 use super::dir::{DataDir, Identity};
 use super::driver::{Driver, Parts};
@@ -45,7 +45,7 @@ pub(crate) struct Opened {
 
 /// Starts the thread of a member, which recovers and then serves `inbox`, whose other end is `requests`.
 ///
-/// One thread does both, and serves one member only: see [`super::chores`] for why.
+/// One thread does both, and serves one member only: see [`super::background`] for why.
 pub(crate) async fn open(
     config: Config,
     transport: Arc<dyn Transport>,
@@ -163,7 +163,7 @@ fn recover(
         cluster_id: identity.cluster_id,
         member_id: identity.member_id,
         dir,
-        chores: Chores::default(),
+        chores: BackgroundTasks::default(),
         config: config.clone(),
         requests: requests.clone(),
         inbox,

@@ -26,7 +26,9 @@ use tokio_util::io::ReaderStream;
 use super::objects::{Objects, for_each, is_bare, unscheduled};
 use crate::backup::location::CHUNK_BYTES;
 use crate::output;
-use crate::volume_transfer::{Lock, Survey, Transfers, node_of, point_to, reschedule, using};
+use crate::volume_transfer::{
+    Lock, PlacementInputs, Transfers, node_of, point_to, reschedule, using,
+};
 
 const POLL: Duration = Duration::from_millis(250);
 const POLL_MAX: Duration = Duration::from_secs(2);
@@ -181,7 +183,7 @@ impl StagedVolumes {
         if !pods.is_empty() || !is_settled {
             return Ok(scheduled_node(&pods, is_eligible));
         }
-        let survey = Survey::read(&self.objects.client, claim).await?;
+        let survey = PlacementInputs::read(&self.objects.client, claim).await?;
         Ok(survey.choose(is_eligible).filter(|_| !survey.expects_pod()))
     }
 

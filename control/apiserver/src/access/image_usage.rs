@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use euston_access::{Action, Asked, User};
+use euston_access::{Action, RequestAttributes, User};
 use euston_images::{Digest, ImageNames, Usage, UsageError};
 
 use super::Access;
@@ -23,7 +23,7 @@ pub struct ImageUsage {
 
 impl ImageUsage {
     fn is_visible(&self, object: &Location) -> bool {
-        let asked = Asked::Resource(Action {
+        let asked = RequestAttributes::Resource(Action {
             verb: "list",
             group: &object.group,
             resource: &object.resource,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use euston_access::user::{
     ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, service_account_groups, service_account_of,
 };
-use euston_access::{Action, Asked, User};
+use euston_access::{Action, RequestAttributes, User};
 use euston_model::error::{ApiError, Result};
 use http::HeaderMap;
 
@@ -65,7 +65,7 @@ impl Access {
                 verb: "impersonate",
                 ..thing
             };
-            self.authorize(&user, &Asked::Resource(action))
+            self.authorize(&user, &RequestAttributes::Resource(action))
         };
         let service_account = service_account_of(name);
         match service_account {

@@ -16,7 +16,7 @@ mod tokens;
 
 use std::sync::Arc;
 
-use euston_access::{Asked, Policy, User};
+use euston_access::{Policy, RequestAttributes, User};
 use euston_model::error::{ApiError, Result};
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
@@ -104,17 +104,17 @@ impl Access {
     }
 
     /// Whether `user` is authorized for the request.
-    pub fn may(&self, user: &User, asked: &Asked<'_>) -> bool {
+    pub fn may(&self, user: &User, asked: &RequestAttributes<'_>) -> bool {
         user.is_master()
             || self.rules_allow(user, asked)
             || self.policy().allows(user, asked).is_some()
     }
 
     /// Whether the node authorizer allows the request.
-    fn rules_allow(&self, user: &User, asked: &Asked<'_>) -> bool {
+    fn rules_allow(&self, user: &User, asked: &RequestAttributes<'_>) -> bool {
         match asked {
-            Asked::Resource(action) => self.node_may(user, action).is_ok(),
-            Asked::Path { .. } => false,
+            RequestAttributes::Resource(action) => self.node_may(user, action).is_ok(),
+            RequestAttributes::Path { .. } => false,
         }
     }
 
@@ -122,12 +122,12 @@ impl Access {
     ///
     /// # Errors
     /// 403 with Kubernetes' message.
-    pub fn authorize(&self, user: &User, asked: &Asked<'_>) -> Result<()> {
+    pub fn authorize(&self, user: &User, asked: &RequestAttributes<'_>) -> Result<()> {
         if self.may(user, asked) {
             return Ok(());
         }
         let mut why = asked.refusal(user);
-        if let Asked::Resource(action) = asked
+        if let RequestAttributes::Resource(action) = asked
             && let Err(reason) = self.node_may(user, action)
             && !reason.is_empty()
         {
@@ -135,10 +135,10 @@ impl Access {
             why.push_str(&reason);
         }
         Err(match asked {
-            Asked::Resource(action) => {
+            RequestAttributes::Resource(action) => {
                 ApiError::forbidden(action.group, action.resource, action.name, &why)
             }
-            Asked::Path { .. } => ApiError::forbidden_path(&why),
+            RequestAttributes::Path { .. } => ApiError::forbidden_path(&why),
         })
     }
 }

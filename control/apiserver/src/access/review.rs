@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use euston_access::token::ISSUER;
 use euston_access::user::MASTERS;
-use euston_access::{Asked, User};
+use euston_access::{RequestAttributes, User};
 use euston_model::review::{Decision, Reviewer};
 use k8s_openapi::api::rbac::v1::PolicyRule;
 
 use super::Access;
 
 impl Reviewer for Access {
-    fn decide(&self, user: &User, asked: &Asked<'_>) -> Decision {
+    fn decide(&self, user: &User, asked: &RequestAttributes<'_>) -> Decision {
         let decision = |allowed: bool, reason: String| Decision { allowed, reason };
         if let Some(found) = self.policy().allows(user, asked) {
             return decision(true, found.to_string());
@@ -20,11 +20,11 @@ impl Reviewer for Access {
             return decision(true, format!("the group {MASTERS} has all permissions"));
         }
         match asked {
-            Asked::Resource(action) => match self.node_may(user, action) {
+            RequestAttributes::Resource(action) => match self.node_may(user, action) {
                 Ok(()) => decision(true, String::new()),
                 Err(why) => decision(false, why),
             },
-            Asked::Path { .. } => decision(false, String::new()),
+            RequestAttributes::Path { .. } => decision(false, String::new()),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use euston_access::{Action, Asked, User};
+use euston_access::{Action, RequestAttributes, User};
 use euston_custom::cel::{Authorizer, Question};
 
 use super::attributes::AdmissionAttributes;
@@ -58,8 +58,8 @@ impl Authorizer for CelAuthorizer {
         let user = account.as_ref().unwrap_or(&self.user);
         let verb = question.verb.as_str();
         let asked = match &question.path {
-            Some(path) => Asked::Path { verb, path },
-            None => Asked::Resource(Action {
+            Some(path) => RequestAttributes::Path { verb, path },
+            None => RequestAttributes::Resource(Action {
                 verb,
                 group: &question.group,
                 resource: &question.resource,

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use euston_access::{Action, Asked, Scope, User, defaults, escalate};
+use euston_access::{Action, RequestAttributes, Scope, User, defaults, escalate};
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::Part;
 use euston_model::object::AnyObject;
@@ -152,7 +152,8 @@ impl Check<'_> {
             fields: "",
             labels: "",
         };
-        self.access.may(self.by, &Asked::Resource(action))
+        self.access
+            .may(self.by, &RequestAttributes::Resource(action))
     }
 
     fn refused(&self, why: &str) -> ApiError {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use euston_access::user::MASTERS;
-use euston_access::{Action, Asked, User, csr};
+use euston_access::{Action, RequestAttributes, User, csr};
 use euston_model::error::Result;
 use euston_model::kind::{Part, Subresource};
 use euston_model::object::AnyObject;
@@ -68,7 +68,7 @@ fn check(access: &Access, by: &User, request: &Request<'_>, new: &dyn AnyObject)
             name,
             ..Action::default()
         };
-        access.may(by, &Asked::Resource(action))
+        access.may(by, &RequestAttributes::Resource(action))
     };
     if may(signer) || all.is_some_and(|all| may(&all)) {
         return Ok(());

@@ -16,7 +16,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use euston_access::{Asked, User};
+use euston_access::{RequestAttributes, User};
 use http::request::Parts;
 
 pub use file::Rotation;
@@ -53,7 +53,7 @@ impl AuditLog {
         &self,
         request: &Parts,
         user: Option<&User>,
-        asked: &Asked<'_>,
+        asked: &RequestAttributes<'_>,
         version: &str,
     ) -> Option<Arc<Record>> {
         let unknown = User::default();

@@ -1,6 +1,6 @@
 //! The `audit.k8s.io/v1` Policy: <https://kubernetes.io/docs/reference/config-api/apiserver-audit.v1/>.
 
-use euston_access::{Action, Asked, User};
+use euston_access::{Action, RequestAttributes, User};
 use euston_api::field::{ErrorList, Path};
 use euston_api::names;
 use serde::de::IgnoredAny;
@@ -104,11 +104,11 @@ impl Policy {
     }
 
     /// Applies the first matching rule. `None` if the request is not recorded.
-    pub(crate) fn decide(&self, user: &User, asked: &Asked<'_>) -> Option<Decision> {
+    pub(crate) fn decide(&self, user: &User, asked: &RequestAttributes<'_>) -> Option<Decision> {
         let policy = &self.0;
         let rule = policy.rules.iter().find(|rule| rule.matches(user, asked))?;
         let level = rule.level.filter(|level| *level != Level::None)?;
-        let confidential = matches!(asked, Asked::Resource(action)
+        let confidential = matches!(asked, RequestAttributes::Resource(action)
             if CREDENTIALS.contains(&(action.group, action.resource, action.subresource))
                 && (level == Level::Metadata || !rule.names(action)));
         Some(Decision {
@@ -172,20 +172,20 @@ impl Rule {
         !self.resources.is_empty() || !self.namespaces.is_empty()
     }
 
-    fn matches(&self, user: &User, asked: &Asked<'_>) -> bool {
+    fn matches(&self, user: &User, asked: &RequestAttributes<'_>) -> bool {
         let (groups, urls) = (&self.user_groups, &self.non_resource_urls);
         let by_user = selects(&self.users, &user.name)
             && (groups.is_empty() || groups.iter().any(|group| user.is_in(group)));
         by_user
             && match asked {
-                Asked::Resource(action) => {
+                RequestAttributes::Resource(action) => {
                     selects(&self.verbs, action.verb)
                         && urls.is_empty()
                         && selects(&self.namespaces, action.namespace)
                         && (self.resources.is_empty()
                             || self.resources.iter().any(|r| r.matches(action, true)))
                 }
-                Asked::Path { verb, path } => {
+                RequestAttributes::Path { verb, path } => {
                     let covers = |url: &String| match url.strip_suffix('*') {
                         Some(prefix) => path.starts_with(prefix),
                         None => url == path,

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::extract::ConnectInfo;
-use euston_access::{Asked, User};
+use euston_access::{RequestAttributes, User};
 use euston_model::error::ApiError;
 use http::request::Parts;
 use jiff::Timestamp;
@@ -84,7 +84,7 @@ impl Record {
         decision: Decision,
         request: &Parts,
         user: &User,
-        asked: &Asked<'_>,
+        asked: &RequestAttributes<'_>,
         version: &str,
     ) -> Self {
         let header = |name: &str| {
@@ -92,8 +92,8 @@ impl Record {
             value.and_then(|v| v.to_str().ok()).unwrap_or_default()
         };
         let (verb, object_ref) = match asked {
-            Asked::Path { verb, .. } => (*verb, None),
-            Asked::Resource(action) => {
+            RequestAttributes::Path { verb, .. } => (*verb, None),
+            RequestAttributes::Resource(action) => {
                 let fields = [
                     ("apiGroup", action.group),
                     ("apiVersion", version),

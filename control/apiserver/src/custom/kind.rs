@@ -5,7 +5,7 @@ use std::sync::Arc;
 use euston_custom::columns::PrinterColumn;
 use euston_custom::definition::{self, TERMINATING};
 use euston_custom::{JsonPath, Schema};
-use euston_fields::{Beginnings, OpenApi};
+use euston_fields::{InitialFieldSetCache, OpenApi};
 use euston_model::convert::Convert;
 use euston_model::kind::{Dependents, Documentation, Kind, Names, Subresource, VERBS};
 use euston_model::request_metrics::RequestMetrics;
@@ -118,7 +118,7 @@ fn kind(
         deprecated,
         closed,
         guard: Some(guard.to_owned()),
-        beginnings: Beginnings::default(),
+        beginnings: InitialFieldSetCache::default(),
         conversion,
         stored_as: None,
         owned_in: None,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
-use euston_access::{Asked, User};
+use euston_access::{RequestAttributes, User};
 use euston_model::error::{ApiError, Result};
 use euston_model::review::Reviewer;
 use http::Request;
@@ -135,7 +135,7 @@ impl Api {
     }
 
     /// Authorizes a request and records the decision for the audit log.
-    pub(super) fn authorize(&self, user: &User, asked: &Asked<'_>) -> Result<()> {
+    pub(super) fn authorize(&self, user: &User, asked: &RequestAttributes<'_>) -> Result<()> {
         let result = self.access.authorize(user, asked);
         let decision = if result.is_ok() { "allow" } else { "forbid" };
         audit::annotate(Record::DECISION, || decision.to_owned());

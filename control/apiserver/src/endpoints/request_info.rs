@@ -1,6 +1,6 @@
 //! The attributes of a request that audit, fairness and authorization share.
 
-use euston_access::Asked;
+use euston_access::RequestAttributes;
 use http::Method;
 use http::request::Parts;
 
@@ -53,15 +53,17 @@ impl RequestInfo {
         })
     }
 
-    pub(super) fn asked<'a>(&'a self, parts: &'a Parts) -> Asked<'a> {
+    pub(super) fn asked<'a>(&'a self, parts: &'a Parts) -> RequestAttributes<'a> {
         let action = self.target.as_ref().and_then(|target| {
             let verb = self.resource_verb(&parts.method);
             target.actions(verb, &self.query).next()
         });
-        action.map(Asked::Resource).unwrap_or(Asked::Path {
-            verb: &self.method,
-            path: parts.uri.path(),
-        })
+        action
+            .map(RequestAttributes::Resource)
+            .unwrap_or(RequestAttributes::Path {
+                verb: &self.method,
+                path: parts.uri.path(),
+            })
     }
 
     pub(super) fn version(&self) -> &str {

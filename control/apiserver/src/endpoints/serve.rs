@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::response::Response;
-use euston_access::Asked;
+use euston_access::RequestAttributes;
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::Subresource;
 use futures::future::BoxFuture;
@@ -54,10 +54,10 @@ impl Api {
                 && target.is_node_metrics()
                 && self
                     .access
-                    .authorize(user, &Asked::Resource(narrower))
+                    .authorize(user, &RequestAttributes::Resource(narrower))
                     .is_ok();
             let action = if scrapes { narrower } else { action };
-            self.authorize(user, &Asked::Resource(action))?;
+            self.authorize(user, &RequestAttributes::Resource(action))?;
         }
         if let Some(remote) = self.aggregated.find(&target.group, &target.version) {
             return self.pass_on(user, parts, &remote, body).await;
@@ -120,7 +120,7 @@ impl Api {
             && apply::is_apply(headers)
             && target
                 .actions("create", query)
-                .all(|action| self.access.may(user, &Asked::Resource(action)));
+                .all(|action| self.access.may(user, &RequestAttributes::Resource(action)));
         let namespace = target.namespace.as_deref();
         if namespace.is_some() && !resource.kind.names.namespaced {
             return Err(ApiError::no_such_path());

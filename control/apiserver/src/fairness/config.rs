@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use euston_access::{Asked, User};
+use euston_access::{RequestAttributes, User};
 use http::HeaderValue;
 use k8s_openapi::api::flowcontrol::v1::{
     FlowSchema, FlowSchemaSpec, PriorityLevelConfiguration, PriorityLevelConfigurationSpec,
@@ -69,10 +69,14 @@ pub(super) struct Schema {
 
 impl Schema {
     /// What separates the schema's flows.
-    pub(super) fn distinguisher<'a>(&self, user: &'a User, asked: &Asked<'a>) -> &'a str {
+    pub(super) fn distinguisher<'a>(
+        &self,
+        user: &'a User,
+        asked: &RequestAttributes<'a>,
+    ) -> &'a str {
         match (&self.spec.distinguisher_method, asked) {
             (Some(method), _) if method.type_ == "ByUser" => &user.name,
-            (Some(_), Asked::Resource(action)) => action.namespace,
+            (Some(_), RequestAttributes::Resource(action)) => action.namespace,
             _ => "",
         }
     }
@@ -130,7 +134,11 @@ impl Config {
     }
 
     /// The first matching schema. For a node, levels without seats are skipped, and the fallback is `exempt`.
-    pub(super) fn classify(&self, user: &User, asked: &Asked<'_>) -> Option<&Arc<Schema>> {
+    pub(super) fn classify(
+        &self,
+        user: &User,
+        asked: &RequestAttributes<'_>,
+    ) -> Option<&Arc<Schema>> {
         let is_node = user.node().is_some();
         let found = self.schemas.iter().find(|schema| {
             let mut rules = schema.spec.rules.iter().flatten();

@@ -1,33 +1,43 @@
 //! Whether a rule of a FlowSchema matches a request.
 
 use euston_access::user::{NODES, service_account_of};
-use euston_access::{Asked, User};
+use euston_access::{RequestAttributes, User};
 use k8s_openapi::api::flowcontrol::v1::{PolicyRulesWithSubjects, Subject};
 
-pub(super) fn matches(rule: &PolicyRulesWithSubjects, user: &User, asked: &Asked<'_>) -> bool {
+pub(super) fn matches(
+    rule: &PolicyRulesWithSubjects,
+    user: &User,
+    asked: &RequestAttributes<'_>,
+) -> bool {
     rule.subjects.iter().any(|subject| includes(subject, user))
         && match asked {
-            Asked::Resource(action) => rule.resource_rules.iter().flatten().any(|rule| {
-                let covers = |pattern: &String| {
-                    let named = pattern.split_once('/').unwrap_or((pattern, ""));
-                    pattern == "*" || named == (action.resource, action.subresource)
-                };
-                has(&rule.verbs, action.verb)
-                    && has(&rule.api_groups, action.group)
-                    && rule.resources.iter().any(covers)
-                    && match action.namespace {
-                        "" => rule.cluster_scope == Some(true),
-                        namespace => has(rule.namespaces.as_deref().unwrap_or_default(), namespace),
-                    }
-            }),
-            Asked::Path { verb, path } => rule.non_resource_rules.iter().flatten().any(|rule| {
-                // A pattern also covers the paths below it.
-                let covers = |pattern: &String| {
-                    let below = path.strip_prefix(pattern.trim_end_matches(['*', '/']));
-                    pattern == path || below.is_some_and(|below| below.starts_with('/'))
-                };
-                has(&rule.verbs, verb) && rule.non_resource_urls.iter().any(covers)
-            }),
+            RequestAttributes::Resource(action) => {
+                rule.resource_rules.iter().flatten().any(|rule| {
+                    let covers = |pattern: &String| {
+                        let named = pattern.split_once('/').unwrap_or((pattern, ""));
+                        pattern == "*" || named == (action.resource, action.subresource)
+                    };
+                    has(&rule.verbs, action.verb)
+                        && has(&rule.api_groups, action.group)
+                        && rule.resources.iter().any(covers)
+                        && match action.namespace {
+                            "" => rule.cluster_scope == Some(true),
+                            namespace => {
+                                has(rule.namespaces.as_deref().unwrap_or_default(), namespace)
+                            }
+                        }
+                })
+            }
+            RequestAttributes::Path { verb, path } => {
+                rule.non_resource_rules.iter().flatten().any(|rule| {
+                    // A pattern also covers the paths below it.
+                    let covers = |pattern: &String| {
+                        let below = path.strip_prefix(pattern.trim_end_matches(['*', '/']));
+                        pattern == path || below.is_some_and(|below| below.starts_with('/'))
+                    };
+                    has(&rule.verbs, verb) && rule.non_resource_urls.iter().any(covers)
+                })
+            }
         }
 }
 

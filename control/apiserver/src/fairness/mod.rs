@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use axum::response::Response;
 use euston_access::user::{ANONYMOUS, service_account_of};
-use euston_access::{Asked, User};
+use euston_access::{RequestAttributes, User};
 use euston_model::error::{ApiError, Result};
 use http::HeaderName;
 use parking_lot::Mutex;
@@ -74,7 +74,7 @@ impl Default for FlowControl {
 /// A request, as far as it matters here.
 pub(crate) struct Request<'a> {
     pub(crate) user: &'a User,
-    pub(crate) asked: Asked<'a>,
+    pub(crate) asked: RequestAttributes<'a>,
     /// It comes from a controller or the scheduler in this process. Those limit their own concurrency, and are exempt.
     pub(crate) is_internal: bool,
     /// The number of objects that it reads. `None` if it takes no seat, because it lasts as long as the client wants.

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use euston_fields::{ApplyError, Config, Managed, Manager, Misfit, Operation, Tree};
+use euston_fields::{ApplyError, Config, Managed, Manager, Operation, SchemaMismatch, Tree};
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::{Kind, Part};
 use euston_model::managed_fields::split;
@@ -190,7 +190,7 @@ fn refused(resource: Resource<'_>, key: &ObjectKey, error: ApplyError) -> ApiErr
     }
 }
 
-fn listed(misfits: &[Misfit]) -> String {
+fn listed(misfits: &[SchemaMismatch]) -> String {
     if let [one] = misfits {
         return one.to_string();
     }

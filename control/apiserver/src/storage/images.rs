@@ -130,7 +130,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use euston_images::{Alone, ImageClient, Registry};
+    use euston_images::{ImageClient, NoPeers, Registry};
     use raft_store::Config;
 
     use super::*;
@@ -181,7 +181,7 @@ mod tests {
         for _ in 0..2 {
             let store = open(&data).await;
             let catalog = Arc::new(ImageCatalog::new(store.clone()));
-            let registry = Registry::open_shared(&images, catalog, Arc::new(Alone));
+            let registry = Registry::open_shared(&images, catalog, Arc::new(NoPeers));
             let registry = registry.await.unwrap();
             let client = ImageClient::new(kube::Client::new(registry.router(), "default"));
             match digest {

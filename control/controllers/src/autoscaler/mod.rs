@@ -6,8 +6,8 @@ mod plan;
 #[cfg(test)]
 mod plan_tests;
 mod proposal;
+mod recommendation;
 mod source;
-mod wish;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use crate::statuses::write_status;
 use behavior::{Behavior, Memory};
 use plan::{ABLE, ACTIVE, Decision, set};
 use proposal::Target;
-use wish::{Asked, wish};
+use recommendation::{MetricQuery, wish};
 
 const WORKERS: usize = 4;
 
@@ -207,7 +207,7 @@ impl Controller {
             tolerance: Behavior::of(&scaler.spec).tolerance,
             now,
         };
-        let asked = Asked {
+        let asked = MetricQuery {
             client: &self.shared.client,
             namespace: &key.namespace,
             selector: text,

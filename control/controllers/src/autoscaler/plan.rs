@@ -16,7 +16,7 @@ pub(super) const LIMITED: &str = "ScalingLimited";
 
 /// The replica count that one metric recommends, and the metric's name for events.
 #[derive(Clone, Debug)]
-pub(super) struct Wish {
+pub(super) struct ReplicaRecommendation {
     pub(super) replicas: i32,
     pub(super) name: String,
     pub(super) status: MetricStatus,
@@ -82,7 +82,7 @@ pub(super) fn without_metrics(
 pub(super) fn by_metrics(
     scaler: &HorizontalPodAutoscaler,
     current: i32,
-    wishes: Vec<Result<Wish, Trouble>>,
+    wishes: Vec<Result<ReplicaRecommendation, Trouble>>,
     memory: &mut Memory,
     now: Timestamp,
 ) -> Decision {

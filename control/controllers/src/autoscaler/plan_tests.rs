@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
 use super::behavior::{Behavior, Memory};
-use super::plan::{Decision, Trouble, Wish, by_metrics, without_metrics};
+use super::plan::{Decision, ReplicaRecommendation, Trouble, by_metrics, without_metrics};
 use super::proposal::{Aim, Proposal, Sample, Target, Tolerance, of_share, of_whole, per_pod};
 use crate::pods::tests::at;
 
@@ -243,7 +243,7 @@ fn behavior_bounds_each_step() {
 
 fn decide(scaler: &HorizontalPodAutoscaler, current: i32, wishes: &[Option<i32>]) -> Decision {
     let wishes = wishes.iter().enumerate().map(|(place, wish)| match wish {
-        Some(replicas) => Ok(Wish {
+        Some(replicas) => Ok(ReplicaRecommendation {
             replicas: *replicas,
             name: format!("m{place}"),
             status: MetricStatus::default(),
@@ -350,7 +350,7 @@ fn a_condition_keeps_its_time_while_it_holds() {
     let mut scaler = scaler(2, 8, json!(null));
     scaler.status = Some(decide(&scaler, 4, &[Some(4)]).status);
     let mut memory = Memory::default();
-    let wish = Wish {
+    let wish = ReplicaRecommendation {
         replicas: 4,
         name: "m".into(),
         status: MetricStatus::default(),

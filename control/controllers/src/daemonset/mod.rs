@@ -24,12 +24,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use crate::Shared;
 use crate::claim::{claims, concerned, settle};
 use crate::error::Error;
+use crate::failed_pods::FailedPodBackoff;
 use crate::history::{self, History, surplus};
 use crate::informers::{BY_CONTROLLER, orphans_of};
 use crate::podcontrol::{self, PodControl};
 use crate::pods;
 use crate::run::{Reconcile, run_controller};
-use crate::setbacks::Setbacks;
 use crate::statuses::{leave_out_zeros, write_status};
 use fit::{Demands, Fit};
 use plan::View;
@@ -49,7 +49,7 @@ struct Controller {
     pods: PodControl,
     history: History,
     /// Per-node back-off for terminated pods, so that a node that rejects them causes no hot loop.
-    setbacks: Setbacks,
+    setbacks: FailedPodBackoff,
 }
 
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -99,7 +99,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         recorder,
         pods,
         history: History::new(&shared),
-        setbacks: Setbacks::default(),
+        setbacks: FailedPodBackoff::default(),
         shared: shared.clone(),
     };
     run_controller("daemonset", queue, WORKERS, &shared, controller).await;

@@ -17,7 +17,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::wish::Measure;
+use super::config::Measure;
 
 /// Nodes say something every five seconds; one that is silent for longer is asked anew.
 const SILENCE_MAX: Duration = Duration::from_secs(15);

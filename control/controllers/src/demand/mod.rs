@@ -5,12 +5,12 @@
 //! with a controller of its own). A Service is counted once it names the workload that it scales with.
 
 pub(crate) mod annotations;
+mod config;
 mod decider;
 mod feed;
 mod late;
-mod marks;
+mod service_annotations;
 mod standby;
-mod wish;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -32,11 +32,11 @@ use crate::deployment::{by_creation, same_template};
 use crate::error::{Attempt, Error};
 use crate::informers::{BY_CONTROLLER, services_for, services_scaled_by};
 use crate::run::{Reconcile, run_controller};
+use config::{Measure, ScalingConfig};
 use decider::{Decider, Settings};
 use feed::{Feed, Total};
 use late::LateRequests;
-use marks::Marks;
-use wish::{Measure, Wish};
+use service_annotations::Marks;
 
 /// Deployments looked at at once.
 const WORKERS: usize = 8;
@@ -184,7 +184,7 @@ impl Reconcile for Controller {
                 .attempting(|| format!("revoke the standby grant of Deployment {key}"))?;
             return Ok(Next::After(EVERY));
         }
-        let wish = match Wish::read(&deployment) {
+        let wish = match ScalingConfig::read(&deployment) {
             Ok(Some(wish)) => wish,
             Ok(None) => return self.let_go(key, &deployment).await,
             Err(why) => {
@@ -309,7 +309,7 @@ impl Controller {
             .get(key)
             .map(|app| app.awake_since.elapsed());
         let set = self.replica_set(key, deployment);
-        matches!(Wish::read(deployment), Ok(Some(_)))
+        matches!(ScalingConfig::read(deployment), Ok(Some(_)))
             && awake.is_none_or(|awake| awake < GRANT_AFTER_WAKING)
             && standby::is_current(&self.shared.informers, deployment, set.as_deref(), grant)
     }
@@ -394,7 +394,7 @@ impl Controller {
             let free = annotation(&service.metadata, SCALED_BY)
                 .is_none_or(|other| other == by || self.is_gone(&key.namespace, other));
             let marks = marks.as_ref().filter(|marks| free && marks.leads(&service));
-            let patch = marks::change(&service, &by, marks);
+            let patch = service_annotations::change(&service, &by, marks);
             if let Some(annotations) = patch {
                 let api: Api<Service> = Api::namespaced(self.shared.client.clone(), &key.namespace);
                 let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));

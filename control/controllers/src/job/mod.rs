@@ -1,8 +1,8 @@
 //! The Job controller: runs pods to completion.
 
+mod accounting;
 mod backoff;
 mod indexes;
-mod ledger;
 mod orphans;
 mod plan;
 #[cfg(test)]
@@ -282,7 +282,7 @@ impl Controller {
         &self,
         job: &Job,
         key: &ObjectKey,
-        births: &[plan::Birth],
+        births: &[plan::PodToCreate],
     ) -> (i32, Option<Error>) {
         if births.is_empty() {
             return (0, None);

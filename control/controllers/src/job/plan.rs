@@ -13,9 +13,9 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::{Job, JobStatus};
 use k8s_openapi::api::core::v1::Pod;
 
+use super::accounting::{End, Fate, PodAccounting, end_of};
 use super::backoff::{self, Backoff};
 use super::indexes::Indexes;
-use super::ledger::{End, Fate, Ledger, end_of};
 use super::pod;
 use super::policy::{Verdict, fulfilled};
 use super::wanted::{
@@ -31,7 +31,7 @@ const BURST_MAX: usize = 500;
 
 /// A pod to create.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Birth {
+pub(super) struct PodToCreate {
     pub(super) index: Option<i32>,
     /// The index's counted and ignored failures so far. `None` without `backoffLimitPerIndex`.
     pub(super) failures: Option<(i32, i32)>,
@@ -43,7 +43,7 @@ pub(super) type News = (EventType, String, String);
 /// Applied in this order: create, discard and stop pods; write the status; remove finalizers.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    pub(super) create: Vec<Birth>,
+    pub(super) create: Vec<PodToCreate>,
     /// More pods are needed, but too many are already unscheduled.
     pub(super) is_crowded: bool,
     /// Surplus running pods. Their finalizers are removed first, so that they do not count as
@@ -93,7 +93,7 @@ impl Ending {
 /// Plans a Job. `pods` are all that it owns, and `backoff` comes from the previous plan, if any.
 pub(super) fn plan(job: &Job, pods: &[Arc<Pod>], backoff: Option<Backoff>, now: Timestamp) -> Plan {
     let wanted = Wanted::of(job);
-    let ledger = Ledger::open(job, &wanted, pods);
+    let ledger = PodAccounting::open(job, &wanted, pods);
     let active: Vec<Arc<Pod>> = pods
         .iter()
         .filter(|pod| pods::is_active(pod))
@@ -172,7 +172,7 @@ fn looked_back(
     job: &Job,
     wanted: &Wanted,
     pods: &[Arc<Pod>],
-    ledger: &Ledger<'_>,
+    ledger: &PodAccounting<'_>,
     known: Option<Backoff>,
 ) -> Backoff {
     let (mut succeeded, mut failed) = (Vec::new(), Vec::new());
@@ -214,7 +214,7 @@ fn ending(
     job: &Job,
     wanted: &Wanted,
     pods: &[Arc<Pod>],
-    ledger: &Ledger<'_>,
+    ledger: &PodAccounting<'_>,
     idle: bool,
     deadline: Option<Duration>,
 ) -> Option<Ending> {
@@ -339,7 +339,7 @@ fn end(plan: &mut Plan, ending: &Ending, nothing_left: bool, now: Timestamp) {
 fn manage(
     plan: &mut Plan,
     wanted: &Wanted,
-    ledger: &Ledger<'_>,
+    ledger: &PodAccounting<'_>,
     active: &[Arc<Pod>],
     terminating: usize,
     waiting: &HashMap<i32, &Arc<Pod>>,
@@ -372,7 +372,7 @@ fn manage(
         }
     }
     if !wanted.indexed {
-        plan.create = vec![Birth::default(); missing];
+        plan.create = vec![PodToCreate::default(); missing];
         return;
     }
     let held = ledger.tracked.iter().filter(|one| {
@@ -411,7 +411,7 @@ fn manage(
         } else {
             (failures.0.saturating_add(one), failures.1)
         };
-        plan.create.push(Birth {
+        plan.create.push(PodToCreate {
             index: Some(index),
             failures: wanted.failures_max_per_index.map(|_| failures),
         });
@@ -444,7 +444,10 @@ fn surplus(wanted: &Wanted, active: &[Arc<Pod>], aim: usize, now: Timestamp) -> 
 
 /// The last failed pod of each index that will be retried. It is kept until the retry because it
 /// carries the index's failure count.
-fn last_failures<'a>(active: &[Arc<Pod>], ledger: &Ledger<'a>) -> HashMap<i32, &'a Arc<Pod>> {
+fn last_failures<'a>(
+    active: &[Arc<Pod>],
+    ledger: &PodAccounting<'a>,
+) -> HashMap<i32, &'a Arc<Pod>> {
     let mut last: HashMap<i32, &'a Arc<Pod>> = HashMap::new();
     let Some(failed) = &ledger.failed_indexes else {
         return last;

@@ -13,7 +13,7 @@ use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 
 use super::backoff::Backoff;
 use super::indexes::Indexes;
-use super::plan::{Birth, Plan, plan};
+use super::plan::{Plan, PodToCreate, plan};
 use super::pod::{COMPLETION_INDEX, INDEX_FAILURES, TRACKING, index, is_tracked};
 use super::testing::{job, pod};
 use super::wanted::finished;
@@ -212,7 +212,7 @@ impl World {
         self.jobs.push(job);
     }
 
-    fn create(&mut self, birth: &Birth) {
+    fn create(&mut self, birth: &PodToCreate) {
         self.serial += 1;
         let name = format!("p{}", self.serial);
         let mut new = Pod::clone(&pod(&name));

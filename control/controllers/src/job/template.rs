@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
     Container, EnvVar, EnvVarSource, ObjectFieldSelector, Pod, PodSpec,
 };
 
-use super::plan::Birth;
+use super::plan::PodToCreate;
 use super::pod::{COMPLETION_INDEX, INDEX_FAILURES, INDEX_IGNORED, TRACKING};
 use crate::error::Error;
 use crate::podcontrol;
@@ -18,11 +18,11 @@ const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 const GENERATE_NAME_BYTES_MAX: usize = 58;
 
 /// The JSON of a pod of `job`.
-pub(super) fn encode(job: &Job, birth: &Birth) -> Result<Bytes, Error> {
+pub(super) fn encode(job: &Job, birth: &PodToCreate) -> Result<Bytes, Error> {
     podcontrol::encode(&pod(job, birth))
 }
 
-fn pod(job: &Job, birth: &Birth) -> Pod {
+fn pod(job: &Job, birth: &PodToCreate) -> Pod {
     let template = job.spec.as_ref().map(|spec| spec.template.clone());
     let name = job.metadata.name.as_deref().unwrap_or_default();
     let mut pod = podcontrol::pod(job, template.unwrap_or_default());
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn made(name: &str, birth: &Birth) -> Value {
+    fn made(name: &str, birth: &PodToCreate) -> Value {
         let job = json!({
             "metadata": { "name": name, "namespace": "ns", "uid": "u1" },
             "spec": { "template": {
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_pod_follows_its_template_and_is_tracked() {
-        let pod = made("pi", &Birth::default());
+        let pod = made("pi", &PodToCreate::default());
         let meta = &pod["metadata"];
         assert_eq!(meta["generateName"], "pi-");
         assert_eq!(meta["finalizers"], json!([TRACKING]));
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_pod_of_an_indexed_job_knows_its_index() {
-        let birth = Birth {
+        let birth = PodToCreate {
             index: Some(7),
             failures: Some((2, 0)),
         };

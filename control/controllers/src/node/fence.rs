@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, reference};
-use euston_heartbeat::{Desk, Fence, runs_once};
+use euston_heartbeat::{Fence, HeartbeatService, requires_fencing};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Preconditions};
 
@@ -31,14 +31,14 @@ const ASK_AGAIN: Duration = Duration::from_millis(500);
 struct Controller {
     shared: Arc<Shared>,
     recorder: EventRecorder,
-    desk: Desk,
+    desk: HeartbeatService,
 }
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let Some(desk) = shared.options.heartbeats.clone() else {
         return;
     };
-    let waits = |pod: &Pod| pods::is_terminating(pod) && runs_once(pod);
+    let waits = |pod: &Pod| pods::is_terminating(pod) && requires_fencing(pod);
     let queue: WorkQueue<ObjectKey> = WorkQueue::default();
     shared.informers.pods.on_change({
         let queue = queue.clone();
@@ -81,7 +81,7 @@ impl Reconcile for Controller {
         let Some(node) = pods::node_name(&pod) else {
             return Ok(Next::Done);
         };
-        if !(pods::is_terminating(&pod) && runs_once(&pod)) {
+        if !(pods::is_terminating(&pod) && requires_fencing(&pod)) {
             return Ok(Next::Done);
         }
         // Its agent never suspends it, so only that agent can confirm that it has stopped.

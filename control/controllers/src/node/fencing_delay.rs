@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use euston_api::time::whole_seconds;
 use euston_client::{Next, ObjectKey, WorkQueue, patch_status};
-use euston_heartbeat::{Desk, FencingDelay, runs_once};
+use euston_heartbeat::{FencingDelay, HeartbeatService, requires_fencing};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::Patch;
@@ -28,7 +28,7 @@ const RETRY: Duration = Duration::from_millis(100);
 
 struct Controller {
     shared: Arc<Shared>,
-    desk: Desk,
+    desk: HeartbeatService,
 }
 
 pub(super) fn recorded(pod: &Pod) -> FencingDelay {
@@ -37,7 +37,7 @@ pub(super) fn recorded(pod: &Pod) -> FencingDelay {
 }
 
 fn is_fenced(pod: &Pod) -> bool {
-    pods::is_active(pod) && runs_once(pod)
+    pods::is_active(pod) && requires_fencing(pod)
 }
 
 pub(super) async fn run(shared: Arc<Shared>) {
@@ -64,7 +64,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 /// Enqueues the fenced pods of each node whose delay changes. Never returns.
-async fn follow_nodes(shared: &Shared, desk: &Desk, queue: &WorkQueue<ObjectKey>) {
+async fn follow_nodes(shared: &Shared, desk: &HeartbeatService, queue: &WorkQueue<ObjectKey>) {
     let mut known = HashMap::new();
     loop {
         tokio::time::sleep(POLL).await;

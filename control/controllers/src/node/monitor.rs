@@ -12,7 +12,9 @@ use euston_api::time::whole_seconds;
 use euston_client::{
     Api, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue, errors, reference,
 };
-use euston_heartbeat::{Desk, HEARTBEAT_ANNOTATION, Knock, SWEEP, agent_address, tcp_probe};
+use euston_heartbeat::{
+    HEARTBEAT_ANNOTATION, HeartbeatService, ProbeResult, SWEEP, agent_address, tcp_probe,
+};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, Pod, Taint};
 use kube::api::{Patch, PatchParams, PostParams};
@@ -126,7 +128,7 @@ pub(super) fn beats(node: &Node) -> bool {
 
 /// Registers all nodes that send heartbeats with the failure detector, so that it also notices
 /// those lost together with the previous leader.
-fn expect_nodes(nodes: &Informer<Node>, desk: Desk) {
+fn expect_nodes(nodes: &Informer<Node>, desk: HeartbeatService) {
     nodes.on_change(move |delta| {
         let name = |node: &Node| node.metadata.name.clone().unwrap_or_default();
         match (delta.new, delta.old) {
@@ -138,7 +140,11 @@ fn expect_nodes(nodes: &Informer<Node>, desk: Desk) {
 }
 
 /// Enqueues nodes that become silent. A node that recovers updates its own status.
-pub(crate) async fn listen(nodes: Informer<Node>, desk: Desk, queue: WorkQueue<ObjectKey>) {
+pub(crate) async fn listen(
+    nodes: Informer<Node>,
+    desk: HeartbeatService,
+    queue: WorkQueue<ObjectKey>,
+) {
     expect_nodes(&nodes, desk.clone());
     let mut knocks = JoinSet::new();
     let mut ticks = tokio::time::interval(SWEEP);
@@ -150,7 +156,7 @@ pub(crate) async fn listen(nodes: Informer<Node>, desk: Desk, queue: WorkQueue<O
         for node in judged.late {
             let known = nodes.get("", &node);
             let Some(agent) = known.and_then(|node| agent_address(&node)) else {
-                desk.knocked(&node, Knock::Unanswered);
+                desk.knocked(&node, ProbeResult::Unanswered);
                 continue;
             };
             if knocks.len() < KNOCKS_MAX {

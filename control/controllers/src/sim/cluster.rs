@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use euston_client::pods::all_pods;
-use euston_heartbeat::{Desk, Group, Terms};
+use euston_heartbeat::{Group, HeartbeatConfig, HeartbeatService};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -44,14 +44,14 @@ impl Group for Term {
 /// The heartbeat service and the leader term.
 #[derive(Clone)]
 pub(super) struct Hearing {
-    pub(super) desk: Desk,
+    pub(super) desk: HeartbeatService,
     term: Arc<Term>,
 }
 
 impl Hearing {
     pub(super) fn start() -> Self {
         let term: Arc<Term> = Arc::default();
-        let desk = Desk::start(term.clone(), Terms::default(), None);
+        let desk = HeartbeatService::start(term.clone(), HeartbeatConfig::default(), None);
         Self { desk, term }
     }
 }
@@ -93,7 +93,7 @@ async fn lead(server: Server, hearing: Option<Hearing>, stop: CancellationToken)
     }
 }
 
-async fn work(server: Server, heartbeats: Option<Desk>, term: CancellationToken) {
+async fn work(server: Server, heartbeats: Option<HeartbeatService>, term: CancellationToken) {
     let clock = Clock::simulated(server.0.origin);
     let options = Options {
         heartbeats,

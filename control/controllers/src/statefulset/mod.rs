@@ -26,12 +26,12 @@ use tokio::time::Instant;
 use crate::Shared;
 use crate::claim::{claims, concerned_by, selects, settle};
 use crate::error::{Attempt, Error, explain, unless_gone};
+use crate::failed_pods::FailedPodBackoff;
 use crate::history::{self, History, surplus, template_of};
 use crate::informers::{BY_CONTROLLER, orphans_of};
 use crate::podcontrol::{self, PodControl};
 use crate::pods;
 use crate::run::{Reconcile, run_controller};
-use crate::setbacks::Setbacks;
 use crate::statuses::{leave_out_zeros, write_status};
 use name_reuse::NameReuse;
 use plan::View;
@@ -51,7 +51,7 @@ struct Controller {
     pods: PodControl,
     history: History,
     /// Back-off for terminated replicas, so that one that always fails causes no hot loop.
-    setbacks: Setbacks,
+    setbacks: FailedPodBackoff,
     name_reuse: Arc<Mutex<NameReuse>>,
 }
 
@@ -105,7 +105,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         recorder,
         pods,
         history: History::new(&shared),
-        setbacks: Setbacks::default(),
+        setbacks: FailedPodBackoff::default(),
         name_reuse,
         shared: shared.clone(),
     };

@@ -1,5 +1,8 @@
 //! The attributes of a request for authorization, and the message for a denial.
 
+#[doc(hidden)]
+pub use crate::compat::Asked;
+
 use std::fmt;
 
 use crate::User;
@@ -27,7 +30,7 @@ pub struct Action<'a> {
 
 /// The attributes of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Asked<'a> {
+pub enum RequestAttributes<'a> {
     /// A resource request.
     Resource(Action<'a>),
     /// A request for a non-resource path, such as `/version`.
@@ -39,18 +42,18 @@ pub enum Asked<'a> {
     },
 }
 
-impl Asked<'_> {
+impl RequestAttributes<'_> {
     /// Kubernetes' message for denying this request to `user`.
     pub fn refusal(&self, user: &User) -> String {
         format!("User {:?} cannot {self}", user.name)
     }
 }
 
-impl fmt::Display for Asked<'_> {
+impl fmt::Display for RequestAttributes<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let action = match self {
-            Asked::Path { verb, path } => return write!(f, "{verb} path {path:?}"),
-            Asked::Resource(action) => action,
+            RequestAttributes::Path { verb, path } => return write!(f, "{verb} path {path:?}"),
+            RequestAttributes::Resource(action) => action,
         };
         write!(f, "{} resource \"{}", action.verb, action.resource)?;
         if !action.subresource.is_empty() {
@@ -71,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_refusal_says_who_cannot_do_what_and_where() {
-        let check = |asked: Asked<'_>, expect: &str| {
+        let check = |asked: RequestAttributes<'_>, expect: &str| {
             assert_eq!(asked.refusal(&User::known("bob", [])), expect);
         };
         let action = Action {
@@ -82,7 +85,7 @@ mod tests {
             ..Action::default()
         };
         check(
-            Asked::Resource(action),
+            RequestAttributes::Resource(action),
             r#"User "bob" cannot get resource "pods/log" in API group "" in the namespace "default""#,
         );
         let action = Action {
@@ -92,10 +95,10 @@ mod tests {
             ..Action::default()
         };
         check(
-            Asked::Resource(action),
+            RequestAttributes::Resource(action),
             r#"User "bob" cannot list resource "deployments" in API group "apps" at the cluster scope"#,
         );
-        let path = Asked::Path {
+        let path = RequestAttributes::Path {
             verb: "get",
             path: "/metrics",
         };

@@ -16,6 +16,7 @@
 
 pub mod action;
 pub mod aggregate;
+mod compat;
 pub mod csr;
 pub mod defaults;
 pub mod escalate;
@@ -25,6 +26,7 @@ pub mod rule;
 pub mod token;
 pub mod user;
 
-pub use action::{Action, Asked};
+pub use action::{Action, RequestAttributes};
+pub use compat::*;
 pub use policy::{Policy, Scope};
 pub use user::User;

@@ -9,7 +9,7 @@ use k8s_openapi::api::rbac::v1::{PolicyRule, RoleRef, Subject};
 
 use crate::rule;
 use crate::user::service_account_name;
-use crate::{Asked, User};
+use crate::{RequestAttributes, User};
 
 /// Where roles and bindings live.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -252,10 +252,14 @@ impl Policy {
     }
 
     /// The binding that allows the request for `user`, if any.
-    pub fn allows<'a>(&'a self, user: &'a User, asked: &Asked<'a>) -> Option<Grant<'a>> {
+    pub fn allows<'a>(
+        &'a self,
+        user: &'a User,
+        asked: &RequestAttributes<'a>,
+    ) -> Option<Grant<'a>> {
         let namespace = match asked {
-            Asked::Resource(action) => action.namespace,
-            Asked::Path { .. } => "",
+            RequestAttributes::Resource(action) => action.namespace,
+            RequestAttributes::Path { .. } => "",
         };
         let mut found = None;
         self.visit(user, namespace, |rule, grant| {
@@ -348,7 +352,7 @@ pub(crate) mod tests {
 
     fn check(policy: &Policy, user: &User, namespace: &str, text: &str, expect: Option<&str>) {
         let asked = match asked(text) {
-            Asked::Resource(action) => Asked::Resource(crate::Action {
+            RequestAttributes::Resource(action) => RequestAttributes::Resource(crate::Action {
                 namespace,
                 ..action
             }),

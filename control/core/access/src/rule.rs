@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use k8s_openapi::api::rbac::v1::PolicyRule;
 
-use crate::Asked;
+use crate::RequestAttributes;
 
 /// Stands for all verbs, groups, resources, or paths.
 pub const ALL: &str = "*";
@@ -23,9 +23,9 @@ fn given(list: &Option<Vec<String>>) -> &[String] {
 }
 
 /// Whether `rule` allows the request.
-pub fn allows(rule: &PolicyRule, asked: &Asked<'_>) -> bool {
+pub fn allows(rule: &PolicyRule, asked: &RequestAttributes<'_>) -> bool {
     match *asked {
-        Asked::Resource(action) => {
+        RequestAttributes::Resource(action) => {
             has_or_all(&rule.verbs, action.verb)
                 && has_or_all(given(&rule.api_groups), action.group)
                 && given(&rule.resources)
@@ -36,7 +36,7 @@ pub fn allows(rule: &PolicyRule, asked: &Asked<'_>) -> bool {
                     names.is_empty() || has(names, action.name)
                 }
         }
-        Asked::Path { verb, path } => {
+        RequestAttributes::Path { verb, path } => {
             has_or_all(&rule.verbs, verb)
                 && given(&rule.non_resource_urls)
                     .iter()
@@ -212,16 +212,16 @@ pub(crate) mod tests {
     }
 
     /// `get - pods/log NAME` or `get /path`.
-    pub(crate) fn asked(text: &str) -> Asked<'_> {
+    pub(crate) fn asked(text: &str) -> RequestAttributes<'_> {
         let mut parts = text.split_whitespace();
         let verb = parts.next().unwrap();
         let next = parts.next().unwrap();
         if next.starts_with('/') {
-            return Asked::Path { verb, path: next };
+            return RequestAttributes::Path { verb, path: next };
         }
         let resource = parts.next().unwrap();
         let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
-        Asked::Resource(Action {
+        RequestAttributes::Resource(Action {
             verb,
             group: if next == "-" { "" } else { next },
             resource,

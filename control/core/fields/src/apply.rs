@@ -7,7 +7,7 @@ use crate::conflict::{Conflict, Conflicts};
 use crate::last_applied;
 use crate::managed::{Managed, Manager, Owner, strip};
 use crate::merge::{merge, settle_nulls};
-use crate::owned::{Misfit, owned};
+use crate::owned::{SchemaMismatch, owned};
 use crate::remove::remove;
 use crate::schema::Schema;
 use crate::set::Set;
@@ -41,7 +41,7 @@ pub struct Applied<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApplyError {
     /// The configuration does not match the type.
-    Misfits(Vec<Misfit>),
+    Misfits(Vec<SchemaMismatch>),
     /// It would change fields of other managers.
     Conflicts(Conflicts),
 }

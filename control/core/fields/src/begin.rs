@@ -28,7 +28,7 @@ const TEXTS_MAX: usize = 32;
 
 /// A cache of the initial field sets of one type's objects.
 #[derive(Default)]
-pub struct Beginnings {
+pub struct InitialFieldSetCache {
     hash: RandomState,
     /// Keyed by the text's hash. `None` for a text seen only once, which is not worth caching yet.
     seen: Mutex<HashMap<u64, Option<Seen>>>,
@@ -39,7 +39,7 @@ struct Seen {
     fields: Arc<str>,
 }
 
-impl Beginnings {
+impl InitialFieldSetCache {
     /// The `metadata.managedFields` JSON of an object that `manager` created, or `None` if it owns
     /// nothing. `new` is the object without managed fields, and its top-level field `but` gets no
     /// owner. The result equals [`Managed::update`](crate::Managed::update) applied to a

@@ -20,6 +20,7 @@
 mod apply;
 mod begin;
 mod compare;
+mod compat;
 mod conflict;
 mod element;
 mod last_applied;
@@ -37,13 +38,14 @@ mod walk;
 mod tests;
 
 pub use apply::{Applied, ApplyError, Config, apply};
-pub use begin::Beginnings;
+pub use begin::InitialFieldSetCache;
 pub use compare::{Diff, compare, compare_objects};
+pub use compat::*;
 pub use conflict::{Conflict, Conflicts};
 pub use element::{Element, MalformedElement};
 pub use managed::{Managed, Manager, Operation, Owner};
 pub use open_api::OpenApi;
-pub use owned::{Misfit, owned};
+pub use owned::{SchemaMismatch, owned};
 pub use schema::{Field, Place, Schema, Shape};
 pub use set::Set;
 pub use tree::{Map, Tree};

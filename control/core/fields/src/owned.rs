@@ -15,7 +15,7 @@ const MISFITS_MAX: usize = 32;
 /// A part of a configuration that does not match the type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {why}")]
-pub struct Misfit {
+pub struct SchemaMismatch {
     /// The human-readable path, such as `.spec.ports`.
     pub path: String,
     /// The message, in the wording of structured-merge-diff.
@@ -27,7 +27,7 @@ pub struct Misfit {
 ///
 /// # Errors
 /// All mismatches: unknown fields, and list items that are duplicated or cannot be identified.
-pub fn owned<'a>(schema: &dyn Schema, object: &Tree<'a>) -> Result<Set<'a>, Vec<Misfit>> {
+pub fn owned<'a>(schema: &dyn Schema, object: &Tree<'a>) -> Result<Set<'a>, Vec<SchemaMismatch>> {
     let mut walk = Walk {
         schema,
         path: Vec::new(),
@@ -44,7 +44,7 @@ pub fn owned<'a>(schema: &dyn Schema, object: &Tree<'a>) -> Result<Set<'a>, Vec<
 struct Walk<'s, 'a> {
     schema: &'s dyn Schema,
     path: Vec<Element<'a>>,
-    misfits: Vec<Misfit>,
+    misfits: Vec<SchemaMismatch>,
 }
 
 impl<'a> Walk<'_, 'a> {
@@ -119,6 +119,6 @@ impl<'a> Walk<'_, 'a> {
         }
         let mut path: String = self.path.iter().map(ToString::to_string).collect();
         path.extend(last.map(ToString::to_string));
-        self.misfits.push(Misfit { path, why });
+        self.misfits.push(SchemaMismatch { path, why });
     }
 }

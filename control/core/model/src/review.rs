@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use euston_access::{Asked, User};
+use euston_access::{RequestAttributes, User};
 use k8s_openapi::api::authentication::v1::UserInfo;
 use k8s_openapi::api::rbac::v1::PolicyRule;
 
 /// Read access to the API server's authenticator and authorizer.
 pub trait Reviewer {
     /// Whether `user` may make `request`.
-    fn decide(&self, user: &User, request: &Asked<'_>) -> Decision;
+    fn decide(&self, user: &User, request: &RequestAttributes<'_>) -> Decision;
 
     /// Every RBAC rule that applies to `user` in `namespace`.
     fn rules_of(&self, user: &User, namespace: &str) -> Vec<PolicyRule>;

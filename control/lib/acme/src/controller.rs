@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, anyhow};
 use euston_client::errors::is_not_found;
 use euston_client::{
-    Api, EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, lean,
-    reference, run_workers,
+    Api, EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, reference,
+    run_workers, without_managed_fields,
 };
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Secret;
@@ -79,7 +79,7 @@ pub fn run(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let queue = WorkQueue::default();
-        let ingresses = Informer::builder(Api::<Ingress>::all(lean(&client)))
+        let ingresses = Informer::builder(Api::<Ingress>::all(without_managed_fields(&client)))
             .trim(|ingress| ingress.spec.iter_mut().for_each(|spec| spec.rules = None))
             .index(BY_SECRET, |ingress| {
                 secrets_of(ingress)
@@ -90,7 +90,7 @@ pub fn run(
             .start(shutdown.clone());
         let selection = Selection::labels(MANAGED);
         let secrets: Informer<PartialObjectMeta<Secret>> =
-            Informer::start(lean(&client), selection, shutdown.clone());
+            Informer::start(without_managed_fields(&client), selection, shutdown.clone());
         let changed = queue.clone();
         ingresses.on_change(move |delta| {
             let versions = delta.old.into_iter().chain(delta.new);

@@ -20,7 +20,7 @@ pub const LEAN: &str =
 /// the rest of an object and slower to decode, and a watch of all pods would decode them with every
 /// change. Use it for informers: each request goes through one more queue.
 #[must_use]
-pub fn lean(client: &Client) -> Client {
+pub fn without_managed_fields(client: &Client) -> Client {
     let (inner, namespace) = (client.clone(), client.default_namespace().to_owned());
     let service = tower::service_fn(move |mut request: http::Request<Body>| {
         let inner = inner.clone();
@@ -75,7 +75,7 @@ mod tests {
                 async { Ok::<_, Infallible>(http::Response::new(Empty::<bytes::Bytes>::new())) }
             }
         });
-        let client = lean(&Client::new(server, "default"));
+        let client = without_managed_fields(&Client::new(server, "default"));
         let table = "application/json;as=Table;v=v1;g=meta.k8s.io";
         for accept in [Some(WHOLE), Some(table), None] {
             let mut request = http::Request::get("/api/v1/pods");

@@ -5,10 +5,10 @@
 //! Everything here talks only through [`kube::Client`], so that each part of the cluster that uses
 //! it is a standing test of the API's compatibility.
 
-mod alike;
 mod api;
 mod backoff;
 mod changes;
+mod compat;
 mod connect;
 mod contact;
 pub mod errors;
@@ -17,6 +17,7 @@ mod events;
 mod fence;
 mod informer;
 mod key;
+mod label_index;
 mod lean;
 pub mod pods;
 mod queue;
@@ -28,13 +29,14 @@ mod workers;
 pub use api::{Api, List};
 pub use backoff::Backoff;
 pub use changes::{ChangeBatch, Changes};
+pub use compat::*;
 pub use connect::{AddressError, DEFAULT_PORT, SERVER_NAME, ServerAddress, Servers, connect};
 pub use contact::pause;
 pub use events::{EventRecorder, EventType, reference};
 pub use fence::WriteFence;
 pub use informer::{Informer, InformerBuilder, Selection};
 pub use key::{ObjectKey, revision_of};
-pub use lean::{LEAN, lean, patch_status};
+pub use lean::{LEAN, patch_status, without_managed_fields};
 pub use queue::{Claim, RateLimit, WorkQueue};
 pub use queue_metrics::work_queue_metrics;
 pub use store::Delta;

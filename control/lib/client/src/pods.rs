@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::Api;
 use crate::informer::Informer;
-use crate::lean::lean;
+use crate::lean::without_managed_fields;
 
 /// Index by the uid of the controlling owner; what has none is under [`orphans_of`] its namespace.
 pub const BY_CONTROLLER: &str = "controller";
@@ -62,7 +62,7 @@ fn claims_of(pod: &Pod) -> Vec<String> {
 /// nobody may send one back whole.
 #[must_use]
 pub fn all_pods(client: &Client, shutdown: CancellationToken) -> Informer<Pod> {
-    Informer::builder(Api::<Pod>::all(lean(client)))
+    Informer::builder(Api::<Pod>::all(without_managed_fields(client)))
         .trim(trim)
         .by_labels()
         .index(BY_CONTROLLER, |pod| controller_value(&pod.metadata))

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use ahash::RandomState;
 use kube::Resource;
 
-use crate::alike::{Alike, labels};
 use crate::key::{ObjectKey, revision_of};
+use crate::label_index::{LabelIndex, labels};
 
 type HashMap<K, V> = StdHashMap<K, V, RandomState>;
 
@@ -71,7 +71,7 @@ pub(crate) struct Store<K> {
     namespaces: HashMap<Arc<str>, HashMap<Arc<str>, Arc<K>>>,
     indexes: StdHashMap<&'static str, Index<K>>,
     /// The label index, if it was requested.
-    alike: Option<Alike<K>>,
+    alike: Option<LabelIndex<K>>,
     len: usize,
     revision: u64,
 }
@@ -93,7 +93,7 @@ impl<K: Resource> Store<K> {
         Self {
             namespaces: HashMap::default(),
             indexes,
-            alike: by_labels.then(Alike::default),
+            alike: by_labels.then(LabelIndex::default),
             len: 0,
             revision: 0,
         }

@@ -4,6 +4,9 @@
 #[cfg(test)]
 mod tests;
 
+#[allow(deprecated)]
+pub use crate::compat::Desk;
+
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -26,10 +29,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::line::{self, LINE_PATH, LINE_PROTOCOL};
+use crate::stream::{self, LINE_PATH, LINE_PROTOCOL};
 use crate::{
-    BEAT_PATH, BREAK_PATH, Granted, Judged, Knock, Ledger, RELAY_PATH, REQUEST_TIMEOUT, Terms,
-    knock,
+    BEAT_PATH, BREAK_PATH, FailureDetector, HeartbeatConfig, HeartbeatResponse, ProbeResult,
+    RELAY_PATH, REQUEST_TIMEOUT, SweepResult, knock,
 };
 
 /// Heartbeats that may wait for the next round: several from each of 5,000 nodes. Further ones are
@@ -92,7 +95,7 @@ pub enum Fence {
 
 /// The heartbeat service. Clones share its state.
 #[derive(Clone)]
-pub struct Desk(Arc<Inner>);
+pub struct HeartbeatService(Arc<Inner>);
 
 /// The server's heartbeat queue is full. Another server may have capacity.
 #[derive(Debug)]
@@ -100,36 +103,40 @@ pub struct Busy;
 
 struct Inner {
     group: Arc<dyn Group>,
-    terms: Terms,
+    terms: HeartbeatConfig,
     others: Option<HttpsClient>,
     began: Instant,
     /// The ledger of this server's current or last term as leader.
-    ledger: Mutex<Option<(u64, Ledger)>>,
-    queue: mpsc::Sender<News>,
+    ledger: Mutex<Option<(u64, FailureDetector)>>,
+    queue: mpsc::Sender<DetectorInput>,
     lines: Arc<Semaphore>,
 }
 
 /// An event to forward to the leader.
-enum News {
+enum DetectorInput {
     /// A node's heartbeat, and the channel for its lease.
-    Beat(String, oneshot::Sender<Option<Granted>>),
+    Beat(String, oneshot::Sender<Option<HeartbeatResponse>>),
     /// A node's heartbeat stream broke.
     Break(String),
 }
 
-impl fmt::Debug for Desk {
+impl fmt::Debug for HeartbeatService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Desk").field(&self.0.terms).finish()
     }
 }
 
-impl Desk {
+impl HeartbeatService {
     /// Starts the service. `others` is the client for calling other servers, with a server's
     /// identity; `None` if there can be none.
     ///
     /// # Panics
     /// Outside a tokio runtime.
-    pub fn start(group: Arc<dyn Group>, terms: Terms, others: Option<HttpsClient>) -> Self {
+    pub fn start(
+        group: Arc<dyn Group>,
+        terms: HeartbeatConfig,
+        others: Option<HttpsClient>,
+    ) -> Self {
         let (queue, beats) = mpsc::channel(QUEUE_MAX);
         let desk = Self(Arc::new(Inner {
             group,
@@ -156,7 +163,7 @@ impl Desk {
     }
 
     /// Works on the ledger, if this server leads.
-    fn ledger<T>(&self, work: impl FnOnce(&mut Ledger, Duration) -> T) -> Option<T> {
+    fn ledger<T>(&self, work: impl FnOnce(&mut FailureDetector, Duration) -> T) -> Option<T> {
         let term = self.0.group.leads()?;
         let now = self.0.began.elapsed();
         let mut ledger = self.0.ledger.lock();
@@ -165,7 +172,8 @@ impl Desk {
             ledger => {
                 // It may have been the only server before this process started.
                 let alone = ledger.as_ref().map_or(Duration::ZERO, |(_, l)| l.alone());
-                let (_, new) = ledger.insert((term, Ledger::new(self.0.terms, now, alone)));
+                let (_, new) =
+                    ledger.insert((term, FailureDetector::new(self.0.terms, now, alone)));
                 Some(work(new, now))
             }
         }
@@ -176,9 +184,9 @@ impl Desk {
     ///
     /// # Errors
     /// The queue is full.
-    pub async fn hear(&self, node: String) -> Result<Option<Granted>, Busy> {
+    pub async fn hear(&self, node: String) -> Result<Option<HeartbeatResponse>, Busy> {
         let (answer, granted) = oneshot::channel();
-        let news = News::Beat(node, answer);
+        let news = DetectorInput::Beat(node, answer);
         self.0.queue.try_send(news).map_err(|_| Busy)?;
         Ok(granted.await.ok().flatten())
     }
@@ -200,13 +208,13 @@ impl Desk {
     }
 
     /// Checks all nodes. Call it every [`SWEEP`](crate::SWEEP).
-    pub fn sweep(&self) -> Judged {
+    pub fn sweep(&self) -> SweepResult {
         let judged = self.ledger(|ledger, now| ledger.sweep(now));
         judged.unwrap_or_default()
     }
 
     /// Records the result of a [TCP probe](crate::knock()) of a late node.
-    pub fn knocked(&self, node: &str, answer: Knock) {
+    pub fn knocked(&self, node: &str, answer: ProbeResult) {
         self.ledger(|ledger, now| ledger.knocked(node, answer, now));
     }
 
@@ -264,7 +272,7 @@ impl Desk {
 
     /// Records heartbeats as the leader, and grants a lease. `None` if this server is not the
     /// leader or cannot confirm that it is.
-    async fn take(&self, nodes: &[String]) -> Option<Granted> {
+    async fn take(&self, nodes: &[String]) -> Option<HeartbeatResponse> {
         let term = self.0.group.leads();
         let noted = self.ledger(|ledger, now| {
             for node in nodes {
@@ -281,13 +289,13 @@ impl Desk {
         let took = began.elapsed();
         self.ledger(|ledger, _| nodes.iter().for_each(|node| ledger.confirmed(node, took)));
         let lease = if self.0.group.is_alone() {
-            self.ledger(Ledger::note_alone)?;
+            self.ledger(FailureDetector::note_alone)?;
             self.0.terms.lone_lease
         } else {
             self.0.terms.lease
         };
         let lease_millis = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
-        (self.0.group.leads() == term).then_some(Granted { lease_millis })
+        (self.0.group.leads() == term).then_some(HeartbeatResponse { lease_millis })
     }
 
     /// Records as the leader that these nodes' heartbeat streams broke.
@@ -319,15 +327,15 @@ impl Desk {
     }
 
     /// Forwards one batch of events to the leader.
-    async fn round(&self, news: Vec<News>) {
+    async fn round(&self, news: Vec<DetectorInput>) {
         let (mut nodes, mut breaks, mut waiting) = (HashSet::new(), HashSet::new(), Vec::new());
         for news in news {
             match news {
-                News::Beat(node, answer) => {
+                DetectorInput::Beat(node, answer) => {
                     nodes.insert(node);
                     waiting.push(answer);
                 }
-                News::Break(node) => {
+                DetectorInput::Break(node) => {
                     breaks.insert(node);
                 }
             }
@@ -353,7 +361,11 @@ impl Desk {
         }
     }
 
-    async fn beats(&self, nodes: Vec<String>, waiting: Vec<oneshot::Sender<Option<Granted>>>) {
+    async fn beats(
+        &self,
+        nodes: Vec<String>,
+        waiting: Vec<oneshot::Sender<Option<HeartbeatResponse>>>,
+    ) {
         if nodes.is_empty() {
             return;
         }
@@ -362,7 +374,8 @@ impl Desk {
                 return Ok(self.take(&nodes).await);
             }
             let answer = self.pass_on(RELAY_PATH, &nodes).await?;
-            let granted: Granted = serde_json::from_slice(&answer).map_err(|e| e.to_string())?;
+            let granted: HeartbeatResponse =
+                serde_json::from_slice(&answer).map_err(|e| e.to_string())?;
             Ok::<_, String>(Some(granted))
         };
         let granted = match self.under_this_leader(round).await {
@@ -395,7 +408,7 @@ impl Desk {
 }
 
 /// Batches heartbeats into rounds.
-async fn run(desk: Weak<Inner>, mut beats: mpsc::Receiver<News>) {
+async fn run(desk: Weak<Inner>, mut beats: mpsc::Receiver<DetectorInput>) {
     let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));
     loop {
         let Ok(permit) = rounds.clone().acquire_owned().await else {
@@ -411,7 +424,7 @@ async fn run(desk: Weak<Inner>, mut beats: mpsc::Receiver<News>) {
         {
             round.push(beat);
         }
-        let Some(desk) = desk.upgrade().map(Desk) else {
+        let Some(desk) = desk.upgrade().map(HeartbeatService) else {
             return;
         };
         tokio::spawn(async move {
@@ -440,7 +453,7 @@ fn no_node() -> Response {
 }
 
 /// An agent's heartbeat.
-async fn beat(State(desk): State<Desk>, request: Request) -> Response {
+async fn beat(State(desk): State<HeartbeatService>, request: Request) -> Response {
     let Some(node) = node_of(&request) else {
         return no_node();
     };
@@ -458,7 +471,7 @@ async fn beat(State(desk): State<Desk>, request: Request) -> Response {
 }
 
 /// Opens an agent's heartbeat stream.
-async fn open_line(State(desk): State<Desk>, mut request: Request) -> Response {
+async fn open_line(State(desk): State<HeartbeatService>, mut request: Request) -> Response {
     let Some(node) = node_of(&request) else {
         return no_node();
     };
@@ -491,21 +504,21 @@ async fn open_line(State(desk): State<Desk>, mut request: Request) -> Response {
 
 /// Serves a node's heartbeat stream until it breaks or the service is dropped.
 async fn attend(desk: Weak<Inner>, node: String, mut line: impl AsyncRead + AsyncWrite + Unpin) {
-    while let Ok(true) = tokio::time::timeout(LINE_SILENT, line::beaten(&mut line)).await {
-        let Some(desk) = desk.upgrade().map(Desk) else {
+    while let Ok(true) = tokio::time::timeout(LINE_SILENT, stream::beaten(&mut line)).await {
+        let Some(desk) = desk.upgrade().map(HeartbeatService) else {
             return;
         };
         // If the queue is full, the agent gets no lease and tries another server.
         let granted = desk.hear(node.clone()).await.ok().flatten();
         let lease = granted.map(|granted| Duration::from_millis(granted.lease_millis));
-        let told = tokio::time::timeout(REQUEST_TIMEOUT, line::grant(&mut line, lease)).await;
+        let told = tokio::time::timeout(REQUEST_TIMEOUT, stream::grant(&mut line, lease)).await;
         if told != Ok(true) {
             break;
         }
     }
     if let Some(desk) = desk.upgrade() {
         // If the queue is full, the node is detected by its missing heartbeats.
-        let _ = desk.queue.try_send(News::Break(node));
+        let _ = desk.queue.try_send(DetectorInput::Break(node));
     }
 }
 
@@ -520,12 +533,15 @@ async fn names(request: Request) -> Result<Vec<String>, Response> {
     match tokio::time::timeout(REQUEST_TIMEOUT, body).await {
         Ok(Ok(body)) => serde_json::from_slice(&body.to_bytes())
             .map_err(|error| refusal(StatusCode::BAD_REQUEST, &error.to_string())),
-        _ => Err(refusal(StatusCode::BAD_REQUEST, "cannot read the request body")),
+        _ => Err(refusal(
+            StatusCode::BAD_REQUEST,
+            "cannot read the request body",
+        )),
     }
 }
 
 /// Heartbeats that another server relays.
-async fn relayed(State(desk): State<Desk>, request: Request) -> Response {
+async fn relayed(State(desk): State<HeartbeatService>, request: Request) -> Response {
     let nodes = match names(request).await {
         Ok(nodes) => nodes,
         Err(refusal) => return refusal,
@@ -540,7 +556,7 @@ async fn relayed(State(desk): State<Desk>, request: Request) -> Response {
 }
 
 /// Nodes whose heartbeat streams to another server broke.
-async fn relayed_breaks(State(desk): State<Desk>, request: Request) -> Response {
+async fn relayed_breaks(State(desk): State<HeartbeatService>, request: Request) -> Response {
     match names(request).await {
         Ok(nodes) => {
             desk.note_breaks(&nodes);

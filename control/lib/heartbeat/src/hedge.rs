@@ -9,7 +9,7 @@ use ahash::AHashMap;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use crate::{Moment, REQUEST_TIMEOUT};
+use crate::{BootInstant, REQUEST_TIMEOUT};
 
 /// The wait for one server before the next is tried too. Twice the recent latency is added, up to [`ADAPTED_MAX`].
 const HEDGE_AFTER: Duration = Duration::from_millis(300);
@@ -28,7 +28,7 @@ pub struct Grant {
     /// The server that responded.
     pub server: String,
     /// When the heartbeat was sent; the lease counts from then.
-    pub sent: Moment,
+    pub sent: BootInstant,
     /// Its length.
     pub lease: Duration,
 }
@@ -43,7 +43,7 @@ pub struct Hedger {
 /// A request that has ended.
 struct Outcome {
     server: String,
-    sent: Moment,
+    sent: BootInstant,
     began: Instant,
     lease: Option<Duration>,
 }
@@ -93,7 +93,7 @@ impl Hedger {
     pub async fn beat<F>(
         &mut self,
         servers: impl Fn() -> Vec<String>,
-        now: impl Fn() -> Moment,
+        now: impl Fn() -> BootInstant,
         mut send: impl FnMut(&str) -> F,
     ) -> Grant
     where
@@ -157,10 +157,10 @@ mod tests {
                 }
             };
             let servers = || vec!["a".to_owned(), "b".to_owned()];
-            let now = || Moment::at(start.elapsed());
+            let now = || BootInstant::at(start.elapsed());
             let grant = Hedger::default().beat(servers, now, send).await;
             assert_eq!(start.elapsed().as_millis(), expect);
-            let sent = Moment::at(start.elapsed() - Duration::from_millis(latency));
+            let sent = BootInstant::at(start.elapsed() - Duration::from_millis(latency));
             assert_eq!((grant.server.as_str(), grant.sent), ("b", sent));
         }
     }

@@ -24,7 +24,7 @@ pub fn agent_address(node: &Node) -> Option<SocketAddr> {
 
 /// The result of a TCP probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Knock {
+pub enum ProbeResult {
     /// The connection was accepted: the agent's process is alive, though it may hang.
     Opened,
     /// The machine is up, but nothing listens: the agent's process is gone.
@@ -35,16 +35,16 @@ pub enum Knock {
 
 /// Tries to connect, and sends nothing. It does not verify that the listener is the agent, and need
 /// not.
-pub async fn knock(agent: SocketAddr) -> Knock {
+pub async fn knock(agent: SocketAddr) -> ProbeResult {
     tcp_probe(agent, TIMEOUT).await
 }
 
-/// The same with a timeout, such as [`Desk::probe_timeout`](crate::Desk::probe_timeout).
-pub async fn tcp_probe(agent: SocketAddr, timeout: Duration) -> Knock {
+/// The same with a timeout, such as [`HeartbeatService::probe_timeout`](crate::HeartbeatService::probe_timeout).
+pub async fn tcp_probe(agent: SocketAddr, timeout: Duration) -> ProbeResult {
     match tokio::time::timeout(timeout, TcpStream::connect(agent)).await {
-        Ok(Ok(_)) => Knock::Opened,
-        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Knock::Refused,
-        _ => Knock::Unanswered,
+        Ok(Ok(_)) => ProbeResult::Opened,
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => ProbeResult::Refused,
+        _ => ProbeResult::Unanswered,
     }
 }
 
@@ -78,9 +78,9 @@ mod tests {
     async fn who_listens_is_there_though_it_takes_nobody_in() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        assert_eq!(knock(address).await, Knock::Opened);
+        assert_eq!(knock(address).await, ProbeResult::Opened);
         // Nothing listens on this port.
         let nobody = ([127, 0, 0, 1], 1).into();
-        assert_eq!(knock(nobody).await, Knock::Refused);
+        assert_eq!(knock(nobody).await, ProbeResult::Refused);
     }
 }

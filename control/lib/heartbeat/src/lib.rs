@@ -1,9 +1,9 @@
 //! Node failure detection, and fencing, which ensures that a pod does not run twice.
 //!
-//! Agents send a heartbeat every [`EVERY`] to any server, over a persistent [`Line`] or as a single
+//! Agents send a heartbeat every [`EVERY`] to any server, over a persistent [`HeartbeatStream`] or as a single
 //! request ([`BEAT_PATH`]). The server forwards it to the leader. The leader records it in memory
-//! ([`Ledger`]) and responds with a lease ([`Tenure`]): for that long after it *sent* the
-//! heartbeat, the agent may run fenced pods, which must not run twice ([`runs_once`]). When the
+//! ([`FailureDetector`]) and responds with a lease ([`FencingLease`]): for that long after it *sent* the
+//! heartbeat, the agent may run fenced pods, which must not run twice ([`requires_fencing`]). When the
 //! lease expires, it suspends them.
 //!
 //! Three rules make fencing safe:
@@ -26,32 +26,34 @@
 //! is fixed, because a new leader must know how long to wait; a pod that needs more has a
 //! [`FencingDelay`].
 //!
-//! [`desk`] is the server's side, with its I/O. `line` and `knock` also do I/O; the rest is pure.
+//! [`desk`] is the server's side, with its I/O. `stream` and `knock` also do I/O; the rest is pure.
 
+mod compat;
 mod delay;
 pub mod desk;
+mod detector;
 mod hedge;
 mod knock;
 mod latency;
-mod ledger;
-mod line;
+mod lease;
 mod once;
 #[cfg(test)]
 mod sim;
 mod stop;
-mod tenure;
+mod stream;
 
 use std::time::Duration;
 
+pub use compat::*;
 pub use delay::FencingDelay;
-pub use desk::{Busy, Desk, Fence, Group};
+pub use desk::{Busy, Fence, Group, HeartbeatService};
+pub use detector::{FailureDetector, SWEEP, SweepResult};
 pub use hedge::{Grant, Hedger};
-pub use knock::{Knock, agent_address, knock, tcp_probe};
-pub use ledger::{Judged, Ledger, SWEEP};
-pub use line::Line;
-pub use once::{HEARTBEAT_ANNOTATION, has_claims, runs_once};
+pub use knock::{ProbeResult, agent_address, knock, tcp_probe};
+pub use lease::{BootInstant, FencingLease, Renewed, RunPermit};
+pub use once::{HEARTBEAT_ANNOTATION, has_claims, requires_fencing};
 pub use stop::{SHUTTING_DOWN, announced_stop};
-pub use tenure::{Moment, Pass, Renewed, Tenure};
+pub use stream::HeartbeatStream;
 
 /// The interval between a node's heartbeats.
 pub const EVERY: Duration = Duration::from_millis(500);
@@ -60,7 +62,7 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timing that servers and nodes share. It must be the same on all servers of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Terms {
+pub struct HeartbeatConfig {
     /// How long after a heartbeat an agent may run fenced pods.
     pub lease: Duration,
     /// The lease in a cluster with one server. It is longer, because no pods are replaced while
@@ -72,7 +74,7 @@ pub struct Terms {
     pub gone: Duration,
 }
 
-impl Default for Terms {
+impl Default for HeartbeatConfig {
     fn default() -> Self {
         Self {
             lease: Duration::from_millis(1250),
@@ -83,7 +85,7 @@ impl Default for Terms {
     }
 }
 
-impl Terms {
+impl HeartbeatConfig {
     /// The defaults, with another time after which a silent node is lost. A timeout below the default is raised to it.
     pub fn with_node_loss_timeout(timeout: Duration) -> Self {
         let default = Self::default();
@@ -123,7 +125,7 @@ pub(crate) const BREAK_PATH: &str = "/euston/v1/heartbeats/broken";
 /// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Granted {
+pub struct HeartbeatResponse {
     /// The lease, counted from when the heartbeat was sent.
     pub lease_millis: u64,
 }

@@ -16,7 +16,7 @@ pub fn has_claims(pod: &Pod) -> bool {
 
 /// Whether a pod needs fencing: a StatefulSet's pod is replaced under the same name, and must not
 /// run twice. Pods with claims are not replaced, so they need no fencing.
-pub fn runs_once(pod: &Pod) -> bool {
+pub fn requires_fencing(pod: &Pod) -> bool {
     owners::controller_of(&pod.metadata).is_some_and(|owner| owner.kind == "StatefulSet")
         && !has_claims(pod)
 }
@@ -43,7 +43,7 @@ mod tests {
                 "spec": {"containers": [], "volumes": volumes},
             });
             let pod = serde_json::from_value(pod).unwrap();
-            assert_eq!(runs_once(&pod), expect, "{kind}");
+            assert_eq!(requires_fencing(&pod), expect, "{kind}");
         }
     }
 }

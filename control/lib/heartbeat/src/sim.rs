@@ -12,7 +12,10 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::{EVERY, Knock, Ledger, Moment, Pass, SWEEP, Tenure, Terms};
+use crate::{
+    BootInstant, EVERY, FailureDetector, FencingLease, HeartbeatConfig, ProbeResult, RunPermit,
+    SWEEP,
+};
 
 const AGENTS: usize = 4;
 const SERVERS: usize = 3;
@@ -23,9 +26,9 @@ const DRIFT: f64 = 0.008;
 /// A message, and when it arrives.
 enum Mail {
     /// A heartbeat: the agent, the send time on its clock, and the server.
-    Beat(usize, Moment, usize),
+    Beat(usize, BootInstant, usize),
     /// A lease: the agent, and the send time of its heartbeat.
-    Grant(usize, Moment),
+    Grant(usize, BootInstant),
     /// An agent confirms the pod with this uid, in this episode.
     Confirm(usize, u64, u64),
     Confirmed(usize, u64, u64),
@@ -36,9 +39,9 @@ enum Mail {
 struct Agent {
     clock: f64,
     /// The pod that it holds, with its uid.
-    pod: Option<(u64, Pass)>,
+    pod: Option<(u64, RunPermit)>,
     /// That pod's lease, and its fencing delay as the agent knows it.
-    tenure: Arc<Tenure>,
+    tenure: Arc<FencingLease>,
     delay: Duration,
     next: u64,
     paused_until: u64,
@@ -47,7 +50,7 @@ struct Agent {
 
 /// A server: the term in which it believes that it leads, with what it heard.
 struct Server {
-    believes: Option<(u64, Ledger)>,
+    believes: Option<(u64, FailureDetector)>,
     paused_until: u64,
 }
 
@@ -106,14 +109,15 @@ impl World {
     fn elect(&mut self, server: usize) {
         self.term += 1;
         self.leader = server;
-        let mut ledger = Ledger::new(Terms::default(), ms(self.now), Duration::ZERO);
+        let mut ledger =
+            FailureDetector::new(HeartbeatConfig::default(), ms(self.now), Duration::ZERO);
         (0..AGENTS).for_each(|agent| ledger.expect(&agent.to_string(), ms(self.now)));
         // The previous leader still believes that it leads.
         self.servers[server].believes = Some((self.term, ledger));
     }
 
-    fn own_time(&self, agent: usize) -> Moment {
-        Moment::at(ms(self.now).mul_f64(self.agents[agent].clock))
+    fn own_time(&self, agent: usize) -> BootInstant {
+        BootInstant::at(ms(self.now).mul_f64(self.agents[agent].clock))
     }
 
     fn send(&mut self, mail: Mail) {
@@ -141,7 +145,7 @@ impl World {
             }
             Mail::Grant(agent, sent) => {
                 let now = self.own_time(agent);
-                let lease = Terms::default().lease + self.agents[agent].delay;
+                let lease = HeartbeatConfig::default().lease + self.agents[agent].delay;
                 self.agents[agent].tenure.renew(sent, lease, now);
             }
             Mail::Confirm(agent, uid, episode) => {
@@ -179,7 +183,7 @@ impl World {
                 here.pod = None;
             } else if here.pod.as_ref().is_none_or(|(known, _)| *known != uid) {
                 here.tenure = Arc::default();
-                here.pod = Some((uid, Pass::new(here.tenure.clone())));
+                here.pod = Some((uid, RunPermit::new(here.tenure.clone())));
             }
             here.delay = self.delay;
         }
@@ -211,8 +215,8 @@ impl World {
         // them the risk of running twice.
         for late in ledger.sweep(now).late {
             let answer = match self.random.random_ratio(1, 2) {
-                true => Knock::Refused,
-                false => Knock::Unanswered,
+                true => ProbeResult::Refused,
+                false => ProbeResult::Unanswered,
             };
             ledger.knocked(&late, answer, now);
         }

@@ -9,7 +9,7 @@ use fuzz_support::Target;
 use crate::layout::{ImageConfig, Manifest};
 use crate::rootfs::tree::{Node, Tree};
 use crate::rootfs::{archive, copy};
-use crate::{Contents, Needs, world};
+use crate::{Contents, ImageRequirements, world};
 
 /// All targets of this crate.
 pub const TARGETS: &[Target] = &[
@@ -90,7 +90,7 @@ pub fn wasm_inspection(data: &[u8]) {
     let Ok(contents) = Contents::read(data) else {
         return;
     };
-    let needs = Needs::of(&contents);
+    let needs = ImageRequirements::of(&contents);
     assert!(needs.others.iter().all(|o| contents.imports.contains(o)));
     // It may have none.
     let _ = world(&contents);

@@ -2,7 +2,7 @@
 //!
 //! [`Registry`] is an OCI Distribution registry (`/v2/...`) over a folder of content-addressed blobs;
 //! any OCI client can push to it. Several servers are one registry over a shared [`Catalog`], and have
-//! each other's blobs as [`Siblings`]. [`ImageClient`] speaks the same protocol through a
+//! each other's blobs as [`RegistryPeers`]. [`ImageClient`] speaks the same protocol through a
 //! `kube::Client`, since the registry is served on the API port, behind the same authentication.
 //! [`Puller`] reads images of any registry, with what a [`Keyring`] has for it.
 //!
@@ -11,6 +11,7 @@
 
 mod bundle;
 mod client;
+mod compat;
 mod config;
 mod contents;
 mod credentials;
@@ -33,6 +34,7 @@ pub use client::{
     Found, FoundFiles, ImageClient, ImageError, Inspected, Listed, Mirror, Opened, Pulled, Puller,
     Pushed, RegistryCa, RegistrySettings, names_server,
 };
+pub use compat::*;
 pub use config::{RunConfig, SearchPath};
 pub use contents::{Contents, Kind, NotWasm};
 pub use credentials::{Credential, Keyring};
@@ -40,12 +42,12 @@ pub use digest::Digest;
 pub use euston_interfaces::policy::Capabilities;
 pub use files::{Entry, Files};
 pub use layout::{Layout, LayoutError};
-pub use needs::{Needs, world};
+pub use needs::{ImageRequirements, world};
 pub use package::Package;
 pub use reference::{Reference, ReferenceError, Version};
 pub use registry::{
-    Alone, AutoPruner, BlobStream, Catalog, CatalogError, HttpSiblings, ImageNames, Limits,
-    OpenError, PruneError, Registry, SiblingBody, SiblingError, Siblings, Stored, Swap, Usage,
+    AutoPruner, BlobStream, Catalog, CatalogError, HttpSiblings, ImageNames, Limits, NoPeers,
+    OpenError, PruneError, Registry, RegistryPeers, SiblingBody, SiblingError, Stored, Swap, Usage,
     UsageError,
 };
 pub use spin::SpinBundle;

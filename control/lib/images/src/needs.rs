@@ -27,14 +27,14 @@ const WASI_P1: &str = "wasi_snapshot_preview1.";
 
 /// What a program may do, and what it wants besides.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
-pub struct Needs {
+pub struct ImageRequirements {
     /// Ends of the sentence "it can ...". Many toolchains import more than the program uses.
     pub capabilities: Vec<&'static str>,
     /// Imports that the host has at no version.
     pub others: Vec<String>,
 }
 
-impl Needs {
+impl ImageRequirements {
     /// Reads them from a program's imports.
     pub fn of(contents: &Contents) -> Self {
         let mut needs = Self::default();
@@ -129,7 +129,7 @@ mod tests {
             (Kind::Component, &["clock_"], &[], &["clock_"]),
             (Kind::Module, &[], &[], &[]),
         ] {
-            let needs = Needs::of(&contents(kind, imports, &[]));
+            let needs = ImageRequirements::of(&contents(kind, imports, &[]));
             assert_eq!(needs.capabilities, capabilities);
             assert_eq!(needs.others, others);
         }

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::SessionError;
 use crate::mux::{Gone, Inbox, Outbox};
-use crate::negotiate::{Agreed, Wire};
+use crate::negotiate::{NegotiatedProtocol, Wire};
 use crate::outcome::Outcome;
 use crate::spdy::Headers;
 use crate::spdy::connection as spdy;
@@ -28,7 +28,7 @@ const CHANNELS: u8 = 5;
 
 /// The streams that a client requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Asked {
+pub struct StreamOptions {
     /// Standard input.
     pub stdin: bool,
     /// Standard output.
@@ -39,7 +39,7 @@ pub struct Asked {
     pub tty: bool,
 }
 
-impl Asked {
+impl StreamOptions {
     /// Validates the requested streams. With a terminal, there is no separate standard error.
     ///
     /// # Errors
@@ -88,8 +88,8 @@ impl CommandSession {
     /// If the client does not open the streams that it requested.
     pub async fn begin(
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        agreed: Agreed,
-        asked: Asked,
+        agreed: NegotiatedProtocol,
+        asked: StreamOptions,
     ) -> Result<Self, SessionError> {
         let ended = CancellationToken::new();
         match agreed.wire {
@@ -129,8 +129,8 @@ impl CommandSession {
 
     async fn gather(
         mut incoming: spdy::Incoming,
-        agreed: Agreed,
-        asked: Asked,
+        agreed: NegotiatedProtocol,
+        asked: StreamOptions,
         ended: CancellationToken,
     ) -> Result<Self, SessionError> {
         let (mut stdin, mut stdout, mut stderr, mut error) = (None, None, None, None);

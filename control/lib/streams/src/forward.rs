@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::SessionError;
 use crate::mux::{Gone, Inbox, Outbox};
-use crate::negotiate::{Agreed, Wire};
+use crate::negotiate::{NegotiatedProtocol, Wire};
 use crate::spdy::Headers;
 use crate::spdy::connection::{self as spdy, Opened};
 use crate::ws::connection as ws;
@@ -84,7 +84,7 @@ impl ForwardSession {
     /// If the client is already gone.
     pub async fn begin(
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        agreed: Agreed,
+        agreed: NegotiatedProtocol,
         ports: &[u16],
     ) -> Result<Self, SessionError> {
         let ended = CancellationToken::new();
@@ -109,7 +109,7 @@ impl ForwardSession {
     }
 
     /// Whether this protocol requires the ports in the request.
-    pub fn needs_ports(agreed: Agreed) -> bool {
+    pub fn needs_ports(agreed: NegotiatedProtocol) -> bool {
         matches!(agreed.wire, Wire::Channels(_))
     }
 

@@ -21,6 +21,7 @@
 
 mod alive;
 mod command;
+mod compat;
 mod forward;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
@@ -32,11 +33,12 @@ mod reading;
 pub mod spdy;
 mod ws;
 
-pub use command::{Asked, Channel, CommandSession};
+pub use command::{Channel, CommandSession, StreamOptions};
+pub use compat::*;
 pub use forward::{Forward, ForwardSession, ports};
 pub use mux::{Gone, Inbox, Outbox};
 pub use negotiate::{
-    Agreed, Purpose, Refusal, negotiate, negotiate_events, strip_token, wanted_upgrade,
+    NegotiatedProtocol, Purpose, Refusal, negotiate, negotiate_events, strip_token, wanted_upgrade,
 };
 pub use outcome::Outcome;
 pub use reading::ReadingSession;

@@ -51,7 +51,7 @@ pub(crate) enum Wire {
 
 /// The protocol of an upgraded connection, as chosen by [`negotiate`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Agreed {
+pub struct NegotiatedProtocol {
     pub(crate) wire: Wire,
     /// Whether the error stream carries a `Status` instead of plain text (v4).
     pub(crate) status: bool,
@@ -82,14 +82,14 @@ impl Refusal {
 
 struct Version {
     name: &'static str,
-    agreed: Agreed,
+    agreed: NegotiatedProtocol,
 }
 
 const fn ws(name: &'static str, form: Form, version: u8) -> Version {
     let closes = version >= 5;
     Version {
         name,
-        agreed: Agreed {
+        agreed: NegotiatedProtocol {
             wire: Wire::Channels(Dialect { form, closes }),
             status: version >= 4,
             // The resize channel exists in every WebSocket version.
@@ -101,7 +101,7 @@ const fn ws(name: &'static str, form: Form, version: u8) -> Version {
 const fn spdy(name: &'static str, version: u8) -> Version {
     Version {
         name,
-        agreed: Agreed {
+        agreed: NegotiatedProtocol {
             wire: Wire::Spdy,
             status: version >= 4,
             resize: version >= 3,
@@ -129,7 +129,7 @@ const COMMAND_SPDY: &[Version] = &[
 const FORWARD_WS: &[Version] = &[
     Version {
         name: TUNNEL,
-        agreed: Agreed {
+        agreed: NegotiatedProtocol {
             wire: Wire::Tunnel,
             status: false,
             resize: false,
@@ -193,7 +193,10 @@ fn values<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item =
 ///
 /// # Errors
 /// If the request asks for no upgrade, or for an unsupported one.
-pub fn negotiate(headers: &HeaderMap, purpose: Purpose) -> Result<(Agreed, HeaderMap), Refusal> {
+pub fn negotiate(
+    headers: &HeaderMap,
+    purpose: Purpose,
+) -> Result<(NegotiatedProtocol, HeaderMap), Refusal> {
     let upgrade = wanted_upgrade(headers)
         .ok_or_else(|| Refusal::new(StatusCode::BAD_REQUEST, "Upgrade request required"))?;
     if upgrade == "websocket" {
@@ -225,7 +228,10 @@ pub fn negotiate_events(headers: &HeaderMap) -> Result<HeaderMap, Refusal> {
     Ok(answer)
 }
 
-fn websocket(headers: &HeaderMap, purpose: Purpose) -> Result<(Agreed, HeaderMap), Refusal> {
+fn websocket(
+    headers: &HeaderMap,
+    purpose: Purpose,
+) -> Result<(NegotiatedProtocol, HeaderMap), Refusal> {
     let known = match purpose {
         Purpose::Command => COMMAND_WS,
         Purpose::PortForward => FORWARD_WS,
@@ -296,7 +302,10 @@ fn accept(key: &[u8]) -> String {
     STANDARD.encode(proof)
 }
 
-fn spdy_upgrade(headers: &HeaderMap, purpose: Purpose) -> Result<(Agreed, HeaderMap), Refusal> {
+fn spdy_upgrade(
+    headers: &HeaderMap,
+    purpose: Purpose,
+) -> Result<(NegotiatedProtocol, HeaderMap), Refusal> {
     let known = match purpose {
         Purpose::Command => COMMAND_SPDY,
         Purpose::PortForward => FORWARD_SPDY,

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::SessionError;
 use crate::mux::{Gone, Outbox};
-use crate::negotiate::{Agreed, Wire};
+use crate::negotiate::{NegotiatedProtocol, Wire};
 use crate::ws::connection as ws;
 
 /// One output stream to a connected client.
@@ -25,7 +25,7 @@ impl ReadingSession {
     /// If `agreed` was negotiated for another purpose.
     pub fn begin(
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        agreed: Agreed,
+        agreed: NegotiatedProtocol,
     ) -> Result<Self, SessionError> {
         let ended = CancellationToken::new();
         let Wire::Channels(dialect) = agreed.wire else {

@@ -11,7 +11,7 @@ use hyper::body::{Frame, SizeHint};
 use std::sync::{Mutex, PoisonError};
 use tokio::time::Instant;
 
-use crate::Outward;
+use crate::ResponseBody;
 
 /// The requests of one connection.
 pub(crate) struct Activity(Mutex<State>);
@@ -63,7 +63,7 @@ impl Busy {
     /// Keeps the request in flight until its response body is sent.
     pub(crate) fn until_sent(self, body: Body) -> Body {
         Body::new(Sending {
-            body: Outward::new(body),
+            body: ResponseBody::new(body),
             _busy: self,
         })
     }
@@ -79,7 +79,7 @@ impl Drop for Busy {
 }
 
 struct Sending {
-    body: Outward<Body>,
+    body: ResponseBody<Body>,
     _busy: Busy,
 }
 

@@ -131,7 +131,7 @@ mod tests {
         let certificate = Certificate {
             not_before: at(100),
             not_after: at(550),
-            ..Certificate::parse(&crate::throwaway("a").unwrap().cert_pem).unwrap()
+            ..Certificate::parse(&crate::self_signed("a").unwrap().cert_pem).unwrap()
         };
         for (now, due) in [
             (99, true),

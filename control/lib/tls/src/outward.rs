@@ -9,16 +9,16 @@ use hyper::body::{Body, Frame, SizeHint};
 /// A response body whose errors are delayed briefly. On a body error, hyper closes the connection
 /// and discards what it has not written yet, so the client of a body that fails at once would get
 /// no response at all.
-pub struct Outward<B: Body> {
+pub struct ResponseBody<B: Body> {
     /// `None` where there must be no body.
     body: Option<B>,
     broken: Option<B::Error>,
 }
 
-impl<B: Body> Outward<B> {
+impl<B: Body> ResponseBody<B> {
     /// Wraps a body.
     pub fn new(body: B) -> Self {
-        Outward {
+        ResponseBody {
             body: Some(body),
             broken: None,
         }
@@ -47,7 +47,7 @@ impl<B: Body> Outward<B> {
             let length = HeaderValue::from(length);
             head.headers.entry(header::CONTENT_LENGTH).or_insert(length);
         }
-        let none = Outward {
+        let none = ResponseBody {
             body: None,
             broken: None,
         };
@@ -55,7 +55,7 @@ impl<B: Body> Outward<B> {
     }
 }
 
-impl<B: Body<Error: Unpin> + Unpin> Body for Outward<B> {
+impl<B: Body<Error: Unpin> + Unpin> Body for ResponseBody<B> {
     type Data = B::Data;
     type Error = B::Error;
 
@@ -107,7 +107,7 @@ mod tests {
         let service = service_fn(move |request: Request<Incoming>| async move {
             let mut answer = Response::new(Full::new(Bytes::from_static(b"hello")));
             *answer.status_mut() = StatusCode::from_u16(status).unwrap();
-            Ok::<_, Infallible>(Outward::answer(request.method(), answer))
+            Ok::<_, Infallible>(ResponseBody::answer(request.method(), answer))
         });
         let (near, far) = tokio::io::duplex(4096);
         let serving = server::conn::http2::Builder::new(TokioExecutor::new())

@@ -9,7 +9,7 @@ use crate::{Identity, TlsError};
 ///
 /// # Errors
 /// When there is no randomness.
-pub fn throwaway(name: &str) -> Result<Identity, TlsError> {
+pub fn self_signed(name: &str) -> Result<Identity, TlsError> {
     let key = KeyPair::generate().map_err(issue(name))?;
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);

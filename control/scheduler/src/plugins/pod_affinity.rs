@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use crate::cache::Cache;
-use crate::census::{Counts, Opinion, Query};
 use crate::company::{Namespaces, Term};
-use crate::framework::{Events, Reason, SCORE_MAX, Survey, View, standing};
+use crate::framework::{Events, PreFilter, Reason, SCORE_MAX, View, standing};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
+use crate::topology_counts::{Counts, Opinion, Query};
 
 /// Applies the affinity terms of the incoming pod and those of existing pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ struct Around<'a> {
     preferred: Vec<(i64, Seen<'a>)>,
 }
 
-impl Survey for InterPodAffinity {
+impl PreFilter for InterPodAffinity {
     fn name(&self) -> &'static str {
         "InterPodAffinity"
     }

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use crate::cache::Cache;
-use crate::census::{Counts, Query};
 use crate::company::{Namespaces, Spread};
-use crate::framework::{Events, Reason, SCORE_MAX, Survey, View, standing};
+use crate::framework::{Events, PreFilter, Reason, SCORE_MAX, View, standing};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
+use crate::topology_counts::{Counts, Query};
 
 pub(super) struct PodTopologySpread;
 
@@ -34,7 +34,7 @@ struct Around<'a> {
     preferred: Vec<Domains<'a>>,
 }
 
-impl Survey for PodTopologySpread {
+impl PreFilter for PodTopologySpread {
     fn name(&self) -> &'static str {
         "PodTopologySpread"
     }

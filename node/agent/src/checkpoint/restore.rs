@@ -108,7 +108,7 @@ fn apply(node: &Node, informers: &Informers, body: &[u8]) -> io::Result<Vec<Stan
     let taken: AHashSet<IpAddr> = pods.iter().filter_map(address).collect();
     let saved = pods.len();
     // A fenced pod may have been replaced in the meantime.
-    pods.retain(|pod| !pod.runs_once() || pod.fencing_delay() == FencingDelay::Unlimited);
+    pods.retain(|pod| !pod.requires_fencing() || pod.fencing_delay() == FencingDelay::Unlimited);
     tracing::warn!(
         pods = pods.len(),
         fenced_pods_left_out = saved - pods.len(),

@@ -4,7 +4,7 @@ use crate::config::Heartbeat;
 use crate::node::Node;
 use bytes::Bytes;
 use euston_client::SERVER_NAME;
-use euston_heartbeat::{BEAT_PATH, EVERY, Granted, Hedger, Line, Moment};
+use euston_heartbeat::{BEAT_PATH, BootInstant, EVERY, HeartbeatResponse, HeartbeatStream, Hedger};
 use euston_tls::HttpsClient;
 use http::Request;
 use http_body_util::{BodyExt, Empty, Limited};
@@ -77,7 +77,7 @@ async fn run(node: &Node, mut heartbeat: Heartbeat) {
         let offline_at = began + OFFLINE_AFTER + 2 * hedger.latency();
         let grant = {
             let send = |server: &str| connections.send(node, &heartbeat, server, began);
-            let mut beat = pin!(hedger.beat(&*heartbeat.servers, Moment::now, send));
+            let mut beat = pin!(hedger.beat(&*heartbeat.servers, BootInstant::now, send));
             match timeout_at(offline_at, &mut beat).await {
                 Ok(grant) => grant,
                 Err(_) => {
@@ -121,7 +121,7 @@ struct Connections {
     client: Option<(HttpsClient, Instant)>,
     /// The stream and its server, between two heartbeats. A heartbeat takes it and puts it back with the response, so a
     /// late response is never mistaken for that of the next heartbeat.
-    stream: Arc<Mutex<Option<(String, Line)>>>,
+    stream: Arc<Mutex<Option<(String, HeartbeatStream)>>>,
     /// The last attempt to open a stream, and when it began.
     opening: Option<(AbortOnDropHandle<()>, Instant)>,
 }
@@ -179,7 +179,7 @@ impl Connections {
         }
         let (client, server, slot) = (client.clone(), server.to_owned(), self.stream.clone());
         let task = tokio::spawn(async move {
-            match timeout(STREAM_TIMEOUT, Line::open(&client, &server)).await {
+            match timeout(STREAM_TIMEOUT, HeartbeatStream::open(&client, &server)).await {
                 Ok(Ok(line)) => *slot.lock() = Some((server, line)),
                 Ok(Err(error)) => tracing::debug!(%error, "cannot open a heartbeat stream"),
                 Err(_) => tracing::debug!(%server, "opening a heartbeat stream timed out"),
@@ -217,6 +217,6 @@ async fn request(client: &HttpsClient, server: String) -> Option<Duration> {
     };
     let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
     let body = body.collect().await.ok()?.to_bytes();
-    let granted: Granted = serde_json::from_slice(&body).ok()?;
+    let granted: HeartbeatResponse = serde_json::from_slice(&body).ok()?;
     Some(Duration::from_millis(granted.lease_millis))
 }

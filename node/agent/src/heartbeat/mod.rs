@@ -12,7 +12,7 @@ use crate::pod::bound::BoundPod;
 use crate::status_writer::PodId;
 use ahash::AHashMap;
 use euston_client::{errors, patch_status};
-use euston_heartbeat::{FencingDelay, Moment, Pass, Renewed, Tenure};
+use euston_heartbeat::{BootInstant, FencingDelay, FencingLease, Renewed, RunPermit};
 use euston_sandbox::Permission;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
@@ -44,8 +44,8 @@ const SUSPENSION_POLL: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct PodPass {
     /// The node's lease, extended by the pod's fencing delay.
-    tenure: Arc<Tenure>,
-    pass: Pass,
+    tenure: Arc<FencingLease>,
+    pass: RunPermit,
     /// Its fencing delay is unlimited.
     exempt: AtomicBool,
     /// The lease has begun again, so the pod must be confirmed.
@@ -54,7 +54,7 @@ pub(crate) struct PodPass {
 
 impl Permission for PodPass {
     fn is_given(&self) -> bool {
-        self.exempt.load(Ordering::SeqCst) || self.pass.holds(Moment::now())
+        self.exempt.load(Ordering::SeqCst) || self.pass.holds(BootInstant::now())
     }
 }
 
@@ -81,9 +81,13 @@ struct Fenced {
 }
 
 impl Fenced {
-    fn renew(&self, (sent, lease): (Moment, Duration)) {
+    fn renew(&self, (sent, lease): (BootInstant, Duration)) {
         if let Some(delay) = self.delay.limit()
-            && self.pass.tenure.renew(sent, lease + delay, Moment::now()) == Renewed::Begins
+            && self
+                .pass
+                .tenure
+                .renew(sent, lease + delay, BootInstant::now())
+                == Renewed::Begins
         {
             self.pass.begun.notify_one();
         }
@@ -93,7 +97,7 @@ impl Fenced {
 #[derive(Default)]
 struct Leases {
     /// When the last heartbeat that got a lease was sent, and the lease.
-    last: Option<(Moment, Duration)>,
+    last: Option<(BootInstant, Duration)>,
     latency: Duration,
     /// By uid. Bounded by the number of fenced pods on this node.
     pods: AHashMap<Arc<str>, Fenced>,
@@ -104,7 +108,7 @@ struct Leases {
 pub(crate) struct HeartbeatClient {
     /// The lease plus an allowance for latency, to tell whether the servers are reachable. No pod
     /// depends on it.
-    contact: Tenure,
+    contact: FencingLease,
     leases: Mutex<Leases>,
     /// Whether a heartbeat was ever acknowledged.
     heard: watch::Sender<bool>,
@@ -139,7 +143,7 @@ impl Offline {
 
 impl HeartbeatClient {
     /// Records a new lease. Returns whether the node had lost contact before.
-    fn renew(&self, sent: Moment, lease: Duration, latency: Duration) -> bool {
+    fn renew(&self, sent: BootInstant, lease: Duration, latency: Duration) -> bool {
         let mut leases = self.leases.lock();
         (leases.last, leases.latency) = (Some((sent, lease)), latency);
         leases
@@ -148,12 +152,14 @@ impl HeartbeatClient {
             .for_each(|pod| pod.renew((sent, lease)));
         self.heard
             .send_if_modified(|heard| !std::mem::replace(heard, true));
-        self.contact.renew(sent, lease + 3 * latency, Moment::now()) == Renewed::Begins
+        self.contact
+            .renew(sent, lease + 3 * latency, BootInstant::now())
+            == Renewed::Begins
     }
 
     /// Whether the servers are responding.
     pub(crate) fn is_on(&self) -> bool {
-        self.contact.episode(Moment::now()).is_some()
+        self.contact.episode(BootInstant::now()).is_some()
     }
 
     /// Completes once the leader has received a heartbeat from this process.
@@ -189,14 +195,14 @@ impl HeartbeatClient {
 
 /// Handles a new version of a pod. A fenced pod gets a pass with its recorded fencing delay.
 pub(crate) fn follow(node: &Node, id: &PodId, pod: &BoundPod) {
-    if node.config.heartbeat.is_none() || !pod.runs_once() {
+    if node.config.heartbeat.is_none() || !pod.requires_fencing() {
         return;
     }
     let leases = &mut *node.heartbeat.leases.lock();
     let fenced = leases.pods.entry(id.uid.clone()).or_insert_with(|| {
-        let tenure = Arc::new(Tenure::default());
+        let tenure = Arc::new(FencingLease::default());
         let pass = Arc::new(PodPass {
-            pass: Pass::new(tenure.clone()),
+            pass: RunPermit::new(tenure.clone()),
             tenure,
             exempt: AtomicBool::new(false),
             begun: Notify::new(),
@@ -220,7 +226,7 @@ pub(crate) fn follow(node: &Node, id: &PodId, pod: &BoundPod) {
 async fn keep_confirmed(client: kube::Client, id: PodId, pass: Arc<PodPass>) {
     let (namespace, name) = (&*id.namespace, &*id.name);
     loop {
-        let Some(episode) = pass.pass.wants(Moment::now()) else {
+        let Some(episode) = pass.pass.wants(BootInstant::now()) else {
             pass.begun.notified().await;
             continue;
         };

@@ -15,7 +15,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use euston_client::{Api, Informer, ObjectKey, RateLimit, Selection, WorkQueue, lean, run_workers};
+use euston_client::{
+    Api, Informer, ObjectKey, RateLimit, Selection, WorkQueue, run_workers, without_managed_fields,
+};
 use kube::Client;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -107,7 +109,7 @@ impl HollowNodes {
     pub fn start(config: HollowConfig) -> Self {
         let stopping = CancellationToken::new();
         // Of all pods that have a node; there is no selector for the names of many.
-        let pods = Informer::builder(Api::all(lean(&config.client)))
+        let pods = Informer::builder(Api::all(without_managed_fields(&config.client)))
             .select(Selection::fields("spec.nodeName!="))
             .trim(seen::trim)
             .start(stopping.clone());

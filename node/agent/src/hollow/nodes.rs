@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use euston_client::{Api, Informer, Next, Selection, WorkQueue, errors, lean, run_workers};
+use euston_client::{
+    Api, Informer, Next, Selection, WorkQueue, errors, run_workers, without_managed_fields,
+};
 use futures::StreamExt;
 use futures::stream;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -109,10 +111,12 @@ async fn in_turns<F>(
 /// leases believes them dead, and gives their pods to others until it hears of them.
 pub(super) async fn contradict(shared: Arc<Shared>, stopping: CancellationToken) {
     let given_up: WorkQueue<u32> = WorkQueue::default();
-    let nodes = Informer::builder(Api::<ApiNode>::all(lean(&shared.config.client)))
-        .select(Selection::labels(TAINT))
-        .trim(trim)
-        .start(stopping.clone());
+    let nodes = Informer::builder(Api::<ApiNode>::all(without_managed_fields(
+        &shared.config.client,
+    )))
+    .select(Selection::labels(TAINT))
+    .trim(trim)
+    .start(stopping.clone());
     nodes.on_change({
         let (queue, shared) = (given_up.clone(), shared.clone());
         move |delta| {

@@ -5,13 +5,14 @@
 //! - [`pull`] downloads into the [`store`], with credentials from [`secrets`].
 //! - [`unpacked`] and [`spin`] compile the programs of images with more than one file.
 //! - [`collect`] keeps the store within its budget, and [`ahead`] precompiles after an upgrade.
-//! - [`turns`] keeps a slow registry from delaying other registries' images, and [`room`] keeps
+//! - [`pull_limiter`] keeps a slow registry from delaying other registries' images, and [`room`] keeps
 //!   slow compilations from delaying small images.
 
 mod ahead;
 pub(crate) mod collect;
 mod files;
 mod pull;
+mod pull_limiter;
 mod ready;
 mod room;
 pub(crate) mod secrets;
@@ -20,7 +21,6 @@ mod spin;
 mod store;
 #[cfg(test)]
 mod tests;
-mod turns;
 mod unpacked;
 
 pub(crate) use ready::{Launch, Programs, Ready};
@@ -36,6 +36,7 @@ use euston_images::{Puller, Reference};
 use euston_sandbox::{Image, Runtime};
 use k8s_openapi::api::core::v1::ObjectReference;
 use parking_lot::Mutex;
+use pull_limiter::PullLimiter;
 use room::Room;
 use secrets::PullSecrets;
 use std::collections::HashMap;
@@ -44,7 +45,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use store::{Access, BUNDLE, Store};
 use tokio::sync::{OwnedMutexGuard, watch};
-use turns::Turns;
 
 /// The timeout of a pull: enough for the largest image at half a megabyte per second. A registry
 /// that stalls for a minute fails earlier.
@@ -132,7 +132,7 @@ struct Shared {
     runtime: Runtime,
     registries: Puller,
     store: Store,
-    turns: Turns,
+    turns: PullLimiter,
     room: Room,
     slots: Mutex<HashMap<String, Arc<tokio::sync::Mutex<Slot>>>>,
     /// Open bundles, by content.
@@ -163,7 +163,7 @@ impl Images {
             runtime,
             registries,
             store: Store::open(dir)?,
-            turns: Turns::default(),
+            turns: PullLimiter::default(),
             room: Room::default(),
             slots: Mutex::default(),
             bundles: Mutex::default(),

@@ -1,5 +1,5 @@
 //! A warm standby: an HTTP container that outlives its pod and serves requests until the next pod is ready
-//! (`euston_network::StandIns`).
+//! (`euston_network::WarmStandbys`).
 //!
 //! It must respond as a new pod would. One that depends on nothing but its code and plain variables is a copy of the pod's
 //! container. One that uses configuration, buckets or a token gets a new container, and serves only under a grant

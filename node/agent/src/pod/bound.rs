@@ -5,9 +5,9 @@
 //! better. [`BoundPod::whole`] puts a `Pod` together again for those who need one.
 
 use crate::pod::conditions::{NODE_STOPPING, READY, is_always_ours};
-use crate::pod::desire::Desire;
+use crate::pod::desire::DesiredState;
 use ahash::{AHashMap, RandomState};
-use euston_heartbeat::{FencingDelay, runs_once};
+use euston_heartbeat::{FencingDelay, requires_fencing};
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodSpec, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
@@ -50,7 +50,7 @@ impl Clone for StatusText {
 struct Common {
     /// Without name, version, times and status.
     pod: Pod,
-    desire: OnceLock<Arc<Desire>>,
+    desire: OnceLock<Arc<DesiredState>>,
 }
 
 impl BoundPod {
@@ -129,10 +129,10 @@ impl BoundPod {
     }
 
     /// What the spec asks of this node; worked out once for all that have it.
-    pub(crate) fn desire(&self) -> Arc<Desire> {
+    pub(crate) fn desire(&self) -> Arc<DesiredState> {
         let desire = &self.common.desire;
         desire
-            .get_or_init(|| Arc::new(Desire::of(self.spec())))
+            .get_or_init(|| Arc::new(DesiredState::of(self.spec())))
             .clone()
     }
 
@@ -176,8 +176,8 @@ impl BoundPod {
     }
 
     /// Whether it must not run twice.
-    pub(crate) fn runs_once(&self) -> bool {
-        runs_once(&self.common.pod)
+    pub(crate) fn requires_fencing(&self) -> bool {
+        requires_fencing(&self.common.pod)
     }
 
     pub(crate) fn fencing_delay(&self) -> FencingDelay {

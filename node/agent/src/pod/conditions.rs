@@ -1,7 +1,7 @@
 //! The pod conditions that the node reports.
 
 use super::Now;
-use super::desire::{ContainerDesire, Desire, Role};
+use super::desire::{ContainerDesire, DesiredState, Role};
 use super::state::{ContainerView, EndCause, Observed, Resize, Setup};
 use super::status::{SHUTDOWN_MESSAGE, Surroundings, incomplete, is_ready};
 use k8s_openapi::api::core::v1 as core;
@@ -75,7 +75,7 @@ impl Told {
 
 /// The conditions of the pod as it is. Times of those that have not changed are kept.
 pub(super) fn conditions(
-    desire: &Desire,
+    desire: &DesiredState,
     observed: &Observed,
     around: &Surroundings,
     phase: &str,
@@ -173,7 +173,7 @@ pub(super) fn conditions(
 type Condition = (bool, Option<&'static str>, Option<String>);
 
 /// The condition for a resize that some container has not applied yet, if any.
-fn resizing(desire: &Desire, observed: &Observed) -> Option<Condition> {
+fn resizing(desire: &DesiredState, observed: &Observed) -> Option<Condition> {
     let of = |(desired, view): (&ContainerDesire, &ContainerView)| {
         let begun = view.begun.as_ref()?;
         let run = view.running()?;

@@ -14,7 +14,7 @@ const GRACE: Duration = Duration::from_secs(30);
 
 /// A pod's desired state.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Desire {
+pub(crate) struct DesiredState {
     /// Init containers first, in order, then the main ones, then ephemeral ones. A later version
     /// of the spec only adds to the end.
     pub(crate) containers: Vec<ContainerDesire>,
@@ -72,7 +72,7 @@ pub(crate) struct ContainerDesire {
     pub(crate) unsupported: Option<String>,
 }
 
-impl Desire {
+impl DesiredState {
     pub(crate) fn of(spec: &core::PodSpec) -> Self {
         let pod_restart = Restart::parse(spec.restart_policy.as_deref());
         let inits = spec.init_containers.iter().flatten().map(|container| {

@@ -2,6 +2,7 @@
 //! ([`state`]), the next actions ([`plan`]), and the status for the API ([`status`]). Nothing here
 //! reads a clock, sends a request or starts a task.
 
+pub(crate) mod annotations;
 pub(crate) mod backoff;
 pub(crate) mod bound;
 pub(crate) mod conditions;
@@ -14,7 +15,6 @@ pub(crate) mod resources;
 pub(crate) mod restart;
 pub(crate) mod state;
 pub(crate) mod status;
-pub(crate) mod wishes;
 
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! What to do next for a pod.
 
 use super::Now;
-use super::desire::{ContainerDesire, Desire, Role};
+use super::desire::{ContainerDesire, DesiredState, Role};
 use super::probe::ProbeKind;
 use super::restart::Next;
 use super::state::{
@@ -10,7 +10,7 @@ use super::state::{
 };
 use std::time::Duration;
 
-/// An action for the worker. Each results in a [`super::state::News`].
+/// An action for the worker. Each results in a [`super::state::LifecycleEvent`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Action {
     /// Give the pod an address and its volumes.
@@ -82,7 +82,7 @@ pub(crate) enum Outcome {
 }
 
 /// Whether the pod has come to an end by itself.
-pub(crate) fn outcome(desire: &Desire, observed: &Observed) -> Outcome {
+pub(crate) fn outcome(desire: &DesiredState, observed: &Observed) -> Outcome {
     let mut all_zero = true;
     let mut any_main = false;
     for (desired, view) in desire.containers.iter().zip(&observed.containers) {
@@ -112,7 +112,7 @@ fn over<'a>(desired: &ContainerDesire, view: &'a ContainerView) -> Option<&'a Te
 }
 
 /// Decides the next actions, and records in `observed` that they have started.
-pub(crate) fn plan(desire: &Desire, observed: &mut Observed, now: Now) -> Plan {
+pub(crate) fn plan(desire: &DesiredState, observed: &mut Observed, now: Now) -> Plan {
     let mut plan = Plan::default();
     if observed.released {
         return plan;
@@ -190,7 +190,7 @@ pub(crate) fn plan(desire: &Desire, observed: &mut Observed, now: Now) -> Plan {
 }
 
 /// Advances one container that should be running.
-fn drive(desire: &Desire, observed: &mut Observed, index: usize, now: Now, plan: &mut Plan) {
+fn drive(desire: &DesiredState, observed: &mut Observed, index: usize, now: Now, plan: &mut Plan) {
     let desired = &desire.containers[index];
     let view = &mut observed.containers[index];
     if let Some(begun) = &view.begun
@@ -266,7 +266,7 @@ fn drive(desire: &Desire, observed: &mut Observed, index: usize, now: Now, plan:
 
 /// Handles a changed image: replaces a running container, and clears the back-off that the old
 /// image caused.
-fn change_image(desire: &Desire, view: &mut ContainerView, index: usize, plan: &mut Plan) {
+fn change_image(desire: &DesiredState, view: &mut ContainerView, index: usize, plan: &mut Plan) {
     match &view.stage {
         Stage::Running(_) => {
             view.again = true;
@@ -314,7 +314,7 @@ fn back_off(
 
 /// Handles a container rule that restarts all containers of the pod (KEP-5532). Returns whether
 /// such a restart is in progress.
-fn begin_anew(desire: &Desire, observed: &mut Observed, now: Now, plan: &mut Plan) -> bool {
+fn begin_anew(desire: &DesiredState, observed: &mut Observed, now: Now, plan: &mut Plan) -> bool {
     let asks = |desired: &ContainerDesire, view: &ContainerView| {
         matches!(&view.stage, Stage::Exited(ended)
             if !view.again && desired.restart.after(ended.exit_code) == Next::AllAgain)
@@ -383,7 +383,7 @@ fn stop(view: &mut ContainerView, index: usize, grace: Duration, why: StopReason
 }
 
 /// Finishes a pod that has completed: stops its sidecars, then releases its resources.
-fn finish(desire: &Desire, observed: &mut Observed, plan: &mut Plan) {
+fn finish(desire: &DesiredState, observed: &mut Observed, plan: &mut Plan) {
     begin_no_more(observed, plan);
     // There is nothing left to wait for but their own requests.
     let why = StopReason::NoLongerNeeded;
@@ -413,7 +413,7 @@ fn begin_no_more(observed: &mut Observed, plan: &mut Plan) {
 /// Stops the main containers together, then the sidecars one by one, the last one first: each may serve those that come
 /// after it.
 fn stop_in_turn(
-    desire: &Desire,
+    desire: &DesiredState,
     observed: &mut Observed,
     grace: Duration,
     why: StopReason,
@@ -437,7 +437,7 @@ fn stop_in_turn(
 
 /// Terminates a pod: withdraws it from Services, stops the main containers together, then the
 /// sidecars in reverse order.
-fn end(desire: &Desire, observed: &mut Observed, now: Now, plan: &mut Plan) {
+fn end(desire: &DesiredState, observed: &mut Observed, now: Now, plan: &mut Plan) {
     let Some(ending) = &mut observed.ending else {
         return;
     };

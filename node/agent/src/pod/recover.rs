@@ -1,7 +1,7 @@
 //! Recovers a pod's state from its status after the agent has restarted.
 
 use super::Now;
-use super::desire::{Desire, Role};
+use super::desire::{DesiredState, Role};
 use super::state::{ContainerView, Observed, Stage, Terminated};
 use k8s_openapi::api::core::v1 as core;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const LOST_MESSAGE: &str = "the container was terminated when the node's agent s
 ///
 /// This counts as a restart only in pods that always restart. In a pod that runs to completion, the count is of failures,
 /// and a Job would hold it against its `backoffLimit`.
-pub(crate) fn recover(desire: &Desire, status: &core::PodStatus, now: Now) -> Observed {
+pub(crate) fn recover(desire: &DesiredState, status: &core::PodStatus, now: Now) -> Observed {
     let mut observed = Observed::new(desire, now);
     if let Some(started) = &status.start_time {
         observed.started = started.0;

@@ -2,7 +2,7 @@
 
 use super::Now;
 use super::backoff::Backoff;
-use super::desire::{ContainerDesire, Desire};
+use super::desire::{ContainerDesire, DesiredState};
 use super::probe::{ProbeKind, ProbeRun, ProbeSpec};
 use super::resources::Resources;
 use k8s_openapi::jiff::Timestamp;
@@ -262,7 +262,7 @@ pub(crate) enum Withdrawal {
 
 /// An event that changes a pod's state.
 #[derive(Debug)]
-pub(crate) enum News {
+pub(crate) enum LifecycleEvent {
     SetUp {
         ip: IpAddr,
     },
@@ -304,7 +304,7 @@ pub(crate) enum News {
 
 impl Observed {
     /// A pod that has never run here.
-    pub(crate) fn new(desire: &Desire, now: Now) -> Self {
+    pub(crate) fn new(desire: &DesiredState, now: Now) -> Self {
         Self {
             started: now.wall,
             ip: None,
@@ -339,25 +339,25 @@ impl Observed {
     }
 
     /// Applies an event.
-    pub(crate) fn apply(&mut self, desire: &Desire, news: News, now: Now) {
+    pub(crate) fn apply(&mut self, desire: &DesiredState, news: LifecycleEvent, now: Now) {
         match news {
-            News::SetUp { ip } => {
+            LifecycleEvent::SetUp { ip } => {
                 self.ip = Some(ip);
                 self.setup = Setup::Done;
             }
-            News::SetupFailed { message } => {
+            LifecycleEvent::SetupFailed { message } => {
                 self.setup = Setup::Failed {
                     until: now.mono + SETUP_RETRY,
                     message,
                 };
             }
-            News::Withdrawn => {
+            LifecycleEvent::Withdrawn => {
                 if let Some(ending) = &mut self.ending {
                     ending.withdrawal = Withdrawal::Done;
                 }
             }
-            News::Released => self.released = true,
-            News::Started {
+            LifecycleEvent::Released => self.released = true,
+            LifecycleEvent::Started {
                 index,
                 image_id,
                 container_id,
@@ -373,7 +373,7 @@ impl Observed {
                     view.stage = Stage::Running(Run::new(desire, now));
                 }
             }
-            News::StartFailed {
+            LifecycleEvent::StartFailed {
                 index,
                 why,
                 message,
@@ -394,7 +394,7 @@ impl Observed {
                     });
                 }
             }
-            News::Exited {
+            LifecycleEvent::Exited {
                 index,
                 exit_code,
                 reason,
@@ -418,7 +418,7 @@ impl Observed {
                     view.stage = Stage::Exited(ended);
                 }
             }
-            News::Probed {
+            LifecycleEvent::Probed {
                 index,
                 kind,
                 ok,
@@ -441,7 +441,7 @@ impl Observed {
                     }
                 }
             }
-            News::Resized {
+            LifecycleEvent::Resized {
                 index,
                 resources,
                 outcome,
@@ -465,7 +465,7 @@ impl Observed {
     }
 
     /// Adds state for the containers that a new version of the spec has added.
-    pub(crate) fn grow(&mut self, desire: &Desire) {
+    pub(crate) fn grow(&mut self, desire: &DesiredState) {
         let count = desire.containers.len().max(self.containers.len());
         self.containers.resize_with(count, ContainerView::default);
     }

@@ -3,7 +3,7 @@
 
 use super::Now;
 use super::conditions::conditions;
-use super::desire::{ContainerDesire, Desire, Role};
+use super::desire::{ContainerDesire, DesiredState, Role};
 use super::plan::{Outcome, outcome};
 use super::state::{ContainerView, EndCause, Observed, Setup, Stage, Terminated};
 use k8s_openapi::api::core::v1 as core;
@@ -25,7 +25,7 @@ pub(crate) struct Surroundings {
 
 /// Puts the status together.
 pub(crate) fn status(
-    desire: &Desire,
+    desire: &DesiredState,
     observed: &Observed,
     around: &Surroundings,
     now: Now,
@@ -85,7 +85,7 @@ pub(super) const SHUTDOWN_MESSAGE: &str =
     "Pod was terminated in response to imminent node shutdown.";
 
 /// The pod's phase. For a pod that was terminated, it follows from its containers' exit codes.
-pub(crate) fn phase(desire: &Desire, observed: &Observed) -> &'static str {
+pub(crate) fn phase(desire: &DesiredState, observed: &Observed) -> &'static str {
     let over = observed.releasing || observed.released;
     if let Some(ending) = &observed.ending
         && over
@@ -123,12 +123,12 @@ pub(crate) fn phase(desire: &Desire, observed: &Observed) -> &'static str {
 
 /// Whether every init container has done its part. One that has done so once counts, also when the
 /// main containers have already begun.
-fn initialized(desire: &Desire, observed: &Observed) -> bool {
+fn initialized(desire: &DesiredState, observed: &Observed) -> bool {
     incomplete(desire, observed).next().is_none()
 }
 
 pub(super) fn incomplete<'a>(
-    desire: &'a Desire,
+    desire: &'a DesiredState,
     observed: &'a Observed,
 ) -> impl Iterator<Item = &'a ContainerDesire> {
     desire
@@ -149,7 +149,7 @@ pub(super) fn is_ready(view: &ContainerView) -> bool {
 
 /// The reason in a waiting container's state.
 pub(crate) fn waits_for(
-    desire: &Desire,
+    desire: &DesiredState,
     desired: &ContainerDesire,
     observed: &Observed,
     view: &ContainerView,
@@ -167,7 +167,7 @@ pub(crate) fn waits_for(
 }
 
 fn container(
-    desire: &Desire,
+    desire: &DesiredState,
     desired: &ContainerDesire,
     observed: &Observed,
     view: &ContainerView,

@@ -29,7 +29,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use euston_sandbox::StdStream;
-use euston_streams::{Agreed, Asked, Channel, CommandSession, ForwardSession, Purpose, negotiate};
+use euston_streams::{
+    Channel, CommandSession, ForwardSession, NegotiatedProtocol, Purpose, StreamOptions, negotiate,
+};
 use euston_tls::PeerIdentity;
 use futures::future::BoxFuture;
 use hyper::upgrade::{OnUpgrade, Upgraded};
@@ -98,8 +100,8 @@ impl Wanted {
         wanted
     }
 
-    fn asked(&self) -> Result<Asked, Response> {
-        Asked::new(self.input, self.output, self.error, self.tty).map_err(bad_request)
+    fn asked(&self) -> Result<StreamOptions, Response> {
+        StreamOptions::new(self.input, self.output, self.error, self.tty).map_err(bad_request)
     }
 }
 
@@ -214,7 +216,7 @@ fn place(api: &Api) -> Result<OwnedSemaphorePermit, Response> {
 /// A connection that is about to be upgraded.
 struct Door {
     upgrade: OnUpgrade,
-    agreed: Agreed,
+    agreed: NegotiatedProtocol,
     permit: OwnedSemaphorePermit,
 }
 
@@ -249,7 +251,7 @@ impl Door {
     fn run<F>(
         self,
         api: &Api,
-        session: impl FnOnce(TokioIo<Upgraded>, Agreed) -> F + Send + 'static,
+        session: impl FnOnce(TokioIo<Upgraded>, NegotiatedProtocol) -> F + Send + 'static,
     ) where
         F: Future<Output = ()> + Send,
     {
@@ -272,7 +274,7 @@ impl Door {
     fn command(
         self,
         api: &Api,
-        asked: Asked,
+        asked: StreamOptions,
         run: impl FnOnce(CommandSession) -> BoxFuture<'static, ()> + Send + 'static,
     ) {
         self.run(api, move |io, agreed| async move {

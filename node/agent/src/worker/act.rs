@@ -7,7 +7,7 @@ use super::{LOG_CLOSE, Slot, Worker};
 use crate::hooks::{self, Asked, Bad};
 use crate::pod::plan::{Action, StopReason};
 use crate::pod::probe::ProbeKind;
-use crate::pod::state::{ContainerView, News, Run};
+use crate::pod::state::{ContainerView, LifecycleEvent, Run};
 use crate::setup;
 use euston_client::EventType;
 use std::time::{Duration, Instant};
@@ -28,8 +28,8 @@ impl Worker {
                 );
                 self.op(async move {
                     Done::News(match setup::set_up(&node, &pod, &dir, before).await {
-                        Ok(ip) => News::SetUp { ip },
-                        Err(message) => News::SetupFailed { message },
+                        Ok(ip) => LifecycleEvent::SetUp { ip },
+                        Err(message) => LifecycleEvent::SetupFailed { message },
                     })
                 });
             }
@@ -62,7 +62,7 @@ impl Worker {
                         }
                     };
                     tokio::join!(futures::future::OptionFuture::from(starting), withdrawing);
-                    Done::News(News::Withdrawn)
+                    Done::News(LifecycleEvent::Withdrawn)
                 });
             }
             Action::Release => {
@@ -75,7 +75,7 @@ impl Worker {
                     (None, Some(ip)) => self.node.release_address(ip),
                     (None, None) => {}
                 }
-                self.op(async { Done::News(News::Released) });
+                self.op(async { Done::News(LifecycleEvent::Released) });
             }
         }
     }
@@ -224,7 +224,7 @@ impl Worker {
             let message = format!("Container {name} has its new resources");
             self.event(EventType::Normal, "ResizeCompleted", message);
         }
-        let news = News::Resized {
+        let news = LifecycleEvent::Resized {
             index,
             resources,
             outcome,

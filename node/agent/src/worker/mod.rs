@@ -2,7 +2,7 @@
 //!
 //! - [`spec`] handles new versions of the pod's spec; [`act`] performs actions; [`news`] turns
 //!   their results into events.
-//! - [`start`] and [`launch`] start a container; [`last_words`] reads its termination message;
+//! - [`start`] and [`launch`] start a container; [`termination_message`] reads its termination message;
 //!   [`confine`] applies the capability policy.
 //! - [`report`] publishes the pod's state; [`end`] cleans up; [`standby`] keeps a pod's server
 //!   after the pod.
@@ -10,7 +10,6 @@
 mod act;
 mod confine;
 mod end;
-mod last_words;
 mod launch;
 mod news;
 mod program;
@@ -18,6 +17,7 @@ mod report;
 mod spec;
 mod standby;
 mod start;
+mod termination_message;
 
 pub(crate) use end::delete;
 pub(crate) use standby::restore_standby;
@@ -28,11 +28,11 @@ use crate::network::warm_standby::Address;
 use crate::node::Node;
 use crate::pod::bound::BoundPod;
 use crate::pod::conditions::Told;
-use crate::pod::desire::Desire;
+use crate::pod::desire::DesiredState;
 use crate::pod::plan::plan;
 use crate::pod::recover::recover;
 use crate::pod::resources::Requests;
-use crate::pod::state::{EndCause, Ending, News, Observed};
+use crate::pod::state::{EndCause, Ending, LifecycleEvent, Observed};
 use crate::pod::status::DEADLINE_MESSAGE;
 use crate::remote::live::Live;
 use crate::status_writer::PodId;
@@ -107,7 +107,7 @@ pub(crate) struct ShownLog {
 struct Slot {
     running: Option<Running>,
     /// The start event, held back while its postStart hook runs.
-    begins: Option<News>,
+    begins: Option<LifecycleEvent>,
     /// Why the agent is stopping it, for its last state.
     fault: Option<String>,
     /// The back-off for which an event has been recorded.
@@ -120,7 +120,7 @@ struct Worker {
     node: Arc<Node>,
     id: PodId,
     pod: Arc<BoundPod>,
-    desire: Arc<Desire>,
+    desire: Arc<DesiredState>,
     deletion: Option<Deletion>,
     /// A resize that does not fit the node yet.
     deferred: Option<Deferred>,

@@ -1,11 +1,11 @@
 //! Turns the results of a worker's operations into events for the plan.
 
-use super::last_words::LastWords;
 use super::start::Running;
+use super::termination_message::TerminationMessage;
 use super::{LOG_CLOSE, Worker};
 use crate::hooks::{self, Asked};
 use crate::pod::probe::ProbeKind;
-use crate::pod::state::{EndCause, HoldReason, News};
+use crate::pod::state::{EndCause, HoldReason, LifecycleEvent};
 use crate::volumes::layer;
 use crate::volumes::limits::Limits;
 use crate::volumes::populate::Part;
@@ -20,7 +20,7 @@ const POST_START_MAX: Duration = Duration::from_secs(3600);
 
 /// The result of an operation. One with an old `turn` belongs to a cancelled start.
 pub(super) enum Done {
-    News(News),
+    News(LifecycleEvent),
     Started {
         index: usize,
         turn: u32,
@@ -68,8 +68,8 @@ impl Worker {
             }
             Done::News(news) => {
                 match &news {
-                    News::SetUp { ip } => self.watch_volumes(*ip),
-                    News::SetupFailed { message } => {
+                    LifecycleEvent::SetUp { ip } => self.watch_volumes(*ip),
+                    LifecycleEvent::SetupFailed { message } => {
                         self.event(EventType::Warning, "FailedMount", message.clone());
                     }
                     _ => {}
@@ -123,7 +123,7 @@ impl Worker {
             } => {
                 if self.slots[index].turn == turn {
                     self.event(EventType::Warning, "Failed", message.clone());
-                    self.hear(News::StartFailed {
+                    self.hear(LifecycleEvent::StartFailed {
                         index,
                         why,
                         message,
@@ -137,7 +137,7 @@ impl Worker {
                 ok,
             } => {
                 if self.slots[index].turn == turn {
-                    self.hear(News::Probed {
+                    self.hear(LifecycleEvent::Probed {
                         index,
                         kind,
                         ok,
@@ -153,7 +153,7 @@ impl Worker {
         }
     }
 
-    fn hear(&mut self, news: News) {
+    fn hear(&mut self, news: LifecycleEvent) {
         let (desire, now) = (self.desire.clone(), self.node.now());
         self.observed.apply(&desire, news, now);
         self.show();
@@ -174,7 +174,7 @@ impl Worker {
             self.node.counters.pod_started(took);
         }
         let slot = &mut self.slots[index];
-        slot.begins = Some(News::Started {
+        slot.begins = Some(LifecycleEvent::Started {
             index,
             image_id,
             container_id: format!("wasmtime://{}/{name}/{attempt}", self.id.uid),
@@ -221,7 +221,7 @@ impl Worker {
             self.unlisten(&running);
             running.log.close(LOG_CLOSE).await;
             if let Some(last_words) = &running.last_words {
-                said = LastWords::read(last_words, exit.code).await;
+                said = TerminationMessage::read(last_words, exit.code).await;
             }
             let log = running.log.log().clone();
             self.op(async move {
@@ -254,7 +254,7 @@ impl Worker {
 
 /// The event for a container's exit. `fault` is why the agent stopped it, and `said` its
 /// termination message.
-fn exited(index: usize, exit: Exit, fault: Option<String>, said: Option<String>) -> News {
+fn exited(index: usize, exit: Exit, fault: Option<String>, said: Option<String>) -> LifecycleEvent {
     let (mut exit_code, mut reason) = (
         exit.code,
         match &exit.reason {
@@ -272,7 +272,7 @@ fn exited(index: usize, exit: Exit, fault: Option<String>, said: Option<String>)
         }
         message = fault;
     }
-    News::Exited {
+    LifecycleEvent::Exited {
         index,
         exit_code,
         reason: reason.into(),

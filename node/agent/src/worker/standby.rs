@@ -14,7 +14,7 @@ use crate::volumes::StandbyDir;
 use crate::volumes::populate::{self, Part};
 use crate::{logs, setup, volumes};
 use euston_interfaces::policy::Capabilities;
-use euston_network::{SetKey, StandIn};
+use euston_network::{SetKey, WarmStandby};
 use euston_sandbox::{Entry, Input};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -130,7 +130,7 @@ impl Granted {
             _saved: None,
             volumes: Some((volumes, Instant::now() + warm_standby::AGE_MAX)),
         };
-        let stand_in = StandIn {
+        let stand_in = WarmStandby {
             handler: Arc::new(remaining),
             pod: Arc::new(sync::identity(pod, ip)),
             port: self.port,
@@ -186,7 +186,7 @@ pub(super) fn keep(
             .then(|| node.checkpoint.save_standby(&set, whole, ip)),
         volumes: None,
     };
-    let stand_in = StandIn {
+    let stand_in = WarmStandby {
         handler: Arc::new(remaining),
         pod: identity,
         port,

@@ -1,7 +1,7 @@
 //! Starts one container: its image, configuration and listeners.
 
-use super::last_words::LastWords;
 use super::launch::{Connections, Failed, Launched, Launcher};
+use super::termination_message::TerminationMessage;
 use crate::capabilities::Confinement;
 use crate::disk::on_disk;
 use crate::host::adapters::{Listener, ToLog};
@@ -20,7 +20,7 @@ use crate::volumes::layer;
 use crate::volumes::populate::{Awaited, Part};
 use euston_client::{EventType, reference};
 use euston_network::traffic::Workload;
-use euston_sandbox::{Entry, Filler, Input};
+use euston_sandbox::{Entry, Input, LazyPopulator};
 use euston_telemetry::Source;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(super) struct Running {
     /// Its program, if a warm standby would run that in a new container.
     pub(super) ready: Option<Arc<Ready>>,
     /// Commands only: an HTTP container does not end by itself.
-    pub(super) last_words: Option<LastWords>,
+    pub(super) last_words: Option<TerminationMessage>,
     /// Its program can open files.
     pub(super) opens_files: bool,
     pub(super) confinement: Arc<Confinement>,
@@ -72,7 +72,7 @@ pub(super) async fn start_container(
     } else {
         Entry::Command
     };
-    let mut filler: Option<Arc<dyn Filler>> = None;
+    let mut filler: Option<Arc<dyn LazyPopulator>> = None;
     if opens_files
         && node
             .volume_manager
@@ -130,7 +130,7 @@ pub(super) async fn start_container(
     let mut last_words = None;
     if entry == Entry::Command {
         let mounts = opens_files.then_some(&mut mounts);
-        let words = LastWords::prepare(&built.container, mounts, &log_dir, attempt);
+        let words = TerminationMessage::prepare(&built.container, mounts, &log_dir, attempt);
         last_words = Some(words.map_err(config)?);
     }
     let log = node.disk.open(log_dir, attempt);

@@ -1,8 +1,8 @@
 //! Forwards requests from clients to pods: validation, headers and protocol upgrades.
 
-use super::calm::arriving;
 use super::routes::{Backend, Route, Routes};
-use crate::doors::Admitted;
+use super::timeout_stream::arriving;
+use crate::enforcement::Admitted;
 use crate::message::{self, ClientTls};
 use crate::nodeport::failure;
 use crate::table::Use;

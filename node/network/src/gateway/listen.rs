@@ -1,14 +1,14 @@
 //! The gateway's ports and connections.
 
-use super::calm::Calm;
 use super::certs::Certificates;
 use super::forward::{Client, Connection};
 use super::routes::Routes;
+use super::timeout_stream::TimeoutStream;
 use crate::PodNet;
 use crate::accept::ConnectionLimit;
 use crate::message::HEAD_BYTES_MAX;
 use ahash::AHashMap;
-use euston_tls::Outward;
+use euston_tls::ResponseBody;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -44,7 +44,7 @@ const NEXT_PORTS: u16 = 100;
 
 /// Which port to serve on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum PortWish {
+pub enum ListenPort {
     /// The standard port (80, 443) if this process can bind it; otherwise the first free one from
     /// 8080 or 8443.
     #[default]
@@ -55,7 +55,7 @@ pub enum PortWish {
     Off,
 }
 
-impl PortWish {
+impl ListenPort {
     /// Listens at all addresses, on one port.
     async fn listen(self, at: &[IpAddr], usual: u16, high: u16) -> io::Result<Vec<TcpListener>> {
         let mut listeners = Vec::new();
@@ -97,9 +97,9 @@ pub struct GatewayConfig {
     /// The node's addresses. Ports are chosen on the first, and the others use the same ones.
     pub addresses: Vec<IpAddr>,
     /// For HTTP.
-    pub http: PortWish,
+    pub http: ListenPort,
     /// For HTTPS.
-    pub https: PortWish,
+    pub https: ListenPort,
     /// Connections at one time. When they are all in use, new ones wait in the kernel's backlog until one ends.
     pub connections_max: usize,
 }
@@ -275,10 +275,10 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
         async move {
             let method = request.method().clone();
             let answer = connection.answer(request).await;
-            Ok::<_, Infallible>(Outward::answer(&method, answer))
+            Ok::<_, Infallible>(ResponseBody::answer(&method, answer))
         }
     });
-    let io = TokioIo::new(Calm::new(io));
+    let io = TokioIo::new(TimeoutStream::new(io));
     let serving = builder.serve_connection_with_upgrades(io, service);
     tokio::pin!(serving);
     tokio::select! {

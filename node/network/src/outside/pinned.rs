@@ -4,7 +4,7 @@
 //! so that a request never uses a connection to an address that was not allowed for it.
 
 use super::proxy::{self, Proxies};
-use super::{CONNECT_TIMEOUT, Forbidden, Limits, OutsideClient, exchange, plain_version, redirect};
+use super::{CONNECT_TIMEOUT, EgressClient, Forbidden, Limits, exchange, plain_version, redirect};
 use crate::policy::Gates;
 use crate::{Body, SendError, policy};
 use euston_platform::descriptors::{self, Class};
@@ -42,7 +42,7 @@ fn unpin(authority: &str) -> Option<(&str, IpAddr)> {
     Some((host, ip))
 }
 
-impl OutsideClient {
+impl EgressClient {
     /// Sends a request to this address of the host that its URI names.
     pub(crate) async fn send_pinned(
         &self,

@@ -1,7 +1,7 @@
 //! Routes TCP connections.
 
 use super::bindings::source;
-use super::ports::{Door, Kind, refused};
+use super::ports::{AcceptQueue, Kind, refused};
 use super::{Place, PodPorts, Stream, TcpPort, carry};
 use crate::activator::Stay;
 use crate::netpolicy::Peer;
@@ -76,7 +76,7 @@ impl Client<'_> {
     /// Connects to a listening guest, and returns the client's end.
     pub(super) async fn enter(
         &self,
-        door: &Door,
+        door: &AcceptQueue,
         to: SocketAddr,
         ports: &PodPorts,
     ) -> io::Result<Stream> {
@@ -86,7 +86,7 @@ impl Client<'_> {
 }
 
 /// Counts a connection for load balancing and scaling until it is dropped.
-pub(crate) struct Burden {
+pub(crate) struct LoadGuard {
     _endpoint: InFlight,
     _service: Option<Stay>,
 }
@@ -207,7 +207,7 @@ impl PodNet {
         &self,
         at: SocketAddr,
         loopback: bool,
-    ) -> Option<(Arc<Door>, Arc<PodPorts>)> {
+    ) -> Option<(Arc<AcceptQueue>, Arc<PodPorts>)> {
         let ports = self.sockets.find(at.ip())?;
         let addresses = [
             at.ip(),
@@ -305,7 +305,7 @@ impl PodNet {
         self: &Arc<Self>,
         at: SocketAddr,
         from: SocketAddr,
-    ) -> Option<io::Result<(Stream, Burden)>> {
+    ) -> Option<io::Result<(Stream, LoadGuard)>> {
         let (service, port) = self.table().at(at, Use::Connections)?;
         if !service.def.admits(from.ip()) {
             return Some(Err(ErrorKind::PermissionDenied.into()));
@@ -330,7 +330,7 @@ impl PodNet {
         scope: Scope,
         client: &Client<'_>,
         listeners_only: bool,
-    ) -> io::Result<(Stream, Burden)> {
+    ) -> io::Result<(Stream, LoadGuard)> {
         let asks = Some(client.from.ip());
         let mut stay = match listeners_only {
             true => None,
@@ -373,7 +373,7 @@ impl PodNet {
                 .await
             {
                 Ok(stream) => {
-                    let burden = Burden {
+                    let burden = LoadGuard {
                         _endpoint: load,
                         _service: stay,
                     };

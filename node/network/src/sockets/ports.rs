@@ -37,7 +37,7 @@ const BACKLOG_WAIT: Duration = Duration::from_secs(10);
 const EPHEMERAL: std::ops::Range<u16> = 32_768..61_000;
 
 struct Space {
-    tcp: Bindings<Door>,
+    tcp: Bindings<AcceptQueue>,
     udp: Bindings<Mailbox>,
     next: u16,
 }
@@ -184,7 +184,7 @@ impl PodPorts {
         at: SocketAddr,
         taken: impl Fn(u16) -> bool,
     ) -> io::Result<TcpPort> {
-        let door = Arc::new(Door::default());
+        let door = Arc::new(AcceptQueue::default());
         let mut space = self.space.lock();
         let local = space.choose(self.pod, at, |space, at| {
             space.tcp.is_free(at) && !taken(at.port())
@@ -211,7 +211,7 @@ impl PodPorts {
     }
 
     /// The accept queue of the listener for this address.
-    pub(super) fn door(&self, to: SocketAddr) -> Option<Arc<Door>> {
+    pub(super) fn door(&self, to: SocketAddr) -> Option<Arc<AcceptQueue>> {
         let door = self.space.lock().tcp.find(to)?;
         door.is_open().then_some(door)
     }
@@ -269,7 +269,7 @@ impl Space {
 
 /// A listener's accept queue.
 #[derive(Default)]
-pub(crate) struct Door {
+pub(crate) struct AcceptQueue {
     waiting: Mutex<Waiting>,
     /// The free backlog; set when the socket starts listening.
     room: OnceLock<Arc<Semaphore>>,
@@ -282,7 +282,7 @@ struct Waiting {
     closed: bool,
 }
 
-impl Door {
+impl AcceptQueue {
     fn is_open(&self) -> bool {
         self.room.get().is_some_and(|room| !room.is_closed())
     }
@@ -332,7 +332,7 @@ pub(super) fn refused(to: SocketAddr) -> io::Error {
 pub struct TcpPort {
     ports: Arc<PodPorts>,
     local: SocketAddr,
-    door: Arc<Door>,
+    door: Arc<AcceptQueue>,
 }
 
 impl TcpPort {

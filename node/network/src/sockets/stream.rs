@@ -2,7 +2,7 @@
 
 use super::Budget;
 use super::allowed::Listed;
-use super::connect::Burden;
+use super::connect::LoadGuard;
 use super::pipe::Pipe;
 use bytes::Bytes;
 use std::io;
@@ -23,7 +23,7 @@ pub struct Stream {
     pub(super) inward: Arc<Pipe>,
     pub(super) outward: Arc<Pipe>,
     /// Counts the connection to its endpoint.
-    load: Option<Burden>,
+    load: Option<LoadGuard>,
     /// Keeps the connection subject to policy changes while it is open.
     listed: Option<Listed>,
 }
@@ -56,7 +56,7 @@ impl Stream {
     }
 
     /// Reports `peer`, a Service's address, as the remote address.
-    pub(crate) fn known_as(mut self, peer: SocketAddr, load: Burden) -> Self {
+    pub(crate) fn known_as(mut self, peer: SocketAddr, load: LoadGuard) -> Self {
         self.peer = peer;
         self.load = Some(load);
         self

@@ -5,7 +5,7 @@
 //! arrives.
 
 use super::{Backend, Hints, Key, Service, ServiceTable, SliceDef};
-use crate::standin::SetKey;
+use crate::standby::SetKey;
 use std::net::IpAddr;
 use std::sync::Arc;
 

@@ -22,7 +22,7 @@ pub use ports::HostPort;
 pub(crate) use ports::{NodePort, Use};
 
 use crate::activator::Demand;
-use crate::standin::StandIns;
+use crate::standby::WarmStandbys;
 use crate::traffic::Workload;
 use affinity::Sessions;
 use ahash::{AHashMap, AHashSet, RandomState};
@@ -185,7 +185,7 @@ pub struct ServiceTable {
     held: watch::Sender<u64>,
     /// The Services that scale with their requests and had some lately.
     busy: Mutex<AHashSet<Key>>,
-    stand_ins: StandIns,
+    stand_ins: WarmStandbys,
     /// The node cannot reach the control plane.
     offline: AtomicBool,
     read_only: AtomicBool,
@@ -207,7 +207,7 @@ impl ServiceTable {
             endpoints_changed: Notify::new(),
             held: watch::Sender::new(0),
             busy: Mutex::default(),
-            stand_ins: StandIns::default(),
+            stand_ins: WarmStandbys::default(),
             offline: AtomicBool::new(false),
             read_only: AtomicBool::new(false),
         }
@@ -233,7 +233,7 @@ impl ServiceTable {
     }
 
     /// This node's warm standbys.
-    pub fn stand_ins(&self) -> &StandIns {
+    pub fn stand_ins(&self) -> &WarmStandbys {
         &self.stand_ins
     }
 

@@ -1,6 +1,6 @@
 //! What the table keeps of a Service and an EndpointSlice: the decoded, checked part.
 
-use crate::standin::SetKey;
+use crate::standby::SetKey;
 use crate::{BackendProtocol, Cidr};
 use euston_api::scaling::{ANSWERED_BY, REQUESTS_AT_ONCE, SCALED_BY};
 use euston_api::split::{self, SPLIT};

@@ -1,7 +1,7 @@
 //! Records metrics and spans on the request path.
 
 use super::{COLD_STARTS, Snapshot, TRAPS, Traffic, Workload};
-use crate::doors::Sender;
+use crate::enforcement::Sender;
 use crate::message::ClientTls;
 use crate::netpolicy::Peer;
 use crate::nodeport::failure_status;

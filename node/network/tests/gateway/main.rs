@@ -8,8 +8,8 @@ mod two_nodes;
 
 use async_trait::async_trait;
 use euston_network::{
-    Body, Certificates, Gateway, GatewayConfig, HttpHandler, OutsideClient, OutsideConfig, PodNet,
-    PodNetConfig, PortWish, RemoteTransport, Routes, ServiceTable, Undelivered, full,
+    Body, Certificates, EgressClient, Gateway, GatewayConfig, HttpHandler, ListenPort,
+    OutsideConfig, PodNet, PodNetConfig, RemoteTransport, Routes, ServiceTable, Undelivered, full,
 };
 use http::{Request, Response};
 use http_body_util::{BodyExt, Limited};
@@ -81,7 +81,7 @@ async fn shop(endpoint: SocketAddr, is_pod: bool) -> Shop {
             service_cidr: "10.96.0.0/16".parse().unwrap(),
         },
         Arc::new(ServiceTable::new("n1")),
-        OutsideClient::new(OutsideConfig::default()),
+        EgressClient::new(OutsideConfig::default()),
         Arc::new(Nowhere),
     ));
     let service = json!({"metadata": {"namespace": "shop", "name": "web"},
@@ -106,8 +106,8 @@ async fn shop(endpoint: SocketAddr, is_pod: bool) -> Shop {
     let config = GatewayConfig {
         addresses: vec![address],
         // Any port that is free.
-        http: PortWish::Fixed(0),
-        https: PortWish::Off,
+        http: ListenPort::Fixed(0),
+        https: ListenPort::Off,
         connections_max: 16,
     };
     let gateway = Gateway::start(config, net.clone(), routes, Arc::new(shown))

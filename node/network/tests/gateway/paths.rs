@@ -3,8 +3,8 @@
 use crate::raw;
 use crate::two_nodes::{self, LARGE, Location, Server, boxed, lines, streamed};
 use euston_network::{
-    Body, Caller, Certificates, Gateway, GatewayConfig, NodePortEvent, NodePorts, NodePortsConfig,
-    PodNet, PortRef, PortWish, Routes, SendOptions, empty, full,
+    Body, Caller, Certificates, Gateway, GatewayConfig, ListenPort, NodePortEvent, NodePorts,
+    NodePortsConfig, PodNet, PortRef, Routes, SendOptions, empty, full,
 };
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::BodyExt;
@@ -116,8 +116,8 @@ async fn cluster(kind: Server, location: Location, address: IpAddr) -> Cluster {
     let shown = Certificates::new(&made.cert.pem(), &made.signing_key.serialize_pem()).unwrap();
     let config = GatewayConfig {
         addresses: vec![address],
-        http: PortWish::Fixed(0),
-        https: PortWish::Fixed(0),
+        http: ListenPort::Fixed(0),
+        https: ListenPort::Fixed(0),
         connections_max: 256,
     };
     let gateway = Gateway::start(config, net.clone(), routes, Arc::new(shown));

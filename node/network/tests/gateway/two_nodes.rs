@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use euston_network::netpolicy::{NamedPort, PodIdentity, Protocol};
 use euston_network::tunnel::{self, WireError};
 use euston_network::{
-    Body, HttpHandler, OutsideClient, OutsideConfig, PodNet, PodNetConfig, RemoteTransport,
+    Body, EgressClient, HttpHandler, OutsideConfig, PodNet, PodNetConfig, RemoteTransport,
     ServiceTable, Undelivered, full, restore_scheme,
 };
 use http::{HeaderMap, HeaderValue, Request, Response, Version};
@@ -186,7 +186,7 @@ fn node(name: &str, other: Option<Arc<PodNet>>) -> Arc<PodNet> {
         cluster_cidr: "10.128.0.0/9".parse().unwrap(),
         service_cidr: "10.96.0.0/16".parse().unwrap(),
     };
-    let outside = OutsideClient::new(OutsideConfig::default());
+    let outside = EgressClient::new(OutsideConfig::default());
     let table = Arc::new(ServiceTable::new(name));
     Arc::new(PodNet::new(config, table, outside, Arc::new(Tunnel(other))))
 }

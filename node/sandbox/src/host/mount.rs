@@ -38,7 +38,7 @@ type Make = dyn Fn(&Path) -> io::Result<()> + Send + Sync;
 
 /// Populates a directory just before a sandbox first needs it. Most servers start long before their
 /// first request, and many never get one.
-pub trait Filler: Send + Sync {
+pub trait LazyPopulator: Send + Sync {
     /// Resolves when the directory is complete, or promptly with a message about what is missing.
     /// Returns `None` if it was already populated, or if that failed a moment ago. Awaited on the
     /// threads that run guests.
@@ -51,7 +51,7 @@ pub trait Filler: Send + Sync {
 pub struct HostDir {
     path: PathBuf,
     make: Option<Arc<Make>>,
-    filler: Option<Arc<dyn Filler>>,
+    filler: Option<Arc<dyn LazyPopulator>>,
     _keep: Option<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -82,7 +82,7 @@ impl HostDir {
     }
 
     /// A directory that `filler` populates before the first sandbox uses it.
-    pub fn filled(path: impl Into<PathBuf>, filler: Arc<dyn Filler>) -> Self {
+    pub fn filled(path: impl Into<PathBuf>, filler: Arc<dyn LazyPopulator>) -> Self {
         Self {
             filler: Some(filler),
             ..Self::from(path)
@@ -322,7 +322,7 @@ mod tests {
     /// Creates the directory on the second call.
     struct Second(PathBuf, std::sync::atomic::AtomicUsize);
 
-    impl Filler for Second {
+    impl LazyPopulator for Second {
         fn fill(&self) -> Option<BoxFuture<'_, Result<(), String>>> {
             let times = self.1.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             let filled = match times {

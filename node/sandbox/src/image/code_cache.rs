@@ -10,7 +10,7 @@
 //! are written under a temporary name and renamed, never changed in place.
 
 use crate::error::{ImageError, SandboxError};
-use crate::tally::Tally;
+use crate::tally::RuntimeMetrics;
 use rand::RngCore;
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -101,7 +101,7 @@ impl CodeCache {
         engine: &Engine,
         digest: &blake3::Hash,
         component: bool,
-        tally: &Tally,
+        tally: &RuntimeMetrics,
     ) -> Option<Code> {
         let artifact_path = self.artifact(digest);
         match self.load(engine, digest, component) {

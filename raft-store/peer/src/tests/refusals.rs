@@ -7,7 +7,7 @@ use crate::address::Address;
 use crate::handshake::{Reason, VERSION};
 use crate::link::Link;
 use crate::proto::Handshake;
-use crate::trouble::Trouble;
+use crate::unreachable::UnreachableReason;
 
 /// A connection that is not a member's.
 pub(super) async fn link_to(address: SocketAddr) -> Link {
@@ -91,7 +91,7 @@ async fn calls_that_do_not_fit_are_refused_by_name() {
         match expect {
             Ok(()) => hello.expect("a fitting call is taken"),
             Err((reason, code)) => {
-                let Err(Trouble::Refused(refusal)) = hello else {
+                let Err(UnreachableReason::Refused(refusal)) = hello else {
                     panic!("{call:?}: {hello:?}");
                 };
                 assert_eq!(refusal.reason, reason);
@@ -154,7 +154,7 @@ async fn of_two_processes_with_one_id_the_newer_speaks() {
         ..fitting()
     };
     let link = link_to(b.address()).await;
-    let Err(Trouble::Refused(refusal)) = link.hello(call(&older), BOUND).await else {
+    let Err(UnreachableReason::Refused(refusal)) = link.hello(call(&older), BOUND).await else {
         panic!("the older one is taken");
     };
     assert_eq!(refusal.reason, Reason::Replaced);

@@ -45,7 +45,7 @@ pub(in crate::node) struct Patience {
 
 /// See the module.
 #[derive(Default)]
-pub(super) struct Gathering {
+pub(super) struct ProposalBatcher {
     /// In order of arrival. Bounded by the other members' limits on pending proposals.
     forwarded: Vec<Forwarded>,
     /// The last batch, until it is committed.
@@ -62,7 +62,7 @@ struct Batch {
     since: Duration,
 }
 
-impl Gathering {
+impl ProposalBatcher {
     pub(super) fn add(&mut self, forwarded: Forwarded) {
         self.forwarded.push(forwarded);
     }
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_batch_under_way_is_waited_for_but_not_for_ever() {
-        let mut gathering = Gathering::default();
+        let mut gathering = ProposalBatcher::default();
         assert_eq!(gathering.patience(0, false, micros(0)), None);
         gathering.begin(7, 1, micros(100));
         let patience = Patience {
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn those_who_were_answered_are_waited_for_if_they_were_many() {
         let check = |answered: [usize; 2], here: usize, at: u64, expect: Option<(u64, usize)>| {
-            let mut gathering = Gathering::default();
+            let mut gathering = ProposalBatcher::default();
             for count in answered {
                 gathering.answered(count, micros(1000));
             }

@@ -40,7 +40,7 @@ use crate::lessor::Lessor;
 use append::Commands;
 pub(crate) use election::LEASE_TICKS;
 pub(super) use election::TURNS_END_TICKS;
-use gather::{Forwarded, Gathering, Patience};
+use gather::{Forwarded, Patience, ProposalBatcher};
 use peers::Peers;
 use renewals::{Asker, Renewal};
 pub(crate) use seams::Arrived;
@@ -110,7 +110,7 @@ pub(super) struct Core<D: Disk, O: Outlet> {
     /// Unsent proposals and reads are worth another try.
     retry: bool,
     /// Batches a leader's proposals.
-    gathering: Gathering,
+    gathering: ProposalBatcher,
     commands: Commands,
     sweeping: bool,
     /// The revision of the last automatic compaction that was proposed.
@@ -183,7 +183,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             leads_since: 0,
             arrived: None,
             retry: false,
-            gathering: Gathering::default(),
+            gathering: ProposalBatcher::default(),
             commands: Commands::default(),
             sweeping: false,
             compacting_to: 0,

@@ -116,7 +116,7 @@ enum By {
     /// The calling thread writes. Holds the number of the last part written.
     Caller(u64),
     Thread {
-        desk: Arc<Desk>,
+        desk: Arc<WriteQueue>,
         /// `None` once it has been joined.
         thread: Option<JoinHandle<()>>,
     },
@@ -135,7 +135,7 @@ impl Writer {
         let By::Caller(written) = self.by else {
             return Ok(());
         };
-        let desk = Arc::new(Desk::default());
+        let desk = Arc::new(WriteQueue::default());
         desk.shelf.lock().written = written;
         let (files, at) = (Arc::clone(&self.files), Arc::clone(&desk));
         let thread = thread::Builder::new()
@@ -203,7 +203,7 @@ impl Drop for Writer {
 
 /// The queue to the writer thread.
 #[derive(Default)]
-struct Desk {
+struct WriteQueue {
     shelf: Mutex<Shelf>,
     /// Signalled when there is a part to write, or the queue is closed.
     work: Condvar,
@@ -237,7 +237,7 @@ impl Shelf {
     }
 }
 
-impl Desk {
+impl WriteQueue {
     fn put(&self, part: Part) -> Result<(), StopCause> {
         self.wait(|shelf| shelf.waiting_bytes < WAITING_BYTES_MAX)?;
         let mut shelf = self.shelf.lock();

@@ -163,11 +163,11 @@ fn is_labelled(labels: &str, key: &str, value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Asked;
+    use crate::RequestAttributes;
     use crate::rule::tests::asked;
 
     fn said(text: &str, namespace: &str, fields: &str) -> String {
-        let Asked::Resource(action) = asked(text) else {
+        let RequestAttributes::Resource(action) = asked(text) else {
             panic!("{text} is a path");
         };
         let action = Action {

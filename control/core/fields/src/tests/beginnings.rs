@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::thing;
-use crate::{Beginnings, Managed, Manager, Operation, compare_objects};
+use crate::{InitialFieldSetCache, Managed, Manager, Operation, compare_objects};
 
 const NOW: &str = "2026-01-01T00:00:00Z";
 
@@ -28,7 +28,7 @@ fn a_creation_is_owned_as_a_comparison_with_nothing_says() {
         json!({"args": long, "items": items, "struct": {"deep": {"d": 1}}}),
         json!(null),
     ];
-    let beginnings = Beginnings::default();
+    let beginnings = InitialFieldSetCache::default();
     for (name, subresource) in [("kubectl-create", ""), ("a\\b", "scale")] {
         // First seen, then cached, then read from the cache.
         for _ in 0..3 {
@@ -61,7 +61,7 @@ fn manager<'a>(name: &'a str, subresource: &'a str) -> Manager<'a> {
     }
 }
 
-fn check(beginnings: &Beginnings, object: &Value, name: &str, subresource: &str) {
+fn check(beginnings: &InitialFieldSetCache, object: &Value, name: &str, subresource: &str) {
     let json = object.to_string();
     for but in [None, Some("status")] {
         let manager = manager(name, subresource);
@@ -74,7 +74,7 @@ fn check(beginnings: &Beginnings, object: &Value, name: &str, subresource: &str)
 
 #[test]
 fn what_is_remembered_is_bounded_and_never_mixed_up() {
-    let beginnings = Beginnings::default();
+    let beginnings = InitialFieldSetCache::default();
     let filler = "x".repeat(400);
     for _ in 0..2 {
         for n in 0..100 {

@@ -1,7 +1,7 @@
 //! SelfSubjectAccessReview, SubjectAccessReview and LocalSubjectAccessReview: authorization checks.
 //! Follows `k8s.io/kubernetes/pkg/apis/authorization/validation`.
 
-use euston_access::{Action, Asked, User};
+use euston_access::{Action, RequestAttributes, User};
 use euston_api::field::{ErrorList, Path};
 use euston_model::review::Reviewer;
 use euston_model::strategy::{Column, NAME, Strategy};
@@ -22,9 +22,9 @@ fn text(field: &Option<String>) -> &str {
 fn asked<'a>(
     resource: Option<&'a ResourceAttributes>,
     path: Option<&'a NonResourceAttributes>,
-) -> Option<Asked<'a>> {
+) -> Option<RequestAttributes<'a>> {
     match (resource, path) {
-        (Some(of), None) => Some(Asked::Resource(Action {
+        (Some(of), None) => Some(RequestAttributes::Resource(Action {
             verb: text(&of.verb),
             group: text(&of.group),
             resource: text(&of.resource),
@@ -34,7 +34,7 @@ fn asked<'a>(
             fields: "",
             labels: "",
         })),
-        (None, Some(of)) => Some(Asked::Path {
+        (None, Some(of)) => Some(RequestAttributes::Path {
             verb: text(&of.verb),
             path: text(&of.path),
         }),
@@ -45,7 +45,7 @@ fn asked<'a>(
 fn answer(
     reviewer: &dyn Reviewer,
     user: &User,
-    asked: Option<Asked<'_>>,
+    asked: Option<RequestAttributes<'_>>,
 ) -> Option<SubjectAccessReviewStatus> {
     let decision = reviewer.decide(user, &asked?);
     Some(SubjectAccessReviewStatus {

@@ -6,7 +6,7 @@ mod subresource;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use euston_fields::Beginnings;
+use euston_fields::InitialFieldSetCache;
 use euston_protobuf::Message;
 use euston_types::schema::ownership::Builtin;
 use euston_types::schema::{TypeId, types};
@@ -141,7 +141,7 @@ pub struct Kind {
     /// create to succeed.
     pub guard: Option<String>,
     /// The cached field sets of newly created objects.
-    pub beginnings: Beginnings,
+    pub beginnings: InitialFieldSetCache,
     /// The conversion webhook of a custom kind that has one.
     pub conversion: Option<Box<dyn Convert>>,
 }
@@ -226,7 +226,7 @@ impl Kind {
             deprecated: None,
             closed: None,
             guard: None,
-            beginnings: Beginnings::default(),
+            beginnings: InitialFieldSetCache::default(),
             conversion: None,
             metrics: RequestMetrics::default(),
             rules,

@@ -5,7 +5,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::Line;
+use crate::HeartbeatStream;
 
 /// The timeout for steps that should be quick.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,11 +29,15 @@ impl Group for Member {
     }
 }
 
-async fn server(authority: &Authority, leader: Option<String>) -> (Desk, String) {
+async fn server(authority: &Authority, leader: Option<String>) -> (HeartbeatService, String) {
     let ca_pem = authority.ca_pem();
     let itself = authority.issue_client("s", &[MASTERS]).unwrap();
     let others = HttpsClient::new(ca_pem, Some(&itself)).unwrap();
-    let desk = Desk::start(Arc::new(Member(leader)), Terms::default(), Some(others));
+    let desk = HeartbeatService::start(
+        Arc::new(Member(leader)),
+        HeartbeatConfig::default(),
+        Some(others),
+    );
     let identity = authority.issue_server("s", &[], &loopback_sans(1)).unwrap();
     let tls = server_config(ca_pem, &identity, ClientAuth::Optional).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -63,9 +67,12 @@ async fn a_line_to_any_server_brings_heartbeats_and_its_own_end_before_the_leade
     let agent = client("system:node:n1", &[NODES]);
     let is_dubious = || leader.ledger(|ledger, _| ledger.is_dubious("n1")).unwrap();
     for url in [&leader_url, &other_url] {
-        let mut line = Line::open(&agent, url).await.unwrap();
+        let mut line = HeartbeatStream::open(&agent, url).await.unwrap();
         for _ in 0..2 {
-            assert_eq!(line.beat().await.unwrap(), Some(Terms::default().lease));
+            assert_eq!(
+                line.beat().await.unwrap(),
+                Some(HeartbeatConfig::default().lease)
+            );
         }
         assert!(!is_dubious(), "{url}");
         drop(line);
@@ -76,13 +83,16 @@ async fn a_line_to_any_server_brings_heartbeats_and_its_own_end_before_the_leade
         }
     }
     let stranger = client("system:node:n1", &[]);
-    Line::open(&stranger, &leader_url).await.unwrap_err();
+    HeartbeatStream::open(&stranger, &leader_url)
+        .await
+        .unwrap_err();
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_wait_for_fences_begins_with_the_election() {
     for (is_told, expect) in [(true, true), (false, false)] {
-        let desk = Desk::start(Arc::new(Member(None)), Terms::default(), None);
+        let desk =
+            HeartbeatService::start(Arc::new(Member(None)), HeartbeatConfig::default(), None);
         if is_told {
             desk.lead();
         }

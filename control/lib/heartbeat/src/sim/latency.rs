@@ -13,7 +13,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ms;
-use crate::{Desk, EVERY, Fence, Group, Hedger, Knock, Moment, Pass, SWEEP, Tenure, Terms};
+use crate::{
+    BootInstant, EVERY, Fence, FencingLease, Group, HeartbeatConfig, HeartbeatService, Hedger,
+    ProbeResult, RunPermit, SWEEP,
+};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 /// For the timeouts to adapt.
@@ -66,14 +69,19 @@ impl Group for Cluster {
 struct Node {
     name: &'static str,
     dead: AtomicBool,
-    tenure: Arc<Tenure>,
-    pass: Pass,
+    tenure: Arc<FencingLease>,
+    pass: RunPermit,
     delay: Mutex<Duration>,
 }
 
-async fn send_heartbeats(cluster: Arc<Cluster>, desk: Desk, node: Arc<Node>, start: Instant) {
+async fn send_heartbeats(
+    cluster: Arc<Cluster>,
+    desk: HeartbeatService,
+    node: Arc<Node>,
+    start: Instant,
+) {
     let mut hedger = Hedger::default();
-    let now = || Moment::at(start.elapsed());
+    let now = || BootInstant::at(start.elapsed());
     while !node.dead.load(SeqCst) {
         let next = Instant::now() + EVERY;
         // Every server is a follower, which relays to the leader.
@@ -95,7 +103,7 @@ async fn send_heartbeats(cluster: Arc<Cluster>, desk: Desk, node: Arc<Node>, sta
 }
 
 /// The writes to the pod: the agent's confirmation, and the controller's fencing delay.
-async fn write_pod(cluster: Arc<Cluster>, desk: Desk, node: Arc<Node>, start: Instant) {
+async fn write_pod(cluster: Arc<Cluster>, desk: HeartbeatService, node: Arc<Node>, start: Instant) {
     loop {
         sleep(SWEEP).await;
         let wanted = desk.fencing_delay(node.name).unwrap_or_default();
@@ -103,14 +111,14 @@ async fn write_pod(cluster: Arc<Cluster>, desk: Desk, node: Arc<Node>, start: In
             cluster.write().await;
             *node.delay.lock() = wanted;
         }
-        if let Some(episode) = node.pass.wants(Moment::at(start.elapsed())) {
+        if let Some(episode) = node.pass.wants(BootInstant::at(start.elapsed())) {
             cluster.write().await;
             node.pass.confirm(episode);
         }
     }
 }
 
-async fn sweep(cluster: Arc<Cluster>, desk: Desk, nodes: Vec<Arc<Node>>) {
+async fn sweep(cluster: Arc<Cluster>, desk: HeartbeatService, nodes: Vec<Arc<Node>>) {
     loop {
         sleep(SWEEP).await;
         NODES.iter().for_each(|name| desk.expect(name));
@@ -118,8 +126,8 @@ async fn sweep(cluster: Arc<Cluster>, desk: Desk, nodes: Vec<Arc<Node>>) {
             let is_dead = nodes.iter().any(|n| n.name == late && n.dead.load(SeqCst));
             let (timeout, connects) = (desk.probe_timeout(&late), cluster.round_trips(1.0));
             let (took, result) = match is_dead || connects > timeout {
-                true => (timeout, Knock::Unanswered),
-                false => (connects, Knock::Opened),
+                true => (timeout, ProbeResult::Unanswered),
+                false => (connects, ProbeResult::Opened),
             };
             let desk = desk.clone();
             tokio::spawn(async move {
@@ -139,15 +147,15 @@ async fn play(seed: u64, round_trip: Duration, fsync: Duration) -> (Duration, Du
         random: Mutex::new(StdRng::seed_from_u64(seed)),
         term: AtomicU64::new(1),
     });
-    let desk = Desk::start(cluster.clone(), Terms::default(), None);
+    let desk = HeartbeatService::start(cluster.clone(), HeartbeatConfig::default(), None);
     let start = Instant::now();
     let mut tasks = JoinSet::new();
     let nodes = NODES.map(|name| {
-        let tenure = Arc::new(Tenure::default());
+        let tenure = Arc::new(FencingLease::default());
         let node = Arc::new(Node {
             name,
             dead: AtomicBool::new(false),
-            pass: Pass::new(tenure.clone()),
+            pass: RunPermit::new(tenure.clone()),
             tenure,
             delay: Mutex::default(),
         });
@@ -166,7 +174,7 @@ async fn play(seed: u64, round_trip: Duration, fsync: Duration) -> (Duration, Du
         node
     });
     tasks.spawn(sweep(cluster.clone(), desk.clone(), nodes.to_vec()));
-    let runs = |node: &Node| node.pass.holds(Moment::at(start.elapsed()));
+    let runs = |node: &Node| node.pass.holds(BootInstant::at(start.elapsed()));
     // Returns the percentage of the time in which the pods ran.
     let observe = async |time: Duration| {
         let (mut checks, mut running) = (0, 0);

@@ -7,7 +7,7 @@ use reqwest::Url;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::elsewhere::{client_builder, is_loopback};
+use super::remote_registries::{client_builder, is_loopback};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 

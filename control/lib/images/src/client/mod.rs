@@ -8,13 +8,13 @@ mod arriving;
 mod call;
 mod capabilities;
 mod cluster_hosts;
-mod elsewhere;
 mod error;
 mod found;
 mod manage;
 mod puller;
 mod push;
 mod read;
+mod remote_registries;
 mod settings;
 mod throttle;
 
@@ -26,13 +26,13 @@ use crate::layout::Layout;
 use crate::{Digest, Reference};
 use call::Call;
 pub use cluster_hosts::names_server;
-pub(crate) use elsewhere::is_docker_hub;
 use error::About;
 pub use error::ImageError;
 pub use found::{Found, FoundFiles};
 pub use manage::Listed;
 pub use puller::{Opened, Puller};
 use read::{Reader, Via};
+pub(crate) use remote_registries::is_docker_hub;
 pub use settings::{Mirror, RegistryCa, RegistrySettings};
 
 /// A pushed image.

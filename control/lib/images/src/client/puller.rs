@@ -5,9 +5,9 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use super::cluster_hosts::ClusterHosts;
-use super::elsewhere::{Elsewhere, repository};
 use super::error::About;
 use super::read::{Reader, Via};
+use super::remote_registries::{RemoteRegistries, repository};
 use super::{Found, FoundFiles, ImageError, RegistrySettings};
 use crate::credentials::{Credential, Keyring};
 use crate::layout::Manifest;
@@ -21,7 +21,7 @@ const TRIES_MAX: usize = 8;
 pub struct Puller {
     cluster: Option<kube::Client>,
     cluster_hosts: Option<ClusterHosts>,
-    elsewhere: Elsewhere,
+    elsewhere: RemoteRegistries,
 }
 
 impl std::fmt::Debug for Puller {
@@ -47,7 +47,7 @@ impl Puller {
         Self {
             cluster,
             cluster_hosts: None,
-            elsewhere: Elsewhere::new(plain_http),
+            elsewhere: RemoteRegistries::new(plain_http),
         }
     }
 

@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, Limited};
 
 use super::arriving::{self, Arriving};
 use super::error::About;
-use super::{ImageError, elsewhere::Session};
+use super::{ImageError, remote_registries::Session};
 use crate::layout::{DOCKER_LIST, DOCKER_MANIFEST, Descriptor, INDEX, MANIFEST, Manifest};
 use crate::rootfs::UnpackError;
 use crate::{Digest, Version};

@@ -6,7 +6,7 @@ use reqwest::Url;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::elsewhere::{is_docker_hub, repository};
+use super::remote_registries::{is_docker_hub, repository};
 use crate::Reference;
 
 /// Mirrors and certificate authorities of external registries.

@@ -10,7 +10,7 @@
 //! repository's entry in the index. Source: <https://github.com/opencontainers/distribution-spec/blob/main/spec.md>.
 //!
 //! Where several servers are one registry, the index is a [`Catalog`] that they share, and each
-//! has a folder of blobs. A push is answered when more than half of the [`Siblings`] and this server
+//! has a folder of blobs. A push is answered when more than half of the [`RegistryPeers`] and this server
 //! have its blobs, and the index refers to them; the other servers fetch them afterwards (`upkeep`), or
 //! earlier if they are asked for one (`copies`). An upload stays where it began, and the other servers forward its
 //! requests (`upload_api`).
@@ -26,13 +26,13 @@
 mod blobs;
 mod catalog;
 mod copies;
-mod door;
 mod error;
 mod export;
 mod http;
 mod image_api;
 mod index;
 mod over_http;
+mod peer_api;
 mod protocol;
 mod prune;
 mod repository;
@@ -61,7 +61,7 @@ use uploads::Uploads;
 pub use catalog::{Catalog, CatalogError, Stored, Swap};
 pub use over_http::{HttpSiblings, SiblingBody};
 pub use prune::{AutoPruner, PruneError};
-pub use siblings::{Alone, BlobStream, SiblingError, Siblings};
+pub use siblings::{BlobStream, NoPeers, RegistryPeers, SiblingError};
 pub use usage::{ImageNames, Usage, UsageError};
 
 /// Manifests that are pushed at one time. Each is held in memory.
@@ -183,7 +183,7 @@ impl Registry {
     /// As there.
     pub fn open_with(dir: &Path, limits: Limits) -> Result<Self, OpenError> {
         let catalog = Arc::new(Files::open(&repositories(dir))?);
-        let copies = copies(dir, limits, Arc::new(Alone))?;
+        let copies = copies(dir, limits, Arc::new(NoPeers))?;
         let index = Arc::new(Index::new(catalog.clone(), limits.manifests_max));
         Ok(Self::start(catalog, index, copies, Vec::new()))
     }
@@ -200,7 +200,7 @@ impl Registry {
     pub async fn open_shared(
         dir: &Path,
         catalog: Arc<dyn Catalog>,
-        siblings: Arc<dyn Siblings>,
+        siblings: Arc<dyn RegistryPeers>,
     ) -> Result<Self, OpenError> {
         Self::open_shared_with(dir, catalog, siblings, Limits::default()).await
     }
@@ -215,7 +215,7 @@ impl Registry {
     pub async fn open_shared_with(
         dir: &Path,
         catalog: Arc<dyn Catalog>,
-        siblings: Arc<dyn Siblings>,
+        siblings: Arc<dyn RegistryPeers>,
         limits: Limits,
     ) -> Result<Self, OpenError> {
         let alone = siblings.list().is_empty();
@@ -278,7 +278,7 @@ impl Registry {
         &self,
         may: impl Fn(&::http::Extensions) -> bool + Send + Sync + 'static,
     ) -> axum::Router {
-        door::router(self.inner.copies.clone(), may)
+        peer_api::router(self.inner.copies.clone(), may)
     }
 }
 
@@ -289,7 +289,7 @@ fn repositories(dir: &Path) -> PathBuf {
 fn copies(
     dir: &Path,
     limits: Limits,
-    siblings: Arc<dyn Siblings>,
+    siblings: Arc<dyn RegistryPeers>,
 ) -> Result<Arc<Copies>, OpenError> {
     let blobs = Blobs::open(&dir.join("blobs").join("sha256"))?;
     let uploads = Uploads::open(&dir.join("uploads"), limits)?;

@@ -1,4 +1,4 @@
-//! Other servers, reached over HTTP at the door that [`super::door`] opens.
+//! Other servers, reached over HTTP at the door that [`super::peer_api`] opens.
 
 use std::error::Error;
 
@@ -10,8 +10,8 @@ use http::header::CONTENT_LENGTH;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 
-use super::door;
-use super::siblings::{BlobStream, SiblingError, Siblings};
+use super::peer_api;
+use super::siblings::{BlobStream, RegistryPeers, SiblingError};
 use crate::Digest;
 
 /// The body of a request to another server.
@@ -34,7 +34,7 @@ impl<L, S> std::fmt::Debug for HttpSiblings<L, S> {
 }
 
 impl<L, S> HttpSiblings<L, S> {
-    /// Uses the addresses that `list` answers with (see [`Siblings::list`]), and sends requests, whose
+    /// Uses the addresses that `list` answers with (see [`RegistryPeers::list`]), and sends requests, whose
     /// URIs are absolute, with `send`, which shows the certificate of a server.
     pub fn new(list: L, send: S) -> Self {
         Self { list, send }
@@ -56,7 +56,9 @@ where
         digest: Digest,
         content: Option<(u64, BlobStream)>,
     ) -> Result<Response<Body>, SiblingError> {
-        let mut request = Request::builder().method(method).uri(door::path(&digest));
+        let mut request = Request::builder()
+            .method(method)
+            .uri(peer_api::path(&digest));
         let body = match content {
             Some((size, content)) => {
                 request = request.header(CONTENT_LENGTH, size);
@@ -87,7 +89,7 @@ where
 }
 
 #[async_trait]
-impl<L, S, F, B, E> Siblings for HttpSiblings<L, S>
+impl<L, S, F, B, E> RegistryPeers for HttpSiblings<L, S>
 where
     L: Fn() -> Vec<String> + Send + Sync + 'static,
     S: Fn(Request<SiblingBody>) -> F + Send + Sync + 'static,

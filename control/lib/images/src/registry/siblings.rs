@@ -27,7 +27,7 @@ impl SiblingError {
 ///
 /// Implementations need not bound their time, the registry does.
 #[async_trait]
-pub trait Siblings: Send + Sync + 'static {
+pub trait RegistryPeers: Send + Sync + 'static {
     /// Every other server of the cluster, whether it is running or not. A blob counts as safe when
     /// more than half of these and this one have it, so leaving one out weakens that promise.
     fn list(&self) -> Vec<String>;
@@ -77,10 +77,10 @@ pub trait Siblings: Send + Sync + 'static {
 
 /// The siblings of the only server.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Alone;
+pub struct NoPeers;
 
 #[async_trait]
-impl Siblings for Alone {
+impl RegistryPeers for NoPeers {
     fn list(&self) -> Vec<String> {
         Vec::new()
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
-use euston_images::{Alone, Digest, HttpSiblings, Limits, Registry, SiblingBody};
+use euston_images::{Digest, HttpSiblings, Limits, NoPeers, Registry, SiblingBody};
 use http::{Method, Request, StatusCode};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -291,7 +291,7 @@ async fn what_is_deleted_goes_from_every_server_and_what_is_used_or_young_stays(
 #[tokio::test]
 async fn only_servers_get_through_the_door_and_only_with_what_they_say_it_is() {
     let dir = tempfile::tempdir().unwrap();
-    let registry = Registry::open_shared(dir.path(), Memory::new(), Arc::new(Alone));
+    let registry = Registry::open_shared(dir.path(), Memory::new(), Arc::new(NoPeers));
     let registry = registry.await.unwrap();
     let router = registry.sibling_router(|extensions| extensions.get::<u8>() == Some(&1));
     let digest = Digest::of(LAYER);
@@ -338,7 +338,7 @@ async fn an_index_in_files_moves_to_the_shared_one_once() {
     std::fs::remove_file(dir.path().join("blobs/sha256").join(gone)).unwrap();
     let catalog = Memory::new();
     for round in 0..2 {
-        let shared = Registry::open_shared(dir.path(), catalog.clone(), Arc::new(Alone));
+        let shared = Registry::open_shared(dir.path(), catalog.clone(), Arc::new(NoPeers));
         let router = shared.await.unwrap().router();
         let found = send(router.clone(), get("/v2/team/app/manifests/v1")).await;
         let expect = [StatusCode::OK, StatusCode::NOT_FOUND][round];

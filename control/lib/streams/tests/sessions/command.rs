@@ -3,13 +3,13 @@
 use crate::{spdy, spdy_client, within, ws, ws_client};
 use bytes::Bytes;
 use euston_streams::spdy::frame::Frame;
-use euston_streams::{Asked, Channel, CommandSession, Outcome, Purpose, SessionError};
+use euston_streams::{Channel, CommandSession, Outcome, Purpose, SessionError, StreamOptions};
 use futures::SinkExt;
 use tokio::io::{AsyncReadExt, DuplexStream};
 use tokio::task::JoinHandle;
 use tokio_tungstenite::tungstenite::Message;
 
-const ALL: Asked = Asked {
+const ALL: StreamOptions = StreamOptions {
     stdin: true,
     stdout: true,
     stderr: true,
@@ -32,8 +32,8 @@ async fn echo(mut session: CommandSession) {
 }
 
 fn serve<F: Future<Output = ()> + Send + 'static>(
-    agreed: euston_streams::Agreed,
-    asked: Asked,
+    agreed: euston_streams::NegotiatedProtocol,
+    asked: StreamOptions,
     run: impl FnOnce(CommandSession) -> F + Send + 'static,
 ) -> (DuplexStream, JoinHandle<()>) {
     let (near, far) = tokio::io::duplex(64 << 10);
@@ -140,9 +140,9 @@ async fn spdy_carries_streams_the_end_of_stdin_and_the_exit_code() {
 #[tokio::test]
 async fn long_output_reaches_spdy_clients_that_keep_no_windows() {
     const BYTES: usize = 3 << 20;
-    let asked = Asked {
+    let asked = StreamOptions {
         stdout: true,
-        ..Asked::default()
+        ..StreamOptions::default()
     };
     let (io, _task) = serve(
         spdy(Purpose::Command, "v4.channel.k8s.io"),
@@ -167,9 +167,9 @@ async fn long_output_reaches_spdy_clients_that_keep_no_windows() {
 
 #[tokio::test]
 async fn spdy_clients_that_keep_windows_are_sent_what_fits() {
-    let asked = Asked {
+    let asked = StreamOptions {
         stdout: true,
-        ..Asked::default()
+        ..StreamOptions::default()
     };
     let (io, _task) = serve(
         spdy(Purpose::Command, "v4.channel.k8s.io"),
@@ -214,9 +214,9 @@ async fn spdy_clients_that_keep_windows_are_sent_what_fits() {
 
 #[tokio::test]
 async fn what_was_read_widens_the_clients_window() {
-    let asked = Asked {
+    let asked = StreamOptions {
         stdin: true,
-        ..Asked::default()
+        ..StreamOptions::default()
     };
     let (io, _task) = serve(
         spdy(Purpose::Command, "v4.channel.k8s.io"),
@@ -342,9 +342,9 @@ async fn a_client_that_opens_too_few_streams_is_given_up() {
 
 #[tokio::test(start_paused = true)]
 async fn silent_clients_are_pinged_and_idle_sessions_end() {
-    let asked = Asked {
+    let asked = StreamOptions {
         stdout: true,
-        ..Asked::default()
+        ..StreamOptions::default()
     };
     for agreed in [
         ws(Purpose::Command, "v5.channel.k8s.io"),
@@ -378,8 +378,12 @@ async fn silent_clients_are_pinged_and_idle_sessions_end() {
 
 #[test]
 fn what_clients_ask_for_is_checked() {
-    assert!(Asked::new(false, false, false, true).is_err());
-    let terminal = Asked::new(true, true, true, true).unwrap();
+    assert!(StreamOptions::new(false, false, false, true).is_err());
+    let terminal = StreamOptions::new(true, true, true, true).unwrap();
     assert!(terminal.tty && terminal.stdout && !terminal.stderr);
-    assert!(Asked::new(false, false, true, false).unwrap().stderr);
+    assert!(
+        StreamOptions::new(false, false, true, false)
+            .unwrap()
+            .stderr
+    );
 }

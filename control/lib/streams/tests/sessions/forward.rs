@@ -2,12 +2,12 @@
 
 use crate::{spdy, spdy_client, within, ws, ws_client};
 use bytes::Bytes;
-use euston_streams::{Agreed, Forward, ForwardSession, Purpose, ports};
+use euston_streams::{Forward, ForwardSession, NegotiatedProtocol, Purpose, ports};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio::task::JoinHandle;
 
 /// Answers each connection with its port and what it sent; port 7 fails.
-fn serve(agreed: Agreed, ports: &'static [u16]) -> (DuplexStream, JoinHandle<()>) {
+fn serve(agreed: NegotiatedProtocol, ports: &'static [u16]) -> (DuplexStream, JoinHandle<()>) {
     let (near, far) = tokio::io::duplex(64 << 10);
     let task = tokio::spawn(async move {
         let mut session = ForwardSession::begin(far, agreed, ports).await.unwrap();

@@ -3,13 +3,13 @@
 use crate::{spdy, spdy_client, within, ws, ws_client};
 use euston_streams::spdy::Headers;
 use euston_streams::spdy::frame::Frame;
-use euston_streams::{Asked, CommandSession, ForwardSession, Purpose};
+use euston_streams::{CommandSession, ForwardSession, Purpose, StreamOptions};
 use futures::SinkExt;
 use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_tungstenite::tungstenite::Message;
 
-const STDIN: Asked = Asked {
+const STDIN: StreamOptions = StreamOptions {
     stdin: true,
     stdout: false,
     stderr: false,

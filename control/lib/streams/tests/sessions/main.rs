@@ -9,7 +9,7 @@ mod reading;
 mod spdy_client;
 mod ws_client;
 
-use euston_streams::{Agreed, Purpose, negotiate};
+use euston_streams::{NegotiatedProtocol, Purpose, negotiate};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
 }
 
 /// Negotiates a protocol for a client that sends these headers.
-fn agreed(purpose: Purpose, lines: &[(&str, &str)]) -> Agreed {
+fn agreed(purpose: Purpose, lines: &[(&str, &str)]) -> NegotiatedProtocol {
     let mut headers = HeaderMap::new();
     for (name, value) in lines {
         let name = HeaderName::from_bytes(name.as_bytes()).unwrap();
@@ -32,7 +32,7 @@ fn agreed(purpose: Purpose, lines: &[(&str, &str)]) -> Agreed {
     negotiate(&headers, purpose).unwrap().0
 }
 
-fn ws(purpose: Purpose, protocol: &str) -> Agreed {
+fn ws(purpose: Purpose, protocol: &str) -> NegotiatedProtocol {
     agreed(
         purpose,
         &[
@@ -45,7 +45,7 @@ fn ws(purpose: Purpose, protocol: &str) -> Agreed {
     )
 }
 
-fn spdy(purpose: Purpose, version: &str) -> Agreed {
+fn spdy(purpose: Purpose, version: &str) -> NegotiatedProtocol {
     agreed(
         purpose,
         &[

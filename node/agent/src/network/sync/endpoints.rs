@@ -11,7 +11,7 @@ use crate::network::transport::Transport;
 use crate::node::Node;
 use ahash::{AHashMap, AHashSet};
 use euston_client::{Informer, ObjectKey};
-use euston_heartbeat::{Knock, agent_address, knock};
+use euston_heartbeat::{ProbeResult, agent_address, knock};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Node as ApiNode;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
@@ -154,7 +154,7 @@ impl Endpoints {
             return false;
         };
         // A refused connection costs a request nothing: it is retried elsewhere.
-        let responds = knock(agent).await != Knock::Unanswered;
+        let responds = knock(agent).await != ProbeResult::Unanswered;
         let (was, is) = {
             let mut failures = self.failures.lock();
             let count = failures.entry(name.clone()).or_default();

@@ -38,7 +38,7 @@ impl NetworkSync {
         net.policies().set_known(false);
         let routes = Arc::new(Routes::default());
         routes.set_loading(true);
-        let shown = euston_tls::throwaway("Euston, without a certificate for this name")?;
+        let shown = euston_tls::self_signed("Euston, without a certificate for this name")?;
         let certificates = Certificates::new(&shown.cert_pem, &shown.key_pem)?;
         let certificates = Arc::new(certificates);
         let wished = GatewayConfig {

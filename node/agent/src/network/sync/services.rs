@@ -5,7 +5,7 @@ use crate::network::transport::Transport;
 use crate::node::Node;
 use crate::node::extended::allocatable_patch;
 use euston_api::labels::TOPOLOGY_ZONE;
-use euston_heartbeat::{Knock, agent_address, announced_stop, knock};
+use euston_heartbeat::{ProbeResult, agent_address, announced_stop, knock};
 use euston_network::NodePortEvent;
 use k8s_openapi::api::core::v1::Node as ApiNode;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Inf
                     let (transport, net) = (transport.clone(), me.net.clone());
                     let name = name.to_owned();
                     tokio::spawn(async move {
-                        if knock(agent).await != Knock::Opened {
+                        if knock(agent).await != ProbeResult::Opened {
                             transport.lost(&name);
                             net.cut_off(&name);
                         }

@@ -2,14 +2,14 @@
 
 use super::*;
 use crate::pod::recover::{essentials, recover};
-use crate::pod::state::News;
+use crate::pod::state::LifecycleEvent;
 use crate::pod::status::{Surroundings, status};
 use k8s_openapi::api::core::v1::{PodSpec, PodStatus};
 use serde_json::{Value, json};
 
 /// A pod, its clock, and what was done last.
 struct Story {
-    desire: Desire,
+    desire: DesiredState,
     observed: Observed,
     second: u64,
     wake: Option<Duration>,
@@ -18,7 +18,7 @@ struct Story {
 impl Story {
     fn of(spec: Value) -> Self {
         let spec: PodSpec = serde_json::from_value(spec).unwrap();
-        let desire = Desire::of(&spec);
+        let desire = DesiredState::of(&spec);
         let observed = Observed::new(&desire, Now::at(0));
         Self {
             desire,
@@ -31,7 +31,7 @@ impl Story {
     /// Applies a new spec.
     fn takes(&mut self, spec: Value) {
         let spec: PodSpec = serde_json::from_value(spec).unwrap();
-        self.desire = Desire::of(&spec);
+        self.desire = DesiredState::of(&spec);
         self.observed.grow(&self.desire);
     }
 
@@ -66,7 +66,7 @@ impl Story {
         self.act()
     }
 
-    fn hear(&mut self, news: News) -> String {
+    fn hear(&mut self, news: LifecycleEvent) -> String {
         let now = self.now();
         self.observed.apply(&self.desire, news, now);
         self.act()
@@ -74,13 +74,13 @@ impl Story {
 
     fn set_up(&mut self) -> String {
         assert_eq!(self.act(), "setup");
-        self.hear(News::SetUp {
+        self.hear(LifecycleEvent::SetUp {
             ip: "10.128.0.2".parse().unwrap(),
         })
     }
 
     fn started(&mut self, index: usize) -> String {
-        self.hear(News::Started {
+        self.hear(LifecycleEvent::Started {
             index,
             image_id: "app@sha256:1".into(),
             container_id: "wasmtime://c".into(),
@@ -89,7 +89,7 @@ impl Story {
 
     fn exited(&mut self, index: usize, exit_code: i32) -> String {
         let reason = if exit_code == 0 { "Completed" } else { "Error" };
-        self.hear(News::Exited {
+        self.hear(LifecycleEvent::Exited {
             index,
             exit_code,
             reason: reason.into(),
@@ -98,7 +98,7 @@ impl Story {
     }
 
     fn probed(&mut self, kind: ProbeKind, ok: bool) -> String {
-        self.hear(News::Probed {
+        self.hear(LifecycleEvent::Probed {
             index: 0,
             kind,
             ok: Some(ok),
@@ -243,7 +243,7 @@ fn a_crashing_container_waits_longer_each_time() {
 fn a_missing_image_is_an_error_and_then_a_wait() {
     let mut story = Story::of(one("Always"));
     story.set_up();
-    let failed = || News::StartFailed {
+    let failed = || LifecycleEvent::StartFailed {
         index: 0,
         why: HoldReason::ImagePull,
         message: "no".into(),
@@ -285,7 +285,10 @@ fn init_containers_run_one_after_the_other() {
         "Running ready Completed(0)/0 running/0 running/0 running/0"
     );
     assert_eq!(story.end(30), "withdraw in 5");
-    assert_eq!(story.hear(News::Withdrawn), "stop 2 in 30, stop 3 in 30");
+    assert_eq!(
+        story.hear(LifecycleEvent::Withdrawn),
+        "stop 2 in 30, stop 3 in 30"
+    );
     assert_eq!(story.exited(2, 0), "");
     assert_eq!(
         story.exited(3, 0),
@@ -371,10 +374,10 @@ fn deletion_serves_on_until_services_let_go() {
     assert_eq!(story.end(4), "withdraw in 2");
     assert_eq!(story.shown(), "Running ready running/0");
     story.second = 1;
-    assert_eq!(story.hear(News::Withdrawn), "stop 0 in 3");
+    assert_eq!(story.hear(LifecycleEvent::Withdrawn), "stop 0 in 3");
     assert_eq!(story.exited(0, 143), "release");
     assert_eq!(story.shown(), "Failed unready Error(143)/0");
-    assert_eq!(story.hear(News::Released), "");
+    assert_eq!(story.hear(LifecycleEvent::Released), "");
 }
 
 #[test]
@@ -412,7 +415,7 @@ fn a_deadline_ends_the_pod_as_failed() {
     story.started(0);
     assert_eq!(story.wake, Some(Duration::from_secs(60)));
     assert_eq!(story.at(60), "withdraw in 5");
-    assert_eq!(story.hear(News::Withdrawn), "stop 0 in 30");
+    assert_eq!(story.hear(LifecycleEvent::Withdrawn), "stop 0 in 30");
     assert_eq!(story.exited(0, 0), "release");
     assert_eq!(story.status().phase.as_deref(), Some("Failed"));
     assert_eq!(story.status().reason.as_deref(), Some("DeadlineExceeded"));
@@ -466,7 +469,7 @@ fn after_a_restart_of_the_agent_pods_go_on() {
         assert_eq!(story.shown(), shown, "{policy} {state}");
         if action == "setup" {
             assert_eq!(
-                story.hear(News::SetUp {
+                story.hear(LifecycleEvent::SetUp {
                     ip: "10.128.0.2".parse().unwrap()
                 }),
                 format!("start 0#{restarts}")
@@ -586,7 +589,7 @@ fn another_image_replaces_what_runs_or_waits() {
     let spec = |image: &str| json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": image}]});
     let mut story = Story::of(spec("v1"));
     story.set_up();
-    story.hear(News::StartFailed {
+    story.hear(LifecycleEvent::StartFailed {
         index: 0,
         why: HoldReason::ImagePull,
         message: "no".into(),
@@ -635,7 +638,7 @@ fn resources_change_in_place_unless_the_policy_wants_a_restart() {
         (limit(&story).as_str(), in_progress(&story)),
         ("1Gi", Some(String::new()))
     );
-    let resized = |story: &Story, outcome| News::Resized {
+    let resized = |story: &Story, outcome| LifecycleEvent::Resized {
         index: 0,
         resources: story.desire.containers[0].resources.clone(),
         outcome,
@@ -708,7 +711,7 @@ fn less_patience_ends_what_is_being_stopped() {
     story.set_up();
     story.started(0);
     story.end(60);
-    assert_eq!(story.hear(News::Withdrawn), "stop 0 in 60");
+    assert_eq!(story.hear(LifecycleEvent::Withdrawn), "stop 0 in 60");
     story.second = 10;
     assert_eq!(story.end(0), "");
     assert_eq!(story.at(13), "kill 0");

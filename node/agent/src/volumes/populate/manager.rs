@@ -13,7 +13,7 @@ use crate::volumes;
 use crate::volumes::tokens;
 use ahash::AHashMap;
 use euston_client::{EventType, reference};
-use euston_sandbox::Filler;
+use euston_sandbox::LazyPopulator;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -412,7 +412,7 @@ impl Awaited {
     }
 }
 
-impl Filler for Awaited {
+impl LazyPopulator for Awaited {
     fn fill(&self) -> Option<BoxFuture<'_, Result<(), String>>> {
         let missed = *self.missed.lock();
         let lately = missed.is_some_and(|at| at.elapsed() < tokens::RETRY);

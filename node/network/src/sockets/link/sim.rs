@@ -11,8 +11,8 @@
 use super::Wire;
 use crate::sockets::{Stream, TcpPort, UdpPort};
 use crate::{
-    Body, Caller, OutsideClient, OutsideConfig, PodNet, PodNetConfig, RemoteTransport,
-    ServiceTable, Undelivered,
+    Body, Caller, EgressClient, OutsideConfig, PodNet, PodNetConfig, RemoteTransport, ServiceTable,
+    Undelivered,
 };
 use async_trait::async_trait;
 use http::{Request, Response};
@@ -258,7 +258,7 @@ fn nets(world: &Arc<World>) -> Vec<Arc<PodNet>> {
             service_cidr: "10.96.0.0/16".parse().unwrap(),
         };
         let table = Arc::new(ServiceTable::new(&node.to_string()));
-        let outside = OutsideClient::new(OutsideConfig::default());
+        let outside = EgressClient::new(OutsideConfig::default());
         let net = PodNet::new(config, table, outside, Arc::new(Wires(world.clone(), node)));
         for other in 0..NODES {
             let range = format!("10.{}.0.0/16", 128 + other);

@@ -18,7 +18,7 @@ pub(super) use spread::TooFew;
 
 use super::Limits;
 use super::blobs::Blobs;
-use super::siblings::{SiblingError, Siblings};
+use super::siblings::{RegistryPeers, SiblingError};
 use super::uploads::Uploads;
 use crate::Digest;
 use arrival::Arrival;
@@ -33,7 +33,7 @@ pub(super) struct Copies {
     pub(super) blobs: Blobs,
     pub(super) uploads: Uploads,
     pub(super) limits: Limits,
-    pub(super) siblings: Arc<dyn Siblings>,
+    pub(super) siblings: Arc<dyn RegistryPeers>,
     /// What the index referred to when it was read last: if such a blob is not found, a server
     /// that has it is down.
     referenced: RwLock<Arc<HashSet<Digest>>>,
@@ -47,7 +47,7 @@ impl Copies {
         blobs: Blobs,
         uploads: Uploads,
         limits: Limits,
-        siblings: Arc<dyn Siblings>,
+        siblings: Arc<dyn RegistryPeers>,
     ) -> Self {
         Self {
             blobs,

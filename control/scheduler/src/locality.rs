@@ -11,13 +11,13 @@ use crate::pod::PodInfo;
 
 /// Nodes indexed by the owners of their pods and by their images.
 #[derive(Default)]
-pub(crate) struct Familiar {
+pub(crate) struct LocalityIndex {
     /// How many pods an owner has on a node.
     owners: HashMap<Arc<str>, HashMap<Arc<str>, u32>>,
     images: HashMap<String, HashSet<Arc<str>, RandomState>>,
 }
 
-impl Familiar {
+impl LocalityIndex {
     /// Records that a pod was added to a node or removed from it.
     pub fn pod(&mut self, pod: &PodInfo, node: &Arc<str>, came: bool) {
         let Some(owner) = &pod.owner else { return };
@@ -88,8 +88,8 @@ mod tests {
             images: [image.to_owned()].into(),
             ..NodeFacts::default()
         };
-        let mut familiar = Familiar::default();
-        let known = |familiar: &Familiar, owner: &str| {
+        let mut familiar = LocalityIndex::default();
+        let known = |familiar: &LocalityIndex, owner: &str| {
             let pod = replica(owner);
             let mut nodes: Vec<String> = familiar.to(&pod).map(ToString::to_string).collect();
             nodes.sort();

@@ -27,12 +27,12 @@ pub(super) enum Outcome {
 
 /// Runs at most one background task.
 #[derive(Default)]
-pub(super) struct Chores {
+pub(super) struct BackgroundTasks {
     running: Option<JoinHandle<Outcome>>,
     cancelled: Arc<AtomicBool>,
 }
 
-impl Chores {
+impl BackgroundTasks {
     pub(super) fn is_idle(&self) -> bool {
         self.running.is_none()
     }

@@ -44,7 +44,7 @@ const USER_AGENT: &str = concat!("euston/", env!("CARGO_PKG_VERSION"));
 
 /// The way to all registries of others. Clones share connections.
 #[derive(Clone)]
-pub(super) struct Elsewhere {
+pub(super) struct RemoteRegistries {
     /// Made on first use: reading the machine's certificates takes longer than starting a node.
     http: Arc<OnceCell<reqwest::Client>>,
     /// `HOST[:PORT]` of registries that are spoken to without TLS.
@@ -53,7 +53,7 @@ pub(super) struct Elsewhere {
     throttle: Arc<Throttle>,
 }
 
-impl Elsewhere {
+impl RemoteRegistries {
     pub(super) fn new(plain: Vec<String>) -> Self {
         Self {
             http: Arc::default(),

@@ -25,9 +25,9 @@ const BEAT: u8 = 1;
 
 /// The agent's end of a heartbeat stream.
 #[derive(Debug)]
-pub struct Line<S = TokioIo<Upgraded>>(S);
+pub struct HeartbeatStream<S = TokioIo<Upgraded>>(S);
 
-impl Line {
+impl HeartbeatStream {
     /// Connects to a server, given as `https://HOST:PORT`. The caller applies the timeout.
     ///
     /// # Errors
@@ -49,7 +49,7 @@ impl Line {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Line<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> HeartbeatStream<S> {
     /// Sends a heartbeat and returns the lease; `None` if the server grants none. Not cancel-safe:
     /// after a cancellation, drop the stream, or the late response would be matched to the next
     /// heartbeat.
@@ -98,7 +98,7 @@ mod tests {
                 assert!(grant(&mut server, lease).await);
             }
         });
-        let mut line = Line(agent);
+        let mut line = HeartbeatStream(agent);
         for lease in answers {
             assert_eq!(line.beat().await.unwrap(), lease);
         }

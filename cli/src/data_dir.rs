@@ -16,14 +16,14 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_RETRY: Duration = Duration::from_millis(50);
 
 /// A data directory: the user's, which stays, or a temporary one, which goes when this is dropped.
-pub(crate) struct Place {
+pub(crate) struct DataDir {
     path: PathBuf,
     temporary: Option<TempDir>,
     /// The open directory, while this process has locked it.
     locked: Option<fs::File>,
 }
 
-impl Place {
+impl DataDir {
     /// Creates the directory, or uses the existing one. If `wanted` is `None`, creates a temporary
     /// one whose name starts with `temporary`.
     ///
@@ -139,14 +139,14 @@ mod tests {
 
     #[test]
     fn a_temporary_place_goes_and_a_named_one_stays() {
-        let temporary = Place::open(None, "euston-test-").unwrap();
+        let temporary = DataDir::open(None, "euston-test-").unwrap();
         let path = temporary.path().to_path_buf();
         assert!(temporary.is_temporary() && path.is_dir());
         temporary.close();
         assert!(!path.exists());
 
         let dir = tempfile::tempdir().unwrap();
-        let named = Place::open(Some(&dir.path().join("a/b")), "").unwrap();
+        let named = DataDir::open(Some(&dir.path().join("a/b")), "").unwrap();
         let path = named.path().to_path_buf();
         assert!(path.is_absolute() && !named.is_temporary());
         named.close();
@@ -154,7 +154,7 @@ mod tests {
 
         let file = dir.path().join("file");
         fs::write(&file, "").unwrap();
-        let error = Place::open(Some(&file), "")
+        let error = DataDir::open(Some(&file), "")
             .map(|_| ())
             .unwrap_err()
             .to_string();

@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub type SetKey = (Arc<str>, Arc<str>);
 
 /// A warm standby: the handler of a terminated pod, which serves until there is a new pod.
-pub struct StandIn {
+pub struct WarmStandby {
     /// The pod's handler.
     pub handler: Arc<dyn HttpHandler>,
     /// The pod, for policies.
@@ -40,7 +40,7 @@ pub(crate) struct InPlaceOf(pub(crate) SetKey);
 struct Slot {
     /// Services that name the ReplicaSet.
     services: usize,
-    stand_in: Option<Arc<StandIn>>,
+    stand_in: Option<Arc<WarmStandby>>,
     /// The stand-in's address, if it needs a [grant](euston_api::standby).
     needs_grant: Option<IpAddr>,
     granted: Box<[IpAddr]>,
@@ -48,9 +48,9 @@ struct Slot {
 
 /// The stand-ins of a node: at most one for each ReplicaSet that a Service names.
 #[derive(Default)]
-pub struct StandIns(Mutex<AHashMap<SetKey, Slot>>);
+pub struct WarmStandbys(Mutex<AHashMap<SetKey, Slot>>);
 
-impl StandIns {
+impl WarmStandbys {
     /// One more Service names this ReplicaSet. A stand-in whose grant has been revoked is dropped.
     pub(crate) fn name(&self, key: SetKey, granted: &[IpAddr]) {
         let mut slots = self.0.lock();
@@ -88,16 +88,16 @@ impl StandIns {
     }
 
     /// Adds or replaces a standby. Drops it if no Service names its ReplicaSet.
-    pub fn put(&self, key: &SetKey, stand_in: StandIn) {
+    pub fn put(&self, key: &SetKey, stand_in: WarmStandby) {
         self.insert(key, stand_in, None);
     }
 
     /// The same for one that serves only while the Service lists its address as granted.
-    pub fn put_granted(&self, key: &SetKey, stand_in: StandIn, ip: IpAddr) {
+    pub fn put_granted(&self, key: &SetKey, stand_in: WarmStandby, ip: IpAddr) {
         self.insert(key, stand_in, Some(ip));
     }
 
-    fn insert(&self, key: &SetKey, stand_in: StandIn, needs_grant: Option<IpAddr>) {
+    fn insert(&self, key: &SetKey, stand_in: WarmStandby, needs_grant: Option<IpAddr>) {
         let new = Some(Arc::new(stand_in));
         let mut slots = self.0.lock();
         let old = match slots.get_mut(key) {
@@ -134,7 +134,7 @@ impl StandIns {
     }
 
     /// `last` is the address of the Service's last endpoint. A grant that does not list it is from an earlier idle period.
-    fn find(&self, key: &SetKey, last: IpAddr) -> Option<Arc<StandIn>> {
+    fn find(&self, key: &SetKey, last: IpAddr) -> Option<Arc<WarmStandby>> {
         let slots = self.0.lock();
         let slot = slots.get(key)?;
         let is_granted = |ip| slot.granted.contains(&ip) && slot.granted.contains(&last);
@@ -147,7 +147,7 @@ impl StandIns {
 /// The location of a standby.
 pub(crate) enum Substitute {
     /// On this node, for requests to this port.
-    Here(Arc<StandIn>, u16),
+    Here(Arc<WarmStandby>, u16),
     /// Perhaps on the node that had the last pod.
     There(SetKey, Arc<Endpoint>),
 }
@@ -208,7 +208,7 @@ impl PodNet {
 
     async fn stand_in(
         &self,
-        stand_in: &Arc<StandIn>,
+        stand_in: &Arc<WarmStandby>,
         port: u16,
         request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {

@@ -22,14 +22,14 @@ const LOG_LINES_MAX: u64 = 80;
 const OWN_DIR: &str = "message";
 
 /// Where to read the message after the container exits.
-pub(super) struct LastWords {
+pub(super) struct TerminationMessage {
     /// A directory of the host, and the file in it. None for a container that opens no files.
     file: Option<(HostDir, PathBuf)>,
     /// The log to read if there is no file and the command failed.
     log: Option<(PathBuf, i32)>,
 }
 
-impl LastWords {
+impl TerminationMessage {
     /// Creates an empty file, and mounts its directory if nothing is mounted there. Does neither
     /// without `mounts`, for a container that opens no files. `log_dir` is the container's, and
     /// `attempt` the number of its start.
@@ -142,9 +142,9 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn prepare(container: Value, mounts: &mut Vec<Mount>, dir: &Path) -> LastWords {
+    fn prepare(container: Value, mounts: &mut Vec<Mount>, dir: &Path) -> TerminationMessage {
         let container = serde_json::from_value(container).unwrap();
-        LastWords::prepare(&container, Some(mounts), dir, 0).unwrap()
+        TerminationMessage::prepare(&container, Some(mounts), dir, 0).unwrap()
     }
 
     #[tokio::test]

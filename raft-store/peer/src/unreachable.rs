@@ -8,7 +8,7 @@ use crate::handshake::{Reason, Refusal};
 
 /// Why a member cannot be reached.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Trouble {
+pub(crate) enum UnreachableReason {
     #[error("it has no usable peer url: {0}")]
     Url(String),
     #[error("{0}")]
@@ -26,7 +26,7 @@ pub(crate) enum Trouble {
     Away(String),
 }
 
-impl Trouble {
+impl UnreachableReason {
     pub(crate) fn of_status(status: &Status) -> Self {
         if let Some(refusal) = Refusal::of_status(status) {
             return Self::Refused(refusal);
@@ -71,12 +71,12 @@ fn describe(status: &Status) -> String {
 }
 
 /// Remembers logged causes, so that each is logged once instead of at every attempt.
-pub(crate) struct Said<T> {
+pub(crate) struct LogDeduplicator<T> {
     said: Vec<T>,
     max: usize,
 }
 
-impl<T: PartialEq> Said<T> {
+impl<T: PartialEq> LogDeduplicator<T> {
     /// Remembers up to `max` causes, then forgets the oldest.
     pub(crate) fn new(max: usize) -> Self {
         Self {
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_cause_is_news_once_until_all_is_well() {
-        let mut said = Said::new(2);
+        let mut said = LogDeduplicator::new(2);
         assert!(said.is_news("a"));
         assert!(!said.is_news("a"));
         assert!(said.is_news("b"));

@@ -51,7 +51,7 @@ pub(super) enum Fate {
 }
 
 /// The counted and uncounted pods of a Job.
-pub(super) struct Ledger<'a> {
+pub(super) struct PodAccounting<'a> {
     pub(super) tracked: Vec<Tracked<'a>>,
     uncounted: UncountedTerminatedPods,
     /// The number already counted in the status.
@@ -79,7 +79,7 @@ pub(super) fn end_of(pod: &Pod, job: &Job, wanted: &Wanted) -> Option<End> {
     Some(End::Failed(judge(policy, pod)))
 }
 
-impl<'a> Ledger<'a> {
+impl<'a> PodAccounting<'a> {
     pub(super) fn open(job: &'a Job, wanted: &Wanted, pods: &'a [Arc<Pod>]) -> Self {
         let default = JobStatus::default();
         let status = job.status.as_ref().unwrap_or(&default);

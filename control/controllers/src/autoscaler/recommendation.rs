@@ -7,13 +7,13 @@ use k8s_openapi::api::autoscaling::v2::{
 };
 use kube::Client;
 
-use super::plan::{Trouble, Wish};
+use super::plan::{ReplicaRecommendation, Trouble};
 use super::proposal::{Aim, Proposal, Target, of_share, of_whole, per_pod};
 use super::source;
 
 /// The client and scope for metric queries.
 #[derive(Clone, Copy)]
-pub(super) struct Asked<'a> {
+pub(super) struct MetricQuery<'a> {
     pub(super) client: &'a Client,
     pub(super) namespace: &'a str,
     /// The target's pod selector.
@@ -21,8 +21,8 @@ pub(super) struct Asked<'a> {
     pub(super) target: Target<'a>,
 }
 
-fn named(name: String, proposal: Proposal, status: MetricStatus) -> Wish {
-    Wish {
+fn named(name: String, proposal: Proposal, status: MetricStatus) -> ReplicaRecommendation {
+    ReplicaRecommendation {
         replicas: proposal.replicas,
         name,
         status,
@@ -34,7 +34,10 @@ fn average(target: &MetricTarget) -> Option<i64> {
     target.average_value.as_ref().and_then(parse_milli)
 }
 
-pub(super) async fn wish(metric: &MetricSpec, asked: Asked<'_>) -> Result<Wish, Trouble> {
+pub(super) async fn wish(
+    metric: &MetricSpec,
+    asked: MetricQuery<'_>,
+) -> Result<ReplicaRecommendation, Trouble> {
     let type_ = metric.type_.clone();
     let status = MetricStatus {
         type_: type_.clone(),
@@ -73,7 +76,7 @@ pub(super) async fn wish(metric: &MetricSpec, asked: Asked<'_>) -> Result<Wish, 
     }
     if let Some(source) = &metric.pods {
         let failed = trouble("FailedGetPodsMetric");
-        let Asked {
+        let MetricQuery {
             client,
             namespace,
             selector,
@@ -142,7 +145,7 @@ async fn of_resource(
     resource: &str,
     container: Option<&str>,
     target: &MetricTarget,
-    asked: Asked<'_>,
+    asked: MetricQuery<'_>,
 ) -> Result<(Proposal, String), String> {
     let what = if container.is_some() {
         "container resource"
@@ -170,7 +173,7 @@ async fn of_resource(
         }
     };
     let failed = |why: String| format!("failed to get {resource} utilization: {why}");
-    let Asked {
+    let MetricQuery {
         client,
         namespace,
         selector,

@@ -36,7 +36,7 @@ pub(super) fn path(digest: &Digest) -> String {
 }
 
 #[derive(Clone)]
-struct Door {
+struct PeerApi {
     copies: Arc<Copies>,
     may: Arc<dyn Fn(&Extensions) -> bool + Send + Sync>,
     receiving: Arc<Semaphore>,
@@ -47,7 +47,7 @@ pub(super) fn router(
     copies: Arc<Copies>,
     may: impl Fn(&Extensions) -> bool + Send + Sync + 'static,
 ) -> Router {
-    let door = Door {
+    let door = PeerApi {
         copies,
         may: Arc::new(may),
         receiving: Arc::new(Semaphore::new(RECEIVING_MAX)),
@@ -61,7 +61,7 @@ pub(super) fn router(
         .with_state(door)
 }
 
-impl Door {
+impl PeerApi {
     fn authorize(&self, extensions: &Extensions) -> Result<(), OciError> {
         if (self.may)(extensions) {
             return Ok(());
@@ -91,7 +91,7 @@ impl Door {
 }
 
 async fn tell(
-    State(door): State<Door>,
+    State(door): State<PeerApi>,
     Path(hex): Path<String>,
     request: Request,
 ) -> Result<Response, OciError> {
@@ -102,7 +102,7 @@ async fn tell(
 }
 
 async fn give(
-    State(door): State<Door>,
+    State(door): State<PeerApi>,
     Path(hex): Path<String>,
     request: Request,
 ) -> Result<Response, OciError> {
@@ -113,7 +113,7 @@ async fn give(
 }
 
 async fn take(
-    State(door): State<Door>,
+    State(door): State<PeerApi>,
     Path(hex): Path<String>,
     request: Request,
 ) -> Result<Response, OciError> {
@@ -136,7 +136,10 @@ async fn take(
 }
 
 /// The other server has authorized the client. HEAD asks whether the upload is here.
-async fn continue_upload(State(door): State<Door>, request: Request) -> Result<Response, OciError> {
+async fn continue_upload(
+    State(door): State<PeerApi>,
+    request: Request,
+) -> Result<Response, OciError> {
     door.authorize(request.extensions())?;
     let (parts, body) = request.into_parts();
     let path = parts.uri.path();

@@ -106,11 +106,11 @@ impl<K> Groups<K> {
     }
 }
 
-pub(crate) struct Alike<K> {
+pub(crate) struct LabelIndex<K> {
     namespaces: HashMap<Arc<str>, Groups<K>>,
 }
 
-impl<K> Default for Alike<K> {
+impl<K> Default for LabelIndex<K> {
     fn default() -> Self {
         Self {
             namespaces: HashMap::default(),
@@ -118,7 +118,7 @@ impl<K> Default for Alike<K> {
     }
 }
 
-impl<K: Resource> Alike<K> {
+impl<K: Resource> LabelIndex<K> {
     /// Adds an object, replacing `old`.
     pub(crate) fn put(&mut self, key: &ObjectKey, old: Option<&K>, new: &Arc<K>) {
         if let Some(old) = old

@@ -6,7 +6,7 @@
 use crate::message::strip_hop_by_hop;
 use crate::netpolicy::{Flow, Peer, Protocol, guarded, unless_revoked};
 use crate::outside::Limits;
-use crate::standin::InPlaceOf;
+use crate::standby::InPlaceOf;
 use crate::{Body, PodNet, SendError, Undelivered, policy};
 use http::uri::Scheme;
 use http::{Request, Response, StatusCode};

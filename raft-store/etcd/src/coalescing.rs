@@ -23,7 +23,7 @@ const KEPT_BYTES: usize = 16 << 10;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// A byte stream that buffers writes until [`Together`] flushes them.
+/// A byte stream that buffers writes until [`CoalescingConnection`] flushes them.
 pub(crate) struct Gathering<I>(Arc<Mutex<Gathered<I>>>);
 
 struct Gathered<I> {
@@ -42,7 +42,7 @@ impl<I> Gathering<I> {
         })))
     }
 
-    /// The same stream, for [`Together`].
+    /// The same stream, for [`CoalescingConnection`].
     pub(crate) fn share(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
@@ -110,7 +110,7 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Gathering<I> {
         true
     }
 
-    /// Does nothing: [`Together`] flushes once for all buffered writes.
+    /// Does nothing: [`CoalescingConnection`] flushes once for all buffered writes.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
@@ -123,7 +123,7 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Gathering<I> {
 }
 
 /// Drives a connection over a [`Gathering`].
-pub(crate) struct Together<C: Future, I> {
+pub(crate) struct CoalescingConnection<C: Future, I> {
     pub(crate) connection: C,
     io: Gathering<I>,
     has_waited: bool,
@@ -131,7 +131,7 @@ pub(crate) struct Together<C: Future, I> {
     ended: Option<C::Output>,
 }
 
-impl<C: Future, I> Together<C, I> {
+impl<C: Future, I> CoalescingConnection<C, I> {
     pub(crate) fn new(connection: C, io: Gathering<I>) -> Self {
         Self {
             connection,
@@ -142,7 +142,7 @@ impl<C: Future, I> Together<C, I> {
     }
 }
 
-impl<C, E, I> Future for Together<C, I>
+impl<C, E, I> Future for CoalescingConnection<C, I>
 where
     C: Future<Output = Result<(), E>> + Unpin,
     E: Into<Error> + Unpin,
@@ -193,7 +193,7 @@ mod tests {
             writing.write_all(b"three").await?;
             writing.shutdown().await
         });
-        let mut together = Together::new(connection, io);
+        let mut together = CoalescingConnection::new(connection, io);
         let mut found = [0; 64];
         assert!(poll!(&mut together).is_pending(), "others go first");
         assert!(poll!(Box::pin(far.read(&mut found))).is_pending());
@@ -236,7 +236,7 @@ mod tests {
             io::Result::Ok(())
         });
         let sending = tokio::spawn(async move {
-            let done = Together::new(connection, io).await;
+            let done = CoalescingConnection::new(connection, io).await;
             done.map_err(|error| error.to_string())
         });
         let mut found = vec![0; all.len()];

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 /// An instant on the clock of leases: the time since boot, including suspend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment(u64);
+pub struct BootInstant(u64);
 
-impl Moment {
+impl BootInstant {
     /// The current time.
     pub fn now() -> Self {
         Self::at(euston_platform::clock::since_boot())
@@ -33,16 +33,16 @@ pub enum Renewed {
 
 /// One agent's lease. Checking it costs one clock read.
 #[derive(Debug, Default)]
-pub struct Tenure {
+pub struct FencingLease {
     until: AtomicU64,
     /// Counts how often a new lease began after a gap; 0 before the first.
     episode: AtomicU64,
 }
 
-impl Tenure {
+impl FencingLease {
     /// Records a lease that arrived `now`, for the heartbeat that was sent at `sent`. Only one task
     /// may call this.
-    pub fn renew(&self, sent: Moment, lease: Duration, now: Moment) -> Renewed {
+    pub fn renew(&self, sent: BootInstant, lease: Duration, now: BootInstant) -> Renewed {
         let lease = u64::try_from(lease.as_nanos()).unwrap_or(u64::MAX);
         let until = sent.0.saturating_add(lease);
         if until <= now.0 {
@@ -60,7 +60,7 @@ impl Tenure {
     }
 
     /// The episode of the lease, while it holds.
-    pub fn episode(&self, now: Moment) -> Option<u64> {
+    pub fn episode(&self, now: BootInstant) -> Option<u64> {
         // In this order, so that a reader that sees a new expiry also sees its episode.
         let until = self.until.load(Ordering::SeqCst);
         let episode = self.episode.load(Ordering::SeqCst);
@@ -70,14 +70,14 @@ impl Tenure {
 
 /// Whether one pod may run: it was confirmed in the present episode of the lease.
 #[derive(Debug)]
-pub struct Pass {
-    tenure: Arc<Tenure>,
+pub struct RunPermit {
+    tenure: Arc<FencingLease>,
     confirmed: AtomicU64,
 }
 
-impl Pass {
+impl RunPermit {
     /// For a pod that is yet to be confirmed.
-    pub fn new(tenure: Arc<Tenure>) -> Self {
+    pub fn new(tenure: Arc<FencingLease>) -> Self {
         Self {
             tenure,
             confirmed: AtomicU64::new(0),
@@ -85,7 +85,7 @@ impl Pass {
     }
 
     /// The episode in which the pod has to be confirmed; `None` if it has been, or there is no lease.
-    pub fn wants(&self, now: Moment) -> Option<u64> {
+    pub fn wants(&self, now: BootInstant) -> Option<u64> {
         let episode = self.tenure.episode(now)?;
         (episode != self.confirmed.load(Ordering::SeqCst)).then_some(episode)
     }
@@ -96,7 +96,7 @@ impl Pass {
     }
 
     /// Whether the pod may run.
-    pub fn holds(&self, now: Moment) -> bool {
+    pub fn holds(&self, now: BootInstant) -> bool {
         self.tenure.episode(now) == Some(self.confirmed.load(Ordering::SeqCst))
     }
 }
@@ -107,14 +107,14 @@ mod tests {
 
     const LEASE: Duration = Duration::from_millis(1000);
 
-    fn at(millis: u64) -> Moment {
-        Moment::at(Duration::from_millis(millis))
+    fn at(millis: u64) -> BootInstant {
+        BootInstant::at(Duration::from_millis(millis))
     }
 
     #[test]
     fn a_pod_runs_while_the_lease_goes_on_and_is_confirmed_again_after_a_gap() {
-        let tenure = Arc::new(Tenure::default());
-        let pass = Pass::new(tenure.clone());
+        let tenure = Arc::new(FencingLease::default());
+        let pass = RunPermit::new(tenure.clone());
         assert!(!pass.holds(at(0)) && pass.wants(at(0)).is_none());
         assert_eq!(tenure.renew(at(10), LEASE, at(20)), Renewed::Begins);
         assert!(!pass.holds(at(30)), "nobody has confirmed it");

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ahash::{HashMap, RandomState};
 
-use crate::company::{Among, Company, Namespaces, Spread, Term, Who};
+use crate::company::{Among, InterPodConstraints, Namespaces, Spread, Term, Who};
 use crate::node::NodeFacts;
 use crate::pod::PodInfo;
 
@@ -43,7 +43,7 @@ impl Query {
 
     /// Counts the pods that match all required affinity terms, in the domains of one term. As in
     /// Kubernetes, a single pod must satisfy every term.
-    pub fn all_near(company: &Company, term: &Term) -> Self {
+    pub fn all_near(company: &InterPodConstraints, term: &Term) -> Self {
         Self {
             who: company.near.iter().map(|term| term.who.clone()).collect(),
             staying: false,
@@ -166,7 +166,7 @@ struct Domains {
 
 /// All cached counts.
 #[derive(Default)]
-pub(crate) struct Census {
+pub(crate) struct TopologyCounts {
     tallies: Vec<Tally>,
     by_query: HashMap<Query, usize>,
     /// Indexes into `tallies` by namespace. Queries that span namespaces use the empty name.
@@ -195,7 +195,7 @@ fn opinions(pod: &PodInfo) -> impl Iterator<Item = (Opinion, &Arc<Term>)> {
     apart.chain(near).chain(preferred)
 }
 
-impl Census {
+impl TopologyCounts {
     /// Updates the counts when a pod is added to a node or removed from it.
     pub fn change(&mut self, pod: &PodInfo, node: &NodeFacts, came: bool, namespaces: &Namespaces) {
         for place in places(pod) {

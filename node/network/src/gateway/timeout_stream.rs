@@ -35,14 +35,14 @@ impl Patience {
 const OPENING_BYTES: usize = 24;
 
 /// A connection with timeouts for its first bytes and for writes.
-pub(crate) struct Calm<T> {
+pub(crate) struct TimeoutStream<T> {
     io: T,
     patience: Patience,
     /// The timer for the first bytes, and how many are still missing.
     opening: (Patience, usize),
 }
 
-impl<T> Calm<T> {
+impl<T> TimeoutStream<T> {
     pub(crate) fn new(io: T) -> Self {
         Self {
             io,
@@ -65,7 +65,7 @@ impl<T> Calm<T> {
     }
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Calm<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for TimeoutStream<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -86,7 +86,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Calm<T> {
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Calm<T> {
+impl<T: AsyncWrite + Unpin> AsyncWrite for TimeoutStream<T> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -171,7 +171,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn who_takes_nothing_or_ends_no_body_is_let_go() {
         let (client, server) = tokio::io::duplex(10);
-        let written = Calm::new(server).write_all(&[0; 100]).await;
+        let written = TimeoutStream::new(server).write_all(&[0; 100]).await;
         assert_eq!(written.unwrap_err().kind(), io::ErrorKind::TimedOut);
         drop(client);
         let never = futures::stream::pending::<Result<Frame<Bytes>, BoxError>>();
@@ -189,7 +189,7 @@ mod tests {
         ] {
             let (mut client, server) = tokio::io::duplex(100);
             client.write_all(sent.as_bytes()).await.unwrap();
-            let mut server = Calm::new(server);
+            let mut server = TimeoutStream::new(server);
             let mut all = vec![0; sent.len() + 1];
             let reading = server.read_exact(&mut all);
             let ended = tokio::time::timeout(2 * STALL_MAX, reading).await;

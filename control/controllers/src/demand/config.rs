@@ -29,7 +29,7 @@ pub(super) enum Measure {
 
 /// How a Deployment follows its requests.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Wish {
+pub(super) struct ScalingConfig {
     idle: Duration,
     per_pod: f64,
     min: u32,
@@ -45,7 +45,7 @@ pub(super) struct Wish {
     down_rate: Option<f64>,
 }
 
-impl Wish {
+impl ScalingConfig {
     /// Reads the annotations; `None` if they ask for nothing.
     ///
     /// # Errors
@@ -159,7 +159,7 @@ mod tests {
     fn annotations_are_read_or_named() {
         let check = |annotations: Value, expect: Result<Option<(u64, f64, u32, u32)>, &str>| {
             let object = json!({"metadata": {"annotations": annotations}});
-            let got = Wish::read(&serde_json::from_value(object).unwrap());
+            let got = ScalingConfig::read(&serde_json::from_value(object).unwrap());
             match (got, expect) {
                 (Ok(got), Ok(expect)) => {
                     let got = got.map(|wish| wish.settings(3));

@@ -18,9 +18,9 @@ use std::time::Duration;
 use ahash::AHashMap;
 
 use crate::latency::Latency;
-use crate::{EVERY, Knock, Terms, fenced_after, knock};
+use crate::{EVERY, HeartbeatConfig, ProbeResult, fenced_after, knock};
 
-/// How often [`Ledger::sweep`] is to be called.
+/// How often [`FailureDetector::sweep`] is to be called.
 pub const SWEEP: Duration = Duration::from_millis(100);
 /// A sweep that is this late means that the process was paused, which also delayed heartbeats.
 const HELD_UP: Duration = Duration::from_millis(50);
@@ -62,26 +62,26 @@ struct Heard {
     /// When a probe was last requested, since its last heartbeat.
     knocked: Option<Duration>,
     /// The result of the last probe since its last heartbeat.
-    answer: Option<Knock>,
+    answer: Option<ProbeResult>,
     /// Since when all probes have been refused.
     refused: Option<Duration>,
     /// When its last heartbeat arrived, on the same clock; `None` if none has in this term.
     beat: Option<Duration>,
 }
 
-/// What [`Ledger::sweep`] found.
+/// What [`FailureDetector::sweep`] found.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Judged {
+pub struct SweepResult {
     /// Nodes that have become silent; all silent nodes if the ledger's doubt has changed.
     pub fallen: Vec<String>,
-    /// Late nodes. The caller probes them and reports the results to [`Ledger::knocked`].
+    /// Late nodes. The caller probes them and reports the results to [`FailureDetector::knocked`].
     pub late: Vec<String>,
 }
 
 /// What one leader knows of the nodes, in one term. Times are since this process began.
 #[derive(Debug)]
-pub struct Ledger {
-    terms: Terms,
+pub struct FailureDetector {
+    terms: HeartbeatConfig,
     began: Duration,
     swept: Duration,
     /// The total time for which this process was paused.
@@ -93,9 +93,9 @@ pub struct Ledger {
     doubtful: bool,
 }
 
-impl Ledger {
+impl FailureDetector {
     /// For a leader that was elected before `now`, and was the only server until `alone` at the latest.
-    pub fn new(terms: Terms, now: Duration, alone: Duration) -> Self {
+    pub fn new(terms: HeartbeatConfig, now: Duration, alone: Duration) -> Self {
         Self {
             terms,
             began: now,
@@ -197,19 +197,19 @@ impl Ledger {
     }
 
     /// Records the result of probing a late node.
-    pub fn knocked(&mut self, node: &str, answer: Knock, now: Duration) {
+    pub fn knocked(&mut self, node: &str, answer: ProbeResult, now: Duration) {
         let now = self.awake(now);
         if let Some(heard) = self.nodes.get_mut(node)
             && heard.knocked.is_some()
         {
             heard.answer = Some(answer);
             let refused = heard.refused.unwrap_or(now);
-            heard.refused = (answer == Knock::Refused).then_some(refused);
+            heard.refused = (answer == ProbeResult::Refused).then_some(refused);
         }
     }
 
     /// Checks all nodes.
-    pub fn sweep(&mut self, now: Duration) -> Judged {
+    pub fn sweep(&mut self, now: Duration) -> SweepResult {
         let late = now.saturating_sub(self.swept).saturating_sub(SWEEP);
         if late > HELD_UP {
             self.asleep += late;
@@ -228,8 +228,8 @@ impl Ledger {
         let doubtful =
             late == all || late >= DOUBTFUL_COUNT && late * 100 >= all * DOUBTFUL_PERCENT;
         let changed = std::mem::replace(&mut self.doubtful, doubtful) != doubtful;
-        let Terms { patience, gone, .. } = self.terms;
-        let mut judged = Judged::default();
+        let HeartbeatConfig { patience, gone, .. } = self.terms;
+        let mut judged = SweepResult::default();
         for (name, heard) in &mut self.nodes {
             let age = now.saturating_sub(heard.at);
             let knocked = |at| now.saturating_sub(at) < KNOCK_EVERY;
@@ -241,9 +241,11 @@ impl Ledger {
             let allowance = heard.latency.allowance();
             let allowed = match heard.answer {
                 _ if doubtful => DOUBTFUL_PATIENCE.max(patience),
-                Some(Knock::Refused | Knock::Unanswered) => patience + heard.delay.max(allowance),
+                Some(ProbeResult::Refused | ProbeResult::Unanswered) => {
+                    patience + heard.delay.max(allowance)
+                }
                 // This also applies before the first probe.
-                Some(Knock::Opened) | None => HANGS.max(patience) + allowance,
+                Some(ProbeResult::Opened) | None => HANGS.max(patience) + allowance,
             };
             let is_gone = !doubtful && heard.refused.is_some_and(|since| now >= since + gone);
             let fell = !heard.silent && (is_gone || age >= allowed);
@@ -305,14 +307,14 @@ mod tests {
     const LONG_AGO: Duration = Duration::ZERO;
 
     /// Reports an unanswered probe.
-    fn knocked(ledger: &mut Ledger, node: &str, now: u64) {
-        ledger.knocked(node, Knock::Unanswered, ms(now));
+    fn knocked(ledger: &mut FailureDetector, node: &str, now: u64) {
+        ledger.knocked(node, ProbeResult::Unanswered, ms(now));
     }
 
     /// Simulates nodes that die at the given times, and returns when each was found silent.
     /// Heartbeats are sent at `offset + n * 500`, and probes get no response.
     fn play(lives: &[u64], until: u64, mut stalls: impl FnMut(u64) -> bool) -> Vec<Option<u64>> {
-        let mut ledger = Ledger::new(Terms::default(), ms(0), LONG_AGO);
+        let mut ledger = FailureDetector::new(HeartbeatConfig::default(), ms(0), LONG_AGO);
         let names: Vec<String> = (0..lives.len()).map(|n| format!("n{n}")).collect();
         names.iter().for_each(|name| ledger.expect(name, ms(0)));
         let mut found = vec![None; lives.len()];
@@ -371,7 +373,7 @@ mod tests {
 
     #[test]
     fn a_node_that_is_often_late_is_given_more_time() {
-        let mut ledger = Ledger::new(Terms::default(), ms(0), LONG_AGO);
+        let mut ledger = FailureDetector::new(HeartbeatConfig::default(), ms(0), LONG_AGO);
         let mut falls = 0;
         for now in (0..60_000).step_by(100) {
             ledger.heard("steady", ms(now));
@@ -393,7 +395,7 @@ mod tests {
         // `opens` is whether a probe connects, by the time since the last heartbeat. `expect` is
         // when the node is found silent.
         let check = |opens: fn(u64) -> bool, expect: std::ops::RangeInclusive<u64>| {
-            let mut ledger = Ledger::new(Terms::default(), ms(0), LONG_AGO);
+            let mut ledger = FailureDetector::new(HeartbeatConfig::default(), ms(0), LONG_AGO);
             let found = (0..30_000).step_by(100).find(|now| {
                 ledger.heard("other", ms(*now));
                 if *now <= 3000 {
@@ -402,8 +404,8 @@ mod tests {
                 let judged = ledger.sweep(ms(*now));
                 for late in &judged.late {
                     let answer = match opens(now - 3000) {
-                        true => Knock::Opened,
-                        false => Knock::Unanswered,
+                        true => ProbeResult::Opened,
+                        false => ProbeResult::Unanswered,
                     };
                     ledger.knocked(late, answer, ms(*now));
                 }
@@ -424,8 +426,8 @@ mod tests {
         // One of two nodes sends heartbeats until 20 s, or never, and then its stream breaks.
         // `answer` gives the probe result by the time since. `expect` is when the node is found
         // silent, if ever.
-        let check = |was_heard: bool, answer: fn(u64) -> Knock, expect: Option<u64>| {
-            let mut ledger = Ledger::new(Terms::default(), ms(20_000), LONG_AGO);
+        let check = |was_heard: bool, answer: fn(u64) -> ProbeResult, expect: Option<u64>| {
+            let mut ledger = FailureDetector::new(HeartbeatConfig::default(), ms(20_000), LONG_AGO);
             ledger.expect("n", ms(20_000));
             if was_heard {
                 ledger.heard("n", ms(20_000));
@@ -443,30 +445,34 @@ mod tests {
             assert_eq!(found, expect, "{was_heard}");
         };
         for was_heard in [true, false] {
-            check(was_heard, |_| Knock::Refused, Some(500));
+            check(was_heard, |_| ProbeResult::Refused, Some(500));
             // The port was still open at the first probe.
             let closing = |since: u64| match since {
-                0 => Knock::Opened,
-                _ => Knock::Refused,
+                0 => ProbeResult::Opened,
+                _ => ProbeResult::Refused,
             };
             check(was_heard, closing, Some(800));
             // The agent has restarted and will send heartbeats.
             let restarts = |since: u64| match since {
-                0..200 => Knock::Refused,
-                _ => Knock::Opened,
+                0..200 => ProbeResult::Refused,
+                _ => ProbeResult::Opened,
             };
             check(was_heard, restarts, None);
         }
         // A machine that is down does not respond.
-        check(true, |_| Knock::Unanswered, Some(1300));
-        check(false, |_| Knock::Unanswered, Some(2300));
+        check(true, |_| ProbeResult::Unanswered, Some(1300));
+        check(false, |_| ProbeResult::Unanswered, Some(2300));
     }
 
     #[test]
     fn the_node_loss_timeout_applies_however_the_node_failed() {
-        for answer in [Knock::Refused, Knock::Unanswered, Knock::Opened] {
-            let terms = Terms::with_node_loss_timeout(ms(30_000));
-            let mut ledger = Ledger::new(terms, ms(20_000), LONG_AGO);
+        for answer in [
+            ProbeResult::Refused,
+            ProbeResult::Unanswered,
+            ProbeResult::Opened,
+        ] {
+            let terms = HeartbeatConfig::with_node_loss_timeout(ms(30_000));
+            let mut ledger = FailureDetector::new(terms, ms(20_000), LONG_AGO);
             ledger.heard("n", ms(20_000));
             ledger.broke("n");
             let found = (20_000..60_000).step_by(100).find(|now| {
@@ -484,7 +490,7 @@ mod tests {
 
     #[test]
     fn when_most_agents_are_gone_nothing_is_done_at_once() {
-        let mut ledger = Ledger::new(Terms::default(), ms(20_000), LONG_AGO);
+        let mut ledger = FailureDetector::new(HeartbeatConfig::default(), ms(20_000), LONG_AGO);
         let gone = ["a", "b", "c"];
         for now in (20_000..30_000).step_by(100) {
             ledger.heard("d", ms(now));
@@ -496,7 +502,7 @@ mod tests {
             }
             let judged = ledger.sweep(ms(now));
             for late in &judged.late {
-                ledger.knocked(late, Knock::Refused, ms(now));
+                ledger.knocked(late, ProbeResult::Refused, ms(now));
             }
             assert_eq!(judged.fallen, [""; 0], "at {now}");
         }
@@ -504,9 +510,9 @@ mod tests {
 
     #[test]
     fn long_leases_of_a_lone_server_are_waited_for() {
-        let terms = Terms::default();
+        let terms = HeartbeatConfig::default();
         let (short, long) = (fenced_after(terms.lease), fenced_after(terms.lone_lease));
-        let mut ledger = Ledger::new(terms, ms(20_000), LONG_AGO);
+        let mut ledger = FailureDetector::new(terms, ms(20_000), LONG_AGO);
         ledger.heard("n", ms(20_000));
         assert_eq!(ledger.fenced_in("n", ms(20_000)), short);
         ledger.note_alone(ms(20_000));
@@ -515,14 +521,14 @@ mod tests {
         ledger.heard("n", ms(21_000));
         assert_eq!(ledger.fenced_in("n", ms(21_000)), long - ms(1000));
         // The next term begins with what this one knows.
-        let next = Ledger::new(terms, ms(21_000), ledger.alone());
+        let next = FailureDetector::new(terms, ms(21_000), ledger.alone());
         assert_eq!(next.fenced_in("n", ms(21_000)), long - ms(1000));
     }
 
     #[test]
     fn agents_have_time_to_start_after_a_restart_of_everything() {
         for (now, expect) in [(0, 12_300), (5000, 12_300), (20_000, 22_300)] {
-            let mut ledger = Ledger::new(Terms::default(), ms(now), LONG_AGO);
+            let mut ledger = FailureDetector::new(HeartbeatConfig::default(), ms(now), LONG_AGO);
             ledger.expect("n", ms(now));
             let found = (now..60_000).step_by(100).find(|now| {
                 ledger.heard("other", ms(*now));
@@ -539,15 +545,15 @@ mod tests {
 
     #[test]
     fn a_new_leader_waits_as_if_all_had_been_heard() {
-        let ledger = Ledger::new(Terms::default(), ms(10_000), LONG_AGO);
-        let full = fenced_after(Terms::default().lease);
+        let ledger = FailureDetector::new(HeartbeatConfig::default(), ms(10_000), LONG_AGO);
+        let full = fenced_after(HeartbeatConfig::default().lease);
         assert_eq!(ledger.fenced_in("n", ms(10_000)), full);
         assert_eq!(ledger.fenced_in("n", ms(10_000) + full), Duration::ZERO);
     }
 
     #[test]
     fn a_node_that_is_registered_anew_is_fenced_for_as_long_as_its_lease() {
-        let mut ledger = Ledger::new(Terms::default(), ms(20_000), LONG_AGO);
+        let mut ledger = FailureDetector::new(HeartbeatConfig::default(), ms(20_000), LONG_AGO);
         ledger.heard("n", ms(60_000));
         let fence = ledger.fenced_in("n", ms(60_600));
         assert!(fence > Duration::ZERO);

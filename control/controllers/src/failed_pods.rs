@@ -39,11 +39,11 @@ impl Setback {
 /// The back-off state per owner and place. A place is a node or a replica's name. Bounded by the
 /// places of existing owners.
 #[derive(Default)]
-pub(crate) struct Setbacks {
+pub(crate) struct FailedPodBackoff {
     places: Mutex<HashMap<ObjectKey, HashMap<String, Setback>, RandomState>>,
 }
 
-impl Setbacks {
+impl FailedPodBackoff {
     /// Records that `pod` terminated at `place`, and returns the remaining delay for its
     /// replacement. Repeated calls for one pod count once.
     pub(crate) fn note(
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn replacements_slow_down_and_are_forgiven() {
-        let setbacks = Setbacks::default();
+        let setbacks = FailedPodBackoff::default();
         let key = ObjectKey::new("ns", "log");
         // (pod, second, seconds that it waits)
         for (name, second, wait) in [

@@ -12,12 +12,12 @@ const OF_ONE_MAX: usize = 4;
 /// thread and a file, and almost no memory.
 const ELSEWHERE_MAX: usize = 32;
 
-pub(super) struct Turns {
+pub(super) struct PullLimiter {
     elsewhere: Arc<Semaphore>,
     registries: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
-impl Default for Turns {
+impl Default for PullLimiter {
     fn default() -> Self {
         Self {
             elsewhere: Arc::new(Semaphore::new(ELSEWHERE_MAX)),
@@ -32,7 +32,7 @@ pub(super) struct Turn {
     _all: Option<OwnedSemaphorePermit>,
 }
 
-impl Turns {
+impl PullLimiter {
     /// Waits for a turn at the registry of that host; `None` is the cluster's.
     pub(super) async fn take(&self, host: Option<&str>) -> Turn {
         let registry = self.registry(host.unwrap_or_default());
@@ -68,7 +68,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_busy_registry_leaves_turns_to_others() {
-        let turns = Turns::default();
+        let turns = PullLimiter::default();
         let mut held = Vec::new();
         for _ in 0..OF_ONE_MAX {
             held.push(turns.take(Some("slow.io")).await);

@@ -1,0 +1,60 @@
+//! The public names of earlier releases still compile, and name the renamed items.
+
+#![allow(deprecated)]
+
+use std::any::TypeId;
+
+use euston_access as access;
+use euston_heartbeat as heartbeat;
+use euston_images as images;
+use euston_scheduler as scheduler;
+
+macro_rules! assert_same {
+    ($($old:ty => $new:ty,)*) => {
+        $(assert_eq!(TypeId::of::<$old>(), TypeId::of::<$new>(), stringify!($old));)*
+    };
+}
+
+#[test]
+fn released_types_are_the_renamed_ones() {
+    assert_same! {
+        access::Asked<'static> => access::RequestAttributes<'static>,
+        access::action::Asked<'static> => access::RequestAttributes<'static>,
+        euston_agent::PortWish => euston_agent::ListenPort,
+        euston_fields::Beginnings => euston_fields::InitialFieldSetCache,
+        euston_fields::Misfit => euston_fields::SchemaMismatch,
+        euston_network::OutsideClient => euston_network::EgressClient,
+        euston_network::PortWish => euston_network::ListenPort,
+        euston_network::StandIn => euston_network::WarmStandby,
+        euston_network::StandIns => euston_network::WarmStandbys,
+        dyn euston_sandbox::Filler => dyn euston_sandbox::LazyPopulator,
+        euston_streams::Agreed => euston_streams::NegotiatedProtocol,
+        euston_streams::Asked => euston_streams::StreamOptions,
+        euston_tls::Outward<String> => euston_tls::ResponseBody<String>,
+        heartbeat::Desk => heartbeat::HeartbeatService,
+        heartbeat::desk::Desk => heartbeat::HeartbeatService,
+        heartbeat::Granted => heartbeat::HeartbeatResponse,
+        heartbeat::Judged => heartbeat::SweepResult,
+        heartbeat::Knock => heartbeat::ProbeResult,
+        heartbeat::Ledger => heartbeat::FailureDetector,
+        heartbeat::Line => heartbeat::HeartbeatStream,
+        heartbeat::Moment => heartbeat::BootInstant,
+        heartbeat::Pass => heartbeat::RunPermit,
+        heartbeat::Tenure => heartbeat::FencingLease,
+        heartbeat::Terms => heartbeat::HeartbeatConfig,
+        images::Alone => images::NoPeers,
+        images::Needs => images::ImageRequirements,
+        dyn images::Siblings => dyn images::RegistryPeers,
+        scheduler::company::Company => scheduler::company::InterPodConstraints,
+        dyn scheduler::framework::Survey => dyn scheduler::framework::PreFilter,
+    }
+}
+
+#[test]
+fn released_functions_are_the_renamed_ones() {
+    fn same<F>(_: F, _: F) {}
+    same(euston_client::lean, euston_client::without_managed_fields);
+    same(heartbeat::runs_once, heartbeat::requires_fencing);
+    same(images::Alone, images::NoPeers);
+    assert!(euston_tls::throwaway("example.com").is_ok());
+}

@@ -1,0 +1,17 @@
+//! Names of earlier releases. A type alias cannot stand for a trait, a function, a constructor or imported
+//! variants, so those are re-exports, which Rust cannot deprecate.
+
+#[doc(hidden)]
+pub use crate::ListenPort as PortWish;
+
+/// The former name of [`crate::WarmStandby`].
+#[deprecated(since = "0.2.0", note = "renamed to `WarmStandby`")]
+pub type StandIn = crate::WarmStandby;
+
+/// The former name of [`crate::WarmStandbys`].
+#[deprecated(since = "0.2.0", note = "renamed to `WarmStandbys`")]
+pub type StandIns = crate::WarmStandbys;
+
+/// The former name of [`crate::EgressClient`].
+#[deprecated(since = "0.2.0", note = "renamed to `EgressClient`")]
+pub type OutsideClient = crate::EgressClient;
