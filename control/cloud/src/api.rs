@@ -75,6 +75,8 @@ pub(crate) trait Cluster: Send + Sync {
     /// A token for one node, and the servers to use it with.
     async fn issue_token(&self, node: &str, ttl: Duration) -> Result<(String, Vec<String>)>;
     async fn revoke_tokens(&self, node: &str) -> Result<()>;
+    /// Lets a node whose credential the store lacks renew its certificate.
+    async fn adopt_name(&self, node: &str) -> Result<()>;
 }
 
 /// Runs a request under a timeout.
@@ -419,6 +421,16 @@ impl Cluster for Live {
         ))
         .await?;
         Ok((token.to_string(), target.servers))
+    }
+
+    async fn adopt_name(&self, node: &str) -> Result<()> {
+        request(async {
+            match euston_join::adopt_node_name(&self.client, node).await {
+                Err(error) if errors::is_already_exists(&error) => Ok(()),
+                adopted => adopted,
+            }
+        })
+        .await
     }
 
     async fn revoke_tokens(&self, node: &str) -> Result<()> {

@@ -143,7 +143,7 @@ impl Controller {
         notices: &mut Vec<Notice>,
     ) {
         if std::mem::take(&mut self.is_listing_new) {
-            self.find_orphans(pools, nodes, now, notices);
+            self.find_orphans(pools, nodes, now, notices).await;
         }
         let observed = Observed {
             nodes,
@@ -162,23 +162,26 @@ impl Controller {
     }
 
     /// Adopts unrecorded instances that have a Node, and selects the others for deletion unless they may be newer than a backup.
-    fn find_orphans(
+    async fn find_orphans(
         &mut self,
         pools: &mut [NodePool],
         nodes: &Nodes,
         now: Timestamp,
         notices: &mut Vec<Notice>,
     ) {
-        let size = |pools: &[NodePool]| -> usize {
-            pools.iter().map(|pool| pool.status.machines.len()).sum()
-        };
-        let before = size(pools);
+        let sizes: Vec<_> = pools.iter().map(|one| one.status.machines.len()).collect();
         self.orphans = machines::orphans(pools, nodes, &self.listing, now, notices);
         if !self.first_revision.is_some_and(restore::has_happened) {
             return;
         }
-        if size(pools) > before {
-            self.reports_until = now + restore::REPORT_PERIOD;
+        for (pool, size) in pools.iter_mut().zip(sizes) {
+            for machine in pool.status.machines.split_off(size) {
+                self.reports_until = now + restore::REPORT_PERIOD;
+                match self.calls.api.adopt_name(&machine.name).await {
+                    Ok(()) => pool.status.machines.push(machine),
+                    Err(error) => tracing::debug!(%error, "cannot adopt a node; retrying"),
+                }
+            }
         }
         for name in self
             .orphans

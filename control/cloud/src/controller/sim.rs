@@ -343,6 +343,10 @@ impl Cluster for Sim {
         self.call(50, issue).await
     }
 
+    async fn adopt_name(&self, _node: &str) -> Result<()> {
+        self.call(50, |_| ()).await
+    }
+
     async fn revoke_tokens(&self, node: &str) -> Result<()> {
         self.call(50, |state| state.tokens.retain(|_, of| of != node))
             .await

@@ -80,4 +80,6 @@ async fn a_machine_that_is_newer_than_the_backup_is_adopted_with_its_volume() {
     kubectl.shows("get pv", "Released").await;
     site.has_event("it holds the PersistentVolume").await;
     assert_eq!(instances.list(), machines);
+    // Fails for a node without a credential.
+    site.ask("s1", &["certificate", "rotate"]);
 }
