@@ -6,6 +6,12 @@ use std::path::Path;
 use anyhow::Context;
 use clap::{Arg, Command};
 
+/// A table row: the syntax and the description.
+type Row = (String, String);
+
+/// Commands that refer to `euston server` for the options that they share with it.
+const SHARE_SERVER_OPTIONS: [&str; 3] = ["euston dev", "euston agent", "euston store"];
+
 /// Writes man pages into `man`, or Markdown to stdout.
 pub(crate) fn run(root: Command, man: Option<&Path>) -> anyhow::Result<()> {
     match man {
@@ -24,12 +30,15 @@ fn markdown(root: Command) -> String {
     let mut page = "# Command reference\n\n\
         Generated with `euston manual > docs/reference/cli.md`. The options of a command also apply to its subcommands.\n"
         .to_owned();
-    section(&mut page, &mut root, &[]);
+    let server = root.find_subcommand("server");
+    let server: Vec<Row> = server.map_or_else(Vec::new, |server| arguments(server, &[]));
+    section(&mut page, &mut root, &[], &server);
     page
 }
 
-/// Appends `command` and its subcommands. `inherited` are the global options that a parent has listed.
-fn section(page: &mut String, command: &mut Command, inherited: &[clap::Id]) {
+/// Appends `command` and its subcommands. `inherited` are the global options that a parent has listed, and
+/// `server` the rows of `euston server`.
+fn section(page: &mut String, command: &mut Command, inherited: &[clap::Id], server: &[Row]) {
     let usage = command.render_usage().to_string();
     let name = command.get_bin_name().unwrap_or(command.get_name());
     let usage = usage.trim_start_matches("Usage: ");
@@ -44,14 +53,15 @@ fn section(page: &mut String, command: &mut Command, inherited: &[clap::Id]) {
     });
     table(page, "Command", subcommands.collect());
 
-    let listed = |arg: &&Arg| {
-        let is_inherited = arg.is_global_set() && inherited.contains(arg.get_id());
-        let is_built_in = matches!(arg.get_id().as_str(), "help" | "version");
-        !(is_inherited || is_built_in || arg.is_hide_set())
-    };
-    let arguments = command.get_arguments().filter(listed);
-    let rows = arguments.map(|arg| (syntax(arg), description(arg)));
-    table(page, "Argument", rows.collect());
+    let shares = SHARE_SERVER_OPTIONS.contains(&name);
+    let rows = arguments(command, inherited).into_iter();
+    let (shared, own): (Vec<Row>, Vec<Row>) = rows.partition(|row| shares && server.contains(row));
+    table(page, "Argument", own);
+    if !shared.is_empty() {
+        let options: Vec<String> = shared.into_iter().map(|(option, _)| option).collect();
+        let options = options.join(", ");
+        *page += &format!("\nAs for [euston server](#euston-server): {options}.\n");
+    }
 
     if let Some(examples) = command.get_after_help() {
         *page += &format!("\n```text\n{examples}\n```\n");
@@ -59,11 +69,23 @@ fn section(page: &mut String, command: &mut Command, inherited: &[clap::Id]) {
     let globals = command.get_arguments().filter(|arg| arg.is_global_set());
     let globals: Vec<clap::Id> = globals.map(|arg| arg.get_id().clone()).collect();
     for subcommand in command.get_subcommands_mut() {
-        section(page, subcommand, &globals);
+        section(page, subcommand, &globals, server);
     }
 }
 
-fn table(page: &mut String, heading: &str, rows: Vec<(String, String)>) {
+fn arguments(command: &Command, inherited: &[clap::Id]) -> Vec<Row> {
+    let listed = |arg: &&Arg| {
+        let is_inherited = arg.is_global_set() && inherited.contains(arg.get_id());
+        let is_built_in = matches!(arg.get_id().as_str(), "help" | "version");
+        !(is_inherited || is_built_in || arg.is_hide_set())
+    };
+    let arguments = command.get_arguments().filter(listed);
+    arguments
+        .map(|arg| (syntax(arg), description(arg)))
+        .collect()
+}
+
+fn table(page: &mut String, heading: &str, rows: Vec<Row>) {
     if !rows.is_empty() {
         *page += &format!("\n| {heading} | Description |\n| --- | --- |\n");
     }

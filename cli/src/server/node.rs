@@ -16,7 +16,7 @@ use crate::plane::Pki;
 /// Flags for the detection of lost nodes.
 #[derive(Args, Debug, Clone)]
 pub(crate) struct LivenessOptions {
-    /// How long a node may be silent before its replicated pods are replaced. Use the same value on every server
+    /// How long a node may be silent before its replicated pods are replaced. From 2s to 1h, the same on every server
     /// [default: 1.25 s, longer on slow links and disks]
     #[arg(long, value_name = "DURATION", value_parser = node_loss_timeout)]
     node_loss_timeout: Option<Duration>,
