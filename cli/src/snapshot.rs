@@ -77,7 +77,7 @@ async fn save(file: &Path, global: &Global) -> anyhow::Result<()> {
     let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
     cluster::ca_of_servers(&client, &url).await?;
     let attempt = || format!("cannot save a snapshot of {url} as {shown}");
-    let request = Request::get(backup::PATH).body(kube::client::Body::empty())?;
+    let request = Request::get(backup::PATH).body(crate::streaming::unrepeatable(None).await?)?;
     let answer = client.send(request).await.with_context(attempt)?;
     let (head, mut body) = answer.into_parts();
     if !head.status.is_success() {

@@ -51,7 +51,7 @@ pub(crate) async fn send(
 
 /// A streaming body. `kube` has no public constructor for one, but wraps the response of any service in it. It does not
 /// retry a request with such a body, where it would otherwise repeat one that got 503 for minutes.
-async fn unrepeatable(chunks: Option<Chunks>) -> anyhow::Result<Body> {
+pub(crate) async fn unrepeatable(chunks: Option<Chunks>) -> anyhow::Result<Body> {
     let mut body = Some(match chunks {
         Some(chunks) => BodyExt::boxed_unsync(StreamBody::new(chunks.map_ok(Frame::data))),
         None => Empty::new().map_err(|never| match never {}).boxed_unsync(),
