@@ -1,8 +1,8 @@
-//! Who may use the image registry, which is served beside the API.
+//! Authentication and authorization for the image registry, which is served on the API port.
 //!
-//! Its clients know the API's client certificates and bearer tokens, and what every registry has: `docker login`
-//! and its like send a user and a password. The password is a token of this cluster
-//! (`kubectl create token ACCOUNT`); the user may be anything.
+//! It accepts the API's client certificates and bearer tokens, and Basic authentication as
+//! `docker login` sends it. The password is a token of this cluster
+//! (`kubectl create token ACCOUNT`); the user name is ignored.
 
 use std::sync::Arc;
 
@@ -24,10 +24,10 @@ use super::{Api, audited};
 use crate::access::ImageUsage;
 use crate::audit;
 
-/// Without it, clients of registries do not show what they know.
+/// Registry clients send credentials only after this challenge.
 const CHALLENGE: HeaderValue = HeaderValue::from_static(r#"Basic realm="euston""#);
 
-/// Images are paths to the rules: a node pulls, whoever may push does.
+/// Authorizes registry requests as non-resource URLs.
 pub(super) async fn authorize(
     State(api): State<Arc<Api>>,
     request: Request<Body>,

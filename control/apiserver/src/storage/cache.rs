@@ -1,9 +1,9 @@
-//! What is true of one kind now, and what changed lately.
+//! The watch cache: the current objects of one kind, and its recent changes.
 //!
-//! One writer (the feed), any number of readers. Objects are in a persistent map,
-//! so a list takes a snapshot in constant time and holds nobody up. Changes are in
-//! a bounded ring; a watcher keeps a cursor into it, costs nothing while it
-//! sleeps, and is told when the ring has moved past it.
+//! One writer (the feed), any number of readers. Objects are in a persistent map, so a list takes a
+//! snapshot in constant time and does not block writes. Changes are in a bounded ring. A watcher
+//! keeps a cursor into it, costs nothing while idle, and gets an error when the ring has moved past
+//! it.
 
 mod follower;
 
@@ -34,8 +34,8 @@ const CHANGE_BYTES_MAX: usize = 24 << 20;
 /// Changes that stay however old they are, so that the watcher of a quiet kind can always resume.
 const CHANGES_MIN: usize = 100;
 
-/// Of how many changes the events are kept as they were sent. Watchers follow within a few; one that is further behind
-/// makes them again, and ten thousand pods do not stand in memory once more.
+/// The number of recent changes whose encoded events are kept. Watchers normally lag by only a few;
+/// one that lags further encodes them again. This avoids a second copy of every pod in memory.
 const FRAMED_MAX: u64 = 1024;
 
 /// All objects of a kind at one moment.
@@ -44,7 +44,7 @@ pub type Snapshot = OrdMap<ObjectKey, Arc<Entry>>;
 /// One write, as watchers see it.
 #[derive(Debug)]
 pub struct Change {
-    /// When.
+    /// The revision of the write.
     pub revision: u64,
     /// The object after; `None` if it was deleted.
     pub new: Option<Arc<Entry>>,
@@ -56,11 +56,11 @@ pub struct Change {
 /// The event as it is sent, for each [`EventType`].
 type Frames = [Option<Bytes>; 3];
 
-/// Events that were asked for.
+/// The encoded events that watchers have requested.
 #[derive(Debug, Default)]
 struct Made {
     json: Frames,
-    /// Without owners: of the kinds that the cluster itself follows.
+    /// Without `managedFields`, for the kinds that cluster components watch.
     lean: Option<Box<Frames>>,
     /// Most changes never meet a watcher that wants protobuf.
     protobuf: Option<Box<Frames>>,
@@ -78,7 +78,7 @@ pub enum EventType {
 }
 
 impl EventType {
-    /// As it stands in the event.
+    /// The value of the event's `type` field.
     pub fn name(self) -> &'static str {
         match self {
             EventType::Added => "ADDED",
@@ -151,7 +151,7 @@ impl Change {
             return Some(Ok(made));
         }
         let object = self.object(event)?;
-        // Of two that make it at the same time, one is kept; they are equal.
+        // If two watchers encode it concurrently, either result is kept; they are equal.
         Some(make(&object).map(|new| {
             let made = &mut self.made.lock().protobuf;
             let place = &mut made.get_or_insert_default()[event as usize];
@@ -159,7 +159,7 @@ impl Change {
         }))
     }
 
-    /// Watchers have mostly seen it.
+    /// Frees the encoded events and selector attributes, which most watchers no longer need.
     fn forget_frames(&self) {
         *self.made.lock() = Made::default();
         for entry in [&self.old, &self.new].into_iter().flatten() {
@@ -203,7 +203,7 @@ struct State {
     forgotten: u64,
     /// Nothing will change any more: the kind is no longer served from here.
     closed: bool,
-    /// Watchers that want to know of some changes only.
+    /// Watchers that follow only some of the changes.
     mailboxes: Mailboxes,
 }
 
@@ -229,7 +229,7 @@ pub struct WatchGap {
     pub forgotten: u64,
 }
 
-/// A place in the ring.
+/// A position in the ring.
 #[derive(Debug)]
 pub struct WatchCursor {
     next: u64,
@@ -240,10 +240,10 @@ pub struct ResourceCache {
     kind: Arc<Kind>,
     prefix: String,
     state: RwLock<State>,
-    /// The revision that `state` stands for. Read under its lock; where nothing of this kind was written it moves on
-    /// without, since that is the case for nearly all kinds with every write.
+    /// The revision of `state`. Read under its lock, but advanced without it when no object of this
+    /// kind was written, which is the case for nearly all kinds on every write.
     revision: AtomicU64,
-    /// The sequence number behind the newest change.
+    /// The sequence number after the newest change.
     head: watch::Sender<u64>,
     pub(super) conversion: ConversionLock,
 }
@@ -375,7 +375,7 @@ impl ResourceCache {
     pub(super) fn close(&self) {
         let mut state = self.state.write();
         state.closed = true;
-        // A place that no change has: it only wakes.
+        // The head does not advance; sending it only wakes the watchers.
         let head = state.next();
         let told = state.mailboxes.all(None);
         drop(state);
@@ -383,7 +383,8 @@ impl ResourceCache {
         wake(&told);
     }
 
-    /// Takes over what another cache of the same stored objects holds, as this kind shows it.
+    /// Copies the contents of another cache of the same stored objects, presented as this cache's
+    /// kind.
     pub(super) fn adopt(&self, other: &ResourceCache) {
         let theirs = other.state.read();
         let own = |entry: &Arc<Entry>| {
@@ -409,8 +410,8 @@ impl ResourceCache {
         self.revision.store(revision, Ordering::Release);
     }
 
-    /// Replaces everything: at start, and after the feed lost its place. Watchers
-    /// of before are told to list again.
+    /// Replaces all objects: at start, and after the feed lost its position. Existing watchers must
+    /// list again.
     pub(super) fn reset(&self, objects: Snapshot, revision: u64) {
         let mut state = self.state.write();
         let lost = state.next();
@@ -453,11 +454,10 @@ impl ResourceCache {
         state.framed = state.next();
     }
 
-    /// Takes in the changes of one batch of the store's watch; `revision` is the
-    /// batch's.
+    /// Applies one batch of the store's watch; `revision` is the batch's.
     pub(crate) fn apply(&self, writes: Vec<(ObjectKey, Option<Arc<Entry>>, u64)>, revision: u64) {
         if self.state.read().mailboxes.need_values() {
-            // Decoded while nobody waits for the lock.
+            // Decode before taking the write lock.
             for entry in writes.iter().filter_map(|(_, new, _)| new.as_ref()) {
                 entry.attrs(&self.kind);
             }

@@ -38,7 +38,7 @@ impl ResourceCache {
     async fn convert_with(&self, webhook: &dyn Convert, entries: &[Arc<Entry>]) -> Result<()> {
         let asked = Instant::now();
         let mut foreign: Vec<&Arc<Entry>> = entries.iter().filter(|e| e.is_foreign()).collect();
-        // What came after one change was there before the next.
+        // The new object of one change is the old object of the next, so remove duplicates.
         foreign.sort_unstable_by_key(|entry| Arc::as_ptr(entry));
         foreign.dedup_by(|a, b| Arc::ptr_eq(a, b));
         while !foreign.is_empty() {

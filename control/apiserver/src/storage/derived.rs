@@ -1,7 +1,7 @@
-//! What is worked out from the objects of some caches and kept beside them: an index, a graph.
+//! Data derived from the objects of some caches, such as an index or a graph.
 //!
-//! It follows when it is looked at, not in a task of its own: so it is never behind the caches, and costs nothing
-//! while nobody asks. While nothing changed, a look is a comparison of numbers and a shared lock.
+//! It is updated on access, not by a task, so it is never behind the caches and costs nothing while
+//! unused. If nothing has changed, an access costs a comparison of counters and a shared lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,9 +14,9 @@ use super::{Entry, ObjectKey};
 /// Changes taken in at a time, so that the cache's lock is not held for long.
 const STEP: usize = 1_024;
 
-/// Something that is worked out from objects, one by one.
+/// A value that is derived incrementally from objects.
 pub trait Derive: Default + Send + Sync {
-    /// Takes in an object of the cache in place `source`; `None`: it is gone.
+    /// Applies an object of the cache with index `source`; `None` if it was deleted.
     fn take(&mut self, source: usize, key: &ObjectKey, object: Option<&Entry>);
 }
 
@@ -34,7 +34,7 @@ struct State<T> {
 }
 
 impl<T: Derive> Derived<T> {
-    /// Works it out from all that `sources` hold now.
+    /// Builds the value from the current contents of `sources`.
     pub fn new(sources: Vec<Arc<ResourceCache>>) -> Self {
         let seen = sources.iter().map(|_| AtomicU64::new(0)).collect();
         let derived = Derived {
@@ -49,7 +49,7 @@ impl<T: Derive> Derived<T> {
         derived
     }
 
-    /// As of now: every change that the caches hold is in it.
+    /// The value, updated with every change that the caches hold.
     pub fn now(&self) -> MappedRwLockReadGuard<'_, T> {
         if !self.is_current() {
             self.catch_up();
@@ -77,7 +77,7 @@ impl<T: Derive> Derived<T> {
         }
     }
 
-    /// Takes in what changed; false if the cache has forgotten some of it.
+    /// Applies new changes; false if some have already left the cache's ring.
     fn follow(&self, source: usize, state: &mut State<T>) -> bool {
         loop {
             let cursor = &mut state.cursors[source];
@@ -99,7 +99,7 @@ impl<T: Derive> Derived<T> {
         state.value = T::default();
         state.cursors.clear();
         for (source, cache) in self.sources.iter().enumerate() {
-            // Read first: what comes in between is looked at again, which is no harm.
+            // Read the head first: a concurrent change then only causes a harmless extra check.
             let head = cache.head();
             let (objects, _, cursor) = cache.snapshot_and_cursor();
             for (key, entry) in &objects {

@@ -1,4 +1,5 @@
-//! One stored object: its bytes, shared with the store, and where its version goes.
+//! One stored object: its bytes, shared with the store, and the offset at which its
+//! `resourceVersion` is inserted.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::ObjectKey;
 
-/// What selectors look at.
+/// The attributes that selectors match.
 #[derive(Debug, Default)]
 pub struct Attrs {
     /// `metadata.labels`
@@ -23,22 +24,23 @@ pub struct Attrs {
     pub fields: FieldValues,
 }
 
-/// What clients see of an object: JSON without `resourceVersion`, as the served version has it.
+/// An object as clients see it: JSON in the served version, without `resourceVersion`.
 ///
-/// Where that is not what is stored, it can be made when somebody looks: every event is in the caches of two groups, and hardly
-/// anybody reads the second.
+/// If that differs from the stored bytes, it can be computed on first use: every Event is in the
+/// caches of two API groups, and the second is rarely read.
 pub struct Shown {
     made: OnceLock<Made>,
     /// What is in the store, where that differs.
     stored: Option<Bytes>,
-    /// Who makes it of that, if it is not made yet; `None` for what others have to convert before.
+    /// The kind that computes the served form on first use; `None` if it exists already or needs a
+    /// conversion webhook.
     kind: Option<Arc<Kind>>,
 }
 
 #[derive(Clone)]
 struct Made {
     value: Bytes,
-    /// Where in it the metadata's first field begins.
+    /// The offset of the first field of `metadata`.
     splice_at: usize,
 }
 
@@ -51,7 +53,8 @@ impl Shown {
         }
     }
 
-    /// What others have to convert ([`super::ResourceCache::convert`]). Until then it is seen as it is stored.
+    /// An object that needs a conversion webhook ([`super::ResourceCache::convert`]). Until
+    /// converted, it reads as stored.
     fn foreign(stored: Bytes) -> Self {
         Shown {
             made: OnceLock::new(),
@@ -64,7 +67,7 @@ impl Shown {
         self.kind.is_none() && self.made.get().is_none()
     }
 
-    /// The object, and where in it the metadata's first field begins.
+    /// The object, and the offset of the first field of its `metadata`.
     fn seen(&self) -> (&Bytes, usize) {
         if let (true, Some(stored)) = (self.is_foreign(), &self.stored) {
             return (stored, metadata_start(stored).unwrap_or(0));
@@ -114,14 +117,14 @@ impl fmt::Debug for Shown {
 /// is known only after the write; it is put in where they are sent.
 #[derive(Debug)]
 pub struct Entry {
-    /// Where it lives.
+    /// Its namespace and name.
     pub key: ObjectKey,
     /// Its `resourceVersion`; 0 for an object that was never written (dry run).
     pub revision: u64,
     /// What clients see.
     pub value: Shown,
     attrs: Mutex<Option<Arc<Attrs>>>,
-    /// The object itself, for those who look it up again and again.
+    /// The decoded object, cached for frequent lookups.
     typed: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -138,7 +141,7 @@ impl Entry {
         Entry::with(key, revision, value)
     }
 
-    /// The same; what clients see may be made later.
+    /// As `of`, but the served form may be computed on first use.
     pub(super) fn in_cache(kind: &Arc<Kind>, key: ObjectKey, revision: u64, stored: Bytes) -> Self {
         if !kind.rules.presents_later() {
             return Entry::of(kind, key, revision, stored);
@@ -178,14 +181,14 @@ impl Entry {
         }
     }
 
-    /// True for an object that others have to convert before clients see it.
+    /// True if a conversion webhook must convert the object before it is served.
     pub fn is_foreign(&self) -> bool {
         self.value.is_foreign()
     }
 
-    /// Takes what they made of it.
+    /// Stores the result of the conversion.
     pub fn convert(&self, shown: Bytes) {
-        // Of two that did it at the same time, one is kept; they are equal.
+        // Of two concurrent results, either is kept; they are equal.
         let _ = self.value.made.set(Made::new(shown));
         self.forget_attrs();
     }
@@ -215,8 +218,9 @@ impl Entry {
             .clone()
     }
 
-    /// They take more than a KiB, and hardly anybody asks for them again once watchers have seen the change: with the next one,
-    /// or when objects are listed by a selector. Then they are read again.
+    /// Frees the decoded attributes. They take more than 1 KiB and, once watchers have seen the
+    /// change, are needed only for the next change or a list with a selector, which decode them
+    /// again.
     pub(super) fn forget_attrs(&self) {
         *self.attrs.lock() = None;
     }
@@ -249,12 +253,12 @@ impl Entry {
         match kind.rules.decode_stored(&self.value) {
             Ok(object) => {
                 let object: Arc<T> = Arc::new(object.as_any().downcast_ref::<T>()?.clone());
-                // Of two that decode it at the same time, one is kept; they are equal.
+                // Of two concurrent results, either is kept; they are equal.
                 let _ = self.typed.set(object.clone());
                 Some(object)
             }
             Err(error) => {
-                // Only a write by another version could do this; it is as if it were not there.
+                // Only another release could have written this. Treat the object as absent.
                 tracing::error!(key = self.key.as_str(), %error, "a stored object cannot be decoded");
                 None
             }
@@ -313,7 +317,7 @@ impl Entry {
         out.extend_from_slice(tail);
     }
 
-    /// The stored object and its owners apart.
+    /// The stored object, split into `managedFields` and the rest.
     pub fn parts(&self) -> Parts<'_> {
         if self.is_as_stored() {
             let (value, splice_at) = self.value.seen();
@@ -324,7 +328,7 @@ impl Entry {
         managed_fields::split(self.stored())
     }
 
-    /// True if what is served is what is stored, but for the version of the write.
+    /// True if the served bytes equal the stored ones, apart from `resourceVersion`.
     pub fn is_as_stored(&self) -> bool {
         self.value.stored.is_none()
     }
@@ -355,7 +359,7 @@ mod tests {
             Bytes::copy_from_slice(stored.as_bytes()),
         );
         assert_eq!(String::from_utf8_lossy(&entry.json()), expect);
-        // Without owners there is nothing to leave out.
+        // Without `managedFields`, there is nothing to omit.
         assert_eq!(entry.lean_json(), entry.json());
     }
 

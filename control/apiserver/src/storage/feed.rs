@@ -1,4 +1,5 @@
-//! The one task that carries the store's writes into the caches, which come and go with the kinds served.
+//! The task that applies the store's writes to the caches. Caches are attached and detached as the
+//! served kinds change.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,9 +20,11 @@ use super::{ObjectKey, ROOT};
 /// Objects read at a time while loading.
 const LOAD_PAGE: usize = 10_000;
 
-/// Writes carried into the caches at a time: some hundred microseconds' worth, for which the first of them waits.
+/// Writes applied to the caches at a time. The first of them is delayed by a few hundred
+/// microseconds at most.
 const TOGETHER_MAX: usize = 128;
-/// And about how many bytes: much less than the caches keep of recent changes, or watches would miss some.
+/// The approximate byte limit of such a batch. It must be well below the size of the caches' rings,
+/// or watches would miss changes.
 const TOGETHER_BYTES_MAX: usize = 1 << 20;
 
 /// How long the feed waits before it reads everything again after losing its place.
@@ -29,28 +32,28 @@ const RELOAD_PAUSE: Duration = Duration::from_millis(100);
 /// The pause doubles up to this while reading fails, as it does until a missing encryption key is provided.
 const RELOAD_PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// Orders that wait. They come from a definition that was changed, and each is carried out in
-/// milliseconds; whoever sends one more waits for its place.
+/// Queued commands. They result from changes to CustomResourceDefinitions and take milliseconds
+/// each; further senders wait.
 const ORDERS_MAX: usize = 16;
 
-/// How long an order may take: the bound of reading a kind with a great many objects.
+/// The timeout of a command, long enough to load a kind with very many objects.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the feed is told to do between two batches.
+/// A command that the feed runs between two batches.
 enum Order {
     /// Load caches of these kinds, and feed them.
     Attach {
         kinds: Vec<Arc<Kind>>,
         done: oneshot::Sender<Result<Vec<Arc<ResourceCache>>>>,
     },
-    /// Feed these no more.
+    /// Stop updating these caches.
     Detach {
         caches: Vec<Arc<ResourceCache>>,
         done: oneshot::Sender<()>,
     },
 }
 
-/// The way to the feed.
+/// Sends commands to the feed.
 pub(super) struct Handle {
     orders: mpsc::Sender<Order>,
 }
@@ -66,7 +69,8 @@ impl Handle {
     pub(super) async fn detach(&self, caches: Vec<Arc<ResourceCache>>) {
         let (done, outcome) = oneshot::channel();
         if let Err(error) = self.order(Order::Detach { caches, done }, outcome).await {
-            // At the feed's end nothing is fed any more in any case. Where it had no time, they are fed on, unseen.
+            // Harmless if the feed has stopped. After a timeout, the unused caches may still be
+            // updated.
             tracing::warn!(%error, "failed to detach caches");
         }
     }
@@ -87,7 +91,8 @@ impl Handle {
     }
 }
 
-/// Starts to follow the store. Returns the way to order caches, and where the feed is.
+/// Starts following the store. Returns the command handle, and the revision that the feed has
+/// reached.
 pub(super) async fn start(
     store: Store,
     encryption: Encryption,
@@ -140,7 +145,7 @@ impl Feed {
 
     /// Between two batches, so that a new cache misses nothing and sees nothing twice.
     async fn carry_out(&mut self, order: Order) {
-        // Whoever gave the order may have given up waiting.
+        // The sender may have stopped waiting.
         match order {
             Order::Attach { kinds, done } => {
                 let attached = self.attach(kinds).await;
@@ -197,7 +202,7 @@ impl Feed {
         }
     }
 
-    /// Reads every cache anew at one revision, and returns a watch from there on.
+    /// Reloads every cache at one revision, and returns a watch from there on.
     async fn load(&mut self) -> Result<Watcher> {
         let revision = self.store.read_index().await?;
         self.encryption.refresh(&self.store).await?;
@@ -205,7 +210,8 @@ impl Feed {
             let objects = self.read(cache, revision).await?;
             cache.reset(objects, revision);
         }
-        // All keys: a write to others moves the store's revision, which the caches have to reach, as well.
+        // Watch all keys: writes to other keys also advance the revision that the caches must
+        // reach.
         let watcher = self.store.watch(KeyRange::all(), revision + 1)?;
         self.reached.send_replace(revision);
         Ok(watcher)
@@ -240,8 +246,8 @@ impl Feed {
         }
     }
 
-    /// Carries some writes that follow one another into the caches. Nobody sees a part of them in one cache.
-    /// If one cannot be decrypted, none is taken: a missing object would look deleted.
+    /// Applies consecutive writes, atomically for each cache. If one cannot be decrypted, none is
+    /// applied: a missing object would look deleted.
     fn take(&self, batches: &[WatchBatch]) -> Result<()> {
         let Some(revision) = batches.last().map(|batch| batch.revision) else {
             return Ok(());
@@ -285,13 +291,13 @@ impl Feed {
     }
 }
 
-/// `first` and what waits behind it. Writes that share a sync arrive together; taken together, they wake those who wait
-/// for a revision, and each watch of the kind, once and not once each.
+/// `first` and the batches that are ready behind it. Writes that share a sync arrive together, and
+/// applying them together wakes each revision waiter and watcher only once.
 fn together(first: WatchBatch, watcher: &mut Watcher) -> Vec<WatchBatch> {
     let mut bytes = bytes_of(&first);
     let mut batches = vec![first];
     while batches.len() < TOGETHER_MAX && bytes < TOGETHER_BYTES_MAX {
-        // An error is met again by whoever asks next.
+        // The next call of `next` returns the error again.
         let Some(Ok(next)) = watcher.next().now_or_never() else {
             break;
         };

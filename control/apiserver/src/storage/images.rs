@@ -38,7 +38,8 @@ impl ImageCatalog {
     }
 }
 
-/// Tells of every change, and of each moment after which one may have been missed. Ends with the store.
+/// Signals every change, and every restart of the watch, which may have missed one. Ends when the
+/// store stops.
 async fn follow(store: Store, changes: watch::Sender<u64>) {
     // A watch from now on is never compacted away before it begins, so this fails only when the store has stopped.
     while let Ok(mut watcher) = store.watch(KeyRange::prefix(ROOT), 0) {
@@ -46,7 +47,7 @@ async fn follow(store: Store, changes: watch::Sender<u64>) {
         loop {
             match watcher.next().await {
                 Ok(_) => changes.send_modify(|count| *count += 1),
-                // Too slow: whoever listens reads everything anyway.
+                // The watch fell behind. Restarting is safe, because subscribers reload everything.
                 Err(WatchError::Compacted { .. }) => break,
                 Err(WatchError::Stopped { .. }) => return,
             }
@@ -64,7 +65,7 @@ impl Catalog for ImageCatalog {
 
     async fn load(&self) -> Result<BTreeMap<String, Stored>, CatalogError> {
         let range = RangeRequest::new(KeyRange::prefix(ROOT));
-        // The values are shared with the store, so a large answer costs little.
+        // The values are shared with the store, so a large response costs little.
         let found = self.store.range(range).await.map_err(catalog_error)?;
         let named = found.kvs.into_iter().filter_map(|kv| {
             let name = std::str::from_utf8(&kv.key).ok()?.strip_prefix(ROOT)?;
@@ -165,7 +166,7 @@ mod tests {
         assert_eq!(swap(version().await, None).await, Swap::Done);
         assert_eq!(version().await, 0);
 
-        // The beginning, and three changes.
+        // The start of the watch, and three changes.
         let told = changes.wait_for(|count| *count >= 4);
         tokio::time::timeout(PATIENCE, told).await.unwrap().unwrap();
         store.shutdown().await;

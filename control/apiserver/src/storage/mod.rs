@@ -43,8 +43,8 @@ use euston_model::kind::Kind;
 /// Every key of the API begins with this.
 pub(crate) const ROOT: &str = "/registry/";
 
-/// Written with every object that decisions about others are made by: who decided by what a server has at hand learns
-/// from it whether that was all there is.
+/// Written along with every object that admission reads, so that a write admitted from a server's
+/// cache can check that the cache was current.
 const PRECONDITION_KEY: &str = "/euston/grounds";
 
 /// How long a read waits for the caches to reach the store. They trail it by
@@ -96,17 +96,17 @@ pub struct Beside {
     pub value: Bytes,
 }
 
-/// Keys that stand for something of which there is one: an address, a port. Whoever holds it has created its key,
-/// in the write that stores the object, and removes it in the write that gives it up.
+/// Keys that reserve a unique resource, such as an address or a port. The write that stores an
+/// object creates its keys, and the write that releases the resource deletes them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Claims {
-    /// Keys that must not exist and come to be, and what stands there then.
+    /// Keys to create, with their values. They must not exist.
     pub taken: Vec<(String, Bytes)>,
-    /// Keys that go.
+    /// Keys to delete.
     pub given_up: Vec<String>,
     /// What else the write changes.
     pub beside: Vec<Beside>,
-    /// What it was decided by.
+    /// The state on which admission was based.
     pub precondition: AdmissionPrecondition,
     /// Whether a store that has exceeded its quota rejects the write.
     pub(crate) quota: Quota,
@@ -115,10 +115,10 @@ pub struct Claims {
 /// The revision of the state that admission read for a write: namespaces, limits, classes and roles.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AdmissionPrecondition {
-    /// Up to which revision they were looked at, if the group was not asked whether there are newer ones. If there
-    /// are, the write is refused.
+    /// The revision that was read, if the read was not linearizable. The write is rejected if that
+    /// state has changed since.
     pub seen: Option<u64>,
-    /// The write is to one of them.
+    /// The write itself changes that state.
     pub changed: bool,
 }
 
@@ -147,7 +147,7 @@ impl Claims {
     }
 }
 
-/// A page of a kind's objects as they once were.
+/// A page of a kind's objects at an earlier revision.
 pub struct PageAt {
     /// The objects, in order of their keys.
     pub entries: Vec<Arc<Entry>>,
@@ -194,9 +194,9 @@ impl Storage {
         &self.key_value
     }
 
-    /// Caches of `kinds`, loaded and from now on fed. A kind that is stored where another's
-    /// cache is already (another version of it, or its successor) takes over what that holds,
-    /// recent changes included.
+    /// Loads caches of `kinds` and keeps them updated. A kind that shares its storage prefix with
+    /// an existing cache (another version of it, or its successor) copies that cache, including
+    /// recent changes.
     ///
     /// # Errors
     /// If the store cannot be read; then nothing is attached.
@@ -237,7 +237,7 @@ impl Storage {
         self.store.metrics()
     }
 
-    /// True if no other server can know more than this one.
+    /// True if no other server can have newer data than this one.
     pub fn is_alone(&self) -> bool {
         self.store.is_alone()
     }
@@ -439,8 +439,8 @@ impl Storage {
         self.leadership.borrow().leader.is_some()
     }
 
-    /// True if this is the server to do what one has to do for all. During a change of leader there may be two such
-    /// for a moment.
+    /// True if this server is the leader, and so runs cluster-wide tasks. During a leader change it
+    /// may briefly be true on two servers.
     pub fn leads(&self) -> bool {
         self.leadership.borrow().here
     }
@@ -479,7 +479,7 @@ mod tests {
 
     use super::*;
 
-    /// With several servers, this keeps a write from being decided by what no longer holds.
+    /// With several servers, this prevents admission based on a stale cache.
     #[tokio::test]
     async fn a_write_decided_by_what_has_changed_since_is_refused() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Keys that the cluster makes for itself and keeps. They are no objects and are in no cache.
+//! Keys that the cluster generates for itself. They are not API objects and are not cached.
 
 use bytes::Bytes;
 use euston_model::error::{ApiError, Result};
@@ -10,7 +10,8 @@ use super::{Storage, unchanged};
 const ROOT: &str = "/euston/keys/";
 
 impl Storage {
-    /// The value kept as `name`; the first server that asks stores what it `made`, all others get that one.
+    /// The value stored as `name`. The first server to call this stores the result of `made`; all
+    /// others get that value.
     ///
     /// # Errors
     /// The store's.
@@ -24,7 +25,7 @@ impl Storage {
             success: vec![Op::put(key.clone(), Bytes::from(made()?))],
             failure: Vec::new(),
         };
-        // Whether this write or another server's came first shows in what is kept now.
+        // Read it back, since another server's write may have come first.
         self.encryption.txn(&self.store, txn).await?;
         self.kept(&key).await?.ok_or_else(|| {
             ApiError::internal(format!(
@@ -33,7 +34,7 @@ impl Storage {
         })
     }
 
-    /// All that is kept as `name` or as names that begin with it, and by which name.
+    /// The names and values of all keys whose name starts with `name`.
     ///
     /// # Errors
     /// The store's.
@@ -48,7 +49,7 @@ impl Storage {
         Ok(kept.map(|kv| (named(&kv.key), kv.value.clone())).collect())
     }
 
-    /// Keeps another value. False if there is one of that name.
+    /// Stores a value. False if the name exists.
     ///
     /// # Errors
     /// The store's.
@@ -62,7 +63,7 @@ impl Storage {
         Ok(self.encryption.txn(&self.store, txn).await?.succeeded)
     }
 
-    /// Keeps a value no more.
+    /// Deletes a value.
     ///
     /// # Errors
     /// The store's.

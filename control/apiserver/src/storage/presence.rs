@@ -1,4 +1,4 @@
-//! Which API servers there are. Each keeps a key alive, which ends soon after the server.
+//! The list of running API servers. Each holds a leased key, which expires soon after it stops.
 
 use std::net::SocketAddr;
 
@@ -11,11 +11,12 @@ use super::Storage;
 /// Below this, a key for each server: its address.
 const ROOT: &str = "/euston/servers/";
 
-/// How long a server that is no longer heard of counts as one (that of kube-apiserver's lease reconciler).
+/// The lease duration, as in kube-apiserver's lease reconciler.
 const TTL_SECONDS: i64 = 15;
 
 impl Storage {
-    /// Says that a server answers at `address`, for the next 15 s. `lease` is what the last call returned, if any did.
+    /// Registers a server at `address` for the next 15 s. `lease` is the result of the previous
+    /// call, if any.
     ///
     /// # Errors
     /// The store's.
@@ -23,7 +24,7 @@ impl Storage {
         if let Some(lease) = lease {
             match self.store.lease_keep_alive(lease).await {
                 Ok(_) => return Ok(lease),
-                // This server was away for too long.
+                // The lease has expired.
                 Err(Error::LeaseNotFound { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -38,7 +39,7 @@ impl Storage {
         Ok(lease)
     }
 
-    /// Says that the server which has this lease is going.
+    /// Deregisters the server that holds this lease.
     ///
     /// # Errors
     /// The store's.
@@ -47,7 +48,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Where API servers answer now, in order.
+    /// The addresses of the running API servers, sorted.
     ///
     /// # Errors
     /// The store's.
@@ -78,7 +79,8 @@ impl Storage {
 pub struct ServerChanges(Watcher);
 
 impl ServerChanges {
-    /// Waits until one did. False if no more is told here, and something may have been missed.
+    /// Waits for a change. False if the watch has ended, in which case changes may have been
+    /// missed.
     pub async fn next(&mut self) -> bool {
         self.0.next().await.is_ok()
     }

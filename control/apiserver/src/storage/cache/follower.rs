@@ -1,8 +1,9 @@
 //! How a watcher follows the changes of a kind.
 //!
-//! Most watchers of a large cluster want hardly anything of it: an agent the pods of its node, or one ConfigMap. Such a
-//! watcher has a [`Mailbox`], in which the writer notes the changes that concern it. So a change wakes those who care, and
-//! costs the same with ten nodes as with thousands.
+//! Most watchers in a large cluster select few objects: an agent watches the pods of its node, or
+//! one ConfigMap. Such a watcher has a [`Mailbox`], in which the writer records the changes that
+//! concern it. A change therefore wakes only those watchers, and costs the same with ten nodes as
+//! with thousands.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -15,29 +16,32 @@ use super::{Change, ResourceCache, WatchCursor, WatchGap};
 use crate::storage::ObjectKey;
 use crate::storage::entry::Entry;
 
-/// What all objects that a watcher wants have in common, if changes are sorted by it.
+/// The index key by which changes are routed to a watcher.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Topic {
-    /// There is one, at that key.
+    /// The one object with this key.
     Key(ObjectKey),
-    /// They have this value of the field that [`sorts`](euston_model::strategy::Strategy::sorted_by) their kind.
+    /// The objects with this value in the field that
+    /// [indexes](euston_model::strategy::Strategy::sorted_by) their kind.
     Value(String),
 }
 
-/// The places in the ring of changes that one watcher has to look at.
+/// The ring positions of the changes that concern one watcher.
 #[derive(Debug, Default)]
 pub(super) struct Mailbox {
-    /// Sequence numbers. They hold no change alive: who comes too late for one has to list again, like everybody else.
+    /// Sequence numbers. They do not keep changes alive: a watcher that falls behind the ring must
+    /// list again.
     places: Mutex<VecDeque<u64>>,
     news: Notify,
 }
 
 impl Mailbox {
-    /// Notes a place in a ring that begins at `first`.
+    /// Records a position in a ring that begins at `first`.
     fn note(&self, place: u64, first: u64) {
         let mut places = self.places.lock();
         if places.front().is_some_and(|oldest| *oldest < first) {
-            // Its watcher has come too late already; one place is enough to tell.
+            // The watcher has already fallen behind the ring; one stale position is enough to
+            // detect that.
             places.truncate(1);
         } else {
             places.push_back(place);
@@ -53,7 +57,7 @@ pub(super) struct Mailboxes {
 }
 
 impl Mailboxes {
-    /// Whether the value by which a kind is sorted has to be known of each object.
+    /// Whether a watcher needs the indexed field of each changed object.
     pub(super) fn need_values(&self) -> bool {
         !self.by_value.is_empty()
     }
@@ -81,7 +85,8 @@ impl Mailboxes {
         }
     }
 
-    /// Notes a change at `place` for those whom it concerns, and adds them to `told`, who are to be woken.
+    /// Records the change at `place` in the mailboxes that it concerns, and adds them to `told` for
+    /// waking.
     pub(super) fn deliver(
         &self,
         kind: &Kind,
@@ -112,7 +117,8 @@ impl Mailboxes {
         tell(new.as_ref().and_then(|new| self.by_value.get(new)));
     }
 
-    /// Everybody, for what concerns all; `lost` is a place that no ring has any more, if they are to list again.
+    /// All mailboxes. With `lost`, a position that has left the ring, their watchers must list
+    /// again.
     pub(super) fn all(&self, lost: Option<u64>) -> Vec<Arc<Mailbox>> {
         let all = self.by_key.values().chain(self.by_value.values()).flatten();
         let all: Vec<_> = all.cloned().collect();
@@ -125,14 +131,14 @@ impl Mailboxes {
     }
 }
 
-/// Wakes watchers. Best done when the cache is not locked, since they look into it at once.
+/// Wakes watchers. Call it after unlocking the cache, because they read it immediately.
 pub(super) fn wake(told: &[Arc<Mailbox>]) {
     for mailbox in told {
         mailbox.news.notify_one();
     }
 }
 
-/// By what an object's kind is sorted.
+/// The value of the object's indexed field.
 fn value(kind: &Kind, entry: &Entry) -> Option<String> {
     let label = kind.rules.sorted_by()?;
     let attrs = entry.attrs(kind);
@@ -142,9 +148,10 @@ fn value(kind: &Kind, entry: &Entry) -> Option<String> {
 }
 
 enum Place {
-    /// Looks at every change.
+    /// Reads every change.
     Ring(WatchCursor, watch::Receiver<u64>),
-    /// Is told where to look. As soon as it has caught up with the ring, if it has a topic.
+    /// Reads only the positions in its mailbox. A follower with a topic switches to this once it
+    /// has caught up.
     Mailbox(Arc<Mailbox>),
 }
 
@@ -179,7 +186,7 @@ impl Follower {
             Place::Mailbox(mailbox) => return self.cache.collect(mailbox, limit, bytes_max),
             Place::Ring(cursor, changed) => (cursor, changed),
         };
-        // Before looking: what comes while it looks wakes it again.
+        // Before reading, so that a concurrent change wakes the follower again.
         changed.mark_unchanged();
         let found = self.cache.changes(cursor, limit, bytes_max)?;
         if found.0.is_empty()
@@ -204,7 +211,7 @@ impl Follower {
     /// Returns when there may be more to take, or nothing will ever change again.
     pub async fn changed(&mut self) {
         match &mut self.place {
-            // Its sender is the cache's, and this keeps the cache.
+            // Cannot fail: the cache owns the sender, and the follower holds the cache.
             Place::Ring(_, changed) => drop(changed.changed().await),
             Place::Mailbox(mailbox) => mailbox.news.notified().await,
         }
@@ -302,7 +309,7 @@ mod tests {
             self.cache.apply(vec![write], self.revision);
         }
 
-        /// One that has caught up.
+        /// A follower that has caught up.
         fn follow(&self, topic: Topic) -> Follower {
             let (.., cursor) = self.cache.snapshot_and_cursor();
             let mut follower = Follower::new(self.cache.clone(), cursor, Some(topic));
@@ -312,7 +319,7 @@ mod tests {
         }
     }
 
-    /// Whose changes are taken next, and up to where everything is seen then.
+    /// The object names of the next changes, and the revision seen after them.
     fn names(follower: &mut Follower) -> (Vec<String>, u64) {
         let (changes, seen) = follower.take(2, usize::MAX).unwrap();
         let entries = changes.iter().map(|c| c.new.as_ref().or(c.old.as_ref()));
@@ -352,7 +359,7 @@ mod tests {
         assert_eq!(node.seen(), Some(2), "there is nothing that it waits for");
         assert!(is_woken(&mut one).await);
         assert_eq!(names(&mut one), (vec!["b".to_owned()], 2));
-        // It comes to the node, changes there, leaves it, and goes.
+        // The pod is bound to the node, updated, moved to another node, and deleted.
         for on in [Some("n1"), Some("n1"), Some("n2"), None] {
             pods.write("a", on);
         }
@@ -383,7 +390,7 @@ mod tests {
         pods.write("a", Some("n1"));
         assert!(slow.take(1, usize::MAX).is_err());
         assert_eq!(names(&mut idle), (vec![], pods.revision));
-        // All is read anew: who missed something cannot be told.
+        // After a reset, every follower must list again.
         let all = pods.cache.snapshot();
         pods.cache.reset(all, pods.revision);
         assert!(is_woken(&mut idle).await);

@@ -31,7 +31,7 @@ pub use migration::{Migration, Status, discard};
 /// The store keys whose values are encrypted: Secrets, service account signing keys, and the next CA during a rotation.
 const PREFIXES: [&str; 3] = ["/registry/core/secrets/", "/euston/keys/", "/euston/pki/"];
 
-/// Of a write that meets a changed keyring. One migration changes it twice.
+/// Attempts of a write that finds the keyring changed. One migration changes it twice.
 const ATTEMPTS_MAX: usize = 4;
 
 fn is_protected(key: &[u8]) -> bool {
@@ -56,7 +56,7 @@ pub struct Encryption {
 
 #[derive(Default)]
 struct Loaded {
-    /// Of the newest keyring seen; 0 while encryption is off.
+    /// The revision of the newest keyring seen; 0 while encryption is off.
     revision: u64,
     primary: u32,
     /// Also retired ones, one per rotation, which a cache that lags may still need.

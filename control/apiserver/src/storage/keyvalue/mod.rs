@@ -1,12 +1,14 @@
 //! Buckets of keys and values in the replicated store, which pods open through `wasi:keyvalue`.
 //!
-//! A namespace has a ledger, which says what its buckets hold, and **every write to a bucket writes the ledger too**, with the
-//! precondition that it is as it was read. So one comparison guards whatever the write relied on: other keys, sums, quotas.
-//! To make many writes of it all the same, those of a namespace that wait are carried out together: planned one after the other
-//! ([`plan`]), and committed as one transaction. While that is under way the next ones gather.
+//! Each namespace has a ledger with the usage of its buckets, and **every write to a bucket also
+//! writes the ledger**, on the condition that it is unchanged. One comparison thus guards
+//! everything that the write relied on: other keys, totals and quotas. For throughput, the queued
+//! writes of a namespace are planned in order ([`plan`]) and committed as one transaction, while
+//! the next batch accumulates.
 //!
-//! Servers compete for a ledger. One that loses reads again, and says so in a key beside the ledger; the next that wins
-//! sees that, and leaves the others a moment. So a server near the leader cannot keep one far away from ever writing.
+//! Servers compete for a ledger. One that loses retries, and records the conflict in a separate
+//! key. The next winner sees that key and pauses briefly, so a server near the leader cannot starve
+//! a distant one.
 
 mod plan;
 #[cfg(test)]
@@ -34,34 +36,36 @@ use plan::{Outcome, Place, Plan, Refusal, Write};
 
 pub use plan::Limits;
 
-/// What buckets hold: namespace, bucket and key follow.
+/// The prefix of values, followed by namespace, bucket and key.
 const VALUES: &str = "/euston/keyvalue/data/";
 /// Ledgers: a namespace follows.
 const LEDGERS: &str = "/euston/keyvalue/ledger/";
-/// Where servers say that they lost: a namespace follows.
+/// The prefix of the keys in which servers record a conflict, followed by the namespace.
 const WAITING: &str = "/euston/keyvalue/waiting/";
 
 /// Keys that are written together. The store takes 1,024 steps in a transaction.
 const BATCH_KEYS_MAX: usize = 900;
 /// Bytes that are written together. The store takes 3 MiB in a transaction, with the keys in full length.
 const BATCH_BYTES_MAX: usize = CALL_BYTES_MAX + (CALL_BYTES_MAX >> 2);
-/// What a key takes in the store beside itself: the names before it.
+/// The allowance for the prefix of each key in the store.
 const KEY_OVERHEAD: usize = 192;
-/// How long one that has won leaves the ledger to others who wait for it: as long as its own write took, within these.
+/// How long a server pauses after a write if others wait for the ledger: the duration of that
+/// write, clamped to this range.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
-/// The buckets of all namespaces. Clones are the same.
+/// The buckets of all namespaces. Clones share state.
 #[derive(Clone)]
 pub struct KeyValue {
     store: Store,
-    /// The writes that wait, by namespace. Who finds no entry begins to carry them out.
+    /// Queued writes by namespace. The caller that creates an entry starts the task that commits
+    /// them.
     lanes: Arc<Mutex<HashMap<String, VecDeque<Waiting>>>>,
 }
 
 /// A write that waits.
 struct Waiting {
     write: Write,
-    /// A key that must be there for it: that of the namespace.
+    /// The namespace's key, which must exist for the write to succeed.
     guard: String,
     reply: oneshot::Sender<Result<Answer>>,
 }
@@ -76,7 +80,7 @@ impl Waiting {
     }
 
     fn answer(self, answer: Result<Answer>) {
-        // Who asked may have gone.
+        // The caller may have stopped waiting.
         let _ = self.reply.send(answer);
     }
 }
@@ -90,12 +94,12 @@ impl KeyValue {
         }
     }
 
-    /// Does what is asked of a bucket: linearizable, and as a whole or not at all. `guard` is a key of the store that must
-    /// be there for a write.
+    /// Runs an operation on a bucket, linearizably and atomically. A write requires that the store
+    /// key `guard` exists.
     ///
     /// # Errors
-    /// 403 for what does not fit into `limits`, 422 for a value that is no number, 413 for an answer that is too large;
-    /// the store's.
+    /// 403 if `limits` would be exceeded, 422 for a value that is not a number, 413 for a response
+    /// that is too large; the store's.
     pub async fn call(
         &self,
         namespace: &str,
@@ -217,7 +221,7 @@ impl KeyValue {
             after = keys.last().cloned();
             if !keys.is_empty() {
                 let verb = Verb::Delete(Delete { keys });
-                // Nothing grows.
+                // Deletions add no usage, so the limits do not apply.
                 let limits = Limits { keys: 0, bytes: 0 };
                 let done = self.call(namespace, bucket, verb, limits, guard.to_owned());
                 done.await?;
@@ -239,16 +243,17 @@ impl KeyValue {
     }
 }
 
-/// Carries out the writes to one namespace, as long as there are any.
+/// Commits the writes of one namespace until its queue is empty.
 struct Lane {
     all: KeyValue,
     namespace: String,
-    /// The ledger was another's since this one last won.
+    /// The lane has had a conflict since its last commit.
     lost: bool,
 }
 
 impl Drop for Lane {
-    /// If it ended before its time (the runtime does), nobody waits for it for ever. Else this finds nothing.
+    /// If the task is cancelled, as at runtime shutdown, drops the queue so that its callers do not
+    /// wait forever.
     fn drop(&mut self) {
         if !self.namespace.is_empty() {
             self.all.lanes.lock().remove(&self.namespace);
@@ -258,7 +263,7 @@ impl Drop for Lane {
 
 /// How an attempt to write ended.
 enum Attempt {
-    /// All is written; others wait for the ledger if this is true.
+    /// Committed; true if other servers wait for the ledger.
     Won(bool),
     /// Another server was faster.
     Lost,
@@ -280,14 +285,15 @@ impl Lane {
         }
     }
 
-    /// The writes that have gathered; `None` if there are none, and then this lane is no more.
+    /// The next batch of queued writes; `None` if there are none, which ends the lane.
     fn next(&mut self) -> Option<Vec<Waiting>> {
         let mut lanes = self.all.lanes.lock();
         let queue = lanes.get_mut(&self.namespace)?;
         let (mut batch, mut keys, mut bytes) = (Vec::new(), 0, 0);
         while let Some(next) = queue.front() {
             if next.reply.is_closed() {
-                // Who asked has given up: then it is better that nothing happens, and the queue is no longer than those who wait.
+                // Skip a write whose caller has given up. This also bounds the queue by the number
+                // of waiting callers.
                 queue.pop_front();
                 continue;
             }
@@ -300,7 +306,7 @@ impl Lane {
         }
         if batch.is_empty() {
             lanes.remove(&self.namespace);
-            // The next lane of this name is none of ours.
+            // Keep `drop` from removing a later lane of the same namespace.
             self.namespace.clear();
             return None;
         }
@@ -334,7 +340,8 @@ impl Lane {
         }
     }
 
-    /// A key as this member has it, or had it at a revision. Where that is old, what relies on it is not committed.
+    /// Reads a key from the local member, optionally at a revision. A write based on a stale read
+    /// fails to commit.
     async fn local(&self, key: String, at_revision: Option<Revision>) -> Result<RangeResponse> {
         let request = RangeRequest {
             at_revision,
@@ -344,12 +351,12 @@ impl Lane {
         self.all.store.range(request).await.map_err(ApiError::from)
     }
 
-    /// Plans and commits. What is answered leaves the batch.
+    /// Plans and commits. Writes that got a response are removed from the batch.
     async fn attempt(&mut self, batch: &mut Vec<Waiting>) -> Result<Attempt> {
         let store = &self.all.store;
         let ledger_key = format!("{LEDGERS}{}", self.namespace);
-        // All is read at one revision: whatever is written to a bucket after it changes the ledger. One that goes and
-        // comes to be missing again says the same as before, that there are no keys.
+        // Read everything at one revision: any later write to a bucket changes the ledger. A ledger
+        // that was absent and is absent again means the same in both cases: there are no keys.
         let read = self.local(ledger_key.clone(), None).await?;
         let (at, stored) = (Some(read.revision), read.kvs.into_iter().next());
         let seen = stored.as_ref().map_or(0, |kv| kv.mod_revision);
@@ -375,7 +382,7 @@ impl Lane {
         let outcomes: Vec<Outcome> = batch.iter().map(|w| plan.add(&w.write)).collect();
         let (changes, ledger) = plan.finish();
         let attempt = if changes.is_empty() {
-            // Nothing to write. But is what was decided true?
+            // Nothing to write, but the results are valid only if the ledger is still current.
             let now = RangeRequest::new(KeyRange::key(ledger_key));
             let now = store.range(now).await?.kvs.pop();
             match now.map_or(0, |kv| kv.mod_revision) == seen {

@@ -1,4 +1,4 @@
-//! What writes to the buckets of one namespace come to. Pure.
+//! Plans a batch of writes to the buckets of one namespace. No I/O.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -22,14 +22,14 @@ pub struct Write {
     pub bucket: String,
     /// What is to be done; reading verbs do nothing here.
     pub verb: Verb,
-    /// As they are when it is asked for.
+    /// The limits at the time of the request.
     pub limits: Limits,
 }
 
 /// A bucket and a key in it.
 pub type Place = (String, String);
 
-/// What becomes of a write.
+/// The result of planning a write.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
     /// It is part of the plan.
@@ -45,20 +45,20 @@ pub enum Outcome {
 pub enum Refusal {
     /// The namespace is full.
     Quota(String),
-    /// The value is not one that this can be done with.
+    /// The current value does not allow this operation.
     Value(String),
 }
 
-/// Several writes, one after the other, over what the store holds.
+/// A sequence of writes, applied on top of the stored values.
 pub struct Plan {
     stored: HashMap<Place, Found>,
-    /// What the writes make of it; `None` for what goes.
+    /// The resulting values; `None` for a deleted key.
     changes: BTreeMap<Place, Option<Bytes>>,
     ledger: NamespaceUsage,
 }
 
 impl Plan {
-    /// Over `stored`, which has every key that the writes name and that is there.
+    /// `stored` must contain every existing key that the writes name.
     pub fn new(stored: HashMap<Place, Found>, ledger: NamespaceUsage) -> Self {
         Plan {
             stored,
@@ -125,7 +125,7 @@ impl Plan {
             Err(why) => return Outcome::Refused(Refusal::Quota(why)),
         }
         for (key, value) in steps {
-            // What is not there need not go.
+            // Deleting an absent key needs no write.
             if value.is_some() || self.value(&write.bucket, key).is_some() {
                 self.changes
                     .insert((write.bucket.clone(), key.to_owned()), value);
@@ -183,7 +183,7 @@ impl Plan {
             ),
         ] {
             let sum = all.saturating_sub(before) + after;
-            // Where a quota was lowered, what makes it less is still welcome.
+            // After a quota was lowered, writes that do not increase usage are still allowed.
             if after > before && sum > limit {
                 return Err(format!(
                     "exceeded quota: the buckets of the namespace hold {all} {unit} and may hold {limit}, and this would make \
@@ -195,7 +195,7 @@ impl Plan {
     }
 }
 
-/// A number in the text that stands for it, and more. Nothing is 0.
+/// Adds `delta` to a decimal value. An absent value counts as 0.
 fn add(key: &str, now: Option<&[u8]>, delta: i64) -> Result<i64, String> {
     let number = match now {
         None => 0,
@@ -320,7 +320,7 @@ mod tests {
             "",
             (2, 6),
         );
-        // Nobody can know what version the first will have made.
+        // The version that the first write creates is unknown until it commits.
         check(&["a@7=2", "a@7=3"], &["0", "later"], "a=2", (2, 6));
         check(&["-b", "b@0=2"], &["0", "later"], "-b", (1, 2));
     }

@@ -1,4 +1,4 @@
-//! Two servers over one store: what they promise together.
+//! Tests with two servers that share one store.
 
 use euston_api::keyvalue::{Increment, Pair, Set, Swap};
 use euston_model::buckets::total;
@@ -87,7 +87,7 @@ async fn no_update_is_lost_between_servers() {
     let ledgers = both[0].ledgers(None).await.unwrap();
     let all = total(&ledgers[0].1);
     assert_eq!((ledgers.len(), all.keys, all.bytes), (1, 2, 5 + 7 + 2 * 2));
-    // Whoever carried them out goes when there is nothing left.
+    // A lane ends when its queue is empty.
     let idle = async {
         while both.iter().any(|server| !server.lanes.lock().is_empty()) {
             tokio::time::sleep(Duration::from_millis(1)).await;

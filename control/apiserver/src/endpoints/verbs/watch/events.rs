@@ -10,7 +10,7 @@ use crate::endpoints::codec::table::{self, IncludeObject};
 use crate::endpoints::codec::{partial, protobuf};
 use crate::storage::{Change, Entry, EventType, frame, lean_frame};
 
-/// How one client is shown the objects of a kind.
+/// Encodes events in the format that one client accepts.
 pub struct Show {
     accepted: Accepted,
     include: IncludeObject,
@@ -27,8 +27,7 @@ impl Show {
         }
     }
 
-    /// The event that a change is to this client. Where the form allows it, it is made once
-    /// for all watchers.
+    /// Encodes a change as an event. Where the format allows, all watchers share the bytes.
     pub fn change(&mut self, kind: &Kind, event: EventType, change: &Change) -> Result<Bytes> {
         let made = match (self.accepted.form, self.accepted.encoding) {
             (Form::Object, Encoding::Json) => change.frame(event).map(Ok),
@@ -73,8 +72,8 @@ impl Show {
         }
     }
 
-    /// The client has seen everything up to `revision`. `initial_end` if that is the end of
-    /// what was there when the watch began.
+    /// A bookmark: the client has seen everything up to `revision`. `initial_end` marks the end of
+    /// the initial events.
     pub fn bookmark(&self, kind: &Kind, revision: u64, initial_end: bool) -> Result<Bytes> {
         let version = revision.to_string();
         let mut meta = json!({ "resourceVersion": version, "creationTimestamp": null });

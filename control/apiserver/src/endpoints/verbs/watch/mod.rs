@@ -46,13 +46,13 @@ const BOOKMARK_BEFORE_END: Duration = Duration::from_secs(2);
 const CHANGES_AT_ONCE: usize = 32;
 const BYTES_AT_ONCE: usize = 64 << 10;
 
-/// Objects of the beginning taken from the snapshot at a time, with the same purpose.
+/// Initial objects taken from the snapshot at a time, with the same purpose.
 const INITIAL_AT_ONCE: usize = 32;
 
 /// How long after its end a watch is kept for a client that does not read.
 const SLACK: Duration = Duration::from_secs(30);
 
-/// Starts the stream. `held` is given back when it ends.
+/// Starts the stream. `held` is released when it ends.
 ///
 /// # Errors
 /// 504 for initial events as of a revision that is not reached soon. A revision to resume from that is too old, or
@@ -71,7 +71,8 @@ pub async fn respond(
     let mut is_behind = false;
     match options.from {
         Some(0) => {}
-        // No wait: the cluster could reach that revision with other changes than the client has seen.
+        // Do not wait: the cluster could reach that revision with a history that differs from the
+        // client's.
         Some(from) if !options.state_first => {
             is_behind = registry.storage().is_behind(from).await?
         }
@@ -130,7 +131,7 @@ pub async fn respond(
         mark_due: options.mark,
         seen,
         queue,
-        // One that is too short for that gets its bookmark at its end.
+        // A watch that is too short for a periodic bookmark gets one when it ends.
         next_bookmark: options
             .bookmarks
             .then(|| next_bookmark(begun, end).unwrap_or(end)),
@@ -157,7 +158,7 @@ fn next_bookmark(now: Instant, end: Instant) -> Option<Instant> {
     (now < last).then(|| last.min(now + BOOKMARK_EVERY))
 }
 
-/// What was there at the start and is still to be sent, from the key `start` on.
+/// The initial objects that are still to be sent, from the key `start` on.
 struct Initial {
     snapshot: Snapshot,
     start: String,
@@ -174,7 +175,7 @@ struct Stream {
     kind: Arc<Kind>,
     cache: Arc<ResourceCache>,
     selection: Selection,
-    /// Somebody else has to convert what is sent.
+    /// Objects need a conversion webhook before they are sent.
     converts: bool,
     show: Show,
     /// `None` once the stream has failed: what is queued is sent, then it ends.
@@ -186,11 +187,11 @@ struct Stream {
     seen: u64,
     /// At most [`CHANGES_AT_ONCE`] or [`INITIAL_AT_ONCE`].
     queue: VecDeque<Event>,
-    /// `None` if the client wants no more.
+    /// `None` if no more bookmarks are to be sent.
     next_bookmark: Option<Instant>,
     end: Instant,
-    /// Kept, like the wait for a shutdown: with every change a thousand watchers would each enter a list that all share, and
-    /// leave it again.
+    /// Reused, like the shutdown future. Otherwise every watcher would register in a shared list
+    /// and deregister again for each change.
     timer: Pin<Box<Sleep>>,
 }
 
@@ -211,7 +212,7 @@ impl Stream {
                 continue;
             }
             if self.cache.is_closed() {
-                // The definition of the kind is gone or another one: the client comes back to that.
+                // The CustomResourceDefinition was deleted or changed. The client reconnects.
                 return None;
             }
             let wake = self.next_bookmark.unwrap_or(self.end).min(self.end);
@@ -226,7 +227,8 @@ impl Stream {
                     let due = self.next_bookmark.is_some_and(|at| at <= now);
                     if due {
                         self.next_bookmark = next_bookmark(now, self.end);
-                        // Nobody woke it for what does not concern it.
+                        // Changes that do not concern the follower advance its revision without
+                        // waking it.
                         let seen = self.follower.as_ref().and_then(Follower::seen);
                         self.seen = self.seen.max(seen.unwrap_or_default());
                         return Some(self.bookmark(false));
@@ -239,7 +241,7 @@ impl Stream {
         }
     }
 
-    /// Queues some of what was there at the start.
+    /// Queues the next batch of initial objects.
     fn go_through(&mut self, mut initial: Initial) {
         let wanted = self
             .selection
@@ -247,7 +249,7 @@ impl Stream {
         let some: Vec<Arc<Entry>> = wanted.take(INITIAL_AT_ONCE).cloned().collect();
         let more = some.len() == INITIAL_AT_ONCE;
         if let Some(last) = some.last().filter(|_| more) {
-            // The key right behind it.
+            // The smallest key after the last one.
             initial.start = format!("{}\0", last.key.as_str());
             self.initial = Some(initial);
         }
@@ -286,7 +288,7 @@ impl Stream {
         }
     }
 
-    /// What a change is to this watcher, if anything.
+    /// The event type of a change for this watcher; `None` if it is not to be sent.
     fn concerns(&self, change: &Change) -> Option<EventType> {
         if change.revision <= self.seen {
             return None;
@@ -327,7 +329,7 @@ impl Stream {
     }
 }
 
-/// Has the objects before and after some changes converted.
+/// Converts the old and new objects of `changes`.
 async fn convert(cache: &ResourceCache, changes: &[Arc<Change>]) -> Result<()> {
     let entries = changes.iter().flat_map(|change| [&change.old, &change.new]);
     let entries: Vec<Arc<Entry>> = entries.flatten().cloned().collect();
@@ -346,7 +348,7 @@ mod tests {
             (0.0, 300.0, Some(60.0)),
             (60.0, 300.0, Some(120.0)),
             (240.0, 300.0, Some(298.0)),
-            // The last one is out: nothing until the end.
+            // The last bookmark has been sent.
             (298.0, 300.0, None),
             (299.0, 300.0, None),
             (0.0, 62.0, Some(60.0)),

@@ -1,4 +1,4 @@
-//! What of a watch is asked for. The rules are those of `internalversion/validation` and of
+//! The query options of a watch. The rules are those of `internalversion/validation` and of
 //! <https://kubernetes.io/docs/reference/using-api/api-concepts/#semantics-for-watch>.
 
 use std::time::Duration;
@@ -18,18 +18,18 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(1800);
 /// The longest that a client can ask for.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// What of a watch is asked for.
+/// The validated options of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchOptions {
     /// The client has seen everything up to this revision; `None` and 0 for nothing.
     pub from: Option<u64>,
     /// After which time the stream ends.
     pub timeout: Duration,
-    /// Bookmarks are welcome.
+    /// The client accepts bookmarks.
     pub bookmarks: bool,
-    /// The stream begins with what is there already.
+    /// The stream begins with the existing objects.
     pub state_first: bool,
-    /// A bookmark says where that ends.
+    /// A bookmark marks the end of the initial events.
     pub mark: bool,
 }
 
@@ -41,7 +41,7 @@ impl WatchOptions {
     pub fn parse(query: &Query) -> Result<Self> {
         let timeout = match query.integer("timeoutSeconds")? {
             None | Some(0) => TIMEOUT_MIN.mul_f64(1.0 + rand::rng().random_range(0.0..1.0)),
-            // In Go, a time that is over before it began.
+            // As in Go, a negative timeout expires immediately.
             Some(seconds) => Duration::from_secs(u64::try_from(seconds).unwrap_or(0)),
         };
         refuse(&contradictions(query))?;

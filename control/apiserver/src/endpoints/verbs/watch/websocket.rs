@@ -14,7 +14,7 @@ use super::SLACK;
 use crate::endpoints::codec::negotiate::Encoding;
 use crate::endpoints::subresources::agent::{Pipe, refused};
 
-/// The length that stands before an event in protobuf. Messages have their own.
+/// The length prefix of a protobuf event. It is removed, because messages have their own length.
 const LENGTH_BYTES: usize = 4;
 
 /// Sends the events of a watch that ends after `timeout` in messages: text for JSON, binary for protobuf.
@@ -33,7 +33,8 @@ pub fn over_websocket(
         Encoding::Json => (true, 0),
         Encoding::Protobuf => (false, LENGTH_BYTES),
     };
-    // A piece of the body is an event. It ends, also when its time is over, and never breaks off.
+    // Each chunk of the body is one event. The body always ends without an error, also at the
+    // timeout.
     let pieces = watch.into_body().into_data_stream();
     let events = pieces.filter_map(move |piece| {
         ready(
@@ -44,7 +45,8 @@ pub fn over_websocket(
     });
     pipe.run(agreed, move |client| async move {
         let sending = send_events(client, text, events);
-        // The body lets go of what it holds by itself, but not of a client that does not read.
+        // The body has its own timeout, but that does not end a send to a client that does not
+        // read.
         if tokio::time::timeout(timeout + SLACK, sending)
             .await
             .is_err()
