@@ -1,4 +1,4 @@
-//! What the annotations of a Deployment ask for.
+//! Parses the scaling annotations of a Deployment.
 
 use std::time::Duration;
 
@@ -11,23 +11,23 @@ use super::annotations::{
 };
 use super::decider::Settings;
 
-/// Requests at a time that one pod is meant for, unless told otherwise: Knative's 70 % of 100.
+/// The default target concurrency per pod: Knative's 70 % of 100.
 const PER_POD: f64 = 70.0;
-/// A shorter time of silence is no sign of anything.
+/// A shorter idle time is too short to be meaningful.
 const IDLE_MIN: Duration = Duration::from_secs(2);
-/// As long as Knative allows; a longer window would be kept in memory second by second.
+/// Knative's maximum. The window is kept in memory as one sample per second.
 const IDLE_MAX: Duration = Duration::from_secs(3600);
 
-/// What is measured of the requests.
+/// The metric that drives scaling.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Measure {
-    /// How many are worked on at a time.
+    /// Requests in flight.
     Concurrency,
-    /// How many come in a second.
+    /// Requests per second.
     Rate,
 }
 
-/// How a Deployment follows its requests.
+/// The scaling parameters of a Deployment.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct ScalingConfig {
     idle: Duration,
@@ -35,7 +35,7 @@ pub(super) struct ScalingConfig {
     min: u32,
     max: Option<u32>,
     pub(super) measure: Measure,
-    /// As parts of the window, and of the pods that there are.
+    /// A fraction of the stable window.
     panic_window: f64,
     panic_threshold: f64,
     down_delay: Duration,
@@ -46,10 +46,10 @@ pub(super) struct ScalingConfig {
 }
 
 impl ScalingConfig {
-    /// Reads the annotations; `None` if they ask for nothing.
+    /// Parses the annotations; `None` if scaling is not enabled.
     ///
     /// # Errors
-    /// A sentence about the first that cannot be meant.
+    /// A message about the first invalid annotation.
     pub(super) fn read(deployment: &Deployment) -> Result<Option<Self>, String> {
         let annotations = deployment.metadata.annotations.as_ref();
         let text = |name: &str| {
@@ -127,7 +127,7 @@ impl ScalingConfig {
         }))
     }
 
-    /// What is to be decided by, for a Deployment that has `awake` replicas when it is not idle.
+    /// The decider's settings for a Deployment that has `awake` replicas when it is not idle.
     pub(super) fn settings(&self, awake: u32) -> Settings {
         let (min, max) = self.max.map_or((awake, awake), |max| (1, max));
         let usual = Settings::new(self.idle, self.per_pod);
@@ -135,7 +135,7 @@ impl ScalingConfig {
             idle: self.min,
             min: min.max(self.min).max(self.activation.min(max)),
             max: max.max(self.min),
-            // Shorter than what is measured in it would say nothing.
+            // At least one sampling interval.
             panic: self
                 .idle
                 .mul_f64(self.panic_window)

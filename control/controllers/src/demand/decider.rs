@@ -1,22 +1,23 @@
-//! How many pods the requests need. Pure, and without a word about what the pods belong to.
+//! Computes the desired number of pods from request load. No I/O, and independent of the workload
+//! kind.
 //!
 //! The rules are those of Knative's autoscaler
-//! (<https://knative.dev/docs/serving/autoscaling/kpa-specific/>): a stable window for the usual course, a short one that
-//! notices bursts, and while a burst lasts no pod is taken away.
+//! (<https://knative.dev/docs/serving/autoscaling/kpa-specific/>): a stable window for normal load,
+//! a short panic window that detects bursts, and no scaling down during a burst.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// What is wished for.
+/// The parameters of the autoscaler.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Settings {
     /// Requests at a time that one pod should have.
     pub(crate) target: f64,
-    /// The window for the usual course; nothing in it means no pods.
+    /// The stable window. Without requests in it, the workload is idle.
     pub(crate) stable: Duration,
     /// The window that notices bursts.
     pub(crate) panic: Duration,
-    /// How many times as many pods as there are must be needed for a burst.
+    /// The ratio of needed to ready pods that starts a burst.
     pub(crate) panic_threshold: f64,
     /// By how much the number of pods may grow at a time, as a factor.
     pub(crate) up_max: f64,
@@ -28,7 +29,7 @@ pub(crate) struct Settings {
     pub(crate) min: u32,
     /// Pods at most.
     pub(crate) max: u32,
-    /// For how long fewer pods must have been enough before any goes.
+    /// How long a lower count must suffice before scaling down.
     pub(crate) down_delay: Duration,
     /// How long pods stay when no request has come for the whole stable window.
     pub(crate) linger: Duration,
@@ -53,16 +54,16 @@ impl Settings {
     }
 }
 
-/// What was measured lately, and whether a burst is on. Times are counted from any fixed moment.
+/// Recent samples and the burst state. Times are relative to an arbitrary fixed instant.
 #[derive(Debug, Default)]
 pub(crate) struct Decider {
-    /// When, and how many requests at a time there were since the sample before.
+    /// The time of each sample, and the average concurrency since the previous one.
     samples: VecDeque<(Duration, f64)>,
     /// When the first sample came; earlier nothing is known.
     since: Option<Duration>,
-    /// When the last sign of a burst was, and the most pods that it needed.
+    /// When a burst was last detected, and the most pods that it needed.
     burst: Option<(Duration, u32)>,
-    /// What was decided lately, as long as [`Settings::down_delay`] looks back; the largest number first.
+    /// The decisions within [`Settings::down_delay`], largest first.
     decided: VecDeque<(Duration, u32)>,
     /// Since when there have been no requests for a whole window.
     silent: Option<Duration>,
@@ -91,13 +92,14 @@ impl Decider {
         }
     }
 
-    /// How many pods there should be, where `ready` are there.
+    /// The desired number of pods, given that `ready` are ready.
     pub(crate) fn decide(&mut self, now: Duration, ready: u32, settings: &Settings) -> u32 {
         let wanted = self.needed(now, ready, settings);
         if settings.down_delay.is_zero() {
             return wanted;
         }
-        // The largest of the time that counts: what came before a larger one can never be it again.
+        // A sliding-window maximum: an entry that precedes a larger one can never be the maximum
+        // again.
         while self.decided.back().is_some_and(|(_, pods)| *pods <= wanted) {
             self.decided.pop_back();
         }
@@ -161,7 +163,8 @@ impl Decider {
 mod tests {
     use super::*;
 
-    /// Seconds with so many requests at a time, and the pods that are wanted after the last of them. Pods come at once.
+    /// Each step is a duration in seconds, a concurrency, and the pod count expected at its end.
+    /// Pods start instantly.
     fn check(settings: &Settings, course: &[(u64, f64, u32)]) {
         let mut decider = Decider::default();
         let (mut now, mut pods) = (Duration::ZERO, 1);
@@ -187,7 +190,7 @@ mod tests {
             &usual,
             &[(61, 10.0, 1), (30, 15.0, 2), (59, 0.0, 1), (3, 0.0, 0)],
         );
-        // A burst is noticed within seconds, and nobody goes before it has been over for a window.
+        // A burst is detected within seconds, and scaling down waits for a whole window after it.
         check(
             &usual,
             &[(61, 1.0, 1), (7, 100.0, 10), (50, 1.0, 10), (70, 1.0, 1)],
@@ -198,7 +201,7 @@ mod tests {
             ..usual.clone()
         };
         check(&bounded, &[(61, 1.0, 2), (6, 100.0, 4), (200, 0.0, 0)]);
-        // Fewer must have been enough for a while, and the last one stays a little longer.
+        // Scaling down waits for `down_delay`, and the last pod also for `linger`.
         let late = Settings {
             down_delay: Duration::from_secs(30),
             linger: Duration::from_secs(20),

@@ -1,4 +1,4 @@
-//! What all nodes see of requests: a stream from each that is Ready, through the API server.
+//! Collects request metrics: one stream from each Ready node, through the API server.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -19,24 +19,24 @@ use tokio_util::sync::CancellationToken;
 
 use super::config::Measure;
 
-/// Nodes say something every five seconds; one that is silent for longer is asked anew.
+/// Nodes report at least every 5 s. A stream that is silent for this long is reopened.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
-/// After a stream broke.
+/// The delay before reopening a failed stream.
 const AGAIN: Duration = Duration::from_secs(1);
 /// Bytes of a line: some ten thousand Services that all changed.
 const LINE_MAX: u64 = 4 << 20;
 
-/// What one node saw since it started.
+/// One node's counters since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Load {
-    /// Requests that are not answered to the end.
+    /// Requests in flight.
     pub(super) active: u64,
     /// Those that wait for a pod.
     pub(super) held: u64,
     /// The time that requests took, added up.
     busy_millis: u64,
-    /// All that came.
+    /// All requests received.
     #[serde(default)]
     requests: u64,
 }
@@ -56,7 +56,7 @@ struct Said {
 
 type Loads = HashMap<ObjectKey, Load>;
 
-/// The nodes' words.
+/// The latest reports of the nodes.
 #[derive(Default)]
 pub(super) struct Feed {
     /// By node; only those whose stream is open.
@@ -82,7 +82,7 @@ impl Total {
         })
     }
 
-    /// What was measured since an earlier moment, on the average: requests at a time, or in a second.
+    /// The average concurrency or request rate since an earlier total.
     pub(super) fn since(&self, before: &Self, passed: Duration, measure: Measure) -> f64 {
         let (which, unit) = match measure {
             Measure::Concurrency => (0, 1000.0),
@@ -96,18 +96,18 @@ impl Total {
         let grown: u64 = self.sums.iter().map(grown).sum();
         let passed = passed.as_secs_f64().max(0.001);
         let average = grown as f64 / unit / passed;
-        // Whoever is waiting now is there, however short the time was.
+        // Held requests count in full, however short the interval was.
         average.max(self.held as f64)
     }
 }
 
 impl Feed {
-    /// Has every node asked from now on. Until somebody needs it none is.
+    /// Starts streaming from the nodes. No stream is opened before the first call.
     pub(super) fn want(&self) {
         self.wanted.notify_one();
     }
 
-    /// What is known of these Services, and whether all of the `nodes` are heard.
+    /// The totals of these Services, and whether all `nodes` are reporting.
     pub(super) fn total(&self, services: &[ObjectKey], nodes: &HashSet<String>) -> (Total, bool) {
         let heard = self.nodes.lock();
         let mut total = Total::default();
@@ -125,7 +125,8 @@ impl Feed {
         (total, whole)
     }
 
-    /// Follows the Ready nodes, once somebody wants it. `tell` is called with every Service that has requests waiting.
+    /// Follows the Ready nodes once `want` has been called. Calls `tell` for every Service with
+    /// held requests.
     pub(super) async fn follow(
         self: Arc<Self>,
         client: Client,
@@ -159,7 +160,7 @@ impl Feed {
             }
             tokio::select! {
                 news = changes.next() => if news.is_none() { return },
-                // Those that were aborted.
+                // Reap aborted tasks.
                 Some(_) = tasks.join_next(), if !tasks.is_empty() => {}
                 () = shutdown.cancelled() => return,
             }
@@ -255,7 +256,7 @@ mod tests {
                 total(0, &[("a", 2000), ("b", 4000)]),
                 3.0,
             ),
-            // One that is new or began again tells nothing yet.
+            // A new or restarted node contributes nothing yet.
             (total(0, &[]), total(0, &[("a", 9000)]), 0.0),
             (total(0, &[("a", 9000)]), total(0, &[("a", 10)]), 0.0),
             (total(0, &[("a", 0)]), total(7, &[("a", 0)]), 7.0),

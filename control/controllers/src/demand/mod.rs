@@ -1,8 +1,9 @@
-//! Deployments that follow their requests, down to no pod at all.
+//! Scales Deployments with their request load, down to zero.
 //!
-//! Nodes count requests and hold those that find no pod (`node/network/src/activator.rs`); here is who reads that
-//! ([`feed`]), and who decides ([`decider`], which knows no Deployment: whatever else is to scale with requests can use it
-//! with a controller of its own). A Service is counted once it names the workload that it scales with.
+//! Nodes count requests and hold those that find no pod (`node/network/src/activator.rs`). [`feed`]
+//! collects their counts, and [`decider`] computes the number of pods. The decider is independent
+//! of Deployments, so other controllers can reuse it. Nodes count a Service's requests once it
+//! names the workload that it scales.
 
 pub(crate) mod annotations;
 mod config;
@@ -38,18 +39,19 @@ use feed::{Feed, Total};
 use late::LateRequests;
 use service_annotations::Marks;
 
-/// Deployments looked at at once.
+/// Deployments reconciled concurrently.
 const WORKERS: usize = 8;
-/// Between two looks at a Deployment that has pods.
+/// The reconcile interval of a Deployment that has pods.
 const EVERY: Duration = Duration::from_secs(1);
-/// Measurements over less time than this say nothing: nodes tell once in a second how long requests took.
+/// The shortest useful measuring interval: nodes report request durations once a second.
 const MEASURED_MIN: Duration = Duration::from_millis(900);
 /// A standby grant is revoked when its Deployment has had pods again for this long. Requests that the standby took have ended by then.
 const GRANT_AFTER_WAKING: Duration = Duration::from_secs(60 * 60);
 /// How [`SCALED_BY`] begins for Deployments.
 const KIND: &str = "deployment/";
 
-/// What is remembered of a Deployment between two looks. A new leader begins anew, which costs one idle time.
+/// The state of a Deployment between reconciles. A new leader starts without it, which delays
+/// scaling to zero by one idle period.
 struct App {
     decider: Decider,
     before: Total,
@@ -58,7 +60,7 @@ struct App {
 }
 
 impl App {
-    /// Begins with what is known by now.
+    /// Starts from the current totals.
     fn new(total: &Total, now: Instant) -> Self {
         Self {
             decider: Decider::default(),
@@ -68,8 +70,8 @@ impl App {
         }
     }
 
-    /// Takes what is known at a moment, which is `since` for the decider. It may be looked at any number of times in a
-    /// second, as it is while requests begin to wait.
+    /// Records a sample; `since` is the time on the decider's clock. May be called many times a
+    /// second, as happens when requests start to be held.
     fn look(
         &mut self,
         total: Total,
@@ -82,12 +84,12 @@ impl App {
         let measured = if is_measured {
             total.since(&self.before, passed, measure)
         } else if total.held > 0 {
-            // Whoever is waiting now is there. What the others took belongs to more time than has passed.
+            // Count only the held requests: the reported durations cover more time than has passed.
             total.held as f64
         } else {
             return;
         };
-        // One that is being worked on all the time is there, even if its time was not told yet.
+        // A request in flight counts as load even before its duration is reported.
         let measured = measured.max(if total.active > 0 { 0.001 } else { 0.0 });
         self.decider.record(since, measured, settings);
         if is_measured {
@@ -103,7 +105,8 @@ struct Controller {
     began: Instant,
     apps: Mutex<HashMap<ObjectKey, App>>,
     late: LateRequests,
-    /// The ReplicaSet for the template of now, with the generation of the Deployment that this is known of.
+    /// The ReplicaSet of each Deployment's current template, with the generation for which it was
+    /// found.
     sets: Mutex<HashMap<ObjectKey, (i64, String)>>,
 }
 
@@ -112,7 +115,7 @@ fn annotation<'a>(meta: &'a ObjectMeta, name: &str) -> Option<&'a str> {
     annotations.get(name).map(String::as_str)
 }
 
-/// Whether there is anything to do for it, now or to clean up.
+/// Whether the Deployment needs scaling or cleanup.
 fn concerns(deployment: &Deployment) -> bool {
     let meta = &deployment.metadata;
     [SCALE_TO_ZERO, REPLICAS_AWAKE, GRANT]
@@ -197,7 +200,7 @@ impl Reconcile for Controller {
         self.feed.want();
         let services = self.mark(key, Some(&deployment), grant.as_ref()).await?;
         if services.is_empty() {
-            // Nobody could wake it.
+            // Without a Service, no request could scale it up again.
             return Ok(Next::After(10 * EVERY));
         }
         let replicas = deployment.spec.replicas.unwrap_or(1);
@@ -227,9 +230,9 @@ impl Reconcile for Controller {
             });
         }
         if active == 0 && is_beginning(&deployment) {
-            // Nobody can have asked for what was never there: the time without requests begins with its first pod.
-            // What changes of it brings it back: if a thousand that begin were all looked at every second, their Services
-            // would be told last who answers for them.
+            // The idle period starts with the first pod. Changes requeue the Deployment, so poll
+            // slowly: reconciling a thousand new ones every second would delay annotating their
+            // Services.
             self.apps.lock().remove(key);
             return Ok(Next::After(10 * EVERY));
         }
@@ -243,7 +246,7 @@ impl Reconcile for Controller {
             app.look(total.clone(), (now, since), wish.measure, &settings);
             app.decider.decide(since, ready, &settings)
         };
-        // A node that is not heard may have requests.
+        // A node that is not reporting may have requests.
         let wanted = if wanted == 0 && (active > 0 || !heard) {
             replicas
         } else {
@@ -314,7 +317,7 @@ impl Controller {
             && standby::is_current(&self.shared.informers, deployment, set.as_deref(), grant)
     }
 
-    /// Leaves a Deployment that does not want to follow its requests any more as it was before.
+    /// Restores a Deployment that no longer has the scaling annotation.
     async fn let_go(&self, key: &ObjectKey, deployment: &Deployment) -> Result<Next, Error> {
         self.apps.lock().remove(key);
         self.mark(key, None, None).await?;
@@ -331,7 +334,7 @@ impl Controller {
         Ok(Next::Done)
     }
 
-    /// Whether a Service still names a Deployment that there no longer is.
+    /// Whether `scaled_by` names a Deployment that no longer exists.
     fn is_gone(&self, namespace: &str, scaled_by: &str) -> bool {
         let name = scaled_by.strip_prefix(KIND);
         name.is_some_and(|name| {
@@ -355,7 +358,7 @@ impl Controller {
             .replica_sets
             .by_index(BY_CONTROLLER, uid);
         let template = &deployment.spec.template;
-        // Of several the oldest, as for the Deployment's controller.
+        // If several match, take the oldest, as the Deployment controller does.
         let same = sets.iter().filter(|set| same_template(template, set));
         let name = same
             .min_by(|a, b| by_creation(a, b))?
@@ -367,8 +370,8 @@ impl Controller {
         Some(name)
     }
 
-    /// Has nodes count the requests for every Service that leads to the Deployment, and for no others on its account.
-    /// Returns those Services.
+    /// Annotates the Services that select the Deployment's pods, so that nodes count their
+    /// requests, and removes its annotations from other Services. Returns the former.
     async fn mark(
         &self,
         key: &ObjectKey,
@@ -390,7 +393,8 @@ impl Controller {
             if found.contains(&name) {
                 continue;
             }
-            // It wakes one workload. A second one behind it stays awake, instead of fighting for it.
+            // A Service scales one workload. A second one behind it keeps running instead of
+            // competing for the annotation.
             let free = annotation(&service.metadata, SCALED_BY)
                 .is_none_or(|other| other == by || self.is_gone(&key.namespace, other));
             let marks = marks.as_ref().filter(|marks| free && marks.leads(&service));
@@ -413,9 +417,10 @@ impl Controller {
     }
 }
 
-/// Whether its first pods are on their way: none is there yet, and the time that they may take is not over.
+/// Whether the first pods are still starting: none is available yet, and the progress deadline has
+/// not passed.
 fn is_beginning(deployment: &Deployment) -> bool {
-    // On a busy cluster it takes seconds until somebody looks at a new one; its status says nothing until then.
+    // On a busy cluster, a new Deployment can have an empty status for seconds.
     let seen = |status: &&DeploymentStatus| status.observed_generation.is_some();
     let Some(status) = deployment.status.as_ref().filter(seen) else {
         return true;
@@ -441,7 +446,8 @@ mod tests {
 
     #[test]
     fn a_burst_is_no_larger_for_being_looked_at_often() {
-        // A thousand requests. Their node tells at once who waits, and once in a second what all of them took.
+        // A thousand requests. Their node reports held requests immediately, and durations once a
+        // second.
         let told = |seconds: u64| Total {
             active: 1000,
             held: 900,
@@ -475,7 +481,7 @@ mod tests {
         check(status(0, "True", "ReplicaSetUpdated"), true);
         check(status(1, "True", "ReplicaSetUpdated"), false);
         check(status(0, "False", "ProgressDeadlineExceeded"), false);
-        // All its pods have failed since, or it was asleep.
+        // All its pods have failed since, or it was scaled to zero.
         check(status(0, "True", "NewReplicaSetAvailable"), false);
         // Without a deadline there is no such condition.
         check(json!({"observedGeneration": 1, "replicas": 1}), false);

@@ -1,4 +1,4 @@
-//! What nodes are told about a Service whose pods come and go with its requests: annotations on the Service. Pure.
+//! Computes the annotations that tell nodes how a Service scales with its requests. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Service;
 
 use super::{annotation, labels};
 
-/// What a Deployment has to say about the Services that lead to it.
+/// The annotations for the Services that select a Deployment's pods.
 pub(super) struct Marks<'a> {
     labels: Option<&'a BTreeMap<String, String>>,
     values: [(&'static str, Option<&'a str>); 4],
@@ -41,7 +41,7 @@ impl<'a> Marks<'a> {
         set
     }
 
-    /// Whether requests for the Service reach its pods, one by one.
+    /// Whether the Service selects the Deployment's pods and is proxied.
     pub(super) fn leads(&self, service: &Service) -> bool {
         let (Some(spec), Some(labels)) = (&service.spec, self.labels) else {
             return false;
@@ -56,7 +56,8 @@ impl<'a> Marks<'a> {
     }
 }
 
-/// The annotations to change, so that the Service says what it should: that of the workload `by`, or nothing about it.
+/// The patch that gives the Service the annotations of the workload `by`, or removes them if
+/// `marks` is `None`.
 pub(super) fn change<'a>(
     service: &Service,
     by: &str,
@@ -64,7 +65,7 @@ pub(super) fn change<'a>(
 ) -> Option<BTreeMap<&'static str, Option<&'a str>>> {
     let now = |name: &str| annotation(&service.metadata, name);
     let wanted = match marks {
-        // Its ReplicaSet is about to be made, and then one write says all.
+        // Wait for the ReplicaSet, so that one write sets all annotations.
         Some(marks) if now(SCALED_BY).is_none() && marks.set().is_none() => return None,
         Some(marks) => marks.values,
         None if now(SCALED_BY) == Some(by) => {
@@ -141,7 +142,7 @@ mod tests {
         check(all.clone(), None, true, json!({ANSWERED_BY: null}));
         let nothing = json!({SCALED_BY: null, ANSWERED_BY: null, REQUESTS_AT_ONCE: null});
         check(all, None, false, nothing);
-        // Somebody else's.
+        // The annotations belong to another workload.
         check(
             json!({SCALED_BY: "deployment/api"}),
             None,

@@ -39,7 +39,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     shared.informers.pods.on_change({
         let queue = queue.clone();
         move |delta| {
-            // What a pod wants never changes.
+            // A pod's volumes are immutable.
             if let (None, Some(pod)) = (delta.old, delta.new)
                 && templates(pod).next().is_some()
             {

@@ -1,9 +1,9 @@
-//! PersistentVolumes and the claims on them: who gets which, who makes new ones, what may not go yet, and what becomes of a
-//! volume whose claim is gone. Follows <https://kubernetes.io/docs/concepts/storage/persistent-volumes/>.
+//! Binds, provisions, protects and reclaims PersistentVolumes and their claims. Follows
+//! <https://kubernetes.io/docs/concepts/storage/persistent-volumes/>.
 //!
-//! [`plan`] decides about claims, [`reclaim`] about volumes, [`provision`] makes volumes that are directories of a node.
-//! The node hears of those through the volume itself: it watches the ones that carry its name, and holds them by a
-//! finalizer until their data is gone. So a node that is away is waited for.
+//! [`plan`] handles claims, [`reclaim`] volumes, and [`provision`] creates volumes that are
+//! directories on a node. The node watches the volumes that carry its name, and keeps a finalizer
+//! on them until their data is deleted. Deletion therefore waits for a node that is down.
 
 pub(crate) mod ephemeral;
 mod plan;
@@ -37,7 +37,8 @@ use crate::informers::{
 use crate::run::{Reconcile, run_controller};
 use plan::{Around, Note};
 
-/// Claims and volumes looked at at one time. Two that want the same volume are told apart by its resourceVersion.
+/// Claims and volumes reconciled concurrently. If two claims choose the same volume, its
+/// resourceVersion lets only one bind.
 const WORKERS: usize = 8;
 
 /// Keys without a namespace are volumes, the others claims.
@@ -175,7 +176,7 @@ impl Volumes {
                 put(&api, was.as_deref().unwrap_or(&volume), &volume).await?;
             } else {
                 match api.create(&PostParams::default(), &volume).await {
-                    // Made a moment ago: it is on its way here, and brings the claim's key back.
+                    // Just created and not yet in the cache. Its arrival requeues the claim.
                     Err(error) if errors::is_already_exists(&error) => {
                         return Err(Error::NotYet(format!(
                             "PersistentVolume {name} for the claim {key} was created but is not in the cache yet"
@@ -204,7 +205,7 @@ impl Volumes {
         let name = name.filter(|name| !name.is_empty());
         let mut named = name.and_then(|name| informers.volumes.get("", name));
         if let (Some(name), None) = (name, &named) {
-            // That data is lost is not said because of a copy that is a little old.
+            // Do not declare the claim lost based on a stale cache.
             named = Api::<PersistentVolume>::all(self.shared.client.clone())
                 .get_opt(name)
                 .await
@@ -223,7 +224,7 @@ impl Volumes {
             let node = pod.spec.as_ref().and_then(|s| s.node_name.as_deref());
             node.is_some_and(|node| !node.is_empty())
         };
-        // A pod that has ended still counts: it is its object that has the claim.
+        // A terminated pod still counts until its object is deleted.
         let (placed, waiting): (Vec<_>, Vec<_>) = pods.into_iter().partition(on_node);
         let node = annotation(&claim.metadata, SELECTED_NODE);
         let mut waiting: Vec<String> = waiting
@@ -292,7 +293,7 @@ impl Volumes {
         {
             return Ok(known);
         }
-        // Releasing a volume can cost its data: that is not left to a copy.
+        // Releasing a volume can delete its data, so do not rely on the cache.
         let api: Api<PersistentVolumeClaim> =
             Api::namespaced(self.shared.client.clone(), namespace);
         let found = api

@@ -1,5 +1,5 @@
-//! What becomes of a claim: which volume it gets, who makes one, and when it may go. Pure.
-//! Follows `syncUnboundClaim` and `syncBoundClaim` of Kubernetes' persistent volume controller, whose words the events are.
+//! Plans the binding, provisioning and deletion of a claim. No I/O. Follows `syncUnboundClaim` and
+//! `syncBoundClaim` of Kubernetes' persistent volume controller, and uses its event messages.
 
 use std::sync::Arc;
 
@@ -16,24 +16,24 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::provision;
 
-/// What matters to a claim.
+/// The cluster state that affects a claim.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Around {
     /// The volume that it names, if that exists.
     pub(super) named: Option<Arc<PersistentVolume>>,
-    /// Volumes of its class that nobody has, and those that are meant for it.
+    /// Unclaimed volumes of its class, and those reserved for it.
     pub(super) candidates: Vec<Arc<PersistentVolume>>,
     /// The class that it names, if that exists.
     pub(super) class: Option<Arc<StorageClass>>,
-    /// Pods that have it and wait for a node.
+    /// Unscheduled pods that use it.
     pub(super) waiting: Vec<String>,
-    /// A pod that has it is on a node.
+    /// A scheduled pod uses it.
     pub(super) used: bool,
     /// The node that was chosen for its first pod exists.
     pub(super) node_known: bool,
 }
 
-/// An event to tell people.
+/// An Event to record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Note {
     pub(super) type_: EventType,
@@ -59,7 +59,7 @@ impl Note {
     }
 }
 
-/// How things should be.
+/// The desired state.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     /// The claim, its status included.
@@ -125,11 +125,11 @@ impl Plan {
         self.notes.push(Note::normal(reason, message));
     }
 
-    /// It has had its volume: it still has, or it is lost.
+    /// The claim was bound before: it stays bound or becomes Lost.
     fn keep(&mut self, around: &Around) {
         let lost = |plan: &mut Self, reason, message: &str| {
             let status = plan.claim.status.get_or_insert_default();
-            // Said once, when it happens.
+            // Warn only on the transition.
             if status.phase.as_deref() != Some("Lost") {
                 status.phase = Some("Lost".to_owned());
                 (status.access_modes, status.capacity) = (None, None);
@@ -158,7 +158,7 @@ impl Plan {
         }
     }
 
-    /// A person chose its volume.
+    /// The claim names its volume.
     fn take_named(&mut self, around: &Around) {
         let Some(volume) = &around.named else {
             let name = volume_name(&self.claim).to_owned();
@@ -184,14 +184,15 @@ impl Plan {
         }
     }
 
-    /// It takes what there is, or what is made for it.
+    /// Binds the claim to an existing volume, or provisions one.
     fn find(&mut self, around: &Around) {
         let mode = around
             .class
             .as_ref()
             .and_then(|c| c.volume_binding_mode.as_deref());
         let waits = mode == Some(WAIT_FOR_FIRST_CONSUMER);
-        // Where its pod's node matters, the scheduler chooses, and writes the claim's name into the volume.
+        // With `WaitForFirstConsumer`, the scheduler chooses the volume and writes the claim's name
+        // into it.
         let choice = around
             .candidates
             .iter()
@@ -248,7 +249,7 @@ impl Plan {
         if let Some(node) = &node
             && !around.node_known
         {
-            // The scheduler chooses anew when the annotation is gone.
+            // Removing the annotation makes the scheduler choose again.
             if let Some(annotations) = &mut self.claim.metadata.annotations {
                 annotations.remove(SELECTED_NODE);
             }
@@ -272,7 +273,7 @@ impl Plan {
         }
     }
 
-    /// Joins the two, as far as they are not joined yet.
+    /// Binds the claim and the volume to each other. Idempotent.
     fn bind(&mut self, volume: &PersistentVolume) {
         let mut bound = volume.clone();
         let spec = bound.spec.get_or_insert_default();
@@ -305,7 +306,7 @@ impl Plan {
         annotate(&mut self.claim.metadata, BIND_COMPLETED, "yes");
         let status = self.claim.status.get_or_insert_default();
         status.access_modes = modes;
-        // From then on whoever resizes volumes writes the size.
+        // After binding, only a resize changes the capacity.
         if status.phase.as_deref() != Some("Bound") {
             status.phase = Some("Bound".to_owned());
             status.capacity = capacity;
@@ -313,7 +314,7 @@ impl Plan {
         }
     }
 
-    /// It may ask for more than it got. A directory has no size of its own, so there it is a matter of writing it down.
+    /// Expands the claim. A directory has no size limit, so only its recorded capacity changes.
     fn grow(&mut self, volume: &PersistentVolume) {
         let wanted = claim_size(&self.claim);
         let status = self.claim.status.get_or_insert_default();

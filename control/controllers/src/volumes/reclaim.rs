@@ -1,5 +1,5 @@
-//! What becomes of a volume: who has it, and what happens when nobody has it any more. Pure.
-//! Follows `syncVolume` of Kubernetes' persistent volume controller.
+//! Plans the phase of a volume, and its reclamation after its claim is deleted. No I/O. Follows
+//! `syncVolume` of Kubernetes' persistent volume controller.
 
 use euston_api::labels::HOSTNAME;
 use euston_api::time::whole_seconds;
@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 
 use super::plan::{Note, hold};
 
-/// How things should be.
+/// The desired state.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     /// The volume, its status included.
@@ -48,7 +48,7 @@ pub(super) fn plan(
     let reserved = volume.spec.as_ref().and_then(|s| s.claim_ref.as_ref());
     let uid = reserved.and_then(|c| c.uid.as_deref()).unwrap_or_default();
     let name = volume.metadata.name.as_deref();
-    // Another claim of that name is not the one it had.
+    // A claim with the same name but another UID does not count.
     let claim = claim.filter(|claim| claim.metadata.uid.as_deref() == Some(uid));
     let has = claim.and_then(|c| c.spec.as_ref()?.volume_name.as_deref());
     if uid.is_empty() {
@@ -60,7 +60,7 @@ pub(super) fn plan(
     } else if has.is_some_and(|has| !has.is_empty()) {
         plan.unbind(now);
     }
-    // Otherwise the claim is about to get it, which is decided there.
+    // Otherwise the claim is about to be bound, which its own plan does.
     plan.protect(node_known);
     plan
 }
@@ -95,7 +95,7 @@ impl Plan {
             Some("Delete") if local_path_node(&self.volume).is_some() => {
                 self.delete = self.volume.metadata.deletion_timestamp.is_none();
             }
-            // Whoever made it sees that it is released.
+            // Its external provisioner deletes it once it is Released.
             Some("Delete") if annotation(&self.volume.metadata, PROVISIONED_BY).is_some() => {}
             Some("Delete") => {
                 let message = format!(
@@ -111,7 +111,7 @@ impl Plan {
         }
     }
 
-    /// Its claim has another one.
+    /// Its claim is bound to another volume.
     fn unbind(&mut self, now: Timestamp) {
         let meta = &mut self.volume.metadata;
         let spec = self.volume.spec.get_or_insert_default();
@@ -125,7 +125,7 @@ impl Plan {
                 annotations.remove(BOUND_BY_CONTROLLER);
             }
         } else if let Some(reference) = &mut spec.claim_ref {
-            // A person wrote it there: it stays meant for a claim of that name.
+            // A user set the reference, so the volume stays reserved for a claim of that name.
             reference.uid = None;
             reference.resource_version = None;
         }
