@@ -13,7 +13,7 @@ pub enum Kind {
     Component,
 }
 
-/// The outside of a Wasm binary.
+/// The imports and exports of a Wasm binary.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Contents {
     /// Module or component.
@@ -28,12 +28,12 @@ pub struct Contents {
 /// The bytes are not a Wasm binary.
 #[derive(Debug, thiserror::Error)]
 pub enum NotWasm {
-    /// It begins like something else.
+    /// It does not start with the Wasm magic number.
     #[error(
         "it is {0}, not a Wasm binary; build for wasm32-wasip2 (or wasm32-wasip1) and use the .wasm file"
     )]
     Other(&'static str),
-    /// It begins like Wasm and then breaks.
+    /// It starts with the magic number but is malformed.
     #[error("it is a damaged Wasm binary: {0}")]
     Damaged(#[from] wasmparser::BinaryReaderError),
 }

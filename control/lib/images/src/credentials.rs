@@ -13,7 +13,7 @@ use serde::Deserialize;
 use crate::Reference;
 use crate::client::is_docker_hub;
 
-/// How one registry is told who asks.
+/// A credential for one registry.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Credential {
     /// A user and a password, or an access token in its place.
@@ -23,15 +23,15 @@ pub enum Credential {
         /// The password.
         password: String,
     },
-    /// A token that others are got with (OAuth 2's refresh token).
+    /// An OAuth 2 refresh token, which is exchanged for access tokens.
     IdentityToken(String),
-    /// A token that is shown as it is.
+    /// A bearer token that is sent unchanged.
     RegistryToken(String),
 }
 
 impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Secrets are in no log.
+        // Keep secrets out of logs.
         f.write_str(match self {
             Self::Password { .. } => "a password",
             Self::IdentityToken(_) => "an identity token",
@@ -51,7 +51,7 @@ impl Credential {
     }
 }
 
-/// Credentials by what they are for.
+/// Credentials by registry and path.
 #[derive(Clone, Debug, Default)]
 pub struct Keyring {
     /// With `HOST[:PORT][/PATH]`; `*` and `?` may stand in the host.
@@ -99,7 +99,7 @@ impl Keyring {
             let credential = auth
                 .credential()
                 .ok_or_else(|| format!("its entry for {place:?} has neither auth nor password"))?;
-            // An entry without anything is what Docker leaves where a helper keeps the secret.
+            // Docker writes an empty entry when a credential helper stores the secret.
             self.keys
                 .extend(credential.map(|credential| (plain_key(&place), credential)));
         }
@@ -111,7 +111,7 @@ impl Keyring {
         self.keys.is_empty()
     }
 
-    /// What may open the registry for this image: the most particular first, none twice.
+    /// The credentials that match this image, most specific first, without duplicates.
     pub fn find(&self, image: &Reference) -> Vec<Credential> {
         let Some(host) = &image.host else {
             return Vec::new();
@@ -121,8 +121,8 @@ impl Keyring {
             .iter()
             .filter(|(key, _)| fits(key, host, &image.name))
             .collect();
-        // As the kubelet does: longer paths come after their beginnings in order, so from the end. Of equal
-        // keys the first named stays first.
+        // Reverse order puts longer paths before their prefixes, as in the kubelet. Equal keys keep
+        // their order.
         fitting.sort_by(|(a, _), (b, _)| b.cmp(a));
         let mut found: Vec<Credential> = Vec::new();
         for (_, credential) in fitting {
@@ -135,7 +135,7 @@ impl Keyring {
 }
 
 fn unreadable(error: &serde_json::Error) -> String {
-    // The error's own text may quote what it did not like.
+    // The parser's message may quote a secret.
     format!(
         "it is not the JSON that is expected (line {}, column {})",
         error.line(),
@@ -226,7 +226,7 @@ fn fits(key: &str, host: &str, name: &str) -> bool {
 
 /// `*` for any letters, `?` for one.
 fn glob(pattern: &[u8], text: &[u8]) -> bool {
-    // Where to go on if the last star has to take one more.
+    // `star` is where to backtrack to if the last `*` must match one more byte.
     let (mut p, mut t, mut star) = (0, 0, None);
     while t < text.len() {
         match pattern.get(p) {

@@ -56,7 +56,7 @@ impl FromStr for Digest {
     type Err = DigestError;
 
     fn from_str(text: &str) -> Result<Self, DigestError> {
-        // Only the head of what was sent goes into the answer.
+        // Quote only the start of the input in the error.
         let digest = text.strip_prefix("sha256:").and_then(Self::from_hex);
         digest.ok_or_else(|| DigestError(text.chars().take(80).collect()))
     }

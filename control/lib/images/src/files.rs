@@ -13,7 +13,7 @@ pub enum Entry<'a> {
     Link(PathBuf),
     /// The same file as at another path of the image.
     Same(PathBuf),
-    /// Nothing, also if nothing was there.
+    /// The path is removed, if it exists.
     Gone,
     /// A directory without anything in it.
     Emptied,
@@ -21,10 +21,10 @@ pub enum Entry<'a> {
 
 /// Takes the files of an image, in order.
 pub trait Files: Send + 'static {
-    /// Paths are relative and have no `..` in them. What is there already is replaced, and directories around it may be
-    /// missing.
+    /// Paths are relative and contain no `..`. An existing entry is replaced, and parent
+    /// directories may be missing.
     ///
     /// # Errors
-    /// Ends it.
+    /// An error aborts the unpacking.
     fn put(&mut self, path: &Path, entry: Entry<'_>) -> io::Result<()>;
 }

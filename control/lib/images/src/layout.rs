@@ -94,7 +94,7 @@ impl Layer {
     }
 }
 
-/// An image manifest or an index; what it is shows in which lists it has.
+/// An image manifest or an index, depending on which lists are set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Manifest {
@@ -109,7 +109,7 @@ pub(crate) struct Manifest {
         skip_serializing_if = "Vec::is_empty"
     )]
     pub(crate) layers: Vec<Descriptor>,
-    /// Of an index.
+    /// The entries of an index.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -397,7 +397,7 @@ impl Manifest {
     }
 }
 
-/// At most a few names: manifests come from anybody.
+/// Lists only a few names, because manifests are untrusted input.
 fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
     let names: Vec<&str> = names.collect();
     let shown = names.iter().take(4).copied().collect::<Vec<_>>().join(", ");

@@ -1,13 +1,13 @@
 //! The built-in image registry, and the client that pushes to it and pulls from it.
 //!
-//! [`Registry`] is an OCI Distribution registry (`/v2/...`) over a folder of content-addressed blobs;
-//! any OCI client can push to it. Several servers are one registry over a shared [`Catalog`], and have
-//! each other's blobs as [`RegistryPeers`]. [`ImageClient`] speaks the same protocol through a
+//! [`Registry`] is an OCI Distribution registry (`/v2/...`) over a folder of content-addressed
+//! blobs; any OCI client can push to it. Several servers form one registry by sharing a [`Catalog`]
+//! and replicating blobs as [`RegistryPeers`]. [`ImageClient`] uses the same protocol through a
 //! `kube::Client`, since the registry is served on the API port, behind the same authentication.
-//! [`Puller`] reads images of any registry, with what a [`Keyring`] has for it.
+//! [`Puller`] reads images from any registry, with credentials from a [`Keyring`].
 //!
-//! An image is a single Wasm binary, a file system or a Spin application ([`Layout`]). [`Found::unpack`]
-//! turns any of them into a [`Bundle`] on disk.
+//! An image is a single Wasm binary, a file system or a Spin application ([`Layout`]).
+//! [`Found::unpack`] turns any of them into a [`Bundle`] on disk.
 
 mod bundle;
 mod client;

@@ -1,4 +1,4 @@
-//! What a program is, and what it can do to the world, in words: read from its imports and exports.
+//! Describes a program's world and capabilities, based on its imports and exports.
 //!
 //! Names are those of WASI 0.1 (<https://github.com/WebAssembly/WASI/tree/wasi-0.1>), 0.2 and 0.3
 //! (<https://github.com/WebAssembly/WASI/tree/main/proposals>).
@@ -25,7 +25,7 @@ const P1_CAPABILITIES: &[(&str, &str)] = &[
 
 const WASI_P1: &str = "wasi_snapshot_preview1.";
 
-/// What a program may do, and what it wants besides.
+/// A program's capabilities and unsupported imports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct ImageRequirements {
     /// Ends of the sentence "it can ...". Many toolchains import more than the program uses.

@@ -1,4 +1,4 @@
-//! A blob on its way from the network to a thread that may block: hashed, counted, bounded.
+//! Streams a blob from the network to a blocking thread, hashing it and enforcing its size.
 
 use std::fmt::Display;
 use std::io::{self, Read};
@@ -13,10 +13,10 @@ use super::error::chain;
 use super::read::ReplyBody;
 use crate::Digest;
 
-/// Pieces between network and disk, of some 16 KiB each. When they are full, the registry waits.
+/// Buffered chunks, of about 16 KiB each. A full buffer applies backpressure to the registry.
 const PIECES_MAX: usize = 32;
 
-/// What a piece says; an empty one is the end.
+/// A chunk or an error. An empty chunk marks the end.
 type Piece = Result<Bytes, String>;
 
 /// The reading end.
@@ -24,7 +24,7 @@ pub(super) struct Arriving {
     pieces: mpsc::Receiver<Piece>,
     now: Bytes,
     hash: Sha256,
-    /// Bytes that the manifest promises, and that did not come yet.
+    /// Bytes that the manifest declares and that have not arrived yet.
     left: u64,
     ended: bool,
 }
@@ -84,7 +84,7 @@ impl Read for Arriving {
     }
 }
 
-/// Passes a body on, until its end or the reader's. `idle` is how long to wait for the next piece.
+/// Forwards a body until it ends or the reader is dropped. `idle` is the timeout for each chunk.
 pub(super) async fn feed(
     mut body: ReplyBody,
     pieces: mpsc::Sender<Piece>,
@@ -99,13 +99,13 @@ pub(super) async fn feed(
             Ok(Some(Err(e))) => Err(broken(&chain(&e))),
             Ok(Some(Ok(frame))) => match frame.into_data() {
                 Ok(data) if !data.is_empty() => Ok(data),
-                // Trailers say nothing here.
+                // Ignore trailers.
                 _ => continue,
             },
         };
         let failed = piece.as_ref().err().cloned();
         let last = piece.as_ref().map_or(true, Bytes::is_empty);
-        // A reader that is gone has a reason of its own, and tells it.
+        // A reader that has stopped reports its own error.
         let gone = pieces.send(piece).await.is_err();
         if let Some(why) = failed {
             return Err(why);

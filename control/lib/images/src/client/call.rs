@@ -1,4 +1,4 @@
-//! What only the cluster's own registry is asked for: pushing, listing, deleting.
+//! Requests that go only to the cluster's own registry: push, list and delete.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use super::read::{Reader, SMALL_BYTES_MAX, Via};
 use crate::layout::{Layer, Manifest};
 use crate::{Digest, Reference, Version};
 
-/// One request, answer included. Half a gigabyte in that time is 2 MB/s.
+/// The timeout of a request and its response. It allows 512 MiB at about 2 MB/s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// A request under way: what is being done, and to which image, for its errors.
+/// A request in progress, with the action and image for its error messages.
 pub(super) struct Call<'a> {
     pub(super) client: &'a kube::Client,
     pub(super) about: About,
@@ -95,7 +95,7 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// The manifest under a name, with its own digest; an index stays one.
+    /// Fetches a manifest and its digest. An index is returned unresolved.
     pub(super) async fn manifest(
         &self,
         reference: &Reference,
@@ -146,7 +146,7 @@ impl Call<'_> {
     }
 }
 
-/// As it stands in a path.
+/// Encodes a tag or digest for a URL path.
 pub(super) fn encode(version: &Version) -> String {
     match version {
         Version::Tag(tag) => tag.clone(),

@@ -1,4 +1,4 @@
-//! What goes wrong with images, in sentences.
+//! Errors of image operations.
 
 use std::error::Error;
 use std::fmt;
@@ -10,14 +10,14 @@ use crate::ReferenceError;
 use crate::contents::NotWasm;
 use crate::layout::LayoutError;
 
-/// What went wrong with an image, as a sentence that names it.
+/// A failed image operation. The message names the image.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ImageError {
-    /// The name is not one.
+    /// The reference is invalid.
     #[error(transparent)]
     Reference(#[from] ReferenceError),
-    /// The name is another registry's, for what is done in the cluster's own only.
+    /// The reference names an external registry, but the operation needs the cluster's.
     #[error(
         "image {reference} is in the registry {host}, and this command works on the cluster's \
          registry: name the image {name}"
@@ -39,17 +39,17 @@ pub enum ImageError {
         /// The image.
         reference: String,
     },
-    /// Another registry does not have it, or does not tell this caller.
+    /// An external registry does not have the image, or hides it from this client.
     #[error("image {reference} is not in the registry {host}{}", hint(*known))]
     NotThere {
         /// The image.
         reference: String,
         /// The registry's host.
         host: String,
-        /// Whether credentials were shown.
+        /// Whether credentials were sent.
         known: bool,
     },
-    /// Another registry wants to know who asks, or knows and refuses.
+    /// An external registry requires credentials, or rejects them.
     #[error(
         "cannot {action} {reference}: the registry {host} refuses with {status}: {message}{}",
         hint(*known)
@@ -65,7 +65,7 @@ pub enum ImageError {
         status: StatusCode,
         /// Its explanation.
         message: String,
-        /// Whether credentials were shown.
+        /// Whether credentials were sent.
         known: bool,
     },
     /// It was pushed, and nothing in it can run here.
@@ -96,14 +96,14 @@ pub enum ImageError {
         /// Its explanation.
         message: String,
     },
-    /// The registry's answer is not what was asked for.
+    /// The registry's response is invalid.
     #[error("cannot {action} {reference}: {why}")]
     Damaged {
         /// A verb.
         action: &'static str,
         /// The image.
         reference: String,
-        /// What is wrong with the answer.
+        /// What is wrong with the response.
         why: String,
     },
     /// The registry was not reached, or the connection broke.
@@ -121,12 +121,12 @@ pub enum ImageError {
 impl ImageError {
     /// Whether other credentials might do.
     pub fn is_denied(&self) -> bool {
-        // Many registries say of what one may not see that it is not there.
+        // Many registries respond with 404 to a client that lacks access.
         matches!(self, Self::Denied { .. } | Self::NotThere { .. })
     }
 }
 
-/// What to do where nobody knew who asked.
+/// A hint for requests that were sent without credentials.
 fn hint(known: bool) -> &'static str {
     if known {
         ""
@@ -136,7 +136,7 @@ fn hint(known: bool) -> &'static str {
     }
 }
 
-/// An error with its causes, as far as they say something new.
+/// An error with its causes, omitting repeated text.
 pub(crate) fn chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
@@ -151,14 +151,14 @@ pub(crate) fn chain(error: &(dyn Error + 'static)) -> String {
     text
 }
 
-/// What is being done with which image: the beginning of every error's sentence.
+/// The action and image that error messages name.
 #[derive(Clone, Debug)]
 pub(crate) struct About {
     pub(crate) action: &'static str,
     pub(crate) reference: String,
     /// The registry's host; `None` is the cluster's own.
     pub(crate) host: Option<String>,
-    /// Whether another registry is shown credentials.
+    /// Whether credentials are sent to an external registry.
     pub(crate) known: bool,
 }
 
@@ -186,7 +186,7 @@ impl About {
         }
     }
 
-    /// The error for an answer with another status than was hoped for.
+    /// The error for a response with an unexpected status.
     pub(crate) fn refused(&self, status: StatusCode, body: &[u8]) -> ImageError {
         let (code, message) = explain(body);
         let reference = self.reference.clone();
@@ -256,5 +256,5 @@ fn explain(body: &[u8]) -> (String, String) {
     )
 }
 
-/// Of a registry's own words; some answer with whole pages.
+/// Limits a registry's error message; some respond with whole pages.
 const MESSAGE_CHARS_MAX: usize = 300;

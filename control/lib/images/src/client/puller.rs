@@ -1,4 +1,4 @@
-//! Finding images in whichever registry their names say.
+//! Finds images in the registries that their references name.
 
 use std::sync::Arc;
 
@@ -30,12 +30,12 @@ impl std::fmt::Debug for Puller {
     }
 }
 
-/// An image that was found, and what opened its registry.
+/// An image that was found, and the credential that was accepted.
 #[derive(Debug)]
 pub struct Opened {
     /// The image.
     pub found: Found,
-    /// `None` if the registry shows it to everybody, or is the cluster's.
+    /// `None` for a public image, or one in the cluster's registry.
     pub credential: Option<Credential>,
 }
 
@@ -116,12 +116,12 @@ impl Puller {
         }
     }
 
-    /// Finds an image, trying what the keyring has for it until something opens. `action` is for errors, as in
-    /// "pull image".
+    /// Finds an image, trying the keyring's credentials until one is accepted. `action` is for
+    /// errors, as in "pull image".
     ///
     /// # Errors
-    /// When the image is not there or not to be seen, holds no program for this runtime, or the registry cannot
-    /// be reached.
+    /// When the image is missing or inaccessible, holds no program for this runtime, or the
+    /// registry cannot be reached.
     pub async fn find(
         &self,
         action: &'static str,
@@ -133,10 +133,10 @@ impl Puller {
         Ok(Opened { found, credential })
     }
 
-    /// The same for an image whose files are wanted, whatever they are.
+    /// As `find`, for an image that is used only for its files.
     ///
     /// # Errors
-    /// When the image is not there or not to be seen, or the registry cannot be reached.
+    /// When the image is missing or inaccessible, or the registry cannot be reached.
     pub async fn find_files(
         &self,
         action: &'static str,
@@ -147,7 +147,7 @@ impl Puller {
         Ok((FoundFiles::select(reader, top).await?, credential))
     }
 
-    /// What a name points to, with what opened it.
+    /// Fetches the manifest that a reference names, and returns the accepted credential.
     async fn open(
         &self,
         action: &'static str,

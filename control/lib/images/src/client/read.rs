@@ -17,18 +17,20 @@ use crate::layout::{DOCKER_LIST, DOCKER_MANIFEST, Descriptor, INDEX, MANIFEST, M
 use crate::rootfs::UnpackError;
 use crate::{Digest, Version};
 
-/// Largest manifest, list or error that is read: the least that registries have to take.
+/// The largest manifest, list or error that is read: the minimum that registries must accept.
 pub(super) const SMALL_BYTES_MAX: usize = 4 << 20;
 /// Largest config or Spin description. The latter lists every file of the application.
 const DOCUMENT_BYTES_MAX: u64 = 16 << 20;
 const MANIFEST_TYPES: [&str; 4] = [MANIFEST, INDEX, DOCKER_MANIFEST, DOCKER_LIST];
-/// Until an answer begins, and between two pieces of it. How long all of it may take is the caller's to say.
+/// The timeout for the start of a response, and between its chunks. The caller limits the total
+/// time.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The body of an answer, whoever sent it. (With a boxed error, futures that wait for it could not be spawned.)
+/// The response body of either kind of registry. With a boxed error type, futures that await it
+/// could not be spawned.
 pub(super) type ReplyBody = UnsyncBoxBody<Bytes, std::io::Error>;
 
-/// The way to a registry.
+/// The connection to a registry.
 #[derive(Clone)]
 pub(super) enum Via {
     /// The cluster's own, on the API's port.
@@ -80,7 +82,7 @@ impl Reader {
         if status == StatusCode::OK {
             return Ok(response);
         }
-        // What cannot be read explains nothing; the status does.
+        // If the body cannot be read, report the status alone.
         let body = self.small(response).await.unwrap_or_default();
         Err(self.about.refused(status, &body))
     }
@@ -102,7 +104,7 @@ impl Reader {
         Ok(body.to_bytes())
     }
 
-    /// The manifest under a name, with its own digest; an index stays one.
+    /// Fetches a manifest and its digest. An index is returned unresolved.
     pub(super) async fn manifest(
         &self,
         version: &Version,
@@ -176,7 +178,7 @@ impl Reader {
         let (pieces, mut arriving) = Arriving::new(layer.size);
         let work = tokio::task::spawn_blocking(move || {
             match take(&mut arriving) {
-                // Nothing that is still to come would help.
+                // The rest of the blob cannot change this error.
                 Err(error) if !matches!(error, UnpackError::Read(_)) => Err(error),
                 taken => Ok((taken, arriving.finish())),
             }
@@ -185,7 +187,7 @@ impl Reader {
         let (taken, arrived) = worked
             .map_err(|e| self.about.damaged(e))?
             .map_err(|e| self.unpack_error(e))?;
-        // The first cause comes first: a broken connection also breaks what reads from it.
+        // Report the root cause first: a broken connection also fails the reader.
         sent.map_err(|e| self.about.damaged(e))?;
         let found = arrived.map_err(|e| self.about.damaged(e))?;
         if found != layer.digest {

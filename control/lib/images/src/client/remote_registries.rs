@@ -1,8 +1,8 @@
-//! Registries that are not the cluster's: where they are, and the way in.
+//! Connections and authentication to external registries.
 //!
-//! Over `reqwest`, and not over `oci-client`, whose protocol this is: that one reads manifests and tokens of any
-//! length into memory, keeps the credentials of one caller for the next, and lets nobody say where redirects may
-//! lead. A node pulls what anybody names, for tenants that must not use each other's secrets.
+//! This uses `reqwest` instead of `oci-client`, which reads manifests and tokens of any length into
+//! memory, reuses one caller's credentials for the next, and has no redirect policy. A node pulls
+//! arbitrary images for tenants that must not use each other's secrets.
 //!
 //! Sources: <https://github.com/opencontainers/distribution-spec/blob/main/spec.md>,
 //! <https://distribution.github.io/distribution/spec/auth/token/> (and `oauth/` beside it).
@@ -33,7 +33,7 @@ use crate::Reference;
 use crate::credentials::Credential;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Registries send their clients on to where blobs are: once, seldom twice.
+/// Registries redirect blob requests once, or rarely twice.
 const REDIRECTS_MAX: usize = 5;
 /// A token is a few kilobytes.
 const TOKEN_BYTES_MAX: usize = 256 << 10;
@@ -42,12 +42,12 @@ const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
 const RETRIES_MAX: usize = 2;
 const USER_AGENT: &str = concat!("euston/", env!("CARGO_PKG_VERSION"));
 
-/// The way to all registries of others. Clones share connections.
+/// The client for external registries. Clones share connections.
 #[derive(Clone)]
 pub(super) struct RemoteRegistries {
     /// Made on first use: reading the machine's certificates takes longer than starting a node.
     http: Arc<OnceCell<reqwest::Client>>,
-    /// `HOST[:PORT]` of registries that are spoken to without TLS.
+    /// `HOST[:PORT]` of registries that use plain HTTP.
     plain: Arc<[String]>,
     pub(super) settings: Arc<RegistrySettings>,
     throttle: Arc<Throttle>,
@@ -76,7 +76,7 @@ impl RemoteRegistries {
         is_loopback(host) || self.plain.iter().any(|p| p == host)
     }
 
-    /// A visit to one repository, as one caller.
+    /// Opens a session for one repository and credential.
     pub(super) async fn session(
         &self,
         host: &str,
@@ -124,7 +124,7 @@ fn api_host(host: &str) -> &str {
     }
 }
 
-/// Whether a registry is on this machine, where there is nobody to listen.
+/// Whether a registry is on this machine, so that its traffic cannot be intercepted.
 pub(super) fn is_loopback(host: &str) -> bool {
     let name = match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or(rest),
@@ -170,14 +170,14 @@ pub(super) fn client_builder(
         .user_agent(USER_AGENT))
 }
 
-/// What a registry gets to see of one caller.
+/// One caller's authentication state for a repository.
 pub(super) struct Session {
     http: reqwest::Client,
     base: String,
     scope: String,
     plain: bool,
     credential: Option<Credential>,
-    /// What the last challenge was answered with.
+    /// The `Authorization` header that resulted from the last challenge.
     authorization: Mutex<Option<HeaderValue>>,
     throttle: Arc<Throttle>,
 }
@@ -229,15 +229,15 @@ impl Session {
         }
         let authorization = self.authorization.lock().clone();
         if let Some(value) = authorization {
-            // It is not taken along to other hosts.
+            // The header is dropped on redirects to other hosts.
             request = request.header(AUTHORIZATION, value);
         }
         self.send(request, about).await
     }
 
-    /// A token of the place that the registry names.
+    /// Fetches a token from the realm that the challenge names.
     async fn token(&self, challenge: Challenge, about: &About) -> Result<String, ImageError> {
-        /// Some say both.
+        /// Some token servers set both fields.
         #[derive(Deserialize)]
         struct Answer {
             token: Option<String>,
@@ -287,7 +287,7 @@ impl Session {
         let body = Limited::new(response.into_body(), TOKEN_BYTES_MAX).collect();
         let body = body.await.map_err(|e| about.transport(e))?.to_bytes();
         if status != StatusCode::OK {
-            // A bad request is how some say that a password is wrong.
+            // Some token servers respond to a wrong password with 400.
             let denied = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
             let status = if denied {
                 StatusCode::UNAUTHORIZED
@@ -338,7 +338,7 @@ fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
 
-/// How a registry wants to learn who asks.
+/// A `WWW-Authenticate` challenge.
 #[derive(Debug, PartialEq, Eq)]
 enum Challenge {
     Basic,
@@ -350,12 +350,12 @@ enum Challenge {
 }
 
 impl Challenge {
-    /// The best that is offered.
+    /// The best challenge offered; Bearer is preferred to Basic.
     fn read(headers: &HeaderMap) -> Option<Self> {
         let mut basic = None;
         for value in headers.get_all(WWW_AUTHENTICATE) {
             let Ok(text) = value.to_str() else { continue };
-            // What follows after something unreadable is unreadable too.
+            // Parsing cannot resume after a malformed challenge.
             for challenge in ChallengeParser::new(text).map_while(Result::ok) {
                 let get = |name: &str| {
                     let mut params = challenge.params.iter();

@@ -1,4 +1,4 @@
-//! Errors as the distribution specification spells them.
+//! Errors in the format of the distribution specification.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -12,7 +12,7 @@ use super::route::RouteError;
 use super::uploads::AppendError;
 use crate::{Digest, Version};
 
-/// An answer with `{"errors": [{code, message}]}` as its body.
+/// A response with `{"errors": [{code, message}]}` as its body.
 #[derive(Debug)]
 pub(super) struct OciError {
     status: StatusCode,
@@ -98,7 +98,7 @@ impl OciError {
         Self::new(StatusCode::FORBIDDEN, "DENIED", message)
     }
 
-    /// Nothing is wrong with the request: another time, or another server, may do it.
+    /// A temporary failure: a retry or another server may succeed.
     pub(super) fn unavailable(message: String) -> Self {
         let message = format!("{message}; try again in a moment");
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", message)
@@ -114,7 +114,7 @@ impl OciError {
         }
     }
 
-    /// What the index said about the repository `name`.
+    /// Converts an index error for the repository `name`.
     pub(super) fn index(name: &str, error: IndexError) -> Self {
         let sentence = index_sentence(&error);
         match error {

@@ -189,11 +189,11 @@ impl Registry {
         Ok(created(&format!("/v2/{name}/manifests/{digest}"), digest))
     }
 
-    /// Sees to it that a manifest, and all that it refers to, is on this server and on most of
-    /// all, and stays there until the index says that it is used.
+    /// Stores a manifest and everything that it refers to on this server and on a majority, where
+    /// they are kept until the index refers to them.
     async fn place(&self, digest: Digest, bytes: &[u8], entry: &Entry) -> Result<(), OciError> {
         let (copies, limits) = (&self.inner.copies, &self.inner.limits);
-        // By the clock that goes on while the machine sleeps, as the age of blobs does.
+        // Wall-clock time, which advances during suspend, as the age of blobs does.
         let began = SystemTime::now();
         copies.store(digest, bytes).await?;
         let mut needed = BTreeSet::from([digest]);
@@ -213,7 +213,7 @@ impl Registry {
             let max = limits.push_max;
             OciError::unavailable(format!("the other servers took longer than {max:?}"))
         })??;
-        // What was promised to stay must not have become old before the index refers to it.
+        // The blobs' grace period must not expire before the index refers to them.
         if began.elapsed().is_ok_and(|took| took < limits.grace / 2) {
             return Ok(());
         }

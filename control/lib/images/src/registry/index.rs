@@ -1,4 +1,4 @@
-//! Which tags and manifests each repository has: the catalogue, understood.
+//! A typed view of the catalogue: the tags and manifests of each repository.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
@@ -11,21 +11,21 @@ use super::catalog::{Catalog, CatalogError, Stored, Swap};
 use super::repository::{Push, Repository};
 use crate::{Digest, Version};
 
-/// For one answer of the catalogue: more than the replicated store takes before it gives up by itself.
+/// The timeout of a catalogue operation; longer than the replicated store's own.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
-/// For one change, however many others change the same repository. Each time that somebody else was
-/// faster one change happened, so this many seconds are thousands of pushes.
+/// The timeout of one change, including retries after conflicts. Each conflict means that another
+/// change succeeded, so this allows for thousands of concurrent pushes.
 const CHANGE_MAX: Duration = Duration::from_secs(30);
 /// Images that a message about a blob names. Further ones are counted.
 const NAMED_MAX: usize = 10;
 
-/// Why the index did not answer, or did not change.
+/// Why the index could not be read or changed.
 #[derive(Debug)]
 pub(super) enum IndexError {
     Catalog(CatalogError),
-    /// A repository's content cannot be understood.
+    /// A repository's content cannot be decoded.
     Damaged(String, io::Error),
-    /// A repository holds as many manifests as it may: so many.
+    /// A repository has reached this limit of manifests.
     Full(usize),
     /// An index lists this manifest, which its repository does not have.
     UnknownPart(Digest),
@@ -40,7 +40,7 @@ impl From<CatalogError> for IndexError {
 pub(super) struct Index {
     catalog: Arc<dyn Catalog>,
     manifests_max: usize,
-    /// What was understood last, by version. As many as there are repositories.
+    /// The last decoded content of each repository, with its version.
     understood: Mutex<HashMap<String, (u64, Arc<Repository>)>>,
 }
 
@@ -184,7 +184,7 @@ impl Index {
         self.change(name, join).await.map(drop)
     }
 
-    /// Replaces a repository by what `edit` makes of it; false if that is nothing new.
+    /// Replaces a repository with the result of `edit`; false if that is `None`.
     async fn change(
         &self,
         name: &str,
@@ -211,7 +211,7 @@ impl Index {
         Ok(answer("reading all entries", self.catalog.load()).await?)
     }
 
-    /// Decodes what was not decoded before.
+    /// Decodes a repository, unless this version is cached.
     fn understand(&self, name: &str, stored: &Stored) -> Result<Arc<Repository>, IndexError> {
         if let Some((version, repository)) = self.lock().get(name)
             && *version == stored.version
@@ -234,7 +234,7 @@ impl Index {
     }
 }
 
-/// The catalogue's answer, within bounds.
+/// Awaits a catalogue operation, with a timeout.
 async fn answer<T>(
     what: &str,
     asked: impl Future<Output = Result<T, CatalogError>>,

@@ -149,7 +149,7 @@ struct Inner {
     limits: Limits,
     copies: Arc<Copies>,
     index: Arc<Index>,
-    /// Places for manifests being pushed.
+    /// Permits for concurrent manifest pushes.
     pushes: Semaphore,
     _upkeep: AbortOnDropHandle<()>,
     _scrub: AbortOnDropHandle<()>,
@@ -265,8 +265,8 @@ impl Registry {
         }
     }
 
-    /// Everything under `/v2`, to be merged into the API server's router. Who may do what is
-    /// decided in front of it.
+    /// The routes under `/v2`, to be merged into the API server's router. The caller must authorize
+    /// requests.
     pub fn router(&self) -> axum::Router {
         http::router(self.clone())
     }

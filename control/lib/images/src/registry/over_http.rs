@@ -1,4 +1,4 @@
-//! Other servers, reached over HTTP at the door that [`super::peer_api`] opens.
+//! The HTTP client for [`super::peer_api`] on other servers.
 
 use std::error::Error;
 
@@ -18,10 +18,10 @@ use crate::Digest;
 pub type SiblingBody =
     http_body_util::combinators::UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;
 
-/// So much of an error's text is read.
+/// The most bytes of an error response that are read.
 const ERROR_BYTES_MAX: usize = 4 << 10;
 
-/// Siblings named by their base address (`https://10.0.0.2:6443`).
+/// Peers, identified by their base URL (`https://10.0.0.2:6443`).
 pub struct HttpSiblings<L, S> {
     list: L,
     send: S,
@@ -34,8 +34,8 @@ impl<L, S> std::fmt::Debug for HttpSiblings<L, S> {
 }
 
 impl<L, S> HttpSiblings<L, S> {
-    /// Uses the addresses that `list` answers with (see [`RegistryPeers::list`]), and sends requests, whose
-    /// URIs are absolute, with `send`, which shows the certificate of a server.
+    /// `list` returns the peers' addresses (see [`RegistryPeers::list`]). `send` sends requests,
+    /// whose URIs are absolute, with this server's client certificate.
     pub fn new(list: L, send: S) -> Self {
         Self { list, send }
     }

@@ -26,11 +26,11 @@ use super::route::{self, Route};
 use super::upload_api::{self, FORWARDED};
 use crate::Digest;
 
-/// Blobs that are received at one time. One more waits for as long as a server may take to answer,
-/// and is then refused; the sender tries again or turns to others.
+/// Blobs received concurrently. A further one waits up to the peer timeout and is then rejected;
+/// the sender retries or uses other servers.
 const RECEIVING_MAX: usize = 16;
 
-/// The path of a blob at the door.
+/// The path of a blob in the peer API.
 pub(super) fn path(digest: &Digest) -> String {
     format!("/euston/v1/blobs/sha256/{}", digest.hex())
 }
@@ -42,7 +42,7 @@ struct PeerApi {
     receiving: Arc<Semaphore>,
 }
 
-/// The routes, for requests that `may` lets in.
+/// The routes, for requests that `may` allows.
 pub(super) fn router(
     copies: Arc<Copies>,
     may: impl Fn(&Extensions) -> bool + Send + Sync + 'static,

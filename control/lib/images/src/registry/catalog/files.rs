@@ -1,4 +1,4 @@
-//! The catalogue of a registry of one server: a file per repository, all of them in memory.
+//! The catalogue of a single-server registry: one file per repository, cached in memory.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -23,7 +23,7 @@ pub(in crate::registry) struct Kept {
     text: Bytes,
 }
 
-/// The files in `dir`, all of which can be understood.
+/// Reads the repository files in `dir`. Fails if one is invalid.
 pub(in crate::registry) fn kept(dir: &Path) -> Result<Vec<Kept>, OpenError> {
     fs::create_dir_all(dir).map_err(OpenError::at("create", dir))?;
     let mut kept = Vec::new();
@@ -50,10 +50,10 @@ pub(in crate::registry) fn kept(dir: &Path) -> Result<Vec<Kept>, OpenError> {
     Ok(kept)
 }
 
-/// See the module.
+/// A catalogue stored in a directory.
 pub(in crate::registry) struct Files {
     dir: PathBuf,
-    /// With the last version that was given out. Its lock orders the writes.
+    /// The last version assigned, and the repositories. The lock serializes writes.
     repositories: RwLock<(u64, BTreeMap<String, Stored>)>,
     changes: watch::Sender<u64>,
 }

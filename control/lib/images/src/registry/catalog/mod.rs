@@ -1,4 +1,4 @@
-//! Where it is written down which repositories there are, and what each holds.
+//! The storage interface for repositories and their contents.
 
 mod files;
 
@@ -14,13 +14,13 @@ pub(super) use files::{Files, Kept, kept};
 /// A repository as the catalogue has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
-    /// Names this content of this repository: never 0, and never used twice for one repository.
+    /// Identifies this content: never 0, and never reused within a repository.
     pub version: u64,
-    /// The content, which means nothing to a catalogue.
+    /// The content, which is opaque to the catalogue.
     pub value: Bytes,
 }
 
-/// What became of a [`Catalog::swap`].
+/// The result of a [`Catalog::swap`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Swap {
     /// It happened.
@@ -29,10 +29,10 @@ pub enum Swap {
     Moved,
 }
 
-/// Why a catalogue did not do what was asked.
+/// Why a catalogue operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CatalogError {
-    /// It cannot be reached, or did not answer. A [`Catalog::swap`] may still have happened, or happen.
+    /// It is unreachable or did not respond. A [`Catalog::swap`] may still take effect.
     #[error("{0}")]
     Unavailable(String),
     /// It has no room for this.
@@ -43,10 +43,10 @@ pub enum CatalogError {
     Disk(#[from] io::Error),
 }
 
-/// The index of a registry: a value per repository. All servers of a cluster see the same one.
+/// The index of a registry: one value per repository, shared by all servers of a cluster.
 ///
-/// Every answer is linearizable: it shows each swap that was answered before the question, on whatever server.
-/// Implementations need not bound their time, the registry does.
+/// Operations are linearizable: a read reflects every swap that completed before it, on any server.
+/// Implementations need no timeouts; the registry applies them.
 #[async_trait]
 pub trait Catalog: Send + Sync + 'static {
     /// One repository; `None` if there is no such.

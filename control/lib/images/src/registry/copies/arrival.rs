@@ -1,4 +1,4 @@
-//! A blob on its way to this server, and the clients that read it meanwhile.
+//! Fetches a blob from another server, and streams it to clients meanwhile.
 
 use std::io::{self, SeekFrom};
 use std::path::PathBuf;
@@ -19,27 +19,27 @@ use crate::Digest;
 use crate::registry::blobs::READ_BYTES;
 use crate::registry::siblings::SiblingError;
 
-/// The end of a blob that readers do not get before its digest was checked. So a wrong blob never
-/// arrives whole, and one that is not larger than this is not begun before all of it is known to be right.
+/// The tail of a blob that is withheld from readers until the digest is verified. A corrupt blob is
+/// thus never delivered in full, and a blob up to this size is verified before any of it is sent.
 const HELD_BACK_BYTES: u64 = 4 << 20;
-/// Blobs that are looked for or arrive at one time. One more is told to come back.
+/// Blobs that are searched for or fetched concurrently. Further requests are told to retry.
 const ARRIVALS_MAX: usize = 1024;
 
-/// How far a blob is.
+/// The progress of a fetch.
 #[derive(Clone, Debug)]
 pub(super) enum Arrival {
-    /// Nobody has begun to send it.
+    /// No server has started sending it.
     Awaited,
-    /// The try `attempt` has written so much of it.
+    /// Attempt number `attempt` has written `written` bytes.
     Coming {
         attempt: u32,
         path: Arc<PathBuf>,
         size: u64,
         written: u64,
     },
-    /// It is one of this server's blobs; the try that brought it, if one was needed.
+    /// It is stored locally. `attempt` is the attempt that fetched it, if one was needed.
     Here { attempt: Option<u32> },
-    /// It will not come.
+    /// The fetch failed.
     Missing(Missing),
 }
 
@@ -67,8 +67,8 @@ impl Copies {
         }
     }
 
-    /// A blob for reading, wherever it is. If it is elsewhere, it also comes here, even if the
-    /// reader loses interest.
+    /// Opens a blob from any server. A remote blob is also copied here, even if the reader is
+    /// dropped.
     pub(in crate::registry) async fn read(
         self: &Arc<Self>,
         digest: Digest,
@@ -91,7 +91,7 @@ impl Copies {
                     size,
                     written,
                 } if written > HELD_BACK_BYTES => {
-                    // It may have gone since; then the next state says why.
+                    // The file may have been removed since; the next state then gives the reason.
                     if let Ok(file) = File::open(path.as_ref()).await {
                         let reader = Reader {
                             file,
@@ -107,7 +107,7 @@ impl Copies {
                 }
                 Arrival::Awaited | Arrival::Coming { .. } => {}
             }
-            // Bounded by what bounds the task that changes it.
+            // The timeouts of the fetching task bound this wait.
             arrival.changed().await.map_err(|_| cut_off())?;
         }
     }
@@ -120,7 +120,7 @@ impl Copies {
         }))
     }
 
-    /// Has the blob brought here by a task, or follows the one that does it already.
+    /// Starts a task that fetches the blob, or subscribes to the running one.
     fn begin(self: &Arc<Self>, digest: Digest) -> watch::Receiver<Arrival> {
         let mut arriving = self.arriving.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(arrival) = arriving.get(&digest) {
@@ -145,7 +145,7 @@ impl Copies {
         arrival
     }
 
-    /// Tries one holder after the other. Answers with the number of the try that succeeded.
+    /// Tries each server that has the blob. Returns the number of the successful attempt.
     async fn obtain(
         &self,
         digest: Digest,
@@ -232,7 +232,7 @@ impl Copies {
     }
 }
 
-/// A place among the arriving blobs, free again when this is dropped.
+/// An entry in the map of running fetches; removed on drop.
 struct Entry(Arc<Copies>, Digest);
 
 impl Drop for Entry {

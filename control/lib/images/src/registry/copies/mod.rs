@@ -1,5 +1,4 @@
-//! This server's blobs and those of its siblings, as one: found wherever they are, and copied to
-//! where they have to be.
+//! Finds and replicates blobs across this server and its peers.
 
 mod arrival;
 mod search;
@@ -23,21 +22,20 @@ use super::uploads::Uploads;
 use crate::Digest;
 use arrival::Arrival;
 
-/// Blobs that come from other servers at one time: enough to fill a disk's queue, few enough that
-/// each is fast. One more waits for as long as a client's silence is borne, then fails and is asked
-/// for again.
+/// Concurrent transfers from other servers: enough to fill a disk's queue, few enough that each is
+/// fast. A further one waits up to the client idle timeout, then fails and is retried.
 const TRANSFERS_MAX: usize = 8;
 
-/// See the module.
+/// The local blobs, and access to those of the peers.
 pub(super) struct Copies {
     pub(super) blobs: Blobs,
     pub(super) uploads: Uploads,
     pub(super) limits: Limits,
     pub(super) siblings: Arc<dyn RegistryPeers>,
-    /// What the index referred to when it was read last: if such a blob is not found, a server
+    /// The blobs that the index referred to when it was last read. If one is not found, a server
     /// that has it is down.
     referenced: RwLock<Arc<HashSet<Digest>>>,
-    /// Blobs on their way here, so that none comes twice at a time.
+    /// Running fetches, so that a blob is not fetched twice concurrently.
     arriving: Mutex<HashMap<Digest, watch::Receiver<Arrival>>>,
     transfers: Semaphore,
 }
@@ -72,7 +70,7 @@ impl Copies {
         self.blobs.adopt(file, found).await
     }
 
-    /// The size of a blob, wherever it is; its holder keeps it for as long as an unused blob is kept.
+    /// The size of a blob on any server. This restarts the blob's grace period there.
     pub(super) async fn size(&self, digest: Digest, effort: Effort) -> Result<u64, Missing> {
         match self.blobs.keep(&digest).await? {
             Some(size) => Ok(size),
@@ -95,7 +93,7 @@ impl Copies {
             .contains(digest)
     }
 
-    /// Another server's answer to a question, within bounds.
+    /// Awaits another server's response, with a timeout.
     pub(super) async fn answer<T>(
         &self,
         limit: Duration,
@@ -106,7 +104,7 @@ impl Copies {
             .unwrap_or_else(|_| Err(SiblingError::new(format!("no response within {limit:?}"))))
     }
 
-    /// For a whole blob to come or go: the time of slow answers, and a second for each MiB.
+    /// The timeout of a whole transfer: twice the peer timeout, plus a second per MiB.
     fn transfer_max(&self, bytes: u64) -> Duration {
         self.limits.sibling_idle * 2 + Duration::from_secs(bytes >> 20)
     }

@@ -17,7 +17,8 @@ use crate::registry::siblings::SiblingError;
 pub(in crate::registry) enum Missing {
     /// There is none.
     Nowhere,
-    /// A server that may have it could not be asked, or did not give it. Says which and why.
+    /// A server that may have it was unreachable or failed to send it. The text names the server
+    /// and the cause.
     Unreachable(String),
 }
 
@@ -37,25 +38,25 @@ pub(in crate::registry) enum Effort {
     Majority,
 }
 
-/// What the servers said so far.
+/// The responses so far.
 #[derive(Debug)]
 struct Tally {
-    /// All of them, this one among them.
+    /// The number of servers, including this one.
     servers: usize,
     /// Those that do not have it.
     without: usize,
-    /// Those that did not say, or did not give what they said they had.
+    /// The errors of servers that did not respond, or failed to send the blob.
     failed: Vec<String>,
     /// Whether the index refers to it, so that some server has it.
     referenced: bool,
 }
 
 impl Tally {
-    /// What is clear by now, or what the rest is unlikely to change.
+    /// The result, if it is certain or the remaining responses are unlikely to change it.
     ///
-    /// A blob that nothing refers to is given up soon after most servers said that they do not have it: a
-    /// client that asks before it pushes shall not wait long for a server that is down. One that is
-    /// referred to exists, so that "no" would be wrong.
+    /// An unreferenced blob counts as missing once a majority lacks it, so that a client's check
+    /// before a push does not wait long for a server that is down. A referenced blob exists, so
+    /// that shortcut would be wrong.
     fn verdict(&self, all_answered: bool) -> Option<Missing> {
         let most = self.without >= majority(self.servers);
         if !self.referenced && most || all_answered && self.failed.is_empty() {
@@ -76,16 +77,16 @@ pub(in crate::registry) struct Holder {
 
 type Answer = (String, Result<Option<u64>, SiblingError>);
 
-/// All other servers, being asked.
+/// A search in progress on all other servers.
 pub(super) struct Search<'a> {
     asked: FuturesUnordered<BoxFuture<'a, Answer>>,
     tally: Tally,
-    /// For those who have not answered yet, when their answer is unlikely to matter.
+    /// How long to wait for remaining responses that are unlikely to matter.
     patience: Duration,
 }
 
 impl Copies {
-    /// Asks every other server at once. This one does not have it.
+    /// Queries all other servers concurrently for a blob that this one lacks.
     pub(super) fn search(&self, digest: Digest, effort: Effort) -> Search<'_> {
         let siblings = self.siblings.list();
         let tally = Tally {
@@ -113,7 +114,7 @@ impl Copies {
 }
 
 impl Search<'_> {
-    /// The next server that has it, in the order of their answers.
+    /// The next server that has the blob, in order of response.
     pub(super) async fn next(&mut self) -> Result<Holder, Missing> {
         loop {
             let verdict = self.tally.verdict(self.asked.is_empty());
@@ -133,7 +134,7 @@ impl Search<'_> {
         }
     }
 
-    /// A server that has it did not give it.
+    /// Records that a server failed to send a blob that it has.
     pub(super) fn failed(&mut self, sibling: &str, why: &SiblingError) {
         self.tally.failed.push(format!("{sibling}: {why}"));
     }

@@ -1,4 +1,4 @@
-//! Blobs are brought to enough servers before anything refers to them.
+//! Replicates blobs to a majority of servers before the index refers to them.
 
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
@@ -20,10 +20,9 @@ pub(in crate::registry) struct TooFew {
 }
 
 impl Copies {
-    /// Returns once more than half of all servers have each of these blobs, and keep it for as
-    /// long as an unused blob is kept. This server has them all. Takes as long as the slowest server
-    /// that is needed; the caller bounds it. What is under way to others is then broken off:
-    /// they fetch it when they see that it is referred to.
+    /// Returns once a majority of servers has each of these blobs and keeps it for the grace
+    /// period. This server must have them all. The caller applies a timeout. Transfers to the
+    /// remaining servers are then cancelled; those fetch the blobs once the index refers to them.
     pub(in crate::registry) async fn spread(&self, digests: &[Digest]) -> Result<(), TooFew> {
         let siblings = self.siblings.list();
         let servers = siblings.len() + 1;
@@ -51,7 +50,7 @@ impl Copies {
         Ok(())
     }
 
-    /// Sees to it that a server has all of these blobs.
+    /// Sends a server those of the blobs that it lacks.
     async fn give(&self, sibling: &str, digests: &[Digest]) -> Result<(), SiblingError> {
         let disk = |e| SiblingError::new(format!("a blob cannot be read here: {e}"));
         for digest in digests {

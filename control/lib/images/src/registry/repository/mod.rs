@@ -16,7 +16,7 @@ const PUSHED_TAG: &str = "_pushed.";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Repository {
-    /// Of what is kept.
+    /// The version of the stored format.
     version: u32,
     pub(super) tags: BTreeMap<String, Digest>,
     pub(super) manifests: BTreeMap<Digest, Entry>,
