@@ -84,7 +84,7 @@ pub enum ImageError {
         /// What it is instead.
         source: NotWasm,
     },
-    /// The registry answered with an error.
+    /// The registry responded with an error.
     #[error("cannot {action} {reference}: the registry responded with {status}: {message}")]
     Refused {
         /// A verb.

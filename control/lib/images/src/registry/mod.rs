@@ -9,10 +9,10 @@
 //! A blob becomes visible by a rename after an fsync, a manifest by the atomic replacement of its
 //! repository's entry in the index. Source: <https://github.com/opencontainers/distribution-spec/blob/main/spec.md>.
 //!
-//! Where several servers are one registry, the index is a [`Catalog`] that they share, and each
-//! has a folder of blobs. A push is answered when more than half of the [`RegistryPeers`] and this server
-//! have its blobs, and the index refers to them; the other servers fetch them afterwards (`upkeep`), or
-//! earlier if they are asked for one (`copies`). An upload stays where it began, and the other servers forward its
+//! In a cluster, the servers share a [`Catalog`] as the index, and each has a folder of blobs. A
+//! push is acknowledged once a majority of the servers ([`RegistryPeers`] and this one) has its
+//! blobs and the index refers to them. The others fetch them afterwards (`upkeep`), or on demand
+//! (`copies`). An upload stays on the server where it began, and the other servers forward its
 //! requests (`upload_api`).
 //!
 //! A blob is verified before it is used (`blobs`) and in the background (`scrub`). A damaged file is removed, and from
@@ -74,8 +74,9 @@ pub struct Limits {
     pub blob_bytes_max: u64,
     /// Largest manifest. Default 4 MiB, the least that the specification asks for.
     pub manifest_bytes_max: usize,
-    /// Unfinished uploads of blobs. One more replaces the upload that has been idle longest, or is answered 429 if
-    /// none can be replaced. It also limits the manifests that are pushed at one time, to at most 64. Default 1,024.
+    /// Unfinished uploads of blobs. One more replaces the upload that has been idle longest, or
+    /// gets 429 if none can be replaced. It also limits concurrent manifest pushes, to at most 64.
+    /// Default 1,024.
     pub uploads_max: usize,
     /// An upload that received nothing for so long is forgotten. Default 15 minutes.
     pub upload_idle: Duration,
@@ -86,7 +87,8 @@ pub struct Limits {
     /// A blob that no manifest refers to may belong to a push that is under way; it stays for so long
     /// after it was last needed. A manifest that was pushed by digest is not pruned for as long. Default 1 hour, far more than [`Limits::push_max`].
     pub grace: Duration,
-    /// How long to wait for another server's answer, or for the next piece of a blob from it. Default 5 s.
+    /// The timeout for another server's response, and for each chunk of a blob from it. Default 5
+    /// s.
     pub sibling_idle: Duration,
     /// How long a push may take to bring its blobs to enough servers. What was copied until then stays, so that
     /// the next try goes on from there. Default 200 s, so that clients that wait for 4 minutes learn the reason.
@@ -271,9 +273,10 @@ impl Registry {
         http::router(self.clone())
     }
 
-    /// Where the other servers exchange blobs and forward uploads (below `/euston/v1`; [`HttpSiblings`] is
-    /// the other end), to be merged into the API server's router. `may` says, by a request's extensions,
-    /// whether it comes from a server of the cluster; others are answered 403.
+    /// The routes through which other servers exchange blobs and forward uploads (below
+    /// `/euston/v1`; [`HttpSiblings`] is the client), to be merged into the API server's router.
+    /// `may` decides from a request's extensions whether it comes from a server of the cluster;
+    /// others get 403.
     pub fn sibling_router(
         &self,
         may: impl Fn(&::http::Extensions) -> bool + Send + Sync + 'static,

@@ -1,10 +1,11 @@
-//! Where the other servers of the cluster ask for blobs, bring them, and continue uploads that began here.
+//! The routes through which other servers fetch and send blobs, and continue uploads that began
+//! here.
 //!
 //! ```text
 //! GET, HEAD, PUT                 /euston/v1/blobs/sha256/HEX
 //! HEAD, GET, PATCH, PUT, DELETE  /euston/v1/uploads/v2/NAME/blobs/uploads/ID
 //! ```
-//! It answers from this server's disk alone, so that servers never ask each other in circles.
+//! They use only this server's disk, so that requests between servers cannot loop.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The other servers of a cluster, as far as the registry needs them.
+//! The registry's interface to the other servers of a cluster.
 
 use async_trait::async_trait;
 use axum::body::Body;
@@ -11,7 +11,7 @@ use crate::Digest;
 /// The content of a blob as it arrives.
 pub type BlobStream = BoxStream<'static, Result<Bytes, SiblingError>>;
 
-/// Why another server did not do what was asked. Its message completes the sentence "server X: ...".
+/// Why a request to another server failed. Its message completes the sentence "server X: ...".
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct SiblingError(String);
@@ -23,32 +23,32 @@ impl SiblingError {
     }
 }
 
-/// The other servers. They are trusted to mean well, not to be right: what they send is checked.
+/// The other servers. They are assumed not to be malicious, but the data they send is verified.
 ///
-/// Implementations need not bound their time, the registry does.
+/// Implementations need no timeouts; the registry applies them.
 #[async_trait]
 pub trait RegistryPeers: Send + Sync + 'static {
     /// Every other server of the cluster, whether it is running or not. A blob counts as safe when
     /// more than half of these and this one have it, so leaving one out weakens that promise.
     fn list(&self) -> Vec<String>;
 
-    /// The size of a blob that the server has, and then keeps for as long as an unused blob is kept.
+    /// The size of a blob, if the server has it. This restarts the blob's grace period there.
     ///
     /// # Errors
-    /// When the server did not answer.
+    /// When the server did not respond.
     async fn has(&self, sibling: &str, digest: Digest) -> Result<Option<u64>, SiblingError>;
 
-    /// The blob from there with its size; `None` if the server does not have it.
+    /// Fetches a blob and its size; `None` if the server does not have it.
     ///
     /// # Errors
-    /// When the server did not answer; in the stream, when it broke off.
+    /// When the server did not respond; in the stream, when the transfer was interrupted.
     async fn fetch(
         &self,
         sibling: &str,
         digest: Digest,
     ) -> Result<Option<(u64, BlobStream)>, SiblingError>;
 
-    /// Gives the server a blob of `size` bytes. It has it for good when this returns.
+    /// Sends the server a blob of `size` bytes. It is durable there when this returns.
     ///
     /// # Errors
     /// When the server did not take it.
@@ -75,7 +75,7 @@ pub trait RegistryPeers: Send + Sync + 'static {
     }
 }
 
-/// The siblings of the only server.
+/// The empty set of peers of a single server.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoPeers;
 

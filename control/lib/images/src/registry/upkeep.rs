@@ -1,8 +1,8 @@
-//! What a server does on its own: fetches the blobs that it lacks, removes those that nobody
-//! uses, and once takes over an index that was kept in files.
+//! Background maintenance: fetches missing blobs, removes unused ones, and migrates a file-based
+//! index once.
 //!
-//! Level-driven: each round looks at everything anew. A change of the index, a damaged blob, a retry
-//! that is due or the clock begins the next one.
+//! Level-triggered: each round examines everything. An index change, a damaged blob, a due retry or
+//! a timer starts the next one.
 
 use std::collections::HashMap;
 use std::fs;
@@ -21,13 +21,13 @@ use super::index::{Index, IndexError};
 use super::repository::Repository;
 use crate::Digest;
 
-/// Unused blobs become old without anybody telling, so they are looked for at least this often.
+/// The longest interval between rounds, because no event signals the end of a blob's grace period.
 const ROUND_EVERY: Duration = Duration::from_secs(10 * 60);
 /// After a round that failed as a whole, since the index could not be read.
 const ROUND_AGAIN: Duration = Duration::from_secs(5);
 /// Between rounds, so that a burst of pushes is one round.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
-/// Blobs copied at one time: a new server fills up beside its other work.
+/// Blobs copied concurrently. Few, because a new server serves requests while it catches up.
 const COPIES_AT_ONCE: usize = 2;
 /// Blobs copied in one round, so that the next one sees what has changed meanwhile.
 const COPIES_PER_ROUND: usize = 64;
@@ -35,7 +35,7 @@ const COPIES_PER_ROUND: usize = 64;
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// Why one file of the old index was not taken over.
+/// Why a file of the old index was not migrated.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TakeOverError {
     #[error("{0}")]
@@ -52,17 +52,17 @@ impl From<IndexError> for TakeOverError {
     }
 }
 
-/// See the module.
+/// The state of the maintenance task.
 pub(super) struct Upkeep {
     pub(super) index: Arc<Index>,
     pub(super) copies: Arc<Copies>,
     pub(super) catalog: Arc<dyn Catalog>,
-    /// Files of the old index that are still to be taken over.
+    /// Files of the old index that are still to be migrated.
     pub(super) kept: Vec<Kept>,
 }
 
 impl Upkeep {
-    /// Goes on until it is dropped.
+    /// Runs until it is dropped.
     pub(super) async fn run(mut self) {
         let mut changes = self.catalog.changes();
         let mut backlog = Backlog::default();
@@ -94,9 +94,10 @@ impl Upkeep {
         }
     }
 
-    /// Looks once. Answers how long the next look may wait.
+    /// Runs one round, and returns the longest wait before the next.
     async fn round(&self, backlog: &mut Backlog) -> Result<Duration, String> {
-        // Whoever relied on a blob since then may have referred to it since the index was read.
+        // Taken before the index is read: a blob touched after this may have a reference that the
+        // read missed.
         let began = SystemTime::now();
         let references = self.index.references().await;
         let references = Arc::new(references.map_err(|e| index_sentence(&e))?);
@@ -125,7 +126,7 @@ impl Upkeep {
         Ok(if more { Duration::ZERO } else { next })
     }
 
-    /// Takes over what is left of an index in files. What fails is tried again in the next round.
+    /// Migrates the rest of a file-based index. Failures are retried in the next round.
     async fn take_over(&mut self) {
         for kept in std::mem::take(&mut self.kept) {
             if let Err(error) = take_over(&self.index, &self.copies, &kept).await {
@@ -175,11 +176,11 @@ pub(super) async fn take_over(
     Ok(())
 }
 
-/// When to try which of the missing blobs again. As large as the set of those that are missing.
+/// The retry schedule of missing blobs. It has at most one entry per missing blob.
 #[derive(Default)]
 struct Backlog {
     failed: HashMap<Digest, (Instant, Duration)>,
-    /// Whether it was said that something cannot be copied.
+    /// Whether a failure to copy has been logged.
     complained: bool,
 }
 
@@ -253,7 +254,7 @@ mod tests {
             backlog.tried(one, failure(), at(1));
         }
         assert_eq!(backlog.wait(at(1)), RETRY_MAX);
-        // It came by another way.
+        // The blob is no longer missing.
         assert!(backlog.due(Vec::new(), at(2)).is_empty());
         assert_eq!(backlog.due(vec![one], at(2)), [one]);
     }

@@ -35,7 +35,7 @@ pub(super) async fn begin(
     query: &Query,
     body: Body,
 ) -> Result<Response, OciError> {
-    // Blobs are shared by all repositories, so mounting is finding.
+    // All repositories share blobs, so a mount only checks that the blob exists.
     if let Some(mount) = &query.mount {
         let digest = parse_digest(mount)?;
         if copies.blobs.keep(&digest).await?.is_some() {

@@ -1,4 +1,4 @@
-//! Uploads under way: a file that grows, and the digest of what it holds so far.
+//! Uploads in progress: a growing file and its running digest.
 
 use std::collections::HashMap;
 use std::fs;
@@ -20,7 +20,7 @@ use crate::Digest;
 /// When there is no room for another upload, one of the same repository is discarded only if it has been idle for so long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 
-/// A file that goes away with this, unless it is moved elsewhere before.
+/// A temporary file, removed on drop unless it was moved.
 pub(super) struct Scratch(PathBuf);
 
 impl Scratch {
@@ -30,7 +30,7 @@ impl Scratch {
 }
 
 impl Drop for Scratch {
-    /// If it fails, opening the registry next time does it.
+    /// If removal fails, the next start removes the file.
     fn drop(&mut self) {
         remove(&self.0);
     }
@@ -45,7 +45,7 @@ pub(super) struct Upload {
     size: u64,
 }
 
-/// Why bytes were not taken.
+/// Why an append failed.
 #[derive(Debug)]
 pub(super) enum AppendError {
     /// Larger than the bound, in bytes.
@@ -91,8 +91,8 @@ impl Upload {
         self.size
     }
 
-    /// Appends a request body, so that there are at most `bytes_max`, each piece of which is waited for for `idle`.
-    /// What was written before an error stays, and is counted.
+    /// Appends a request body, up to a total size of `bytes_max`. `idle` is the timeout for each
+    /// chunk. Bytes written before an error are kept and counted.
     pub(super) async fn append(
         &mut self,
         body: Body,
@@ -179,7 +179,7 @@ impl Slot {
     }
 }
 
-/// Every upload under way, by id.
+/// All uploads in progress, by id.
 pub(super) struct Uploads {
     dir: PathBuf,
     limits: Limits,
@@ -246,7 +246,7 @@ impl Uploads {
         Ok(Some((id, upload)))
     }
 
-    /// A file for bytes that arrive in one go, without an id by which a client could come back.
+    /// An upload without an id, for content that arrives in one request and cannot be resumed.
     pub(super) async fn scratch(&self) -> io::Result<Upload> {
         Upload::create(self.dir.join(uuid::Uuid::new_v4().to_string())).await
     }

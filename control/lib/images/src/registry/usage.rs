@@ -32,12 +32,12 @@ pub trait Usage: Send + Sync + 'static {
     /// Every digest that is in use. It may include others.
     ///
     /// # Errors
-    /// When the answer would be incomplete.
+    /// When the result would be incomplete.
     async fn digests(&self) -> Result<HashSet<Digest>, UsageError>;
 
     /// The objects that use an image, as a phrase for the client; `None` if there are none.
     ///
     /// # Errors
-    /// When the answer would be incomplete.
+    /// When the result would be incomplete.
     async fn users(&self, image: &ImageNames) -> Result<Option<String>, UsageError>;
 }

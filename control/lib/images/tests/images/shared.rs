@@ -19,7 +19,7 @@ use support::{
 
 const LAYER: &[u8] = b"\0asm\x01\0\0\0";
 
-/// For tests in which nobody hangs: a server that is slow, since the machine is, must not count as down.
+/// For tests without a hanging server: one that is slow on a busy machine must not count as down.
 fn limits() -> Limits {
     Limits {
         sibling_idle: Duration::from_secs(60),
@@ -27,7 +27,7 @@ fn limits() -> Limits {
     }
 }
 
-/// For tests in which somebody hangs.
+/// For tests in which a server hangs.
 fn impatient() -> Limits {
     Limits {
         sibling_idle: Duration::from_secs(1),
@@ -43,7 +43,7 @@ fn big() -> Vec<u8> {
 async fn a_push_is_on_most_servers_and_seen_through_all_when_it_is_answered() {
     for servers in [1, 2, 3, 5, 7] {
         let cluster = Cluster::start(servers, limits()).await;
-        // Nobody may fetch by himself, so that all copies there are were brought by the push.
+        // Block fetches, so that every copy must come from the push.
         cluster.set_net(|_, method, _| (method == Method::GET).then_some(Fault::Refuse));
         let answer = push(cluster.router(0), "app", "v1", LAYER).await;
         assert_eq!(answer.status, StatusCode::CREATED, "{answer:?}");
@@ -99,7 +99,7 @@ async fn without_the_index_nothing_is_answered_wrongly() {
         let text = answer.text();
         assert!(text.contains("index cannot be reached"), "{path}: {text}");
     }
-    // Content is what its digest says, whatever the index may say.
+    // Blobs are content-addressed, so they are served regardless of the index.
     let blob = format!("/v2/app/blobs/{}", Digest::of(LAYER));
     assert_eq!(cluster.send(0, get(blob)).await.status, StatusCode::OK);
 }
@@ -152,7 +152,7 @@ async fn a_blob_that_nobody_has_is_unknown_although_a_server_is_down() {
             assert_eq!(answer.status, StatusCode::NOT_FOUND, "{fault:?}");
         }
     }
-    // With two of three silent nobody knows.
+    // With two of three servers unreachable, the result is unknown.
     cluster.set_net(|_, _, _| Some(Fault::Refuse));
     let answer = cluster.send(0, head(&blob)).await;
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
@@ -166,7 +166,7 @@ async fn a_blob_that_this_server_lacks_comes_from_another_and_stays() {
         let blob = Digest::of(layer);
         cluster.send(1, post_blob("app", layer.to_vec())).await;
         let path = format!("/v2/app/blobs/{blob}");
-        // Many at once, and it is fetched once.
+        // Concurrent requests cause one fetch.
         let fetches = Arc::new(AtomicUsize::new(0));
         let counted = fetches.clone();
         cluster.set_net(move |_, method, _| {
@@ -212,7 +212,7 @@ async fn wrong_bytes_from_another_server_never_arrive_whole() {
             if layer.len() < 100 {
                 assert_eq!(first.status, StatusCode::OK, "{fault:?}");
             }
-            // What was begun with the wrong server may break; then a client asks again.
+            // A response that started from the faulty server may break; the client then retries.
             let asking = async {
                 let mut answer = first;
                 while answer.status != StatusCode::OK || answer.body.is_err() {
@@ -333,7 +333,7 @@ async fn an_index_in_files_moves_to_the_shared_one_once() {
     push(alone.router(), "team/app", "v1", LAYER).await;
     push(alone.router(), "team/app", "gone", b"gone").await;
     drop(alone);
-    // An image that cannot be whole any more does not come along.
+    // An image with a missing blob is not migrated.
     let gone = Digest::of(b"gone").hex();
     std::fs::remove_file(dir.path().join("blobs/sha256").join(gone)).unwrap();
     let catalog = Memory::new();
@@ -345,7 +345,7 @@ async fn an_index_in_files_moves_to_the_shared_one_once() {
         assert_eq!(found.status, expect);
         let gone = send(router.clone(), get("/v2/team/app/manifests/gone")).await;
         assert_eq!(gone.status, StatusCode::NOT_FOUND);
-        // If it were moved twice, this would come back.
+        // A second migration would restore this tag.
         send(router, delete("/v2/team/app/manifests/v1")).await;
     }
 }
@@ -371,7 +371,7 @@ async fn an_index_in_files_of_one_of_several_servers_moves_when_most_have_its_bl
     assert_eq!(found.status, StatusCode::OK);
 }
 
-/// Three servers on 127.0.0.1 as they are in production, but for TLS.
+/// Three servers on 127.0.0.1, connected as in production but without TLS.
 #[tokio::test]
 async fn three_servers_over_http_are_one_registry() {
     let dir = tempfile::tempdir().unwrap();

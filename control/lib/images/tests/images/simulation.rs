@@ -1,8 +1,9 @@
-//! Whole clusters of registries under a seed: servers die and come back, calls are lost, hang, break
-//! off and lie, while images are pushed, pulled and deleted. What was promised is checked after each step.
+//! Seeded simulation of registry clusters: servers crash and restart, and calls are lost, hang,
+//! break off or return wrong data, while images are pushed, pulled and deleted. The invariants are
+//! checked after each step.
 //!
-//! A seed decides what is done and what fails, not how tasks interleave; a failure prints it.
-//! `EUSTON_IMAGES_SEEDS=10..500` runs others.
+//! A seed determines the operations and faults, but not how tasks interleave; a failure prints it.
+//! `EUSTON_IMAGES_SEEDS=10..500` runs other seeds.
 
 use crate::support;
 
@@ -151,7 +152,7 @@ impl Sim {
         let seed = self.seed;
         let found = may.iter().find(matches);
         let found = found.unwrap_or_else(|| panic!("seed {seed}: {tag} is {seen:?}, not {may:?}"));
-        // The index has made up its mind.
+        // The read has resolved the ambiguous outcome.
         self.tags.insert(tag.to_owned(), vec![found.clone()]);
     }
 
@@ -174,7 +175,7 @@ impl Sim {
         }
     }
 
-    /// What cannot be done now is said to be so, and nothing else goes wrong.
+    /// The only acceptable failure is 503.
     fn failed_well(&self, status: StatusCode) {
         let seed = self.seed;
         assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "seed {seed}");

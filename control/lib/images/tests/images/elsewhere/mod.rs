@@ -1,5 +1,5 @@
-//! Pulling from registries of others: real connections to a registry on this machine that asks who is there, is
-//! slow, lies, or vanishes.
+//! Pulls from external registries, over real connections to a local registry that requires
+//! authentication, stalls, sends wrong data, or disconnects.
 
 mod protocol;
 mod spin;
@@ -37,15 +37,15 @@ enum Manner {
     Basic,
     /// It wants a token, which `user:secret` gets.
     Token,
-    /// It gives tokens to everybody.
+    /// It issues tokens without credentials.
     AnonymousToken,
-    /// As `Basic`, and its blobs are elsewhere, where nobody must show the password.
+    /// As `Basic`, and blobs redirect to another host, which must not receive the password.
     Redirects,
-    /// It redirects for ever.
+    /// It redirects forever.
     Circles,
     /// Blobs have other bytes than their digests say.
     Lies,
-    /// Manifests asked for by digest are others.
+    /// A manifest requested by digest has other content.
     LiesAboutManifests,
     /// Blobs break off in the middle.
     Vanishes,
@@ -161,7 +161,7 @@ fn descriptor(media_type: &str, bytes: &[u8]) -> Value {
 }
 
 impl Site {
-    /// Puts something there behind the registry's back.
+    /// Stores content directly, bypassing the simulated behaviour.
     async fn put(&self, path: &str, kind: &str, body: &[u8]) {
         let request = http::Request::builder()
             .method(if path.contains("uploads") {
@@ -290,7 +290,7 @@ async fn registries_learn_who_asks_in_the_way_they_want() {
         } else {
             assert_eq!(without, Ok((WASM.to_vec(), None)), "{manner:?}");
         }
-        // The more particular one is wrong and comes first; the other opens.
+        // The more specific credential is wrong and is tried first; the other is accepted.
         let path = format!("{host}/team");
         let keys = keyring(&[(&host, "user:secret"), (&path, "user:wrong")]);
         let (wasm, opened) = site.pull("v1", &keys).await.unwrap();
@@ -328,7 +328,7 @@ async fn a_registry_that_misbehaves_is_described() {
     let error = find(name).await;
     assert!(error.contains("the manifest arrived with"), "{error}");
 
-    // Nobody listens there.
+    // A closed port.
     let error = find("127.0.0.1:1/team/app:v9".to_owned()).await;
     assert!(error.contains("refused"), "{error}");
 }

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tower::ServiceExt;
 
 pub const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
-/// Until something that must come about has come about.
+/// The timeout for a condition that must eventually hold.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Random numbers from a seed (SplitMix64).
@@ -48,15 +48,15 @@ impl Dice {
 pub enum Fault {
     /// It does not arrive.
     Refuse,
-    /// It is done, and the answer does not arrive.
+    /// It takes effect, but the response is lost.
     LoseAnswer,
-    /// Nothing happens, for ever.
+    /// It never completes.
     Hang,
     /// It arrives after this time.
     Delay(Duration),
-    /// The answer's body has other bytes.
+    /// The response body is corrupted.
     Lie,
-    /// The answer's body ends early.
+    /// The response body ends early.
     Break,
 }
 
@@ -105,7 +105,7 @@ impl Memory {
         found
     }
 
-    /// Lets everybody look again.
+    /// Signals a change to all servers.
     pub fn nudge(&self) {
         self.changes.send_modify(|n| *n += 1);
     }
@@ -308,7 +308,7 @@ impl Cluster {
         (0..self.servers.len()).filter(has).count()
     }
 
-    /// Makes all blobs of a server look as if nobody had relied on them for a day.
+    /// Makes all blobs of a server appear unused for a day.
     pub fn age(&self, index: usize) {
         let dir = self.servers[index].dir.join("blobs/sha256");
         let long_ago = std::time::SystemTime::now() - Duration::from_secs(24 * 3600);
@@ -335,7 +335,7 @@ impl Cluster {
     }
 }
 
-/// An answer, as far as it arrived.
+/// A response, possibly incomplete.
 #[derive(Debug)]
 pub struct Answer {
     pub status: StatusCode,
@@ -395,7 +395,8 @@ pub fn manifest(layer: &[u8]) -> Value {
     })
 }
 
-/// Pushes an image through one server; the answer to its manifest, or to the blob that was refused.
+/// Pushes an image through one server. Returns the response to its manifest, or to the first
+/// rejected blob.
 pub async fn push(router: Router, name: &str, tag: &str, layer: &[u8]) -> Answer {
     for blob in [b"{}", layer] {
         let blob = Bytes::copy_from_slice(blob);
