@@ -1,4 +1,4 @@
-//! Recording core/v1 Events without ever making the recorder wait.
+//! Records core/v1 Events without blocking the caller.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,20 +18,20 @@ use crate::api::Api;
 use crate::errors;
 use crate::event_log::{EventLog, Occurrence, Write};
 
-/// Occurrences that wait to be written, of either type: some 4 MB. Beyond it the oldest is dropped and counted:
-/// events are a courtesy and must not cost memory or time without limit.
+/// Queued occurrences of either type: about 4 MB. Beyond this the oldest is dropped and counted,
+/// because Events are best effort.
 const QUEUE_MAX: usize = 8192;
 
-/// Writes in flight. Few, so that events leave the API to the work itself.
+/// Writes in flight. Few, so that Events do not compete with other requests.
 const WRITES_MAX: usize = 4;
 
-/// Occurrences taken from the queue at one time, warnings first. When there are more, a thousand pods are starting
-/// somewhere, each with events of its own: then they are written one by one, and with pauses as long as the writes take,
-/// for at most [`PAUSE_MOST`].
+/// Occurrences taken from the queue at a time, warnings first. A larger backlog indicates a burst,
+/// such as a thousand pods starting. Events are then written one by one, each followed by a pause
+/// as long as the write, up to [`PAUSE_MOST`].
 const ROUND_MAX: usize = 128;
 const PAUSE_MOST: Duration = Duration::from_millis(100);
 
-/// One write, and how often it is tried when the server does not answer.
+/// The timeout of one write.
 const WRITE_MOST: Duration = Duration::from_secs(10);
 const TRIES: u32 = 3;
 
@@ -99,7 +99,7 @@ impl Queue {
         let warnings = self.warnings.drain(..warnings);
         let taken = warnings.chain(self.waiting.drain(..others)).collect();
         if self.waiting.is_empty() {
-            // A crowd leaves room for thousands.
+            // Release the capacity that a burst allocated.
             self.waiting.shrink_to(ROUND_MAX);
         }
         taken
@@ -121,9 +121,9 @@ impl Drop for Handle {
     }
 }
 
-/// Records events about objects. Never blocks; repeats raise a count, floods are cut off, and a
-/// server that does not answer costs nothing but the events. Cloning shares the queue; the task
-/// behind it ends after the last clone is gone and the queue is empty.
+/// Records events about objects without blocking. Repeats increment a count, floods are dropped,
+/// and an unresponsive server only loses events. Clones share the queue; its task ends once the
+/// last clone is dropped and the queue is empty.
 #[derive(Clone)]
 pub struct EventRecorder {
     handle: Arc<Handle>,
@@ -184,7 +184,7 @@ async fn write_out(client: Client, shared: Arc<Shared>, mut log: EventLog) {
             if batch.is_empty() && queue.closed {
                 return;
             }
-            // Told once the flood is over.
+            // Report dropped events once the burst is over.
             let over = batch.len() < ROUND_MAX;
             let dropped = if over {
                 std::mem::take(&mut queue.dropped)
@@ -258,7 +258,7 @@ async fn send(client: Client, write: Write) {
         let error = match tokio::time::timeout(WRITE_MOST, call).await {
             Ok(Ok(_)) => return,
             Ok(Err(error)) if create && errors::is_already_exists(&error) => return,
-            // The server forgot it (events expire): write it anew.
+            // The Event has expired, so create it again.
             Ok(Err(error)) if !create && errors::is_not_found(&error) => {
                 create = true;
                 continue;

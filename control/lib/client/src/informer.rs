@@ -122,8 +122,8 @@ where
         self
     }
 
-    /// Keeps objects with the same labels together: [`Informer::select`] asks once for all of them. Worth it where
-    /// many are alike, as pods are.
+    /// Groups objects with equal labels, so that [`Informer::select`] tests each group once. Useful
+    /// where many objects share their labels, as pods do.
     #[must_use]
     pub fn by_labels(mut self) -> Self {
         self.by_labels = true;
@@ -224,8 +224,9 @@ where
         self.inner.store.read().list_namespace(namespace)
     }
 
-    /// The objects of a namespace whose labels are `wanted`, in no particular order. No labels at all are an empty map. All that
-    /// are wanted have the labels `having`, by which they are found; it may be empty.
+    /// The objects of a namespace whose labels satisfy `wanted`, in no particular order. Missing
+    /// labels are passed as an empty map. `having` lists labels that every match has, to narrow the
+    /// search; it may be empty.
     #[must_use]
     pub fn select<'a>(
         &self,
@@ -365,7 +366,7 @@ impl<K: Resource> Inner<K> {
     fn close(&self) {
         let mut handlers = self.handlers.write();
         self.phase.send_replace(Phase::Stopped);
-        // Handlers often hold other informers; letting go of them here frees cycles of them.
+        // Handlers often hold other informers. Dropping them breaks reference cycles.
         handlers.clear();
         drop(handlers);
         for feed in self

@@ -1,7 +1,7 @@
-//! The pods of a cluster, followed once for all who look at them in a process.
+//! The pod informer that the components of a process share.
 //!
-//! Pods are the bulk of a cluster's objects, and the ones that change. Decoding a change takes longer than most of what is
-//! made of it, so controllers and scheduler share one copy.
+//! Pods are the most numerous and most frequently changed objects, and decoding a change costs more
+//! than handling it, so the controllers and the scheduler share one cache.
 
 use euston_api::owners;
 use euston_api::volumes::pod_claims;
@@ -23,7 +23,7 @@ pub const BY_CLAIM: &str = "claim";
 
 /// Of a pod's annotations this one is kept, and those that begin with [`OF_JOBS`] or [`SAFE_TO_EVICT`].
 pub const POD_DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
-/// How the annotations begin in which a Job notes what it knows of a pod.
+/// The prefix of the annotations that the Job controller sets on pods.
 pub const OF_JOBS: &str = "batch.kubernetes.io/";
 /// Allows or forbids the node autoscaler to evict a pod.
 pub const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
@@ -58,8 +58,8 @@ fn claims_of(pod: &Pod) -> Vec<String> {
         .collect()
 }
 
-/// Follows all pods until `shutdown`, with the indexes of this module. Of each it keeps what controllers and scheduler read;
-/// nobody may send one back whole.
+/// Watches all pods until `shutdown`, with this module's indexes. It keeps only the fields that
+/// controllers and scheduler read, so a cached pod must never be written back whole.
 #[must_use]
 pub fn all_pods(client: &Client, shutdown: CancellationToken) -> Informer<Pod> {
     Informer::builder(Api::<Pod>::all(without_managed_fields(client)))
@@ -108,7 +108,7 @@ fn trim(pod: &mut Pod) {
     }
 }
 
-/// Conditions that say how far a pod has come; one that runs has come past them.
+/// Conditions that track startup, which a running pod has passed.
 const ON_THE_WAY: [&str; 4] = [
     "PodScheduled",
     "PodReadyToStartContainers",
@@ -116,7 +116,8 @@ const ON_THE_WAY: [&str; 4] = [
     "ContainersReady",
 ];
 
-/// Of a pod that runs as it should, nearly all of the status says just that, and takes as much as the rest of the pod.
+/// Drops the parts of the status that add nothing for a healthy running pod. They are as large as
+/// the rest of the pod.
 fn trim_status(status: &mut PodStatus) {
     status.host_ip = None;
     status.host_ips = None;
@@ -126,7 +127,7 @@ fn trim_status(status: &mut PodStatus) {
     }
     let conditions = status.conditions.get_or_insert_default();
     conditions.retain(|c| c.status != "True" || !ON_THE_WAY.contains(&c.type_.as_str()));
-    // What a container was given counts while it is to get something else.
+    // Allocated resources matter while a resize is pending.
     let resizes = conditions.iter().any(|c| c.type_ == "PodResizePending");
     let is_quiet = |container: &ContainerStatus| {
         let state = container.state.as_ref();

@@ -15,13 +15,14 @@ use tracing::{debug, error, warn};
 
 use crate::queue::WorkQueue;
 
-/// One reconcile may not hold a worker longer than this; it is level-driven, so a later run goes on.
+/// The timeout of one reconcile. Reconciling is level-triggered, so a later run continues the work.
 const RECONCILE_MOST: Duration = Duration::from_secs(120);
 
-/// On shutdown a reconcile that is under way may finish for this long.
+/// How long a running reconcile may take to finish at shutdown.
 const FINISH_MOST: Duration = Duration::from_secs(3);
 
-/// Failures in a row from which on they are reported as warnings; conflicts come and go before that.
+/// Consecutive failures after which they are logged as warnings. Fewer are usually transient
+/// conflicts.
 const FAILURES_WORTH_A_WARNING: u32 = 4;
 
 /// What a successful reconcile asks for.

@@ -1,10 +1,10 @@
-//! A `kube::Client` that knows several servers and uses one: the one that it used last, and when that
-//! fails, the others in turn.
+//! A `kube::Client` with failover: it stays with one server, and tries the others in turn when that
+//! fails.
 //!
-//! All servers are one to the caller: requests go to `https://kubernetes.default.svc`, a name that every
-//! server's certificate carries, so it does not matter under which address a server is reached. A
-//! server that dies silently is noticed within two seconds on a fast link ([`silence`]); its watches then fail,
-//! and whoever watched starts again on a connection to the next one.
+//! Requests go to `https://kubernetes.default.svc`, a name that every server's certificate carries,
+//! so any address of a server works. A server that stops responding is detected within two seconds
+//! on a fast link ([`silence`]). Its watches then fail, and callers restart them on a connection to
+//! the next server.
 
 mod address;
 mod dial;
@@ -31,23 +31,24 @@ pub use servers::Servers;
 /// The name that every server's certificate carries, whatever its address.
 pub const SERVER_NAME: &str = "kubernetes.default.svc";
 
-/// Whose fields are what is written without another name (`metadata.managedFields`).
+/// The user agent, which is also the default field manager (`metadata.managedFields`).
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("euston/", env!("CARGO_PKG_VERSION")));
 
-/// A peer that is silent for so long is asked for a sign of life. [`silence`] says when it is given up.
+/// The idle time after which a server is pinged. [`silence`] decides when it has failed.
 const PING_INTERVAL: Duration = Duration::from_millis(750);
-/// For one that takes nothing any more either, so that nobody reads from it. Far longer than any of both is held up: hyper looks at
-/// the clock first and reads then.
+/// A fallback for a peer that also accepts no more data, so that the connection is not read. Far
+/// longer than any stall of either side, because hyper checks the timeout before it reads.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
-/// To the head of the answer. The server's own limit is 60 s, and its answer says more than ours.
+/// The timeout for the response head. It exceeds the server's own limit of 60 s, whose error is
+/// more informative.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(65);
-/// After a server said that it cannot serve, what still runs over the connection (watches, mostly) may go
-/// on for this long and up to twice that, at random: long enough for an election, short enough that
-/// nobody follows a server that has lost its group.
+/// After a 503, the connection's other streams (mostly watches) continue for a random time between
+/// this and twice this. That covers an election, and soon moves watches off a server that has lost
+/// its quorum.
 const CUT_AFTER: Duration = Duration::from_secs(3);
 
-/// A client of the API behind `servers`, which have certificates of `ca_pem`, showing them `identity`;
-/// and the handle to change both. Nothing is connected before the first request.
+/// Returns a client for `servers` that trusts `ca_pem` and authenticates as `identity`, and a
+/// handle that changes the servers and the identity. It connects on the first request.
 ///
 /// # Errors
 /// When a certificate or key is not usable.
@@ -95,7 +96,7 @@ async fn send(
         .await
         .map_err(|_| format!("no response within {RESPONSE_TIMEOUT:?}"))?
         .map_err(|e| euston_tls::chain(&e))?;
-    // It is there, but without its group. The next request may have more luck elsewhere.
+    // The server is up but has no quorum. Send the next request to another one.
     if response.status() == StatusCode::SERVICE_UNAVAILABLE
         && let Some(via) = response.extensions().get::<Via>()
         && servers.give_up(&via.server)
@@ -109,8 +110,8 @@ async fn send(
     Ok(response)
 }
 
-/// Breaks a connection some time from now, unless it ends by itself before. Once for each connection,
-/// however many of its requests failed.
+/// Closes a connection after a delay. Takes effect once per connection, however many of its
+/// requests failed.
 fn cut_later(via: &Via) {
     if via.doomed.swap(true, Ordering::Relaxed) {
         return;

@@ -1,4 +1,4 @@
-//! The informer against a scripted API: a tower service that answers lists and streams watches.
+//! Tests the informer against a scripted API: a tower service that serves lists and watches.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 type Answer = Response<UnsyncBoxBody<Bytes, io::Error>>;
 
-/// Answers each list with the next scripted one and hands out the sending end of each watch.
+/// Responds to each list with the next scripted one, and hands out the sender of each watch.
 struct Script {
     lists: Mutex<VecDeque<(u16, Value)>>,
     watches: mpsc::UnboundedSender<Watch>,
@@ -296,7 +296,7 @@ async fn after_an_outage_what_has_expired_is_listed_at_once() {
             };
             let (code, body) = match number {
                 1 => list(10, &[], None),
-                // Watches that nobody serves, and one that begins too early for the new server.
+                // Watches that fail with 503, and one whose revision is too old for the new server.
                 2..=9 => (503, json!({"kind": "Status", "code": 503})),
                 10 => (200, json!({"type": "ERROR", "object": gone()})),
                 _ => list(20, &[object("new", 15)], None),
