@@ -1,8 +1,8 @@
-//! A node's name belongs to the machine that took it first.
+//! Binds a node name to the first machine that joins with it.
 //!
-//! A token alone would let its holder join under the name of a node that runs, and be sent that node's
-//! pods and their Secrets. So each machine makes a secret of its own, and the first join under a name
-//! keeps the hash of it in the Secret `kube-system/euston-node-NAME`.
+//! With a token alone, a machine could join under the name of a running node and receive that
+//! node's pods and Secrets. So each machine generates a secret, and the first join under a name
+//! stores its hash in the Secret `kube-system/euston-node-NAME`.
 
 use euston_client::errors;
 use k8s_openapi::api::core::v1::{Node, Secret as SecretObject};
@@ -19,7 +19,7 @@ const KEY: &str = "hash";
 /// In place of a hash: see [`adopt_node_name`].
 const ADOPTED: &str = "adopted";
 
-/// What a caller has shown of being the node, apart from its secret.
+/// A caller's proof of being the node, apart from its secret.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Proof {
     None,
@@ -35,7 +35,7 @@ enum Owner {
     },
 }
 
-/// Takes `node` for the machine that knows `secret`, or finds that it has it already.
+/// Claims `node` for the machine that knows `secret`. Succeeds if that machine already owns it.
 pub(crate) async fn take(client: &Client, node: &str, secret: &Secret, proof: Proof) -> Result<()> {
     if let Some(owner) = owner(client, node).await? {
         return confirm(client, node, owner, secret, proof).await;
@@ -52,7 +52,7 @@ pub(crate) async fn take(client: &Client, node: &str, secret: &Secret, proof: Pr
         .await
     {
         Ok(_) => Ok(()),
-        // Two machines at the same moment; or this one, whose first answer was lost.
+        // A concurrent join, or a retry after this machine's response was lost.
         Err(e) if errors::is_already_exists(&e) => check(client, node, secret, proof).await,
         Err(e) => Err(Refusal::api(&format!("take the node name {node}"), &e)),
     }

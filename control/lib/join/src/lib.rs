@@ -1,16 +1,17 @@
 //! How servers and agents join a cluster.
 //!
-//! A [`JoinToken`] says which cluster (the CA's fingerprint) and proves that its holder may come in. The
-//! machine that joins fetches the CA's certificate and knows it by the fingerprint; from then on every
-//! connection is verified, and only then the token is sent ([`client`]). The cluster
-//! ([`JoinService`]) checks the token against what it keeps of it ([`tokens`]), and answers:
+//! A [`JoinToken`] identifies the cluster by its CA's fingerprint, and authorizes its holder to
+//! join. The joining machine fetches the CA certificate and checks the fingerprint. It sends the
+//! token only after that, over a verified connection ([`client`]). The cluster ([`JoinService`])
+//! checks the token against its records ([`tokens`]), and then:
 //!
-//! - an agent with a certificate for a key that the agent made and keeps, in the name of its node,
-//!   which from then on belongs to that machine (`claim.rs`);
-//! - a server with the CA's key, and a place in the group of servers (a [`Group`]).
+//! - an agent gets a node certificate for a key that it generated, and the node's name is bound to
+//!   that machine (`claim.rs`);
+//! - a server gets the CA's key, and becomes a member of the [`Group`] of servers.
 //!
-//! What is decided about either is in `plan.rs`, without I/O. Once in, a machine needs no token again:
-//! it goes on with what it has stored, and renews its certificate before that ends, or afterwards with its node's secret.
+//! The decisions are in `plan.rs`, without I/O. After joining, a machine needs no token: it uses
+//! its stored credentials, and renews its certificate before expiry, or afterwards with its node
+//! secret.
 
 mod claim;
 pub mod client;

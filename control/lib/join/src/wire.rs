@@ -1,4 +1,4 @@
-//! What is said between a machine that joins and the cluster: JSON under `/euston/v1`.
+//! The messages between a joining machine and the cluster: JSON under `/euston/v1`.
 
 use std::net::IpAddr;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::group::{GroupId, Member};
 
-/// The CA certificate, PEM; for anybody.
+/// The CA certificate, PEM; public.
 pub const CA_PATH: &str = "/euston/v1/ca";
 /// Former CA certificates and their endorsements, PEM; public.
 pub(crate) const CA_HISTORY_PATH: &str = "/euston/v1/ca/history";
@@ -20,7 +20,7 @@ pub(crate) const JOIN_AGENT_PATH: &str = "/euston/v1/join/agent";
 pub(crate) const JOIN_SERVER_PATH: &str = "/euston/v1/join/server";
 /// [`RenewRequest`] to [`RenewResponse`].
 pub(crate) const RENEW_PATH: &str = "/euston/v1/renew";
-/// [`Addresses`], for whoever has a certificate.
+/// [`Addresses`]; requires a client certificate.
 pub(crate) const SERVERS_PATH: &str = "/euston/v1/servers";
 /// [`MemberList`], for administrators.
 pub(crate) const MEMBERS_PATH: &str = "/euston/v1/members";
@@ -30,20 +30,20 @@ pub(crate) const ALARMS_PATH: &str = "/euston/v1/alarms";
 /// The largest body of a request. A signing request has less than 1 KiB.
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
 
-/// A worker that asks to be let in.
+/// A worker's request to join.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct AgentRequest {
     pub(crate) token: String,
     pub(crate) name: String,
-    /// What its certificate is to be good for, beside its name.
+    /// The addresses for its certificate, besides its name.
     pub(crate) addresses: Vec<IpAddr>,
-    /// What only this machine knows, so that nobody else takes its name.
+    /// Known only to this machine; it keeps other machines from taking the name.
     pub(crate) node_secret: String,
     pub(crate) csr: String,
 }
 
-/// A worker that was let in.
+/// The response to a worker that has joined.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AgentResponse {
@@ -54,8 +54,8 @@ pub(crate) struct AgentResponse {
     pub(crate) cluster_id: Option<GroupId>,
 }
 
-/// A server that asks to be let in. It sends no signing request, for it gets the CA's key and signs its
-/// certificates itself.
+/// A server's request to join. It has no signing request, because the server gets the CA's key and
+/// signs its own certificates.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ServerRequest {
@@ -64,7 +64,7 @@ pub(crate) struct ServerRequest {
     pub(crate) peer_url: String,
 }
 
-/// A server that was let in.
+/// The response to a server that has joined.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ServerResponse {
@@ -77,7 +77,7 @@ pub(crate) struct ServerResponse {
     pub(crate) members: Vec<Member>,
 }
 
-/// A worker whose certificate grows old.
+/// A worker's request to renew its certificate.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RenewRequest {
@@ -107,7 +107,7 @@ pub(crate) struct TrustResponse {
     pub(crate) cluster_id: Option<GroupId>,
 }
 
-/// Its new one.
+/// The renewed certificate.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RenewResponse {
@@ -127,7 +127,7 @@ pub(crate) struct Addresses {
 pub struct MemberList {
     /// The group.
     pub cluster_id: GroupId,
-    /// Who leads, where there is a leader.
+    /// The leader, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<GroupId>,
     /// Whether a majority of voters works. Without one, the list is the responding server's last known state.

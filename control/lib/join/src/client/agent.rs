@@ -1,4 +1,4 @@
-//! A worker joins, or starts again as what it was.
+//! Joins a worker to a cluster, or restarts it with its stored identity.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -19,12 +19,12 @@ use crate::wire::{AgentRequest, AgentResponse, CA_HISTORY_PATH, JOIN_AGENT_PATH}
 /// How long a node that has joined before waits for a server at start.
 const QUICK_ATTEMPT: Duration = Duration::from_secs(3);
 
-/// A worker that wants to be part of a cluster.
+/// The parameters for joining a worker.
 #[derive(Clone, Debug)]
 pub struct AgentJoin {
     /// Servers to ask, any of which will do.
     pub servers: Vec<ServerAddress>,
-    /// Needed the first time, and when what is stored will not do any more.
+    /// Needed for the first join, and when the stored identity is no longer usable.
     pub token: Option<JoinToken>,
     /// The node's name.
     pub name: String,
@@ -44,7 +44,7 @@ pub struct JoinedAgent {
     pub identity: Identity,
     /// The cluster's CA.
     pub ca_pem: String,
-    /// Where the API is reached: the servers that were given, and those that the cluster told of.
+    /// The API addresses: those given, and those that the cluster reported.
     pub servers: Vec<ServerAddress>,
 }
 
@@ -128,7 +128,7 @@ async fn enroll(join: &AgentJoin, token: &JoinToken) -> Result<JoinedAgent, Join
     enroll_under(join, token, ca_pem).await
 }
 
-/// The same with servers that `ca_pem` vouches for, which becomes the stored CA.
+/// As `enroll`, but verifies the servers with `ca_pem`, which becomes the stored CA.
 pub(super) async fn enroll_under(
     join: &AgentJoin,
     token: &JoinToken,
@@ -139,7 +139,7 @@ pub(super) async fn enroll_under(
     // The node's certificate proves that a Node without an owner is this machine's.
     let present = stored.identity()?.filter(|own| is_accepted(own, &ca_pem));
     let (client, _) = connect(servers, &ca_pem, present.as_ref())?;
-    // Stored before it is sent: if the answer is lost, the next attempt must know the same secret.
+    // Stored before it is sent: if the response is lost, the retry must use the same secret.
     let secret = stored.node_secret()?;
     let key = SigningRequest::new()?;
     let request = AgentRequest {
@@ -189,8 +189,9 @@ async fn former_cas(client: &Client) -> Vec<Fingerprint> {
     history.iter().map(Certificate::fingerprint).collect()
 }
 
-/// Whether a stored identity is this node's and for its addresses; else why not. Another node's is an error, since
-/// joining anew in its folder would take over its secret too.
+/// Whether a stored identity matches this node's name and addresses; if not, the reason. Another
+/// node's identity is an error, since joining again in its directory would also take over its
+/// secret.
 fn usable(join: &AgentJoin, identity: &Identity) -> Result<Result<(), String>, JoinError> {
     let subject = identity.subject()?.common_name;
     if subject != format!("system:node:{}", join.name) {

@@ -1,4 +1,4 @@
-//! Talking to servers: learning whom to trust, and asking until one answers.
+//! Requests to servers: fetching the CA, and retrying until one responds.
 
 use std::time::{Duration, Instant};
 
@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 use super::JoinError;
 use crate::wire::{CA_HISTORY_PATH, CA_PATH};
 
-/// How long a machine may try to get in: servers that start together are there in seconds, and a supervisor
-/// can try again after that.
+/// How long a machine tries to join. Servers that start together are up within seconds, and a
+/// supervisor can retry after this.
 pub const JOIN_PATIENCE: Duration = Duration::from_secs(60);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -63,8 +63,8 @@ pub async fn successor_ca(server: &ServerAddress, former: Fingerprint) -> Option
     fetch_successor_ca(&server.to_string(), (CA_PATH, CA_HISTORY_PATH), former).await
 }
 
-/// Sends a request until some server takes it. A refusal is final, anything else is tried again: all of
-/// them may be repeated without harm.
+/// Retries a request until a server accepts it. A refusal is final. All requests are safe to
+/// repeat.
 pub(super) async fn ask<Q: Serialize, A: DeserializeOwned>(
     client: &Client,
     path: &str,
@@ -92,7 +92,7 @@ pub(super) async fn ask<Q: Serialize, A: DeserializeOwned>(
 pub(super) enum Failure {
     /// The cluster refuses.
     Final(String),
-    /// It could not be asked, or cannot answer now.
+    /// A temporary failure: the server is unreachable or unavailable.
     Passing(String),
 }
 

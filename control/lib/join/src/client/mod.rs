@@ -1,4 +1,4 @@
-//! The joining side: first contact, what is stored, and how it stays valid.
+//! The client side of joining: first contact, stored credentials, and their renewal.
 
 mod agent;
 mod contact;
@@ -25,51 +25,51 @@ pub use server::{JoinedServer, ServerJoin, join_server};
 /// Why a machine did not join.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// No server answered, or none that is the cluster of the token.
+    /// No server responded with the CA that the token names.
     #[error("cannot join: cannot fetch the CA from any server: {}", .0.join("; "))]
     NoContact(Vec<String>),
-    /// A server answered and refused.
+    /// A server rejected the request.
     #[error("cannot join: the cluster refuses: {0}")]
     Refused(String),
-    /// No server could take the request within the time that there is.
+    /// No server accepted the request in time.
     #[error("cannot join within {}s: {last}", .patience.as_secs())]
     Timeout {
         /// How long it was tried.
         patience: Duration,
-        /// What was wrong in the end.
+        /// The last error.
         last: String,
     },
-    /// What is stored cannot be used and there is no token to join anew.
+    /// The stored credentials are unusable, and there is no token to join again.
     #[error(
         "cannot start as {name}: {why}; set --token; create one on a server with `euston token create --role {role}`"
     )]
     NeedsToken {
-        /// Who is starting.
+        /// The name of the node or server.
         name: String,
         /// Why a token is needed.
         why: String,
         /// The role of the token.
         role: crate::Role,
     },
-    /// The data folder is somebody else's.
+    /// The data directory belongs to another node or cluster.
     #[error(
         "cannot start as {name}: the directory {dir} {why}; use another directory, or remove this one to start from scratch"
     )]
     OtherData {
-        /// Who is starting.
+        /// The name of the node or server.
         name: String,
         /// The folder.
         dir: String,
         /// Whose it is.
         why: String,
     },
-    /// A server's answer makes no sense.
+    /// A server's response is invalid.
     #[error("cannot join: {0}")]
     Answer(String),
     /// Certificates or files.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// An address in what a server or a file said.
+    /// An invalid address in a response or a file.
     #[error(transparent)]
     Address(#[from] AddressError),
 }

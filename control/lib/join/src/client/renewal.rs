@@ -1,5 +1,4 @@
-//! Staying a part of the cluster: a certificate that is renewed in time, a list of servers that is up
-//! to date.
+//! Renews a node's certificate, and keeps its list of servers current.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -33,13 +32,13 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
 /// What an agent needs to stay in the cluster.
 pub struct Renewal {
-    /// A client that shows the present certificate (of `euston_client::connect`).
+    /// A client from `euston_client::connect` that uses the current certificate.
     pub client: Client,
-    /// Its servers, which are kept up to date and shown the new certificate.
+    /// The client's handle, which receives new servers and certificates.
     pub servers: Servers,
     /// The folder of [`AgentJoin`](super::AgentJoin).
     pub dir: PathBuf,
-    /// The present identity. A renewed one is sent here, for whoever serves with it.
+    /// The current identity. Renewed ones are published here for the node's listeners.
     pub identity: watch::Sender<Identity>,
 }
 
@@ -315,7 +314,7 @@ async fn follow_servers(renewal: &Renewal, given: &[ServerAddress]) -> Result<()
         .iter()
         .map(|url| url.parse())
         .collect::<Result<Vec<ServerAddress>, _>>()?;
-    // None at all is no answer to go by.
+    // Ignore an empty list.
     if servers.is_empty() {
         return Ok(());
     }

@@ -1,4 +1,5 @@
-//! What a machine keeps of its joining, in a folder that its owner alone can read.
+//! The credentials that a machine stores after joining, in a directory that only its owner can
+//! read.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -62,7 +63,7 @@ impl Stored<'_> {
         Identity::load(self.0, IDENTITY)
     }
 
-    /// The secret that makes the node's name this machine's; made when first asked for.
+    /// The secret that proves ownership of the node's name; generated on first use.
     pub(super) fn node_secret(&self) -> Result<Secret, JoinError> {
         let path = self.path("node.secret");
         if let Some(text) = files::read(&path)? {
@@ -86,7 +87,7 @@ impl Stored<'_> {
         files::write(&self.path(CLUSTER_ID), &format!("{id}\n"), Access::Everyone)
     }
 
-    /// The servers that the cluster spoke of last, one on a line.
+    /// The servers that the cluster last reported, one per line.
     pub(super) fn servers(&self) -> Result<Vec<ServerAddress>, TlsError> {
         let text = files::read(&self.path("servers"))?.unwrap_or_default();
         Ok(text.lines().filter_map(|line| line.parse().ok()).collect())
@@ -120,7 +121,7 @@ pub(super) fn same_cluster(
     }
 }
 
-/// What was given and what was learnt, without doubles.
+/// The given and the discovered servers, without duplicates.
 pub(super) fn union(given: &[ServerAddress], learnt: &[ServerAddress]) -> Vec<ServerAddress> {
     let mut all = given.to_vec();
     for server in learnt {

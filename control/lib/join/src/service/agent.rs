@@ -1,4 +1,4 @@
-//! Workers: letting them in, renewing their certificates, telling them where the servers are.
+//! Routes for workers: joining, certificate renewal, and the list of servers.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -24,7 +24,7 @@ use crate::wire::{
 const NODES: &str = "system:nodes";
 const NODE_PREFIX: &str = "system:node:";
 
-/// The CA's certificate, for somebody who knows its fingerprint.
+/// The CA certificate, which the client verifies by its fingerprint.
 pub(super) async fn ca(State(inner): State<Arc<Inner>>) -> Response {
     let kind = [(header::CONTENT_TYPE, "application/x-pem-file")];
     (kind, inner.authority.serving_ca_pem()).into_response()
@@ -78,7 +78,7 @@ async fn admit(inner: &Inner, asked: &AgentRequest, proof: Proof) -> Result<Agen
     let members = inner.group.members().await?;
     let names = plan::node_names(&asked.name, &asked.addresses, role, &members)?;
     let secret = node_secret(&asked.node_secret)?;
-    // Before the name is taken, so that a request that cannot be signed takes none.
+    // Sign first, so that an invalid signing request does not claim the name.
     let certificate = sign(&inner.authority, &asked.csr, &asked.name, &names)?;
     claim::take(&inner.client, &asked.name, &secret, proof).await?;
     tracing::info!(node = %asked.name, %token, %role, "a token was used");
@@ -89,7 +89,7 @@ async fn admit(inner: &Inner, asked: &AgentRequest, proof: Proof) -> Result<Agen
     })
 }
 
-/// A new certificate for whoever holds one that is still good: the same subject, the same names.
+/// Renews a certificate that is still valid, with the same subject and names.
 pub(super) async fn renew(
     State(inner): State<Arc<Inner>>,
     request: Request,
@@ -184,7 +184,7 @@ fn node_name(peer: &PeerIdentity) -> Option<&str> {
     name.filter(|_| peer.organizations == [NODES])
 }
 
-/// Where the API is reached: for nodes, whose list grows old.
+/// The API addresses, with which nodes refresh their lists.
 pub(super) async fn servers(
     State(inner): State<Arc<Inner>>,
     request: Request,
@@ -196,7 +196,7 @@ pub(super) async fn servers(
     }))
 }
 
-/// A learner serves as well as any other, once it has started.
+/// Includes learners, which serve the API once they have started.
 fn urls(members: &[Member]) -> Vec<String> {
     let urls = members.iter().flat_map(|m| m.client_urls.iter().cloned());
     urls.collect()
