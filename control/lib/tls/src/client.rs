@@ -62,8 +62,8 @@ impl std::fmt::Debug for HttpsClient {
     }
 }
 
-/// A connector whose whole work, TLS included, ends within [`CONNECT_TIMEOUT`]: a peer that accepts
-/// and then says nothing must not hold a request for ever.
+/// A connector that applies [`CONNECT_TIMEOUT`] to the TLS handshake too, so that a peer that
+/// accepts and then stalls cannot block a request forever.
 #[derive(Clone)]
 struct BoundedConnect(HttpsConnector<HttpConnector>);
 
@@ -196,11 +196,11 @@ impl HttpsClient {
         Self { inner, upgrading }
     }
 
-    /// Sends a request whose URI is absolute (`https://...`). Connecting is bounded by 10 s;
-    /// how long the answer may take is for the caller to bound.
+    /// Sends a request whose URI is absolute (`https://...`). Connecting times out after 10 s; the
+    /// caller must limit the time for the response.
     ///
     /// # Errors
-    /// When there is no connection, or it breaks before the answer's head.
+    /// When connecting fails, or the connection breaks before the response head.
     pub async fn send(
         &self,
         request: Request<ClientBody>,
@@ -208,11 +208,11 @@ impl HttpsClient {
         send(&self.inner, request).await
     }
 
-    /// Sends a request that asks for an upgrade, on a connection of its own. After a response 101
-    /// `hyper::upgrade::on` gives the connection. Bounds and errors as for [`HttpsClient::send`].
+    /// Sends an upgrade request on a dedicated connection. After a 101 response,
+    /// `hyper::upgrade::on` returns the connection. Timeouts as for [`HttpsClient::send`].
     ///
     /// # Errors
-    /// When there is no connection, or it breaks before the answer's head.
+    /// When connecting fails, or the connection breaks before the response head.
     pub async fn upgrade(
         &self,
         request: Request<ClientBody>,

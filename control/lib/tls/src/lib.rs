@@ -1,10 +1,10 @@
-//! Certificates, and serving and calling over mutual TLS.
+//! Certificates, and servers and clients for mutual TLS.
 //!
-//! One certificate [`Authority`] per cluster signs everything. Who a caller is, is what its client
-//! certificate says: the subject's common name is the user, its organizations are the groups, as
-//! in <https://kubernetes.io/docs/reference/access-authn-authz/authentication/#x509-client-certificates>.
-//! [`serve`] puts that into every request as a [`PeerIdentity`]; [`HttpsClient`] is the other end.
-//! Both ends follow the replacement of a [`Renewable`] identity and of its [`Trust`] bundle.
+//! One certificate [`Authority`] per cluster signs everything. A client certificate identifies the
+//! caller: the subject's common name is the user, and its organizations are the groups, as in
+//! <https://kubernetes.io/docs/reference/access-authn-authz/authentication/#x509-client-certificates>.
+//! [`serve`] adds this to every request as a [`PeerIdentity`]; [`HttpsClient`] is the client. Both
+//! pick up the replacement of a [`Renewable`] identity and of its [`Trust`] bundle.
 
 mod activity;
 mod authority;

@@ -69,9 +69,9 @@ pub struct ServeLimits {
     pub handshake_timeout: Duration,
     /// From the handshake to the first request. Default 30 s.
     pub first_request_timeout: Duration,
-    /// HTTP/1: from one answer to the end of the next request's header, which is also how long a
-    /// connection may idle. Default 120 s, longer than clients' usual pools keep one (90 s), so
-    /// that it is the client that closes.
+    /// HTTP/1: from one response to the end of the next request's header, which is also the idle
+    /// timeout. Default 120 s, longer than that of common client pools (90 s), so that the client
+    /// closes first.
     pub header_read_timeout: Duration,
     /// HTTP/2: how long a connection may have no request in flight before it is closed gracefully.
     /// Default 120 s, as for HTTP/1.
@@ -247,8 +247,8 @@ impl Server {
         peer: SocketAddr,
         places: (OwnedSemaphorePermit, Place),
     ) {
-        // Small answers must not wait for the peer's delayed acknowledgement. Failing here only
-        // means that the peer is gone, and the handshake will say so.
+        // Small responses must not wait for the peer's delayed ACK. A failure means that the peer
+        // is gone, which the handshake reports.
         let _ = stream.set_nodelay(true);
         let keepalive = TcpKeepalive::new()
             .with_time(TCP_KEEPALIVE_IDLE)
