@@ -11,30 +11,29 @@ use euston_types::schema::ownership::Builtin;
 use super::object::BoxObject;
 use super::strategy::Object;
 
-/// How a type that clients see and the type that is stored become each other. Both
-/// directions are pure and total: what one type cannot hold must be kept in another
-/// place, usually an annotation, so that an update through one version loses nothing
-/// that another has set.
+/// Converts between a served type and the stored type. Both directions are pure and total: data
+/// that one type cannot represent must be kept elsewhere, usually in an annotation, so that an
+/// update through one version loses nothing that another has set.
 pub trait Version: Send + Sync + 'static {
     /// What clients send and see.
     type Object: Object;
     /// What is stored: the type of the strategy.
     type Stored: Object;
 
-    /// What is stored for what a client sent.
+    /// Converts a client's object to the stored type.
     fn to_stored(&self, object: Self::Object) -> Self::Stored;
 
-    /// What a client sees of what is stored.
+    /// Converts a stored object to the served type.
     fn show_stored(&self, stored: Self::Stored) -> Self::Object;
 
-    /// The field selectors of this version, each with the strategy's name for it. `None`
-    /// if they are called alike.
+    /// The field selectors of this version, each with the strategy's name for it. `None` if the
+    /// names are the same.
     fn field_labels(&self) -> Option<&'static [(&'static str, &'static str)]> {
         None
     }
 
-    /// Fields that are called otherwise than in the stored type: their paths here and there, as
-    /// `spec.metrics`. Whoever owns a field owns it in all versions.
+    /// Fields whose paths differ from the stored type's, such as `spec.metrics`. A field manager
+    /// owns a field in all versions.
     fn aliases(&self) -> Aliases {
         &[]
     }
@@ -43,7 +42,7 @@ pub trait Version: Send + Sync + 'static {
 /// Pairs of paths to the same field: as a version calls it, and as it is stored.
 pub type Aliases = &'static [(&'static str, &'static str)];
 
-/// A [`Version`] of a stored type `T` with its own type forgotten.
+/// A type-erased [`Version`] of the stored type `T`.
 pub(crate) trait Form<T>: Send + Sync {
     /// Decodes what a client sent.
     ///
@@ -51,19 +50,19 @@ pub(crate) trait Form<T>: Send + Sync {
     /// As [`decode::decode`].
     fn decode(&self, json: &[u8]) -> Result<(BoxObject, Findings), String>;
 
-    /// Decodes what a client is shown.
+    /// Decodes an object of the served version.
     ///
     /// # Errors
     /// If it is not of the version's type.
     fn decode_shown(&self, json: &[u8]) -> serde_json::Result<BoxObject>;
 
-    /// What a client is shown of a stored object.
+    /// Converts a stored object to the served version.
     ///
     /// # Errors
     /// If it is not of the stored type.
     fn show(&self, stored: &[u8]) -> serde_json::Result<Vec<u8>>;
 
-    /// What is known about the type that clients see.
+    /// The schema of the served type.
     fn schema(&self) -> &Builtin;
 
     /// See [`Version::field_labels`].

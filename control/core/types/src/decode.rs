@@ -1,4 +1,4 @@
-//! From a request's body to a typed object, once, loudly.
+//! Strict decoding of request bodies into typed objects.
 //!
 //! Unknown and duplicate fields are found while decoding and reported with their
 //! paths, as Kubernetes' strict decoding does
@@ -11,7 +11,7 @@ use crate::normalize::normalize;
 use crate::scan::{FINDINGS_MAX, scan};
 use crate::schema::TypeId;
 
-/// What decoding noticed that is no type error.
+/// Unknown and duplicate fields found while decoding.
 pub type Findings = Vec<String>;
 
 /// Decodes JSON into `T` and lists duplicate fields and, where the schema knows the type,
@@ -58,10 +58,10 @@ pub fn decode_with<T>(
     Ok((object, findings))
 }
 
-/// The fields that stand twice in a body that no type describes.
+/// The duplicate fields of a body that has no schema.
 ///
 /// # Errors
-/// If it is no JSON.
+/// If it is not valid JSON.
 pub fn duplicates(json: &[u8]) -> Result<Findings, String> {
     Ok(scan(json, None)?.duplicates)
 }

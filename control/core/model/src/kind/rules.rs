@@ -18,19 +18,20 @@ use crate::review::Reviewer;
 use crate::strategy::{ColumnOf, Scale, SelectableAttrs, Strategy};
 use crate::version::{Aliases, Form};
 
-/// A [`Strategy`] with its type forgotten; see there for what the methods mean.
+/// A type-erased [`Strategy`], which documents the methods.
 #[allow(missing_docs)] // each mirrors the Strategy method of its name
 pub trait Rules: Send + Sync {
     fn decode(&self, json: &[u8]) -> Result<(BoxObject, Findings), String>;
     /// Without `metadata.managedFields`, which typed objects do not carry ([`split`]).
     fn decode_stored(&self, json: &[u8]) -> serde_json::Result<BoxObject>;
-    /// What server-side apply has to know about the type.
+    /// The schema for server-side apply.
     fn type_schema(&self) -> &dyn euston_fields::Schema;
-    /// The same about the type as clients see it, where that is another.
+    /// The schema of the served version, if that differs from the stored one.
     fn shown_schema(&self) -> &dyn euston_fields::Schema {
         self.type_schema()
     }
-    /// Fields that are called otherwise than in the store; see [`Version::aliases`](crate::version::Version::aliases).
+    /// Fields whose names differ from the stored ones; see
+    /// [`Version::aliases`](crate::version::Version::aliases).
     fn aliases(&self) -> Aliases {
         &[]
     }
@@ -47,7 +48,7 @@ pub trait Rules: Send + Sync {
     }
     fn prepare_for_update(&self, new: &mut dyn AnyObject, old: &dyn AnyObject);
     fn validate_update(&self, new: &dyn AnyObject, old: &dyn AnyObject) -> ErrorList;
-    /// Everything wrong with an update, the object by itself included.
+    /// All validation errors of an update, including those of the new object alone.
     fn validate_step(&self, new: &dyn AnyObject, old: &dyn AnyObject) -> ErrorList {
         let mut errors = self.validate(new);
         errors.extend(self.validate_update(new, old));
@@ -107,26 +108,26 @@ pub trait Rules: Send + Sync {
         object.to_json()
     }
 
-    /// What is served of stored bytes where it differs from them: another version, defaults
-    /// that came after the write. Called once for each write and served version, at most, by whoever looks first or by the caches'
-    /// one writer: must be quick. Bytes that make no sense to it are served as they are.
+    /// The served form of stored bytes, if it differs: another version, or defaults added after the
+    /// write. Called at most once per write and served version, by the first reader or by the
+    /// caches' single writer, so it must be fast. Bytes that it cannot parse are served unchanged.
     fn present(&self, _stored: &Bytes) -> Option<Bytes> {
         None
     }
 
-    /// Whether [`present`](Self::present) makes something of every stored object, so that it need not be asked before somebody
-    /// looks at one.
+    /// Whether [`present`](Self::present) converts every stored object, so that the call can be
+    /// deferred until the object is read.
     fn presents_later(&self) -> bool {
         false
     }
 }
 
-/// What a [`Strategy`] says of its own type.
+/// The rules of a typed [`Strategy`].
 pub(super) struct Typed<S: Strategy> {
     pub(super) strategy: S,
     /// The object's row in the table of types.
     pub(super) schema: Builtin,
-    /// How objects look here, if that is not as they are stored.
+    /// The served version, if it differs from the stored one.
     pub(super) form: Option<Box<dyn Form<S::Object>>>,
 }
 

@@ -17,7 +17,7 @@
 //! | `$retainKeys` | keys not listed go |
 //!
 //! No directive is ever left in the outcome, not even below a field that the original
-//! lacks, since decoding would then complain about a field that nobody wrote.
+//! lacks, since decoding would then report it as an unknown field.
 
 mod list;
 mod order;
