@@ -1,4 +1,5 @@
-//! Tells the image registry what is in use. The answer covers every namespace, but names only what the client may list.
+//! Tells the image registry what is in use. The result covers every namespace, but names only what
+//! the client may list.
 
 use std::collections::HashSet;
 use std::sync::Arc;

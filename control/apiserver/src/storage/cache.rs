@@ -24,8 +24,8 @@ use super::{ObjectKey, prefix};
 pub use follower::{Follower, Topic};
 use follower::{Mailboxes, wake};
 
-/// Changes kept for watchers. A watcher that falls further behind is answered 410
-/// and lists again; at 10,000 changes a second this is more than a second of lag.
+/// Changes kept for watchers. A watcher that falls further behind gets 410 and lists again; at
+/// 10,000 changes a second this is more than a second of lag.
 const CHANGES_MAX: usize = 16_384;
 
 /// Bytes of objects kept by the ring, so that many large objects do not pile up.

@@ -35,7 +35,7 @@ pub(super) struct ScalingConfig {
     min: u32,
     max: Option<u32>,
     pub(super) measure: Measure,
-    /// A fraction of the stable window.
+    /// A fraction of the stable window. `panic_threshold` is a multiple of the current pods.
     panic_window: f64,
     panic_threshold: f64,
     down_delay: Duration,

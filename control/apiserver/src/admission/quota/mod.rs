@@ -137,7 +137,7 @@ impl Quotas {
         used: BTreeMap<String, ApiQuantity>,
     ) -> Result<Beside> {
         quota.status.get_or_insert_default().used = Some(used);
-        // Who owns which of its fields stays as it is: nobody has applied what is counted.
+        // Keep `managedFields` unchanged: no field manager has applied the usage.
         let lean = euston_json::to_vec(&quota).map_err(ApiError::internal)?;
         let value = join(lean, entry.parts().owners);
         Ok(Beside {
