@@ -47,14 +47,14 @@ pub(crate) fn render(server: &str, ca_pem: &str, admin: &Identity) -> String {
     )
 }
 
-/// Puts a kubeconfig in place, readable by its owner alone, whole at every moment.
+/// Writes a kubeconfig atomically, readable only by its owner.
 ///
 /// # Errors
 /// When it cannot be written.
 pub(crate) fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     let temporary = path.with_extension("tmp");
     let write = || -> std::io::Result<()> {
-        // A left-over one might have other permissions.
+        // A leftover file might have other permissions.
         match fs::remove_file(&temporary) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e),
             _ => {}
@@ -78,7 +78,7 @@ pub(crate) fn print(args: &KubeconfigArgs, global: &Global) -> anyhow::Result<()
     let path = match &args.data_dir {
         Some(dir) => dir.join(FILE),
         None => {
-            // Other clusters' files are where the user put them; this is about `dev`.
+            // This command prints only the kubeconfig of `euston dev`, so ignore the other sources.
             let around = Surroundings {
                 variable: None,
                 home_file: None,

@@ -1,4 +1,4 @@
-//! `euston kv`: what pods keep in buckets, for an operator to look at and to change.
+//! `euston kv`: reads and changes the key-value buckets of pods.
 
 use std::io::{Read, Write};
 
@@ -57,7 +57,7 @@ pub(crate) async fn run(options: KvArgs, global: &Global) -> anyhow::Result<()> 
             let value = value.with_context(|| bucket.attempt("read", &key))?;
             match format {
                 Format::Json => output::json(&shown(&key, &value)),
-                // As it is: it may be anything, and go into a file.
+                // Unchanged, since the value may be binary and redirected to a file.
                 Format::Text => Ok(std::io::stdout().lock().write_all(&value)?),
             }
         }
@@ -66,7 +66,8 @@ pub(crate) async fn run(options: KvArgs, global: &Global) -> anyhow::Result<()> 
                 Some(value) => value.into_bytes(),
                 None => {
                     let mut value = Vec::new();
-                    // One more than fits, so that the server says what does.
+                    // Read one byte over the limit, so that the server rejects the value and states
+                    // the limit.
                     let most = keyvalue::VALUE_BYTES_MAX as u64 + 1;
                     let input = std::io::stdin().lock().take(most).read_to_end(&mut value);
                     input.context("cannot read the value from stdin")?;

@@ -53,21 +53,22 @@ use std::process::ExitCode;
 use args::{Cli, Command};
 use clap::{CommandFactory, Parser};
 
-/// Ten thousand pods come and go in small pieces on many threads: glibc's allocator keeps a heap for each thread, and
-/// gives back little of what a burst took.
+/// glibc's allocator keeps a heap per thread, and returns little memory after a burst of pods with
+/// many small allocations on many threads.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // Not for people, and not among the commands: it has to come before threads, files and all else.
+    // The internal compiler mode. It is not a subcommand, because it must run before any thread
+    // starts or file is opened.
     if std::env::args_os()
         .nth(1)
         .is_some_and(|first| first == plane::COMPILE)
     {
         return euston_sandbox::compile_for_parent();
     }
-    // The allocator asks for huge pages, of which an idle cluster uses little: they cost it 30 MiB. Where the
-    // kernel refuses, that is all that is lost.
+    // The allocator requests huge pages, which cost an idle cluster 30 MiB. A failure to disable
+    // them costs only that memory.
     euston_platform::process::disable_huge_pages();
     // SAFETY: no thread has been started yet.
     #[allow(unsafe_code)]

@@ -16,7 +16,7 @@ use crate::registration::Provider;
 use crate::signals::Signals;
 use crate::{machine, node, output, plane};
 
-/// For all pods of the node to end.
+/// How long the node's pods may take to stop.
 const STOP: Duration = Duration::from_secs(20);
 
 const PARENT_POLL: Duration = Duration::from_millis(250);
@@ -34,7 +34,7 @@ struct Started<'a> {
 /// Runs the node until a signal.
 ///
 /// # Errors
-/// When it is not let into the cluster or cannot start.
+/// When it cannot join the cluster or cannot start.
 pub(crate) async fn run(args: AgentArgs, format: Format) -> anyhow::Result<()> {
     let begun = Instant::now();
     if let Some(Provider::Local | Provider::Exec) = args.pods.registration.cloud_provider {
@@ -124,7 +124,7 @@ impl Node {
         })
     }
 
-    /// Says when the node is Ready, and then waits for ever.
+    /// Reports when the node is Ready, and then waits forever.
     async fn show(&self, begun: Instant, format: Format) -> anyhow::Result<()> {
         self.agent.confirmed().await;
         node::ready_eventually(&self.client, &self.name).await;

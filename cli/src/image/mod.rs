@@ -49,7 +49,7 @@ fn local_name<'a>(name: &'a str, url: &str) -> &'a str {
     }
 }
 
-/// The failure first, and then where it happened.
+/// Appends the cluster's URL to an error message.
 fn in_cluster(error: &anyhow::Error, url: &str) -> anyhow::Error {
     anyhow::anyhow!("{} (cluster {url})", output::sentence(error))
 }
@@ -64,7 +64,7 @@ async fn inspect(name: &str, global: &Global) -> anyhow::Result<()> {
             .map_or(name, |(_, url)| local_name(name, url));
         let reference: Reference = name.parse()?;
         if reference.host.is_some() {
-            // A cluster only adds to what is known.
+            // The cluster is optional here; it only adds information.
             inspect::of_image(&reference, cluster.ok().map(|(client, _)| client)).await?
         } else {
             let (client, url) = cluster?;
@@ -105,7 +105,7 @@ async fn execute(
                 Format::Text => output::text(&list(&listed)),
             }
         }
-        // It may need no cluster.
+        // Handled earlier, because it may need no cluster.
         ImageCommand::Inspect { .. } => Ok(()),
         ImageCommand::Prune {
             repositories,

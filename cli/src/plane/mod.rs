@@ -28,12 +28,13 @@ use crate::volume_transfer::{self, Transfers};
 pub(crate) use parts::Parts;
 pub(crate) use pki::{Pki, SERVERS};
 
-/// Requests in flight at the end; watches end at once, for the API server is told first.
+/// How long requests in flight may take at shutdown. Watches end immediately, because the API
+/// server is notified first.
 const DRAIN: Duration = Duration::from_secs(2);
-/// How long a start waits for ports that are in use, and how often it looks.
+/// How long a start waits for ports that are in use.
 const PORTS_PATIENCE: Duration = Duration::from_secs(5);
 const PORTS_AGAIN: Duration = Duration::from_millis(50);
-/// For each part to end.
+/// How long each part may take to stop.
 const PART_STOP: Duration = Duration::from_secs(5);
 
 /// What a control plane is made of.
@@ -52,7 +53,7 @@ pub(crate) struct Config<'a> {
     pub(crate) cloud: Option<euston_cloud::Cloud>,
     pub(crate) api_options: euston_apiserver::Options,
     pub(crate) provider_keys: crate::encryption::ProviderKeys,
-    /// How soon nodes are missed.
+    /// The heartbeat leases and node loss timeouts.
     pub(crate) terms: HeartbeatConfig,
 }
 
@@ -178,7 +179,7 @@ impl Plane {
         self.api.client("kubernetes-admin", &[MASTERS])
     }
 
-    /// Stops in the reverse order, so that each part can still reach what it needs to end well.
+    /// Stops the parts in reverse order, so that each can still use its dependencies.
     pub(crate) async fn stop(self, mut parts: Parts) {
         self.working.cancel();
         self.serving.cancel();
@@ -195,9 +196,9 @@ impl Plane {
     }
 }
 
-/// Waits, for a while, until nobody has the ports that this process is about to take: one that was killed keeps its own until the
-/// system has taken back its memory, and who starts the next one at once should not have to know. Ports that stay taken are left to
-/// those who need them, and who know what to say about it.
+/// Waits a limited time for `ports` to become free. A killed process keeps its ports until the
+/// kernel has reclaimed its memory, which would fail an immediate restart. If a port stays in use,
+/// the code that binds it reports the error.
 pub(crate) async fn until_free(ports: &[SocketAddr]) {
     let until = Instant::now() + PORTS_PATIENCE;
     let mut said = false;
@@ -219,10 +220,10 @@ async fn is_taken(port: SocketAddr) -> bool {
     taken.is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
-/// Takes the API's port.
+/// Binds the API's port.
 ///
 /// # Errors
-/// When it is taken, with what to do about it.
+/// When it is in use. The message suggests a remedy.
 pub(crate) async fn listen(address: SocketAddr) -> anyhow::Result<TcpListener> {
     TcpListener::bind(address).await.map_err(|e| match e.kind() {
         ErrorKind::AddrInUse => anyhow!(
@@ -268,7 +269,7 @@ pub(crate) fn compiler() -> Compiler {
 /// Starts the sandbox host, which keeps compiled code in `code`.
 ///
 /// # Errors
-/// When this machine does not let it.
+/// When the runtime cannot be created on this machine.
 pub(crate) async fn make_runtime(code: &Path) -> anyhow::Result<Runtime> {
     let mut config = RuntimeConfig::new(code.to_owned());
     config.compiler = Some(compiler());
@@ -281,8 +282,8 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await?
 }
 
-/// Raises the number of files that this process may open to what the system allows: every
-/// connection is one, and shells start programs with a low limit.
+/// Raises the limit on open files to the hard limit: every connection needs one, and shells set a
+/// low default.
 pub(crate) fn raise_file_limit() {
     if let Err(e) = euston_platform::descriptors::raise_limit() {
         tracing::debug!(error = %e, "cannot raise the limit on open files");
@@ -306,10 +307,10 @@ mod tests {
 
     #[tokio::test]
     async fn ports_of_a_process_that_is_ending_are_waited_for() {
-        // Nobody else's, so that a port that is free stays so.
+        // An address that no other test uses, so that a free port stays free.
         let taken = TcpListener::bind("127.83.0.1:0").await.unwrap();
         let ports = [taken.local_addr().unwrap()];
-        // The second begins when the first has found the port taken.
+        // The listener is dropped after `until_free` has found the port in use.
         tokio::join!(until_free(&ports), async move { drop(taken) });
         listen(ports[0]).await.unwrap();
     }

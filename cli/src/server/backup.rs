@@ -17,14 +17,14 @@ use super::may_everything;
 use crate::backup::{ARCHIVE_PATH, Source};
 use crate::output;
 
-/// Where it is.
+/// The route of snapshots.
 pub(crate) const PATH: &str = "/euston/v1/snapshot";
-/// How many bytes it will be, more or less.
+/// The response header with the approximate size in bytes.
 pub(crate) const BYTES_ABOUT: &str = "euston-bytes-about";
-/// Chunks of about 1 MiB that wait for a slow client; then the snapshot is made no faster than it is taken.
+/// Chunks of about 1 MiB that are buffered for a slow client before backpressure applies.
 const CHUNKS_AHEAD: usize = 2;
 
-/// Serves everything that `store` holds, as of the moment of the request, to those who may do everything.
+/// Serves the contents of `store` as of the request, to administrators and servers.
 pub(crate) fn router(store: Store, source: Source) -> Router {
     let archives = Router::new().route(ARCHIVE_PATH, get(serve_archive));
     let snapshots = Router::new().route(PATH, get(serve)).with_state(store);
@@ -61,7 +61,7 @@ async fn serve(State(store): State<Store>, extensions: Extensions) -> Response {
     if !may_everything(&extensions) {
         return forbidden();
     }
-    // What was acknowledged before the request is in it.
+    // The snapshot must include every write acknowledged before the request.
     if let Err(error) = store.read_index().await {
         let why = format!("the store cannot be read: {error}\n");
         return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();

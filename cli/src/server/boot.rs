@@ -22,7 +22,7 @@ use crate::data_dir::DataDir;
 use crate::plane::{self, Parts, Pki, Plane};
 use crate::{machine, output};
 
-/// For all pods of the node to end.
+/// How long the node's pods may take to stop.
 const AGENT_STOP: Duration = Duration::from_secs(20);
 /// A restarted server that has no quorum after this time starts its node first, which then runs from its checkpoint.
 const QUORUM_WAIT: Duration = Duration::from_secs(1);
@@ -33,11 +33,11 @@ const SERVERS_MAX: usize = 7;
 /// Where a server's data come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// They were here.
+    /// The data directory already has a store.
     Back,
-    /// There are none: it is the first of a new cluster.
+    /// The first server of a new cluster.
     First,
-    /// There are none: it gets them from the others.
+    /// A new member, which gets its data from the others.
     Joined,
 }
 
@@ -76,7 +76,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     let of_agent = (!args.no_agent).then(|| SocketAddr::new(address, args.agent_port));
     let ports: Vec<_> = [api, peer].into_iter().chain(of_agent).collect();
     plane::until_free(&ports).await;
-    // The port first: the most likely thing to be in the way, and the cheapest to find out.
+    // Bind the port first: it is the most likely failure, and the cheapest to detect.
     let listener = plane::listen(api).await?;
     let (origin, start) = begin(args, &name, &place, peer).await?;
     let pki = operations::open_pki(args, &name, api, &place)?;
@@ -197,7 +197,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
 }
 
 impl Server {
-    /// Stops in the reverse order, so that each part can still reach what it needs to end well.
+    /// Stops the parts in reverse order, so that each can still use its dependencies.
     pub(crate) async fn stop(self, parts: Parts) {
         if let Some(agent) = self.agent {
             agent.drain().await;
@@ -209,7 +209,7 @@ impl Server {
     }
 }
 
-/// Finds out how the store begins; asks the cluster to be let in where that is wanted and has not been done.
+/// Determines how the store starts, and joins the cluster if that is requested and not yet done.
 async fn begin(
     args: &ServerArgs,
     name: &str,
@@ -222,7 +222,7 @@ async fn begin(
     let peer_url = format!("https://{peer}");
     if args.join.is_empty() {
         let start = Start::Group {
-            // No other group has it, whatever its servers are called.
+            // Random, so that clusters with the same server names get different IDs.
             token: uuid::Uuid::new_v4().to_string(),
             members: vec![(name.to_owned(), vec![peer_url])],
         };
@@ -259,7 +259,7 @@ async fn begin(
     Ok((Origin::Joined, start))
 }
 
-/// The other servers, as far as images need them.
+/// The other servers, as peers of the image registry.
 fn siblings(store: &Store, pki: &Pki) -> anyhow::Result<Arc<dyn RegistryPeers>> {
     let client = HttpsClient::new(pki.authority.ca_pem(), Some(&pki.node_client))?;
     let send = move |request| {

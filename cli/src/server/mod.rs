@@ -65,7 +65,7 @@ pub(crate) async fn run(args: ServerArgs, format: Format) -> anyhow::Result<()> 
     outcome
 }
 
-/// Whether a request came with a certificate that lets its holder do everything: an administrator's, or a server's.
+/// Whether a request has a certificate with full rights: an administrator's or a server's.
 fn may_everything(extensions: &http::Extensions) -> bool {
     let caller = extensions.get::<PeerIdentity>();
     caller.is_some_and(|who| who.organizations.iter().any(|o| o == MASTERS))

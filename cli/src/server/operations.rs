@@ -148,7 +148,7 @@ fn until<F: Future<Output = ()>>(
     }
 }
 
-/// What the API server's certificate is good for.
+/// The subject alternative names of the API server's certificate.
 fn sans(args: &ServerArgs, name: &str, api: SocketAddr) -> Vec<String> {
     let mut sans = euston_tls::loopback_sans(1);
     sans.extend([api.ip().to_string(), name.to_owned(), SERVICE_IP.to_owned()]);
