@@ -1,4 +1,4 @@
-//! How an agent is started, and why it could not be.
+//! The agent's configuration and startup errors.
 
 use crate::pressure::threshold::EvictionThresholds;
 use euston_network::ListenPort;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Where heartbeats go, and who sends them.
+/// The servers that receive heartbeats, and the identity that sends them.
 #[derive(Clone)]
 pub struct Heartbeat {
     /// The servers of the cluster as they are now, as `https://HOST:PORT`. Called for each heartbeat.
@@ -30,7 +30,7 @@ impl Heartbeat {
     }
 }
 
-/// Everything that an agent needs to know.
+/// The configuration of an agent.
 #[derive(Clone)]
 pub struct AgentConfig {
     /// The node's name: what `spec.nodeName` of its pods says.
@@ -49,7 +49,7 @@ pub struct AgentConfig {
     pub ca_pem: String,
     /// The node's certificate, for serving and for calling other nodes.
     pub identity: euston_tls::Identity,
-    /// Without it the node sends no heartbeats, and is known to live by its Lease alone.
+    /// Without it the node sends no heartbeats, and only its Lease shows that it is alive.
     pub heartbeat: Option<Heartbeat>,
     /// Whether the node saves its pods and routes, and restores them when it starts while no server responds.
     pub checkpoint: bool,
@@ -76,15 +76,15 @@ pub struct AgentConfig {
     pub capacity: Option<Capacity>,
     /// Bytes of disk for images and their compiled code; a tenth of the disk if `None`.
     pub image_disk_bytes: Option<u64>,
-    /// `HOST[:PORT]` of image registries that are spoken to without TLS, besides those on this machine.
+    /// `HOST[:PORT]` of image registries that use plain HTTP, besides those on this machine.
     pub insecure_registries: Vec<String>,
     /// Mirrors and certificate authorities of image registries.
     pub registries: euston_images::RegistrySettings,
-    /// The least that the node must have left; below that it evicts pods.
+    /// The node evicts pods when its free resources fall below these.
     pub eviction: EvictionThresholds,
-    /// How long pods may take to end when the agent shuts down. They end for good then, as with a
-    /// machine that is switched off. With zero, the kubelet's default too, they are stopped and
-    /// run again when the agent does.
+    /// How long pods may take to terminate when the agent shuts down. They then terminate
+    /// permanently, as in a machine shutdown. With zero, also the kubelet's default, they are
+    /// stopped and run again when the agent restarts.
     pub shutdown_grace: Duration,
     /// The part of it that is kept for critical pods, which end last.
     pub shutdown_grace_critical: Duration,
@@ -92,9 +92,10 @@ pub struct AgentConfig {
     pub ingress_http: ListenPort,
     /// The port on which they are served with TLS.
     pub ingress_https: ListenPort,
-    /// The port on which the node tells other programs what the cluster's names stand for, if it does.
+    /// The port on which the node serves cluster DNS to other programs, if any.
     pub dns_port: Option<u16>,
-    /// The range that nodes' pod ranges are cut from. What a node has from elsewhere is known by its Node.
+    /// The range from which nodes' pod ranges are allocated. A range from elsewhere is read from
+    /// its Node.
     pub cluster_cidr: String,
     /// The range of the virtual addresses of Services.
     pub service_cidr: String,
@@ -200,7 +201,7 @@ pub enum AgentError {
     DataDir {
         /// The directory.
         path: PathBuf,
-        /// What the system said.
+        /// The cause.
         source: std::io::Error,
     },
     /// A certificate or the authority cannot be used.
@@ -211,13 +212,13 @@ pub enum AgentError {
     Listen {
         /// Address and port.
         address: std::net::SocketAddr,
-        /// What the system said.
+        /// The cause.
         source: std::io::Error,
     },
-    /// A port of the gateway cannot be had.
+    /// A port of the gateway cannot be bound.
     #[error("{0}; choose another port, or `off`")]
     Gateway(std::io::Error),
-    /// The port for DNS cannot be had.
+    /// The DNS port cannot be bound.
     #[error("{0}; choose another port with --dns-port")]
     Dns(std::io::Error),
     /// The certificate for unknown names cannot be used.
@@ -226,7 +227,7 @@ pub enum AgentError {
     /// A metric cannot be made.
     #[error(transparent)]
     Metrics(#[from] prometheus::Error),
-    /// An address range of the configuration is none.
+    /// An address range of the configuration is invalid.
     #[error(transparent)]
     Cidr(#[from] euston_network::CidrError),
 }

@@ -100,7 +100,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Concurrent connections to all node ports together. A low limit on open files allows fewer.
 const NODE_PORT_CONNECTIONS_MAX: usize = 16_384;
-/// News of listeners that wait to be logged; more are dropped.
+/// Listener events that wait to be logged; more are dropped.
 const LISTENER_NEWS_MAX: usize = 64;
 
 /// A running agent.
@@ -109,18 +109,18 @@ pub struct Agent {
     manager: Manager,
     node_ports: NodePorts,
     network_sync: NetworkSync,
-    /// Of the parts that outlive the pods at shutdown.
+    /// Cancels the parts that outlive the pods at shutdown.
     feeds: CancellationToken,
     tasks: JoinSet<()>,
     address: SocketAddr,
 }
 
 impl Agent {
-    /// Starts an agent. It returns as soon as its API listens; registering the node goes on in the
-    /// background and is tried until the API server answers.
+    /// Starts an agent, and returns once its API listens. The node registers in the background,
+    /// retrying until the API server responds.
     ///
     /// # Errors
-    /// When the machine does not let it: see [`AgentError`].
+    /// See [`AgentError`].
     pub async fn start(config: AgentConfig) -> Result<Self, AgentError> {
         Self::start_boxed(config).await
     }
@@ -194,7 +194,7 @@ impl Agent {
             transport.clone(),
         ));
         net.traffic().set_enabled(config.workload_metrics);
-        // What comes from outside goes to guests, and is served where they run.
+        // External traffic goes to guests, so it is served on their threads.
         let beside_guests = runtime.threads().clone();
         let network_sync = NetworkSync::open(&config, &net);
         let network_sync = TokioContext::new(network_sync, beside_guests.clone()).await?;
@@ -353,10 +353,10 @@ impl Agent {
         Box::pin(shutdown::withdraw(&self.node, &self.manager)).await;
     }
 
-    /// Says that the node is not Ready, ends the pods for good if they have a grace period for that
-    /// ([`AgentConfig::shutdown_grace`]), and otherwise stops their containers and leaves them in the
-    /// API as they are, so that they run again when the agent does. What has not ended after the grace
-    /// period and `timeout` is dropped.
+    /// Marks the node not Ready. With [`AgentConfig::shutdown_grace`], terminates the pods
+    /// permanently. Otherwise stops their containers and leaves the pods in the API, so that they
+    /// run again when the agent restarts. Whatever still runs after the grace period and `timeout`
+    /// is dropped.
     pub async fn shutdown(mut self, timeout: Duration) {
         shutdown::announce(&self.node).await;
         shutdown::end_pods(&self.node, &self.manager).await;

@@ -18,9 +18,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Objects remembered for containers that start together. A fetched object is used only for
-/// containers that were already waiting for it when the fetch began, so nothing old is ever used;
-/// the memory serves bursts, and need not be long.
+/// Objects cached for containers that start together. A result is used only by containers that were
+/// already waiting when its fetch began, so it is never stale. The cache serves only bursts, and
+/// can be small.
 const REMEMBERED_MAX: usize = 512;
 const REMEMBER: Duration = Duration::from_secs(10);
 /// A first list takes at most this long before the mount is tried again later.
@@ -101,7 +101,7 @@ impl ConfigData {
 /// An object, or the fact that there is none.
 pub(crate) type Found = Option<Arc<ConfigData>>;
 
-/// Held by whoever fetches, so that the others wait for what it finds.
+/// Locked during a fetch, so that concurrent callers wait for its result.
 type FetchSlot = Arc<tokio::sync::Mutex<Fetched>>;
 
 #[derive(Default)]
@@ -191,7 +191,7 @@ impl Configs {
         Ok(found)
     }
 
-    /// Follows an object for as long as somebody holds the result.
+    /// Watches an object until the last reference to the result is dropped.
     pub(crate) fn watch(&self, key: &ConfigKey) -> Arc<Watched> {
         let mut watched = self.watched.lock();
         if let Some(found) = watched.get(key).and_then(Weak::upgrade) {
@@ -260,7 +260,7 @@ pub(crate) struct Watched {
 }
 
 impl Watched {
-    /// The object as far as is known; waits for the first answer. `Err` when there is none in time.
+    /// The cached object. Waits for the first list, and fails if that times out.
     pub(crate) async fn get(&self) -> Result<Found, String> {
         let synced = async {
             match &self.source {

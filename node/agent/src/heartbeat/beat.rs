@@ -27,18 +27,18 @@ const RECONNECT_AFTER: Duration = Duration::from_secs(2);
 const STREAM_RETRY: Duration = Duration::from_secs(2);
 /// For one attempt.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
-/// Of an answer.
+/// The largest response to a heartbeat.
 const ANSWER_BYTES_MAX: usize = 1024;
 
-/// Where heartbeats run: a thread of its own, which all agents of this process share. What keeps the others busy, if only
-/// for a moment, must not look like a node that is gone. `None` if the system gives no thread.
+/// A dedicated heartbeat thread, shared by all agents of this process, so that brief load on other
+/// threads does not look like a lost node. `None` if the thread cannot be started.
 fn thread() -> Option<&'static Handle> {
     static THREAD: OnceLock<Option<Handle>> = OnceLock::new();
     let begin = || {
         let (tell, begun) = std::sync::mpsc::channel();
         let work = move || {
             let runtime = Builder::new_current_thread().enable_all().build()?;
-            // Who asked waits for it.
+            // The caller is waiting for the handle.
             let _ = tell.send(runtime.handle().clone());
             runtime.block_on(std::future::pending::<io::Result<()>>())
         };
@@ -91,7 +91,7 @@ async fn run(node: &Node, mut heartbeat: Heartbeat) {
             .renew(grant.sent, grant.lease, hedger.latency())
         {
             tracing::debug!(server = %grant.server, "connected to the control plane");
-            // They may have written that nothing is known of this node.
+            // The servers may have set the node's status to Unknown, so write it again.
             node.health.send_modify(|_| {});
         }
         set_offline(node, false);

@@ -1,10 +1,10 @@
-//! Nodes that run nothing, many in one process: to see what a control plane makes of a large cluster.
+//! Simulated nodes, many in one process, for load tests of the control plane.
 //!
-//! To the API they are nodes like others. Each is registered, renews its lease and writes its status as often as a
-//! kubelet does, and reports the pods that are bound to it as running and ready at once, and as gone when they are to go.
-//! What costs memory is shared: one watch of pods, of which little is kept, and one client.
+//! To the API they are ordinary nodes. Each registers, renews its lease and writes its status as
+//! often as a kubelet does. It reports bound pods as running and ready immediately, and removes
+//! them when they are deleted. To save memory, all share one client and one watch of trimmed pods.
 //!
-//! Other pods are kept off them by the taint [`TAINT`], since nothing that is reported of pods here is true.
+//! The taint [`TAINT`] keeps other pods off them, since nothing actually runs there.
 
 mod nodes;
 mod pods;
@@ -33,22 +33,23 @@ pub const TAINT: &str = "euston.dev/hollow";
 
 /// Addresses of one node's pods; its range has this size, less those that are never given.
 const RANGE_BITS: u32 = 9;
-/// Where the ranges are cut from: 100.64.0.0/10, which is nobody's on the internet (RFC 6598) and outside the pod
-/// network, so that real nodes' ranges are left alone.
+/// The source of the pod ranges: 100.64.0.0/10, which is not routed on the internet (RFC 6598) and
+/// is outside the pod network of real nodes.
 const RANGES: (Ipv4Addr, u32) = (Ipv4Addr::new(100, 64, 0, 0), 10);
-/// Statuses and deletions of pods under way. Real nodes would each send their own; this keeps a control plane busy
-/// whose writes are grouped, and what waits is a key in a queue.
+/// Concurrent status writes and deletions of pods. Real nodes would each send their own; this is
+/// enough to saturate a control plane that batches writes. The rest wait as keys in a queue.
 const POD_WRITES_MAX: usize = 128;
-/// After a refused write: first soon, since conflicts pass at once.
+/// The back-off after a failed write. It starts short, because conflicts resolve quickly.
 const RETRY: RateLimit = RateLimit {
     first: Duration::from_millis(20),
     most: Duration::from_secs(10),
 };
 
-/// Which nodes to pretend.
+/// The nodes to simulate.
 #[derive(Clone)]
 pub struct HollowConfig {
-    /// The API, as somebody who may write nodes, leases and pods. An agent may not: its rights end at its own node.
+    /// A client that may write nodes, leases and pods. An agent's client may write only those of
+    /// its own node.
     pub client: Client,
     /// The nodes are called NAME-0, NAME-1, and so on.
     pub name: String,
@@ -70,7 +71,7 @@ struct Shared {
     /// Uids of the registered nodes, which own their leases.
     uids: Mutex<Vec<Option<Box<str>>>>,
     registered: watch::Sender<u32>,
-    /// Whether it was said that a node cannot be registered.
+    /// Whether a failed registration has been logged.
     complained: AtomicBool,
     times: Mutex<Times>,
     addresses: Mutex<Addresses>,
@@ -102,13 +103,13 @@ fn range_of(index: u32) -> Ipv4Addr {
 }
 
 impl HollowNodes {
-    /// More have no addresses for their pods.
+    /// The most nodes for which there are pod ranges.
     pub const MAX: u32 = 1 << (32 - RANGES.1 - RANGE_BITS);
 
     /// Starts registering the nodes, and goes on until [`stop`](Self::stop).
     pub fn start(config: HollowConfig) -> Self {
         let stopping = CancellationToken::new();
-        // Of all pods that have a node; there is no selector for the names of many.
+        // Watch all bound pods, because a field selector cannot name several nodes.
         let pods = Informer::builder(Api::all(without_managed_fields(&config.client)))
             .select(Selection::fields("spec.nodeName!="))
             .trim(seen::trim)

@@ -1,4 +1,5 @@
-//! The hollow nodes' own objects: kept as a kubelet keeps its one, evenly over time.
+//! Maintains the Node and Lease objects of hollow nodes as a kubelet would, spread evenly over
+//! time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,12 +27,12 @@ use crate::node::{
     architecture, describe, renew_time,
 };
 
-/// Registrations and statuses under way, of each.
+/// Concurrent registrations, and concurrent status writes.
 const AT_ONCE: usize = 32;
-/// Leases under way. Real nodes do not wait for one another: 5,000 are all heard in time even if a busy control plane takes two
-/// seconds for each.
+/// Concurrent lease renewals. Real nodes do not wait for each other, so this is high enough that
+/// 5,000 renew in time even if each write takes two seconds.
 const LEASES_AT_ONCE: usize = 256;
-/// What each node pretends to have: a middling server. Its range has addresses for that many pods.
+/// The simulated capacity: a mid-sized server. Its range has addresses for that many pods.
 const CAPACITY: Capacity = Capacity {
     cpu_millis: 32_000,
     memory_bytes: 128 << 30,
@@ -40,7 +41,7 @@ const CAPACITY: Capacity = Capacity {
 };
 /// As real nodes of that size have it.
 const COMMANDS: u32 = 3_072;
-/// The nodes stand in so many zones, in turns.
+/// Nodes are assigned to this many zones, round-robin.
 const ZONES: u32 = 3;
 
 /// Registers all nodes, and then keeps their leases and statuses fresh until `stopping`.
@@ -63,7 +64,7 @@ pub(super) async fn keep(shared: Arc<Shared>, stopping: CancellationToken) {
                 shared.registered.send_modify(|count| *count += 1);
             }
         });
-        // Those that are registered first must not be given up while others still are.
+        // Renew concurrently, so that the first nodes do not expire while the rest register.
         let renew = |shared: Arc<Shared>, index| async move { shared.renew(index).await };
         let report = |shared: Arc<Shared>, index| async move { shared.report(index).await };
         let leases = in_turns(&shared, LEASE_EVERY, LEASES_AT_ONCE, "lease", renew);
@@ -76,8 +77,8 @@ pub(super) async fn keep(shared: Arc<Shared>, stopping: CancellationToken) {
     }
 }
 
-/// Does `write` for each registered node once in `every`, and for ever, for `at_once` nodes at a time. One that fails has its
-/// next turn.
+/// Calls `write` for each registered node once per `every`, with `at_once` calls in flight. A
+/// failed write waits for its next turn. Never returns.
 async fn in_turns<F>(
     shared: &Arc<Shared>,
     every: Duration,
@@ -107,8 +108,8 @@ async fn in_turns<F>(
     }
 }
 
-/// Speaks for nodes that were given up, at once and not with their next turn: a control plane that was too busy to take their
-/// leases believes them dead, and gives their pods to others until it hears of them.
+/// Immediately rewrites the status of nodes that were marked lost. A control plane that was too
+/// busy to accept their leases would otherwise evict their pods before their next turn.
 pub(super) async fn contradict(shared: Arc<Shared>, stopping: CancellationToken) {
     let given_up: WorkQueue<u32> = WorkQueue::default();
     let nodes = Informer::builder(Api::<ApiNode>::all(without_managed_fields(
@@ -191,7 +192,7 @@ impl Shared {
     }
 
     fn status(&self, index: u32) -> Value {
-        // As if all had become Ready together, which is all but true.
+        // Simplification: all nodes report the same transition time.
         let ready = Health {
             has_range: true,
             ..Health::default()
@@ -268,7 +269,7 @@ impl Shared {
         let patch = Patch::Merge(json!({"spec": spec}));
         match api.patch(&name, &PatchParams::default(), &patch).await {
             Err(error) if errors::is_not_found(&error) => {
-                // Its node owns it, and takes it along.
+                // Owned by its Node, so that it is deleted with it.
                 let owner = json!([{"apiVersion": "v1", "kind": "Node", "name": name, "uid": self.uid(index)}]);
                 let metadata = json!({"name": name, "ownerReferences": owner});
                 let lease = euston_json::from_value(&json!({"metadata": metadata, "spec": spec}))

@@ -1,4 +1,4 @@
-//! What hollow nodes say of their pods.
+//! The pod statuses that hollow nodes report.
 
 use std::collections::hash_map::Entry;
 use std::net::IpAddr;
@@ -50,7 +50,7 @@ impl Addresses {
     }
 }
 
-/// Why a pod is not as its node wants it.
+/// Why a pod could not be reconciled.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("{0}")]
@@ -92,7 +92,7 @@ impl Shared {
             patch_status::<Pod>(client, &key.namespace, &key.name, &patch).await
         };
         match done {
-            // It is gone, or another one has its name by now: the watch tells.
+            // The pod was deleted or replaced. The watch reports that.
             Err(error) if errors::is_not_found(&error) || errors::is_conflict(&error) => {
                 Ok(Next::Done)
             }

@@ -48,7 +48,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-/// What the version of a node says; the API's version and ours.
+/// The version that a node reports: the Kubernetes API's and Euston's.
 const KUBELET_VERSION: &str = concat!("v1.37.0+euston-", env!("CARGO_PKG_VERSION"));
 const RUNTIME_VERSION: &str = "wasmtime://48.0.8";
 /// Leases are renewed this often and are good for four times that, as a kubelet's.
@@ -57,7 +57,7 @@ pub(crate) const LEASE_SECONDS: i32 = 40;
 pub(crate) const LEASE_NAMESPACE: &str = "kube-node-lease";
 /// The status is written again this often although nothing changed.
 pub(crate) const STATUS_EVERY: Duration = Duration::from_secs(300);
-/// Between a pulled image and the status that lists it: others mostly follow.
+/// The delay between an image pull and the status that lists it, since more pulls usually follow.
 const IMAGES_PAUSE: Duration = Duration::from_secs(1);
 /// The resource that a command uses one of for as long as it runs: a sandbox. Pods that ask for it are placed by what is
 /// left.
@@ -66,7 +66,7 @@ const COMMANDS: &str = "euston.dev/commands";
 const PROVIDED_NODE_IP: &str = "alpha.kubernetes.io/provided-node-ip";
 /// After a request to the API server failed.
 pub(crate) const RETRY: Duration = Duration::from_millis(500);
-/// A request to the API server without an answer.
+/// The timeout of a request to the API server.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Containers that are being started at one time. Starting is mostly waiting for the image; this
 /// bounds what a burst of thousands of pods holds in memory, and nothing waits long for its turn.
@@ -157,7 +157,7 @@ impl Node {
             }
         };
         let taken = take().or_else(|_| {
-            // Pods go before what others have left behind.
+            // Pods have priority over the addresses of warm standbys.
             self.net.table().stand_ins().clear();
             take()
         });
@@ -216,7 +216,8 @@ pub(crate) async fn keep_registered(node: Arc<Node>, pods: Informer<BoundPod>) {
         let registered = retry("register the node", || register(&node, &api, &times));
         tokio::join!(registered, shutdown::resumed(&pods));
         if node.config.heartbeat.is_some() {
-            // A node that is Ready before the leader has heard it again would be found lost.
+            // A node that is Ready before the leader has received its heartbeat would be marked
+            // lost.
             let _ = tokio::time::timeout(REQUEST_TIMEOUT, node.heartbeat.heard()).await;
         }
         // Ready means that pods can run, and they need addresses.
@@ -291,12 +292,12 @@ async fn register(
     let name = &node.config.node_name;
     let mut labels = node.config.labels.clone();
     labels.insert("kubernetes.io/hostname".into(), name.clone());
-    // Many charts still select nodes by the names that these had first.
+    // Many charts still select nodes by the deprecated beta labels.
     for domain in ["kubernetes.io", "beta.kubernetes.io"] {
         labels.insert(format!("{domain}/arch"), architecture().into());
         labels.insert(format!("{domain}/os"), "linux".into());
     }
-    // Null takes away what an agent with heartbeats has left.
+    // Null removes the value that an earlier agent with heartbeats has set.
     let beats = node.config.heartbeat.is_some().then_some("true");
     let provided = node.config.cloud_addresses.then_some(node.host_ip.as_str());
     let annotations = json!({(GATEWAY_PORTS): node.gateway, (HEARTBEAT_ANNOTATION): beats, (PROVIDED_NODE_IP): provided});
@@ -396,7 +397,7 @@ fn status(node: &Node, health: Health, times: &mut Times) -> Value {
     })
 }
 
-/// What a node's status is made from, besides what is so of every node of this program.
+/// The node-specific inputs of a node's status.
 pub(crate) struct Description<'a> {
     pub(crate) name: &'a str,
     pub(crate) host_ip: &'a str,
@@ -446,7 +447,7 @@ pub(crate) fn describe(node: &Description<'_>) -> Value {
     })
 }
 
-/// The present, as leases have it.
+/// The current time, in the format of leases.
 pub(crate) fn renew_time() -> String {
     Timestamp::now()
         .strftime("%Y-%m-%dT%H:%M:%S.%6fZ")

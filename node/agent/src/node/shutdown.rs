@@ -88,7 +88,7 @@ pub(crate) async fn resumed(pods: &Informer<BoundPod>) {
     let _ = timeout(RESUME_MAX, ready).await;
 }
 
-/// Ends all pods for good, ordinary ones first, if the node was given time for that.
+/// Terminates all pods, critical ones last, if a shutdown grace period is set.
 pub(crate) async fn end_pods(node: &Node, manager: &Manager) {
     let (all, critical) = (
         node.config.shutdown_grace,
@@ -109,7 +109,7 @@ pub(crate) async fn end_pods(node: &Node, manager: &Manager) {
             manager.end(uid, EndCause::Shutdown, grace(pod, time)).await;
             node.statuses.settled(uid, STATUS_MAX).await;
         });
-        // What is late is stopped with everything else.
+        // Pods that exceed the time are stopped with the agent.
         let _ = timeout(time + STATUS_MAX, join_all(ends)).await;
     }
 }

@@ -15,7 +15,7 @@ const TIMEOUT_SECONDS_MAX: u64 = 86_400;
 /// default.
 const START: &str = "euston.dev/response-start-timeout-seconds";
 const SILENCE: &str = "euston.dev/idle-timeout-seconds";
-/// The size of one answer, as a quantity of bytes.
+/// The size limit of one response, as a quantity of bytes.
 const RESPONSE: &str = "euston.dev/response-size-limit";
 /// A higher concurrency would be no limit at all.
 const AT_ONCE_MAX: usize = 1_000_000;

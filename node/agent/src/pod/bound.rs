@@ -1,8 +1,9 @@
-//! Pods of this node as it keeps them: ten thousand of them, mostly replicas of few.
+//! A compact representation of this node's pods, which may be ten thousand replicas of a few
+//! templates.
 //!
-//! A decoded `Pod` takes some 18 KiB, of which a node reads little once the pod runs. So what replicas have in common
-//! (the spec, labels, owners) is kept once for all of them, and the status as text, until a worker has read it and knows
-//! better. [`BoundPod::whole`] puts a `Pod` together again for those who need one.
+//! A decoded `Pod` takes about 18 KiB, and the node reads little of it once the pod runs. So
+//! replicas share one copy of their spec, labels and owners, and the status is kept as JSON until a
+//! worker takes it over. [`BoundPod::whole`] reassembles a `Pod`.
 
 use crate::pod::conditions::{NODE_STOPPING, READY, is_always_ours};
 use crate::pod::desire::DesiredState;
@@ -26,7 +27,7 @@ pub(crate) struct BoundPod {
     common: Arc<Common>,
     /// `Succeeded` or `Failed`.
     ended: bool,
-    /// The servers say that it is not ready, since they did not hear this node.
+    /// The servers marked it not ready after missing this node's heartbeats.
     missed: bool,
     ready: bool,
     /// It was ready until its node stopped.
@@ -36,7 +37,7 @@ pub(crate) struct BoundPod {
     status: StatusText,
 }
 
-/// A status in JSON, as this very type wrote it, while it is of use.
+/// A status in JSON, kept until it is no longer needed.
 #[derive(Default)]
 struct StatusText(Mutex<Option<Box<[u8]>>>);
 
@@ -93,7 +94,7 @@ impl BoundPod {
         }
     }
 
-    /// The whole pod, for a moment.
+    /// Reassembles the full pod, for temporary use.
     pub(crate) fn whole(&self) -> Pod {
         let mut pod = self.common.pod.clone();
         let own = self.metadata.clone();
@@ -128,7 +129,7 @@ impl BoundPod {
         self.common.pod.spec.as_ref().unwrap_or(&NONE)
     }
 
-    /// What the spec asks of this node; worked out once for all that have it.
+    /// The desired state, computed once for all pods that share the spec.
     pub(crate) fn desire(&self) -> Arc<DesiredState> {
         let desire = &self.common.desire;
         desire
@@ -136,31 +137,32 @@ impl BoundPod {
             .clone()
     }
 
-    /// As the API has it; `None` if a worker has taken it. Read anew with every call.
+    /// The status in the API; `None` if a worker has taken it. Decoded on every call.
     pub(crate) fn status(&self) -> Option<PodStatus> {
         euston_json::from_slice(self.status.0.lock().as_ref()?).ok()
     }
 
-    /// For the pod's worker, which from now on knows better.
+    /// Hands the status to the pod's worker, which owns it from then on.
     pub(crate) fn take_status(&self) -> Option<PodStatus> {
         let status = self.status();
         self.drop_status();
         status
     }
 
-    /// Forgets a status that the pod's worker has no use for. How a pod has ended stays: its worker will be gone.
+    /// Drops a status that the pod's worker does not need. A terminal status is kept, because its
+    /// worker will exit.
     pub(crate) fn drop_status(&self) {
         if !self.ended {
             *self.status.0.lock() = None;
         }
     }
 
-    /// Whether it has ended for good, as far as the API knows.
+    /// Whether the API shows it in a terminal phase.
     pub(crate) fn has_ended(&self) -> bool {
         self.ended
     }
 
-    /// Whether the servers say that it is not ready, since they did not hear this node.
+    /// Whether the servers marked it not ready after missing this node's heartbeats.
     pub(crate) fn is_missed(&self) -> bool {
         self.missed
     }
@@ -231,16 +233,16 @@ impl Resource for BoundPod {
     }
 }
 
-/// What pods of this process have in common, as long as one of them is there.
+/// The interned shared parts of this process's pods, held weakly.
 #[derive(Default)]
 struct Known {
     /// By a hash of their JSON.
     all: AHashMap<u64, Weak<Common>>,
-    /// How many there were when those that are gone were last removed.
+    /// The number of entries after dead ones were last removed.
     swept: usize,
 }
 
-/// The same for all that are equal.
+/// Interns `pod`: equal values share one allocation.
 fn common(pod: Pod) -> Arc<Common> {
     static KNOWN: LazyLock<Mutex<Known>> = LazyLock::new(Mutex::default);
     let hash = json_hash(&pod);
@@ -254,7 +256,7 @@ fn common(pod: Pod) -> Arc<Common> {
         known.swept = known.all.len();
     }
     let new = Arc::new(Common {
-        // A clone has no room to spare, of which a decoded list has up to three times what it needs.
+        // A clone has no excess capacity; a decoded list has up to three times what it needs.
         pod: pod.clone(),
         desire: OnceLock::new(),
     });

@@ -32,9 +32,9 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Those who may read logs and reach into pods: the API server and administrators.
+/// The group that may read logs and reach into pods: the API server and administrators.
 pub(crate) const MASTERS: &str = "system:masters";
-/// Those who may send requests into pods: other agents.
+/// The group that may send requests to pods: other agents.
 const NODES: &str = "system:nodes";
 
 #[derive(Clone)]
@@ -71,7 +71,7 @@ async fn run_on(State(runtime): State<Handle>, request: Request, next: Next) -> 
         .unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
 }
 
-/// The refusal, for a caller who is not in the group.
+/// The error response for a caller outside `group`.
 pub(crate) fn refusal(peer: Option<&Extension<PeerIdentity>>, group: &str) -> Option<Response> {
     match peer {
         Some(Extension(peer)) if peer.organizations.iter().any(|o| o == group) => None,
@@ -169,10 +169,10 @@ async fn tunnel_in(
     response.map(AxumBody::new)
 }
 
-/// How long another node may take to go on after it was told that it may.
+/// How long to wait for another node to complete an accepted upgrade.
 const LINK_WAIT: Duration = Duration::from_secs(10);
 
-/// The connections of pods of another node, all over this one.
+/// Accepts a link that multiplexes the connections of another node's pods.
 async fn link_in(
     State(api): State<Api>,
     peer: Option<Extension<PeerIdentity>>,

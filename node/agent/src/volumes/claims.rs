@@ -1,4 +1,5 @@
-//! What stands behind the PersistentVolumeClaims of a pod on this node. In the kubelet's words.
+//! Resolves a pod's PersistentVolumeClaims to directories on this node. Messages match the
+//! kubelet's.
 
 use super::dir;
 use super::local_path::{self, Directories};
@@ -92,7 +93,7 @@ fn place(node: &Node, name: &str, volume: &PersistentVolume) -> Result<PathBuf, 
     if let Some(csi) = &spec.csi
         && csi.driver == LOCAL_PATH
     {
-        // Whoever binds a pod without the scheduler could otherwise find an empty volume here.
+        // A pod bound without the scheduler could otherwise get an empty volume on the wrong node.
         return match local_path_node(volume) {
             Some(there) if there == me => {
                 let path = Directories::new(&node.config.data_dir).path(&csi.volume_handle);

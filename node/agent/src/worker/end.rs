@@ -1,4 +1,4 @@
-//! How a pod's worker leaves: after its pod, or before it.
+//! Ends a pod's worker, after the pod's deletion or at agent shutdown.
 
 use super::{LOG_CLOSE, Worker};
 use crate::disk::on_disk;
@@ -24,7 +24,8 @@ const LAST_STATUS: Duration = Duration::from_secs(10);
 const TERMINATION_MIN: Duration = Duration::from_millis(500);
 
 impl Worker {
-    /// The pod has ended and was deleted: tell the API, which then forgets it.
+    /// Finishes a deleted pod that has terminated: reports its last status and removes it from the
+    /// API.
     pub(super) async fn bury(&mut self, gone: bool) {
         if !gone {
             self.report(self.node.now());
@@ -37,7 +38,7 @@ impl Worker {
             }
             delete(&self.node, &self.id).await;
         }
-        // Most servers leave nothing.
+        // Most HTTP containers create no directory.
         if std::fs::symlink_metadata(&self.dir).is_ok() {
             let dir = self.dir.clone();
             // What cannot be removed now is removed when the agent starts again.
@@ -65,7 +66,8 @@ impl Worker {
     }
 }
 
-/// Whether another pod may follow under the same name: one that has a controller, and not a name that the API server made up.
+/// Whether another pod may follow under the same name: the pod has a controller, and its name is
+/// not generated.
 fn name_returns(pod: &BoundPod) -> bool {
     /// Letters and digits that the API server adds to a `generateName`.
     const MADE_UP: usize = 5;
@@ -74,12 +76,12 @@ fn name_returns(pod: &BoundPod) -> bool {
     let base = shared.generate_name.as_deref();
     let is_made_up = base
         .and_then(|base| name.strip_prefix(base))
-        // Replicas of a StatefulSet have a base as well, and numbers.
+        // StatefulSet pods also have a `generateName`, but end in an ordinal.
         .is_some_and(|rest| rest.len() == MADE_UP && !rest.bytes().all(|b| b.is_ascii_digit()));
     !is_made_up && controller_of(shared).is_some()
 }
 
-/// Removes a pod from the API for good, if it is still the same one.
+/// Deletes a pod from the API without a grace period, if its UID still matches.
 pub(crate) async fn delete(node: &Node, id: &PodId) {
     let api: Api<Pod> = Api::namespaced(node.config.client.clone(), &id.namespace);
     let params = DeleteParams {

@@ -14,11 +14,12 @@ use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// For so long a node goes by its own word that a pod is ready: the API has told of it by then, or something is wrong.
+/// How long a node trusts its own knowledge that a pod is ready. The API normally confirms it much
+/// sooner.
 const TOLD_WITHIN: Duration = Duration::from_secs(5);
 
 impl Worker {
-    /// Says it once per wait, which begins in this very moment or did a moment ago.
+    /// Reports each wait once, when it has just begun.
     pub(super) fn note_waits(&mut self, now: Now) {
         for index in 0..self.desire.containers.len() {
             let desired = &self.desire.containers[index];
@@ -114,7 +115,8 @@ impl Worker {
         }
     }
 
-    /// Has requests that wait on this node for such a pod come at once, and not when the API has told of it.
+    /// Sends the requests that this node holds for such a pod to it immediately, before the API
+    /// reports it ready.
     fn serve_early(&self) {
         let set = warm_standby::replica_set(&self.id.namespace, self.pod.shared_metadata());
         let (Some(set), Some(ip)) = (set, self.observed.ip) else {

@@ -12,10 +12,10 @@ use k8s_openapi::jiff::Timestamp;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Resources that do not fit now are asked for again this often: other pods leave.
+/// How often a deferred resize is retried, since other pods may have left.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
 
-/// A resize that waits for room, or for ever.
+/// A resize that is deferred or infeasible.
 pub(super) struct Deferred {
     pub(super) reason: &'static str,
     pub(super) message: String,
@@ -39,9 +39,9 @@ impl Deletion {
         })
     }
 
-    /// What is left of the time for a pod that was deleted before this agent started. The timestamp
-    /// is by the API server's clock, so nothing else is measured by it: a clock that is wrong must not
-    /// cut short what a pod was given.
+    /// The remaining grace period of a pod that was deleted before this agent started. The
+    /// timestamp comes from the API server's clock, so it is used only in this case: clock skew
+    /// must not shorten other grace periods.
     fn left(self, now: Now) -> Duration {
         let left = Duration::try_from(self.at.duration_since(now.wall)).unwrap_or_default();
         self.grace.min(left + Duration::from_secs(1))
@@ -76,7 +76,7 @@ impl Worker {
         }
         self.pod = pod;
         if is_older || self.is_overruled() {
-            // It is said again, as it was.
+            // Report the status again.
             self.reported = None;
         }
         if changed {
@@ -84,8 +84,8 @@ impl Worker {
         }
     }
 
-    /// Whether the servers say that the pod is not ready because they did not hear this node, while the node says that
-    /// it is.
+    /// Whether the servers marked the pod not ready after missing heartbeats, while this node
+    /// considers it ready.
     fn is_overruled(&self) -> bool {
         let mut ours = self.conditions.iter();
         self.pod.is_missed() && ours.any(|told| told.says("Ready"))
@@ -100,7 +100,7 @@ impl Worker {
         self.deferred.as_ref()?.until
     }
 
-    /// Makes the spec what is wanted, its resources only if the node has them.
+    /// Adopts the spec as the desired state. New resources apply only if they fit on the node.
     fn take_spec(&mut self, now: Now) {
         let mut desire = self.pod.desire();
         let known = self.desire.containers.iter();

@@ -59,7 +59,7 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Inf
                 if before != agent {
                     transport.set(name, agent.map(|agent| agent.to_string()));
                 }
-                // Lost to the servers is not lost to everybody.
+                // A node that the servers have lost may still be reachable from this one.
                 if let Some(agent) = agent
                     && is_given_up(node)
                     && !delta.old.is_some_and(|old| is_given_up(old))
@@ -83,7 +83,8 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Inf
     });
 }
 
-/// Whether the servers took the node for lost. It is not, and says so by writing its status.
+/// Whether the servers have marked the node as lost. A live node corrects that by writing its
+/// status.
 fn is_given_up(node: &ApiNode) -> bool {
     let conditions = node.status.as_ref().and_then(|s| s.conditions.as_ref());
     let mut conditions = conditions.into_iter().flatten();
@@ -95,7 +96,7 @@ pub(super) fn is_down(node: &ApiNode) -> bool {
     is_given_up(node) || announced_stop(node)
 }
 
-/// Tells people about node ports that cannot be opened.
+/// Reports node ports that cannot be opened.
 pub(crate) async fn report_listeners(node: Arc<Node>, mut news: mpsc::Receiver<NodePortEvent>) {
     loop {
         let event = tokio::select! {

@@ -20,9 +20,9 @@ use std::time::Duration;
 
 /// The queue's key for the search for directories without a volume. No volume has this name.
 const UNKNOWN_DIRECTORIES: &str = "(unknown directories)";
-/// Volumes removed at one time. It is the disk that has to do it.
+/// Volumes removed concurrently. Few, because the disk is the bottleneck.
 const WORKERS: usize = 2;
-/// Between looks at a volume that is to go while a pod still has it.
+/// The poll interval for a deleted volume that a pod still uses.
 const IN_USE: Duration = Duration::from_secs(1);
 /// Index of the node's pods by the `namespace/name` of their claims.
 const BY_CLAIM: &str = "claim";
@@ -46,7 +46,7 @@ pub(crate) fn pod_index() -> (&'static str, fn(&BoundPod) -> Vec<String>) {
 enum Step {
     /// Nothing before it changes.
     Nothing,
-    /// It is deleted: the data goes too, or stays if it is to be retained; then the volume may go.
+    /// It is deleted: remove the data unless it is retained, then remove the finalizer.
     LetGo { with_data: bool },
 }
 
