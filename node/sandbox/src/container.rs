@@ -83,7 +83,7 @@ pub(crate) struct Shared {
     pub(crate) others: Vec<Arc<Shared>>,
     /// What its requests hold of the node's pool.
     pub(crate) holder: Arc<Holder>,
-    /// Sandboxes of WASI 0.3 that have room, and how much each may have.
+    /// Reusable WASI 0.3 sandboxes with spare capacity, and their limits.
     pub(crate) warm: Warm,
     pub(crate) reuse: Reuse,
     /// Requests that one WASI 0.2 instance may handle.
@@ -98,7 +98,7 @@ pub(crate) struct Shared {
     pub(crate) kill: CancellationToken,
     /// Sandboxes, and requests that wait for one.
     pub(crate) guests: TaskTracker,
-    /// How it is to end, once that was decided from outside.
+    /// The exit status, if the container was ended from outside.
     verdict: OnceLock<Exit>,
     exit: watch::Sender<Option<Exit>>,
     window: Mutex<Window>,
@@ -245,11 +245,11 @@ impl Container {
         self.shared.exit.borrow().clone()
     }
 
-    /// Ends the container in order and waits for it.
+    /// Stops the container gracefully and waits for it.
     ///
-    /// An HTTP container takes no new requests and finishes those it has; what is not finished
-    /// after `grace` is cut off. A command cannot be told: there are no signals in Wasm. It gets
-    /// what SIGTERM does to a program without a handler, at once.
+    /// An HTTP container accepts no new requests, and those in flight are cancelled after `grace`.
+    /// Wasm has no signals, so a command ends immediately, like a process without a SIGTERM
+    /// handler.
     pub async fn stop(&self, grace: Duration) {
         let shared = &self.shared;
         match shared.entry {
@@ -305,10 +305,10 @@ impl Container {
 
     /// Starts another command in this container: a sandbox of the same image with the same files,
     /// environment and network, whose memory and CPU count towards this container's limits. It does
-    /// not end with this container; whoever started it sees to that.
+    /// not end with this container; the caller must stop it.
     ///
     /// # Errors
-    /// [`StartError::NoSuchEntry`] for an image that is no command; see there for the others.
+    /// [`StartError::NoSuchEntry`] for an image that is not a command; see there for the others.
     pub fn exec(&self, exec: Exec) -> Result<Container, StartError> {
         self.exec_image(Arc::clone(&self.shared.image), exec)
     }
@@ -328,8 +328,8 @@ impl Container {
         Ok(Shared { image, ..shared }.begin(Some(permits)))
     }
 
-    /// The same HTTP server once more, as it was at its start, with these directories. It has the limits in common
-    /// with this container and does not end with it.
+    /// Starts a fresh instance of this HTTP container with `mounts`. It shares this container's
+    /// limits, and does not end with it.
     ///
     /// # Errors
     /// [`StartError::NoSuchEntry`] for a container that is a command, [`StartError::Mount`] for the first directory that
@@ -352,7 +352,7 @@ impl Container {
         Ok(shared.begin(None))
     }
 
-    /// Changes its limits while it runs, and what of a CPU it was promised; `None` is no limit, and no promise.
+    /// Changes its limits and CPU request while it runs; `None` means no limit or no request.
     ///
     /// # Errors
     /// When it holds more memory than the new limit. It keeps its old limits then.
@@ -458,7 +458,8 @@ impl Shared {
         }
     }
 
-    /// Makes it run: a command at once, with its room in the pools; an HTTP server when it is asked.
+    /// Starts the container: a command immediately, with its pool permits; an HTTP server on its
+    /// first request.
     fn begin(self, command: Option<command::Permits>) -> Container {
         let shared = Arc::new(self);
         if let Some(permits) = command {
@@ -470,7 +471,7 @@ impl Shared {
         }
     }
 
-    /// Decides how the container ends, unless that is decided already, and makes it happen.
+    /// Ends the container with `exit`, unless its exit status is already set.
     fn end(self: &Arc<Self>, exit: Exit) {
         if self.exit.borrow().is_some() || self.verdict.set(exit).is_err() {
             return;
@@ -494,8 +495,8 @@ impl Shared {
         }
     }
 
-    /// The last word: the sandboxes are gone. `by_itself` counts unless the end was decided from
-    /// outside before.
+    /// Publishes the exit status once all sandboxes are gone. `by_itself` applies unless the
+    /// container was ended from outside first.
     pub(crate) fn conclude(&self, by_itself: Option<Exit>) {
         let Some(exit) = self.verdict.get().cloned().or(by_itself) else {
             return;
@@ -508,7 +509,7 @@ impl Shared {
         });
     }
 
-    /// Says something about the guest where its own output goes.
+    /// Writes a message from the host to the guest's stderr.
     pub(crate) fn note(&self, line: &str) {
         self.output
             .write(StdStream::Stderr, format!("{line}\n").as_bytes());

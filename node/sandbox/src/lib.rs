@@ -1,24 +1,24 @@
-//! Wasm sandboxes on wasmtime; knows no Kubernetes.
+//! Wasm sandboxes on wasmtime, independent of Kubernetes.
 //!
-//! The way through this crate:
+//! Typical use:
 //!
-//! 1. [`Runtime::new`] sizes the engine for this machine and says how ([`PoolPlan`]).
+//! 1. [`Runtime::new`] sizes the engine for this machine ([`PoolPlan`]).
 //! 2. [`Runtime::prepare`] turns the bytes of a `.wasm` file into an [`Image`]: inspected, compiled
-//!    once, cached on disk, mapped, and linked. Nothing is compiled after that. What may take long is
-//!    compiled by another process ([`Compiler`]).
+//!    once, cached on disk, mapped, and linked. Nothing is compiled after that. Long compilations
+//!    run in another process ([`Compiler`]).
 //! 3. [`Runtime::start`] makes a [`Container`] from an image and a [`ContainerSpec`].
-//! 4. An HTTP container answers [`Container::handle`], in a new sandbox per request or
-//!    in one that is reused within bounds ([`Reuse`]); a command runs until it ends, and
-//!    [`Container::exec`] runs another one beside it. [`Container::wait`] tells how it ended.
+//! 4. An HTTP container serves [`Container::handle`], in a new sandbox per request or in one that
+//!    is reused within limits ([`Reuse`]). A command runs until it exits, and [`Container::exec`]
+//!    runs another one beside it. [`Container::wait`] returns the exit status.
 //!
-//! What a guest needs from outside comes in through small traits: [`Output`] (stdout, stderr and
-//! what it logs), [`OutboundHttp`] (requests it sends), [`sockets::Sockets`], [`Settings`] (`wasi:config`) and [`KeyValue`]
-//! (`wasi:keyvalue`), and through [`Extensions`]. Everything
-//! else it could reach (files, memory, time on a CPU) is granted by the spec and bounded here.
+//! Host services are supplied through small traits: [`Output`] (stdout, stderr and logging),
+//! [`OutboundHttp`] (outgoing requests), [`sockets::Sockets`], [`Settings`] (`wasi:config`) and
+//! [`KeyValue`] (`wasi:keyvalue`), and through [`Extensions`]. Files, memory and CPU time are
+//! granted by the spec and limited here.
 //!
-//! Guests run on threads of their own ([`cpu::threads`]), so that a guest that spins never takes time from
-//! the tasks that drive the node. Those that want much CPU take turns ([`cpu::scheduler`]), by weight; those that want many
-//! sandboxes leave some to others ([`pool`]).
+//! Guests run on dedicated threads ([`cpu::threads`]), so that a spinning guest does not block the
+//! node's tasks. CPU-heavy guests are scheduled by weight ([`cpu::scheduler`]), and no container
+//! can take all sandboxes ([`pool`]).
 
 mod admission;
 mod advice;

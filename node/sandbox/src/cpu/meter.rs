@@ -1,5 +1,5 @@
-//! Drives a guest's future: counts its CPU time, keeps it within the container's CPU limit, makes it wait for its turn
-//! where its container wants much, and tells the ticker that a guest is running.
+//! Polls a guest's future: measures its CPU time, enforces the container's CPU limit, schedules
+//! CPU-heavy containers in turns, and tells the ticker that a guest is running.
 
 use crate::cpu::budget::Budget;
 use crate::cpu::credit::CpuCredit;
@@ -21,7 +21,8 @@ use tokio::time::Sleep;
 
 /// Guests without permission to run ask for it again this often.
 const ASK_AGAIN: Duration = Duration::from_millis(10);
-/// CPU time without a pause after which a guest is in the way even if no other runs: the node has threads of its own.
+/// Uninterrupted CPU time after which a guest counts as CPU-heavy even if no other runs, because it
+/// competes with the node's own threads.
 const LONG: Duration = Duration::from_millis(10);
 
 /// CPU time of all sandboxes of one container, and what it may have.
@@ -114,7 +115,7 @@ impl CpuAccount {
         self.charge(Instant::now(), used, false);
     }
 
-    /// How long it has to pause, having used up its limit, or not being allowed to run.
+    /// How long guests must pause because of the CPU limit, or because they may not run.
     pub(crate) fn pause(&self, now: Instant) -> Option<Duration> {
         if !self.may_run() {
             return Some(ASK_AGAIN);
@@ -204,7 +205,7 @@ impl<F: Future> Metered<F> {
             turns.leave(mine);
             *ticket = None;
         }
-        // Whoever has a ticket was within its limit when it got it.
+        // A ticket is issued only within the CPU limit, so its holder needs no check.
         while ticket.is_none() {
             if let Some(sleep) = throttled {
                 ready!(sleep.as_mut().poll(cx));
@@ -276,8 +277,8 @@ impl<F: Future> Future for Metered<F> {
         this.account.charge(now, used, unbroken > LONG);
         if let Some(turn) = &mut turn {
             turn.used = used;
-            // It asks for the next turn here and not when it is polled again: only then others with a smaller part can
-            // be told from it.
+            // Request the next turn now instead of at the next poll, so that the scheduler can
+            // compare this guest with those that have smaller shares.
             if is_interrupted && this.account.pause(now).is_none() {
                 this.ticket = turn.again(cx);
             }
@@ -286,7 +287,7 @@ impl<F: Future> Future for Metered<F> {
     }
 }
 
-/// A turn under way; it ends when this is dropped, also when the guest's host functions panic.
+/// A running turn. It ends on drop, also if a host function panics.
 struct Turn<'a> {
     account: &'a CpuAccount,
     used: Duration,
