@@ -1,4 +1,4 @@
-//! The handle that the rest of a program holds.
+//! The public handle of a store member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::watch::{Hub, Watcher};
 
 /// The unit in which the request queue is accounted.
 const QUEUE_UNIT_BYTES: usize = 1024;
-/// How long to wait for a leader to have handed over before it is asked once more.
+/// How long to wait for a leadership transfer before requesting it again.
 const MOVE_AGAIN: Duration = Duration::from_secs(1);
 /// What a leadership transfer before a shutdown may take, in addition to one election.
 const HAND_OVER_MIN: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ struct Inner {
     room: Arc<Semaphore>,
     config: Config,
     disk: Arc<DiskHealth>,
-    /// Closes when the node's thread has ended and let go of the data directory.
+    /// Closes when the node's thread has ended and released the data directory.
     ended: tokio::sync::watch::Receiver<()>,
 }
 
@@ -66,7 +66,7 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // The network may hold on to the member's inbox, so a closed channel does not tell.
+        // The network may still hold the member's inbox, so the channel would not close by itself.
         self.begin_shutdown();
     }
 }
@@ -126,19 +126,19 @@ impl Store {
         Inbox::new(self.inner.sink.clone())
     }
 
-    /// Stops the member: requests under way are answered, new ones get [`Error::Stopped`]. When it returns, the data
-    /// directory is free to be opened again.
+    /// Stops the member: pending requests get a response, new ones [`Error::Stopped`]. When it
+    /// returns, the data directory can be opened again.
     pub async fn shutdown(&self) {
         self.inner.begin_shutdown();
         let mut ended = self.inner.ended.clone();
-        // Never changes; it fails when the thread has let go of it.
+        // The value never changes; this returns when the thread drops the sender.
         let _ = ended.changed().await;
     }
 
     /// Waits until the member has stopped, by itself or because it was asked to, and says why.
     pub async fn stopped(&self) -> StopCause {
         let mut ended = self.inner.ended.clone();
-        // Never changes; it fails when the thread has let go of it.
+        // The value never changes; this returns when the thread drops the sender.
         let _ = ended.changed().await;
         let cause = self.inner.shared.stop_cause();
         cause.unwrap_or(StopCause::Shutdown)
@@ -158,7 +158,7 @@ impl Store {
     /// As there.
     pub async fn txn_with_quota(&self, txn: Txn, quota: Quota) -> Result<TxnResponse, Error> {
         let config = &self.inner.config;
-        // Before the rest, which takes the longer the larger it is.
+        // Check the size first, because the other checks take time in proportion to it.
         let bytes = txn.check_bounds(config.txn_ops_max, config.request_bytes_max)?;
         mvcc::check_txn(&txn)?;
         if txn.is_read_only() {
@@ -195,12 +195,12 @@ impl Store {
             }
             Consistency::Local => self.check_running()?,
         }
-        // A copy of the state costs a few reference counts, and the walk then holds up nobody.
+        // Cloning the state costs a few reference counts, and the scan then holds no lock.
         let state = self.inner.shared.state.read().clone();
         state.range(&request)
     }
 
-    /// Whether this member is a group of its own: then [`Store::read_index`] waits for nobody.
+    /// Whether this member is the only voter, so that [`Store::read_index`] needs no quorum.
     pub fn is_alone(&self) -> bool {
         self.inner.shared.is_sole_voter()
     }
@@ -277,7 +277,7 @@ impl Store {
         self.inner.shared.state.read().compacted()
     }
 
-    /// Who leads, as far as this member knows. Never waits.
+    /// The leader, as far as this member knows. Never waits.
     pub fn leader(&self) -> Option<u64> {
         self.inner.shared.status().leader
     }
@@ -287,7 +287,7 @@ impl Store {
         self.inner.shared.status().term
     }
 
-    /// Where this member stands. Never waits.
+    /// This member's status. Never waits.
     pub fn status(&self) -> Status {
         let shared = &self.inner.shared;
         let raft = shared.status();
@@ -311,7 +311,7 @@ impl Store {
         }
     }
 
-    /// Who leads the group, and every change of it as this member learns of it.
+    /// Subscribes to the leadership as this member sees it.
     pub fn leadership(&self) -> tokio::sync::watch::Receiver<Leadership> {
         self.inner.shared.leadership()
     }
@@ -408,14 +408,15 @@ impl Store {
         Ok(new)
     }
 
-    /// Removes a member for good. It stops when it learns of that.
+    /// Removes a member permanently. It stops when it learns of that.
     ///
     /// # Errors
     /// [`Error::MemberNotFound`], [`Error::UnhealthyGroup`], [`Error::Unavailable`], and those of any write.
     pub async fn member_remove(&self, id: u64) -> Result<(), Error> {
         let change = MemberChange::Remove(id);
         match self.change("removing a member", change).await {
-            // It was this one, which may stop before it comes to answer: why it stopped is the answer.
+            // A member that removes itself may stop before it replies; the cause shows that it
+            // succeeded.
             Err(Error::Stopped {
                 cause: StopCause::Removed,
             }) if id == self.inner.shared.member_id => Ok(()),
@@ -423,7 +424,7 @@ impl Store {
         }
     }
 
-    /// Gives a learner a vote.
+    /// Promotes a learner to a voter.
     ///
     /// # Errors
     /// [`Error::MemberNotFound`], [`Error::NotLearner`], [`Error::LearnerNotReady`], [`Error::Unavailable`], and
@@ -511,7 +512,7 @@ impl Store {
             }
             let moved = leadership
                 .wait_for(|now| now.leader == Some(to) || self.inner.shared.stop_cause().is_some());
-            // A leader gives up on a member that is slow to take over, and leads on: then it is asked again.
+            // A leader aborts a transfer to a slow member and stays leader, so request it again.
             let again = tokio::time::Instant::now() + MOVE_AGAIN;
             match tokio::time::timeout_at(deadline.min(again), moved).await {
                 Ok(_) => return self.check_running(),
@@ -586,7 +587,7 @@ impl Store {
         }
     }
 
-    /// Gives a lease its full time again, and returns that in seconds.
+    /// Renews a lease, and returns its TTL in seconds.
     ///
     /// # Errors
     /// [`Error::LeaseNotFound`], [`Error::Timeout`], [`Error::Stopped`].
@@ -600,7 +601,7 @@ impl Store {
         }
     }
 
-    /// What a lease was granted, and has left.
+    /// A lease's granted and remaining TTL.
     ///
     /// # Errors
     /// As [`Store::lease_keep_alive`].
@@ -667,7 +668,8 @@ impl Store {
         node::backup_for_etcd(&self.inner.shared)
     }
 
-    /// Refuses writes that need room where there is none, and raises the alarm that makes all members do so.
+    /// Rejects writes that need space once the quota is exceeded, and raises the alarm that makes
+    /// all members do so.
     async fn check_quota(&self) -> Result<(), Error> {
         let max = self.inner.config.db_bytes_max;
         let (bytes, alarmed) = {
@@ -797,7 +799,7 @@ impl std::fmt::Debug for Store {
     }
 }
 
-/// Where a member stands.
+/// The status of a member.
 #[derive(Clone, Debug)]
 pub struct Status {
     /// The group.
@@ -806,7 +808,7 @@ pub struct Status {
     pub member_id: u64,
     /// Its name.
     pub name: String,
-    /// Who leads, as far as this member knows.
+    /// The leader, as far as this member knows.
     pub leader: Option<u64>,
     /// The Raft term.
     pub term: u64,
@@ -820,7 +822,7 @@ pub struct Status {
     pub compacted: Revision,
     /// Whether this member has no vote.
     pub learner: bool,
-    /// Bytes of keys, values and history, with what they cost around them.
+    /// Bytes of keys, values and history, including overhead.
     pub db_bytes: u64,
     /// Those of them that compaction could not free.
     pub db_bytes_in_use: u64,
@@ -828,7 +830,7 @@ pub struct Status {
     pub stopped: Option<StopCause>,
 }
 
-/// The thread answers every command with an outcome of its kind.
+/// The error for an outcome whose kind does not match its command, which is a bug.
 fn misanswered(outcome: &Outcome) -> Error {
     Error::Stopped {
         cause: StopCause::Broken {

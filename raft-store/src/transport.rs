@@ -143,10 +143,12 @@ impl Inbox {
         self.sink.member_id()
     }
 
-    /// Whether this member knows that another was removed from the group. Cheap: asked for every stream that begins.
+    /// Whether this member knows that another was removed from the group. Cheap, because it is
+    /// called for every new stream.
     ///
-    /// It is not the same as being absent from [`Transport::set_members`]. A member that was away for long may hear from
-    /// those that joined meanwhile, and only from them can it learn who they are.
+    /// This differs from being absent from [`Transport::set_members`]. A member that was down for
+    /// long may be contacted by members that joined meanwhile, and can learn the new membership
+    /// only from them.
     pub fn is_removed(&self, member: u64) -> bool {
         self.sink.is_removed(member)
     }

@@ -165,7 +165,7 @@ impl Txn {
         }
     }
 
-    /// A transaction without conditions that deletes a range and answers with what it deleted.
+    /// A transaction without conditions that deletes a range and returns what it deleted.
     pub fn delete(range: KeyRange) -> Self {
         Self {
             success: vec![Op::Delete {

@@ -43,12 +43,12 @@ pub(crate) enum Command {
     /// A transaction that the `NOSPACE` alarm does not reject.
     ExemptTxn(txn::Txn),
     Compact(Revision),
-    /// Grants a lease. Who proposes it has chosen the id.
+    /// Grants a lease. The proposer chooses the id.
     LeaseGrant {
         id: i64,
         ttl_seconds: i64,
     },
-    /// Ends a lease and deletes the keys attached to it: asked for, or because the leader found it expired.
+    /// Revokes a lease and deletes its keys: on request, or because the leader found it expired.
     LeaseRevoke {
         id: i64,
     },
@@ -118,8 +118,8 @@ impl Command {
         out
     }
 
-    /// Decodes a command whose keys and values are parts of the entry, not copies: whoever keeps one makes its own, or a
-    /// small value would hold on to all of a large transaction.
+    /// Decodes a command whose keys and values share the entry's buffer. Copy any that are kept, or
+    /// a small value would keep a large transaction in memory.
     pub(crate) fn decode(entry: &Bytes) -> Result<Self, DecodeError> {
         let Some((&[format, a, b, c, d], body)) = entry.split_first_chunk::<HEADER_BYTES>() else {
             return Err(DecodeError::Short(entry.len()));

@@ -1,4 +1,4 @@
-//! Commands, intact and not.
+//! Tests of valid and damaged commands.
 
 use bytes::Bytes;
 use fuzz_support::Seed;
@@ -86,7 +86,7 @@ pub(crate) fn bodies() -> Vec<Vec<u8>> {
     every_command().iter().map(body).collect()
 }
 
-/// What a fuzzer begins with.
+/// The seed corpus for fuzzing.
 pub(crate) fn seeds() -> Vec<Seed> {
     let seed = |body: Vec<u8>| ("command", [vec![FORMAT - FORMAT_FIRST], body].concat());
     bodies().into_iter().map(seed).collect()
@@ -206,7 +206,7 @@ proptest! {
             body.truncate(cut.index(body.len() + 1));
         }
         if let Ok(command) = decode(&fuzz::sealed(format_of(&entry), &body)) {
-            // What came in can go out again, and be applied.
+            // A decoded command can be encoded again and applied.
             let again = decode(&command.encode());
             prop_assert_eq!(again.as_ref(), Ok(&command));
             State::new().apply_command(&command);

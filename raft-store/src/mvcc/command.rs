@@ -1,4 +1,4 @@
-//! Commands, and what becomes of them.
+//! Applies commands to the state.
 
 use super::State;
 use crate::command::Command;
@@ -8,7 +8,7 @@ use crate::lessor::LeaseGranted;
 use crate::member::Alarm;
 use crate::txn::TxnResponse;
 
-/// What a command came to. Each is of the kind of its command.
+/// The result of a command. The variant matches the command's.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
     Txn(Result<TxnResponse, Error>),

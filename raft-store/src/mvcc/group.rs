@@ -50,7 +50,7 @@ impl State {
         };
     }
 
-    /// Removes a member, for good; its alarms go with it.
+    /// Removes a member permanently, with its alarms.
     pub(crate) fn remove_member(&mut self, id: u64) {
         let group = self.group_mut();
         group.members.remove(&id);

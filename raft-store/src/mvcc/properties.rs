@@ -1,4 +1,4 @@
-//! Everything against the reference.
+//! Property tests against the reference model.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -12,7 +12,7 @@ use crate::member::{Alarm, Member};
 use crate::txn::{Compare, CompareOp, CompareTarget, Op, RangeRequest, Txn};
 
 fn some_key() -> impl Strategy<Value = Bytes> {
-    // Few enough to meet again, and keys that are prefixes of each other.
+    // Few keys, so that they collide; some are prefixes of others.
     proptest::sample::select(vec!["a", "aa", "ab", "b", "b\0", "c", "d"]).prop_map(bytes)
 }
 

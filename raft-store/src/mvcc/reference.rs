@@ -1,5 +1,5 @@
-//! The semantics once more, as simple as they can be written: a full copy of the keys for every revision. Property
-//! tests hold the real state machine against it.
+//! A minimal reference model, with a full copy of the keys for every revision. Property tests
+//! compare the real state machine with it.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is what is looked for")]
 
@@ -18,10 +18,10 @@ use crate::txn::{
 
 type Keys = BTreeMap<Bytes, KeyValue>;
 
-/// The name of the error of what is refused.
+/// The name of the expected error.
 pub(super) type Refused = &'static str;
 
-/// What a command came to.
+/// The expected result of a command.
 #[derive(Debug, PartialEq)]
 pub(super) enum Expected {
     Txn(Result<TxnResponse, Refused>),

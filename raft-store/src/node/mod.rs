@@ -63,24 +63,24 @@ pub(crate) use outlet::NoTransport;
 pub use snapshot::{Backup, SnapshotFormat};
 pub(crate) use start::{Opened, open};
 
-/// A place in a queue, given back when what it was for is done.
+/// A slot in a bounded queue, released when its request is done.
 pub(crate) type Room = OwnedSemaphorePermit;
 
-/// What the thread is asked.
+/// A request to the Raft thread.
 pub(crate) enum Request {
-    /// Append a command to the log, apply it, answer.
+    /// Append a command to the log, apply it, and reply.
     Propose {
         entry: Vec<u8>,
         reply: Reply,
         room: Room,
     },
-    /// Change the group, answer when that is done.
+    /// Change the membership, and reply when that is done.
     Change {
         change: MemberChange,
         reply: Reply,
         room: Room,
     },
-    /// Find a revision that a linearizable read must reach, and answer when it is applied.
+    /// Find the revision that a linearizable read must reach, and reply when it is applied.
     ReadIndex {
         reply: oneshot::Sender<Result<Revision, Error>>,
         room: Room,
@@ -112,7 +112,7 @@ pub(crate) enum Request {
     ToldRemoved { by: u64 },
     /// The log has written something, or could not.
     Written,
-    /// Answer what is under way and end.
+    /// Reply to pending requests and stop.
     Shutdown,
 }
 
@@ -134,7 +134,7 @@ impl Request {
     }
 }
 
-/// Where the outcome of a command goes. Nobody may be listening any more; the command is applied all the same.
+/// Receives the outcome of a command. The command is applied even if the receiver was dropped.
 pub(crate) struct Reply(pub(crate) oneshot::Sender<Result<Outcome, Error>>);
 
 impl Reply {
@@ -167,15 +167,15 @@ pub(crate) struct RaftStatus {
     pub(crate) request_timeout: Duration,
 }
 
-/// Who leads the group, as a member knows it.
+/// The group's leader, as a member knows it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// The leader's id; `None` while there is none, or this member has stopped.
     pub leader: Option<u64>,
     /// The Raft term that this is of.
     pub term: u64,
-    /// Whether this member leads. Another may have been elected in the meantime and this one not know it yet, so
-    /// what is done on the strength of it must not rely on being the only one.
+    /// Whether this member is the leader. It may not know yet that another was elected, so callers
+    /// must not rely on being the only leader.
     pub here: bool,
 }
 
@@ -185,7 +185,7 @@ pub(crate) struct Shared {
     pub(crate) member_id: u64,
     /// Written by the thread alone, for the time of one command; read for the time of a clone.
     pub(crate) state: RwLock<State>,
-    /// The applied revision. Also touched when the member stops, to wake those who wait for it.
+    /// The applied revision. Also notified when the member stops, to wake its waiters.
     pub(crate) applied: watch::Sender<Revision>,
     pub(crate) hub: Hub,
     pub(crate) metrics: Arc<Metrics>,
@@ -239,7 +239,7 @@ impl Shared {
         self.sole_voter.store(sole, Ordering::Release);
     }
 
-    /// Who leads, and every change of it.
+    /// Subscribes to leadership changes.
     pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.subscribe()
     }
@@ -251,7 +251,7 @@ impl Shared {
             term: status.term,
             here: status.leader == Some(self.member_id),
         };
-        // After every turn of the thread, and hardly ever different.
+        // Called after every iteration of the thread, and rarely changed.
         self.leadership.send_if_modified(|before| {
             let changed = *before != now;
             *before = now;
@@ -272,7 +272,7 @@ impl Shared {
 
 /// The state as of now, as the bytes of a snapshot file.
 pub(crate) fn backup(shared: &Shared) -> Backup {
-    // Position and group are those of no log: what is restored from it begins a new group.
+    // A backup has no log position: a restore starts a new group.
     let meta = snapshot::Meta::of_no_log(shared.cluster_id);
     Backup::new(meta, shared.state.read().clone())
 }

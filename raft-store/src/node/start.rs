@@ -24,8 +24,8 @@ use crate::member::Member;
 use crate::mvcc::State;
 use crate::transport::Transport;
 
-/// A new group begins as if its first entry had been cut off, so that a member that joins later has to begin with a
-/// snapshot: the log alone does not say who the first members were.
+/// A new group starts as if its first entry had been compacted, so that a member that joins later
+/// gets a snapshot: the log does not record the initial members.
 const BEGINNING: Position = Position { index: 1, term: 1 };
 /// Committed entries handed to the state machine at a time.
 const APPLY_BYTES: u64 = 16 << 20;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::kv::{Event, KeyRange};
 use crate::mvcc::{Edit, Edits};
 
-/// The events of one revision, shared by all whom they concern.
+/// The events of one revision, shared by all watchers that they concern.
 pub(super) type Events = Arc<[Event]>;
 
 /// A revision's edits, and their events, which are built on first use.

@@ -38,7 +38,8 @@ const MEMBERS: u8 = 3;
 const CLIENTS: usize = 6;
 /// At least.
 const VALUE_BYTES: usize = 100;
-/// Rounds between two checks of all answers: what is kept until then fits into memory, and into the store's history.
+/// Rounds between two checks of all responses. Their records must fit into memory, and into the
+/// store's history.
 const ROUNDS_PER_CHECK: u64 = 5;
 /// Acknowledged before the next thing happens, so that it happens under load.
 const WRITES_BETWEEN: usize = 50;

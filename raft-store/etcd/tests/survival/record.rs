@@ -42,7 +42,7 @@ struct Answer {
 /// See the module.
 #[derive(Default)]
 pub struct Record {
-    /// The newest revision in any answer.
+    /// The newest revision in any response.
     newest: AtomicI64,
     /// Since the last check.
     answers: Mutex<Vec<Answer>>,

@@ -34,7 +34,7 @@ pub(super) struct Renewal {
 }
 
 impl<D: Disk, O: Outlet> Core<D, O> {
-    /// Answers a question, unless the answer has to wait.
+    /// Responds to a query; `None` if the response has to wait.
     pub(super) fn take_question(&mut self, asker: Asker, question: Question) -> Option<Answer> {
         let Question::KeepAlive(lease) = question else {
             return Some(self.answer_question(question));

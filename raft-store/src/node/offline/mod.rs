@@ -1,7 +1,7 @@
-//! What is done to snapshots and data directories that no running member uses: looking into a snapshot, beginning a
-//! new group from one, and beginning a new group from what a single member has left.
+//! Offline operations on snapshots and data directories: inspecting a snapshot, starting a new
+//! group from one, and starting a new group from a single surviving member.
 //!
-//! Everything here blocks, for as long as it takes to read or write all that a store holds.
+//! All functions block while they read or write the whole store.
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +29,8 @@ use crate::txn::{RangeRequest, Txn};
 /// Bytes of log entries in memory at a time while they are replayed.
 const REPLAY_BYTES: u64 = 8 << 20;
 
-/// What [`restore`] should leave out where nobody knows better: more revisions than a group can have written since it was backed up.
+/// The default number of revisions for [`restore`] to skip: more than a group can have written
+/// since its backup.
 pub const SKIPPED_REVISIONS: u64 = 1_000_000_000;
 
 /// A random number of revisions to skip, from [`SKIPPED_REVISIONS`] to twice that. Two groups that begin with the same
@@ -41,7 +42,7 @@ pub fn revisions_to_skip() -> u64 {
 /// What is in a snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotStatus {
-    /// Who can read it.
+    /// The file's format.
     pub format: SnapshotFormat,
     /// Its size.
     pub bytes: u64,
@@ -59,7 +60,7 @@ pub struct SnapshotStatus {
     pub leases: usize,
     /// What [`crate::Store::hash`] says of the newest revision.
     pub hash: StateHash,
-    /// Who was in the group, which one in etcd's format does not say either. A restored group has members of its own.
+    /// The members of the group; unknown for etcd's format. A restored group has new members.
     pub members: Vec<Member>,
     /// The alarms that were on.
     pub alarms: Vec<(u64, Alarm)>,
@@ -117,22 +118,24 @@ pub fn snapshot_status(path: &Path) -> Result<SnapshotStatus, OpenError> {
     })
 }
 
-/// Makes an empty directory, `config.data_dir`, that of a member of a new group which begins with what is in a snapshot.
-/// The group is what `config.start` says: [`Start::Alone`], or [`Start::Group`], whose members are each given the same
-/// snapshot, the same list and the same `skip_revisions`, and then agree on all ids. They are told apart from those of an
-/// earlier group by the token and by the content of the snapshot; give a new token for every restore, so that
-/// nobody who was left over from one takes part in another.
+/// Restores a snapshot into the empty directory `config.data_dir`, as a member of a new group.
+/// `config.start` defines the group: [`Start::Alone`], or [`Start::Group`], whose members each get
+/// the same snapshot, member list and `skip_revisions`, and so derive the same ids. The ids depend
+/// on the token and the snapshot's content. Use a new token for every restore, so that a member
+/// left from an earlier one cannot take part.
 ///
-/// Keys, revisions, history and leases are those of the snapshot; members and alarms are not. With `skip_revisions`, which
-/// should be more than the old group can have written since the snapshot, the new group begins so many revisions later,
-/// with all history compacted: clients that saw what came after the snapshot are told to look again, and never see a
-/// revision twice with different content. (etcd's `--bump-revision` with `--mark-compacted`.)
+/// Keys, revisions, history and leases come from the snapshot; members and alarms do not. With
+/// `skip_revisions`, which should exceed what the old group can have written since the snapshot,
+/// the new group starts that many revisions later, with all history compacted. Clients that saw
+/// later writes must then list again, and never see one revision with two contents. (etcd's
+/// `--bump-revision` with `--mark-compacted`.)
 ///
-/// When it is interrupted, the directory is either as good as empty or restored. `config` is then also what the
-/// member is opened with.
+/// After an interruption, the directory is either effectively empty or restored. Open the member
+/// with the same `config`.
 ///
 /// # Errors
-/// Those of [`snapshot_status`], and [`OpenError::Config`] for a directory that is not empty, or a start that is not a new group's.
+/// Those of [`snapshot_status`], and [`OpenError::Config`] for a directory that is not empty, or a
+/// start that is not a new group's.
 pub fn restore(
     snapshot: &Path,
     config: &Config,
@@ -159,7 +162,7 @@ fn restore_in_steps(
     check_unused(&config.data_dir)?;
     let loaded = snapshot::read_backup(snapshot)?;
     let dir = DataDir::take(&config.data_dir)?;
-    // Now that nobody else uses it.
+    // Check again now that the directory is locked.
     check_unused(&config.data_dir)?;
 
     let mut state = loaded.state;
@@ -169,18 +172,19 @@ fn restore_in_steps(
     begin(&dir, founded, state, 0, steps)
 }
 
-/// Makes what a member has left the beginning of a new group with this member alone, which others then join as new
-/// members: the way out when most members of a group are lost for good. (etcd's `--force-new-cluster`.)
+/// Recovers from a permanent loss of quorum: turns a member's data into a new group with only this
+/// member, which others then join as new members. (etcd's `--force-new-cluster`.)
 ///
-/// The member keeps all that is in its log. Some of that it may not know to be committed: it may have been acknowledged
-/// all the same, so it is kept. (etcd drops it.) What the lost members alone had is lost. The group and the member get new ids:
-/// members of the old group that come back are refused, and their directories are of no more use. Copy the directory first
-/// if there may be a way back.
+/// The member keeps its whole log, including entries that it does not know to be committed, because
+/// they may have been acknowledged. (etcd drops them.) Writes that only the lost members had are
+/// lost. The group and the member get new ids, so returning members of the old group are rejected
+/// and their directories are useless. Copy the directory first if you may need to undo this.
 ///
-/// When it is interrupted, the directory is either what it was or the new group's.
+/// After an interruption, the directory is either unchanged or the new group's.
 ///
 /// # Errors
-/// [`OpenError::Config`] for a directory without a member, or with one that has nothing yet; all those of opening a member.
+/// [`OpenError::Config`] for a directory without a member, or with one that has no data yet; all
+/// those of opening a member.
 pub fn force_new_group(data_dir: &Path) -> Result<NewGroup, OpenError> {
     force_in_steps(data_dir, 0, |_, _| Txn::default(), &stage::uninterrupted)
 }
@@ -283,7 +287,7 @@ fn skip(state: &mut State, by: u64, source: &Path) -> Result<(), OpenError> {
     })
 }
 
-/// The group of one that goes on from a member.
+/// A new group whose only member succeeds this one.
 fn sole(identity: &Identity, state: &State) -> Founded {
     let me = Member {
         id: rand::random_range(1..=u64::MAX),
@@ -312,13 +316,13 @@ pub(super) fn replay(state: &mut State, entry: &Entry) -> Result<(), String> {
     } else {
         let change =
             ConfChangeV2::parse_from_bytes(&entry.data).map_err(|error| error.to_string())?;
-        // One that had become impossible changes nothing, here as elsewhere.
+        // A change that is no longer valid has no effect, as on a running member.
         drop(change::apply(state, &change)?);
     }
     Ok(())
 }
 
-/// Puts a new group's beginning into a directory.
+/// Writes a new group's initial state to a directory.
 fn begin(
     dir: &DataDir,
     founded: Founded,

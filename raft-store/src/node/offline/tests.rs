@@ -1,4 +1,4 @@
-//! Restoring and forcing, whole and interrupted.
+//! Tests of restoring and forcing a new group, with and without interruptions.
 
 use std::cell::Cell;
 use std::fs;
@@ -134,7 +134,7 @@ async fn a_restored_member_has_all_but_the_group_and_its_alarms() {
     assert_eq!(put(&store, "more", "v").await, 6);
     store.shutdown().await;
 
-    // Once is enough.
+    // A second restore into the same directory fails.
     let again = restore(&path, &config, 0).unwrap_err();
     assert!(again.to_string().contains("not empty"), "{again}");
 }
@@ -168,7 +168,7 @@ async fn members_given_the_same_agree_on_every_id() {
         assert_ne!(different.cluster_id, one.cluster_id);
         assert_ne!(different.member_id, one.member_id);
     }
-    // What began from nothing with the same list is another group.
+    // An empty group with the same member list gets another ID.
     let fresh = Store::open(in_group("m0", &dir.path().join("e"), "t"))
         .await
         .unwrap();
@@ -219,7 +219,7 @@ async fn a_forced_group_skips_revisions_and_begins_with_its_record() {
     assert_eq!(get(&store, "ids", None).await, Some(ids));
 }
 
-/// Runs what is done in steps, breaking it off before each of them in turn, until it gets through.
+/// Runs a multi-step operation, interrupting it before each step in turn, until it completes.
 async fn interrupted(mut run: impl AsyncFnMut(usize, Steps<'_>) -> bool) {
     for stop_before in 0.. {
         let seen = Cell::new(0);
@@ -277,7 +277,7 @@ async fn a_group_forced_and_broken_off_anywhere_is_the_old_or_the_new_one() {
             after.member_id == before.member_id
         );
         store.shutdown().await;
-        // Nothing of what was under way is left.
+        // No temporary files remain.
         assert!(!stage::is_unfinished(&data_dir));
         assert!(!data_dir.join("next").exists());
         match forced {

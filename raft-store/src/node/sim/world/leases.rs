@@ -25,7 +25,7 @@ pub(super) struct Holder {
 }
 
 impl World {
-    /// Grants and renews, and takes the answers.
+    /// Grants and renews the lease, and processes the responses.
     pub(super) fn hold_lease(&mut self) {
         self.hear_of_grant();
         self.hear_of_renewal();
@@ -84,7 +84,7 @@ impl World {
         };
         match answer.try_recv() {
             Ok(Ok(Answer::Remaining(_))) => {
-                // Unless it has ended while the answer was on its way.
+                // Unless it expired while the response was in flight.
                 if let Some(until) = &mut self.holder.lives_until {
                     *until = (*until).max(asked + TTL);
                 }
