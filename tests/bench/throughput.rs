@@ -22,7 +22,7 @@ use crate::scale::{POD_NAME, create, resize};
 const CONNECTIONS: [usize; 2] = [1, 64];
 /// The requests: one line, and a megabyte downloaded, uploaded and echoed.
 const PATHS: [&str; 4] = ["/", "/bytes?n=1000000", "/upload", "/echo"];
-/// Until the first answer: the guest is compiled first.
+/// The timeout of the first response, which includes compiling the guest.
 const ANSWER_MAX: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(50);
 const CALM_MAX: Duration = Duration::from_secs(60);

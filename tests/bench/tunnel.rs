@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, Setting, call};
 use crate::load::{self, Load};
 use crate::throughput;
 
-/// Bytes of one long answer, and how long it may take.
+/// The size of one long response.
 const BYTES: u64 = 256 << 20;
 const DOWNLOAD_MAX: Duration = Duration::from_secs(120);
 /// Connections for the short requests.

@@ -1,18 +1,18 @@
-//! Measures the Kubernetes API of a cluster that runs: what becomes of pods that nobody schedules, from their creation to
-//! their end, lists of them, and a change's way to many watchers. It takes some two minutes, deletes what it made, and
-//! prints a table that can go into the docs.
+//! Benchmarks the Kubernetes API of a running cluster: the lifecycle of unscheduled pods, listing
+//! them, and delivering a change to many watchers. It takes about two minutes, deletes what it
+//! created, and prints a table for the docs.
 //!
 //! ```sh
 //! euston dev --data-dir /tmp/bench &
 //! cargo run -p euston-tests --features bench --bin bench-api -- --kubeconfig /tmp/bench/kubeconfig --pid $!
 //! ```
 //!
-//! With `--crowd` it says instead what others notice while thousands are connected who want much, or nothing.
+//! With `--crowd` it instead measures how thousands of demanding or idle clients affect others.
 //!
 //! With `--euston BINARY` it starts clusters of its own, for `--flood` or `--overhead`.
 //!
-//! With `--pid` (once for each server) it says what a request costs them. The clients run in this
-//! process, on the same machine as what they measure: the figures compare, and are no limits.
+//! With `--pid` (once for each server) it reports the servers' cost per request. The clients run in
+//! this process, on the same machine, so the results are for comparison and are not upper limits.
 
 mod cluster;
 mod crowd;
@@ -35,7 +35,7 @@ use measure::Bench;
 const WATCHES: usize = 10_000;
 const SILENT: usize = 3_000;
 
-/// Kinds that are defined, to see how soon they are served.
+/// Custom kinds that are created to measure how soon they are served.
 const NEW_KINDS: u32 = 20;
 
 /// The time limit for the whole run; cleanup follows.

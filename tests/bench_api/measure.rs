@@ -156,13 +156,13 @@ impl Bench {
         Ok(())
     }
 
-    /// Lists the ConfigMaps through the client `by`; the answer's length.
+    /// Lists the ConfigMaps through the client `by`, and returns the response's length.
     pub async fn list_maps(&self, by: usize) -> anyhow::Result<usize> {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/configmaps");
         self.call(by, "GET", &path, String::new()).await
     }
 
-    /// Sends one request and reads the answer; its length.
+    /// Sends one request, reads the response, and returns its length.
     async fn call(
         &self,
         by: usize,

@@ -75,10 +75,10 @@ impl Group for Leader {
     }
 }
 
-/// Both ways, one after the other.
+/// Measures both ways in turn.
 ///
 /// # Errors
-/// When a heartbeat gets no answer.
+/// When a heartbeat gets no response.
 pub async fn measure(args: &Args) -> anyhow::Result<Vec<Row>> {
     let dir = tempfile::tempdir()?;
     let authority = Authority::load_or_create(dir.path())?;

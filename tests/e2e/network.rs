@@ -58,7 +58,7 @@ pub async fn gateway(client: &Client, node: &str) -> (SocketAddr, SocketAddr) {
     (port("http"), port("https"))
 }
 
-/// Status and body of an answer.
+/// Sends a request, and returns the status and body.
 async fn ask(
     mut io: impl AsyncRead + AsyncWrite + Unpin,
     host: &str,
@@ -85,7 +85,7 @@ async fn get(at: SocketAddr, host: &str, path: &str) -> Result<String, String> {
     ask(stream, host, path).await
 }
 
-/// Waits until an answer fails with this in it.
+/// Waits until a request fails with this text.
 async fn fails(at: SocketAddr, why: &str) {
     until(why, || async move {
         match get(at, SHOP, "/").await {

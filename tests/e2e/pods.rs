@@ -65,7 +65,7 @@ async fn a_container_that_fails_its_liveness_probe_is_restarted() {
             "terminationGracePeriodSeconds": 1,
             "containers": [{
                 "name": "main", "image": "hello:v1", "ports": [{ "containerPort": 80 }],
-                // An answer that is late, since the machine is busy, is no failure here.
+                // A late response on a busy machine must not fail the probe.
                 "livenessProbe": { "httpGet": { "path": path, "port": 80 }, "periodSeconds": 1, "timeoutSeconds": 60, "failureThreshold": 2 },
             }],
         })

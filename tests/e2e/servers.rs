@@ -35,13 +35,13 @@ use serde_json::{Value, json};
 
 use crate::cluster::{binary, guest};
 
-/// As for `euston dev`: what a test shows does not hang on how full the machine's disk is.
+/// As for `euston dev`, so that tests do not depend on how full the machine's disk is.
 const EVICTION: &str = "memory.available<100Mi,nodefs.available<100Mi";
 
-/// A server or an agent as a process that goes away with its handle.
+/// A server or agent process, killed on drop.
 struct Machine {
     child: Child,
-    /// What it said with `-o json` when it was up.
+    /// Its `-o json` output at startup.
     said: Value,
 }
 
@@ -286,7 +286,8 @@ async fn available(client: &kube::Client, name: &str, replicas: i32) {
     .await;
 }
 
-/// Defines a kind through one server. How long it takes until all serve it is printed, for people.
+/// Creates a CustomResourceDefinition through one server, and prints how long it takes until all
+/// serve it.
 async fn every_server_serves_a_new_kind(one: &kube::Client, all: &[&kube::Client]) {
     let cakes = ApiResource::from_gvk_with_plural(
         &GroupVersionKind::gvk("example.com", "v1", "Cake"),
@@ -325,8 +326,8 @@ async fn every_server_serves_a_new_kind(one: &kube::Client, all: &[&kube::Client
     }
 }
 
-/// What one server was told a moment ago, others decide by: a pod gets the limits that hold when it is created, through
-/// whichever server.
+/// Admission on one server sees what was just written through another: a pod gets the limits that
+/// apply when it is created.
 async fn every_server_decides_by_what_holds(one: &kube::Client, other: &kube::Client) {
     let limit = |memory: &str| -> LimitRange {
         let item = json!({ "type": "Container", "default": { "memory": memory } });
@@ -364,7 +365,7 @@ async fn every_server_decides_by_what_holds(one: &kube::Client, other: &kube::Cl
     }
 }
 
-/// Whoever asks `kubernetes.default` is sent to any of them.
+/// The `kubernetes` Service has every server as an endpoint.
 async fn every_server_is_behind_the_service(client: &kube::Client) {
     let api: Api<Endpoints> = Api::namespaced(client.clone(), "default");
     until("the API's endpoints are three servers", || async {
@@ -383,14 +384,14 @@ async fn every_server_is_behind_the_service(client: &kube::Client) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_servers_and_two_agents_are_one_cluster_that_survives_its_leader() {
     let site = Site::new(41);
-    // Pods of a dead machine are another matter: here servers die and nodes do not.
+    // No agents: this test kills servers, not nodes.
     let mut servers = vec![site.server(1, None, &["--no-agent"])];
     servers.push(site.server(2, Some(1), &["--no-agent"]));
     servers.push(site.server(3, Some(2), &["--no-agent"]));
     let _agents = [site.agent(1), site.agent(2)];
     let list = site.voters("s3", 3).await;
 
-    // All speak for the same cluster, the moment that a write is acknowledged.
+    // An acknowledged write is immediately visible through every server.
     let (one, three) = (servers[0].client().await, servers[2].client().await);
     let through = |client: &kube::Client| Api::<ConfigMap>::namespaced(client.clone(), "default");
     for n in 0..20 {
@@ -461,7 +462,7 @@ async fn three_servers_and_two_agents_are_one_cluster_that_survives_its_leader()
     .await;
     available(&left, "after", 2).await;
 
-    // It comes back as what it was.
+    // It restarts as the same member.
     servers[at] = site.server(at as u8 + 1, None, &["--no-agent"]);
     let again = servers[at].client().await;
     through(&again).get("after").await.unwrap();
@@ -479,7 +480,7 @@ async fn a_lost_server_is_removed_and_another_takes_its_place() {
     servers[2].kill();
     std::fs::remove_dir_all(site.data("s3")).unwrap();
 
-    // Under its old name it would be somebody who forgot what it promised.
+    // It cannot rejoin under its old name, because it has lost its Raft state.
     let (data, token) = (site.data("s3"), site.token("server"));
     let refused = Command::new(binary())
         .args([
@@ -528,7 +529,7 @@ async fn what_was_saved_or_is_left_begins_a_new_cluster() {
     assert!(!again.status.success(), "it does not write over a file");
     write(&servers[1], "later").await;
 
-    // One of two is lost, and nothing can be written. The other goes on alone, with all of it.
+    // Losing one of two servers loses the quorum. The other continues alone, with all data.
     servers[1].kill();
     servers[0].kill();
     let left = site.data("s1");
@@ -580,7 +581,7 @@ async fn what_was_saved_or_is_left_begins_a_new_cluster() {
     maps.get("saved").await.unwrap();
     let later = maps.get_opt("later").await.unwrap();
     assert!(later.is_none(), "written after the snapshot: {later:?}");
-    // The tokens of before still let others in.
+    // Existing join tokens still work.
     let _joined = site.server(4, Some(3), &["--no-agent"]);
     site.voters("s4", 2).await;
 }
@@ -606,7 +607,7 @@ async fn who_has_no_token_stays_outside() {
     let (head, _) = good.split_at(good.len() / 2);
     let error = attempt(head);
     assert!(error.contains("euston token create"), "{error}");
-    // Of another cluster: its server is not asked to believe it.
+    // A token of another cluster is rejected before it is sent.
     let foreign = std::fs::read_to_string(other.token("agent")).unwrap();
     let error = attempt(foreign.trim());
     assert!(error.contains("CA"), "{error}");

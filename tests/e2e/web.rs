@@ -18,7 +18,7 @@ pub fn client() -> Http {
     Client::builder(TokioExecutor::new()).build_http()
 }
 
-/// The body of a good answer; anything else is an error that says what came.
+/// The body of a successful response; otherwise an error that describes the response.
 pub async fn get(http: &Http, url: &str) -> Result<String, String> {
     let answer = tokio::time::timeout(Duration::from_secs(30), http.get(url.parse().unwrap()))
         .await

@@ -417,7 +417,7 @@ async fn requests_over_http1_that_never_end_are_answered_or_closed() {
     served.is_well().await;
 }
 
-/// Python's client, among others, looks for an answer only once it has sent everything.
+/// Python's client, among others, reads the response only after sending the whole request.
 #[tokio::test]
 async fn what_is_refused_before_it_is_read_is_answered_over_http1() {
     let served = Served::start(ServeLimits::default()).await;

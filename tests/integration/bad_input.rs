@@ -1,5 +1,4 @@
-//! Whatever a client sends, the answer is a Status that says what is wrong, and
-//! nothing changes.
+//! Invalid requests get a Status that names the problem, and change nothing.
 
 use euston_tests::control_plane::ControlPlane;
 use euston_tests::samples::sample;

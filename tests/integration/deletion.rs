@@ -128,7 +128,7 @@ async fn pods_that_nobody_runs_and_forced_ones_are_gone_at_once() {
 #[tokio::test]
 async fn finalizers_and_policies_decide_how_an_object_goes() {
     let api = Api::start().await;
-    // (finalizers before, options, query) -> (code, kind of the answer, finalizers after)
+    // (finalizers before, options, query) -> (code, kind of the response, finalizers after)
     for (before, options, query, code, kind, after) in [
         (json!([]), json!({}), "", 200, "Status", None),
         (

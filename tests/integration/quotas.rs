@@ -161,7 +161,7 @@ async fn what_ends_grows_or_is_counted_by_name_is_accounted_for() {
         );
     }
 
-    // A larger quota is counted anew, and a second one beside it is one too many for the first.
+    // A raised quota is recounted, and a second quota exceeds the first one's limit on quotas.
     let larger = json!({"spec": {"hard": {"pods": "5", "secrets": "3"}}});
     let path = format!("{QUOTAS}/q");
     let answer = raw::send(&plane.client, "PATCH", &path, merge, larger.to_string()).await;

@@ -4,7 +4,7 @@ use http::{HeaderMap, Request, StatusCode};
 use kube::client::Body;
 use serde_json::Value;
 
-/// A request's answer.
+/// A response.
 #[derive(Debug)]
 pub struct Answer {
     pub status: StatusCode,
@@ -52,7 +52,7 @@ impl Answer {
     }
 }
 
-/// Sends one request and reads the whole answer.
+/// Sends one request and reads the whole response.
 pub async fn send(
     client: &kube::Client,
     method: &str,

@@ -33,7 +33,7 @@ const APPS: &str = "/apis/apps/v1/namespaces/default";
 const WATCH_LIST: &str =
     "allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan&sendInitialEvents=true&watch=true";
 
-/// What to read, and how the answer may look.
+/// The paths to read, and the accepted media types.
 fn reads() -> Vec<(String, &'static str)> {
     let mut reads = Vec::new();
     let mut add = |accept: &'static str, paths: &[&str]| {
@@ -155,7 +155,7 @@ fn reads() -> Vec<(String, &'static str)> {
     reads
 }
 
-/// Something to write: method, path, the answer's form, the body's, the body.
+/// A write: method, path, the response's media type, the body's media type, and the body.
 type Write = (&'static str, String, &'static str, &'static str, Value);
 
 fn writes() -> Vec<Write> {

@@ -1,4 +1,4 @@
-//! WATCH to the letter: where it begins, what it says, how it ends.
+//! The exact semantics of WATCH: start revision, events and termination.
 
 use euston_apiserver::{ApiServer, Config, MASTERS};
 use euston_tests::control_plane::ControlPlane;
@@ -64,7 +64,7 @@ async fn a_watch_begins_where_it_is_asked_to() {
         ("resourceVersion=0".into(), "+a +b"),
         (format!("resourceVersion={a}"), "+b"),
         (format!("resourceVersion={b}"), ""),
-        // One before it ends, since this one is too short for one every minute.
+        // This watch is too short for periodic bookmarks, so it gets one at its end.
         (format!("resourceVersion={b}&{marks}"), "."),
         (marks.into(), "+a +b ."),
         (initial("true"), "+a +b"),
@@ -100,7 +100,7 @@ async fn a_watch_begins_where_it_is_asked_to() {
         }
     }))
     .await;
-    // The old way to ask, and a timeout that is over before it begins.
+    // The legacy watch paths, and a negative timeout.
     for path in [
         "/api/v1/watch/namespaces/default/configmaps?timeoutSeconds=1".to_owned(),
         format!("{MAPS}?watch&timeoutSeconds=-1"),
@@ -286,7 +286,7 @@ async fn many_and_large_objects_come_one_by_one_in_order() {
     }
 }
 
-/// Those are told where to look, and not woken by what happens to others.
+/// These watchers use mailboxes, so other changes do not wake them.
 #[tokio::test]
 async fn watchers_of_a_node_or_a_name_see_what_concerns_them() {
     let plane = ControlPlane::start().await;
@@ -345,8 +345,8 @@ async fn watchers_of_a_node_or_a_name_see_what_concerns_them() {
     }
 }
 
-/// Asks for a WebSocket. Returns the head of the answer in lower case and, after an upgrade, the messages up to the close, which
-/// is the last.
+/// Requests a WebSocket. Returns the response head in lower case and, after an upgrade, the
+/// messages up to and including the close.
 async fn over_websocket(served: &Served, path: &str, headers: &str) -> (String, Vec<Message>) {
     let mut stream = served.connect(b"http/1.1").await;
     let request = format!(

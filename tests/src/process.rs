@@ -25,8 +25,8 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `command` with stderr in the file `log` and no stdout: a pipe that nobody reads would
-    /// fill up and stop it. `name` is what errors call it.
+    /// Starts `command` with stderr in the file `log` and no stdout, because an unread pipe would
+    /// fill up and block it. `name` identifies it in errors.
     ///
     /// # Errors
     /// If it cannot be started, or its log not be written.

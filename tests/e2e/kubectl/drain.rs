@@ -64,7 +64,7 @@ fn a_node_is_drained_when_the_budget_allows_it() {
         let line = "drain node-1 --timeout=1s";
         let (drained, text) = kubectl.run(&cluster, "default", line, "");
         assert!(!drained, "{text}");
-        // On a busy machine a second may be over before there is an answer.
+        // On a busy machine the response may take more than a second.
         if text.contains("disruption budget") {
             break;
         }
