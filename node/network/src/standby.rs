@@ -41,17 +41,17 @@ struct Slot {
     /// Services that name the ReplicaSet.
     services: usize,
     stand_in: Option<Arc<WarmStandby>>,
-    /// The stand-in's address, if it needs a [grant](euston_api::standby).
+    /// The standby's address, if it needs a [grant](euston_api::standby).
     needs_grant: Option<IpAddr>,
     granted: Box<[IpAddr]>,
 }
 
-/// The stand-ins of a node: at most one for each ReplicaSet that a Service names.
+/// The warm standbys of a node: at most one for each ReplicaSet that a Service names.
 #[derive(Default)]
 pub struct WarmStandbys(Mutex<AHashMap<SetKey, Slot>>);
 
 impl WarmStandbys {
-    /// One more Service names this ReplicaSet. A stand-in whose grant has been revoked is dropped.
+    /// One more Service names this ReplicaSet. A standby whose grant has been revoked is dropped.
     pub(crate) fn name(&self, key: SetKey, granted: &[IpAddr]) {
         let mut slots = self.0.lock();
         let slot = slots.entry(key).or_default();
@@ -82,7 +82,7 @@ impl WarmStandbys {
         drop(gone);
     }
 
-    /// Whether a Service would have a use for a stand-in.
+    /// Whether a Service would use a warm standby.
     pub fn wanted(&self, key: &SetKey) -> bool {
         self.0.lock().contains_key(key)
     }

@@ -421,7 +421,7 @@ impl ServiceTable {
             node_ports_differ |= before.is_none() || first.is_none();
         }
         self.index.store(Arc::new(index));
-        // The new one first: a stand-in that both name stays.
+        // The new one first, so that a standby that both name is kept.
         if let Some(new) = new
             && let Some(set) = new.def.answered_by.clone()
         {

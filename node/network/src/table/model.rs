@@ -66,7 +66,7 @@ pub struct ServiceDef {
     pub scales: bool,
     /// The ReplicaSet whose warm standby may serve it.
     pub answered_by: Option<SetKey>,
-    /// The addresses of the stand-ins that have a grant.
+    /// The addresses of the warm standbys that have a grant.
     pub standbys: Box<[IpAddr]>,
     /// The limit on concurrent requests per pod, if any.
     pub at_once: Option<usize>,
