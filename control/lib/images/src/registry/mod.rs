@@ -4,7 +4,7 @@
 //! DIR/blobs/sha256/HEX          content, shared by all repositories
 //! DIR/repositories/NAME.json    tags and manifests of one repository ('/' in NAME becomes '+'),
 //!                               where the index is not shared
-//! DIR/uploads/ID                uploads that are under way; emptied when the registry opens
+//! DIR/uploads/ID                uploads in progress; emptied when the registry opens
 //! ```
 //! A blob becomes visible by a rename after an fsync, a manifest by the atomic replacement of its
 //! repository's entry in the index. Source: <https://github.com/opencontainers/distribution-spec/blob/main/spec.md>.
@@ -84,7 +84,7 @@ pub struct Limits {
     pub body_idle: Duration,
     /// Manifests per repository; one more is refused until some are deleted. Default 10,000.
     pub manifests_max: usize,
-    /// A blob that no manifest refers to may belong to a push that is under way; it stays for so long
+    /// A blob that no manifest refers to may belong to a push in progress; it is kept for this long
     /// after it was last needed. A manifest that was pushed by digest is not pruned for as long. Default 1 hour, far more than [`Limits::push_max`].
     pub grace: Duration,
     /// The timeout for another server's response, and for each chunk of a blob from it. Default 5
@@ -192,7 +192,7 @@ impl Registry {
 
     /// Opens this server's part of a registry whose index is in `catalog` and whose blobs are also on
     /// `siblings`. If the folder has an index in files, it is moved into the catalogue: before this
-    /// returns where there are no siblings, else in the background as soon as they can be reached.
+    /// returns if there are no peers, otherwise in the background as soon as they can be reached.
     ///
     /// # Errors
     /// As [`Registry::open`], and when the index in files cannot be moved.

@@ -51,7 +51,7 @@ pub trait RegistryPeers: Send + Sync + 'static {
     /// Sends the server a blob of `size` bytes. It is durable there when this returns.
     ///
     /// # Errors
-    /// When the server did not take it.
+    /// When the server did not store it.
     async fn offer(
         &self,
         sibling: &str,
@@ -64,7 +64,7 @@ pub trait RegistryPeers: Send + Sync + 'static {
     /// Without it, an upload must continue on the server where it began.
     ///
     /// # Errors
-    /// When the server did not answer.
+    /// When the server did not respond.
     async fn send(
         &self,
         sibling: &str,

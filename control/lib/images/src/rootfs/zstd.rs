@@ -1,12 +1,12 @@
-//! What is compressed with zstd: frames one after another, and between them others that mean nothing to a decoder
-//! (RFC 8878, 3.1). The library reads one frame.
+//! Decodes a zstd stream, which is a sequence of data frames and skippable frames (RFC 8878, 3.1).
+//! The library reads only one frame.
 
 use std::io::{self, Read};
 
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
-/// Reads all frames of a source as one text.
+/// Reads all frames of a source as one stream.
 pub(crate) struct Frames<R> {
     source: R,
     decoder: FrameDecoder,
