@@ -13,7 +13,7 @@ use http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, LOCATION, RANGE}
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, Method, Request, StatusCode};
 
-use super::copies::Copies;
+use super::copies::{Copies, within};
 use super::error::OciError;
 use super::protocol::{CONTENT_DIGEST, Query, created, parse_digest};
 use super::uploads::{SharedUpload, Upload};
@@ -82,7 +82,7 @@ pub(super) async fn continue_anywhere(
     // Not the client's credentials.
     *request.headers_mut() = select(&parts.headers, &[CONTENT_RANGE]);
     let sent = copies.siblings.send(&sibling, request);
-    let mut response = copies.answer(FORWARD_MAX, sent).await.map_err(|why| {
+    let mut response = within(FORWARD_MAX, sent).await.map_err(|why| {
         OciError::unavailable(format!("the upload is on the server {sibling}: {why}"))
     })?;
     let relayed = [
@@ -103,7 +103,7 @@ async fn find_server(copies: &Copies, path: &str) -> Option<String> {
     let ask = |sibling: String| async move {
         let request = Request::head(path).body(Body::empty()).ok()?;
         let sent = copies.siblings.send(&sibling, request);
-        let response = copies.answer(copies.limits.sibling_idle, sent).await.ok()?;
+        let response = within(copies.limits.sibling_idle, sent).await.ok()?;
         (response.status() == StatusCode::NO_CONTENT).then_some(sibling)
     };
     let mut answers: FuturesUnordered<_> = copies.siblings.list().into_iter().map(ask).collect();

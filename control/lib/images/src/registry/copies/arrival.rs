@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::io::ReaderStream;
 
-use super::Copies;
 use super::search::{Effort, Holder, Missing};
+use super::{Copies, within};
 use crate::Digest;
 use crate::registry::blobs::READ_BYTES;
 use crate::registry::siblings::SiblingError;
@@ -186,7 +186,7 @@ impl Copies {
         let disk = |e: io::Error| SiblingError::new(format!("this server's disk: {e}"));
         let idle = self.limits.sibling_idle;
         let asked = self.siblings.fetch(&holder.sibling, digest);
-        let Some((size, mut content)) = self.answer(idle, asked).await? else {
+        let Some((size, mut content)) = within(idle, asked).await? else {
             return Err(SiblingError::new("it does not have the blob any more"));
         };
         let max = self.limits.content_bytes_max();

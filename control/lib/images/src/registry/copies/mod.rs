@@ -93,21 +93,20 @@ impl Copies {
             .contains(digest)
     }
 
-    /// Awaits another server's response, with a timeout.
-    pub(super) async fn answer<T>(
-        &self,
-        limit: Duration,
-        asked: impl Future<Output = Result<T, SiblingError>>,
-    ) -> Result<T, SiblingError> {
-        tokio::time::timeout(limit, asked)
-            .await
-            .unwrap_or_else(|_| Err(SiblingError::new(format!("no response within {limit:?}"))))
-    }
-
     /// The timeout of a whole transfer: twice the peer timeout, plus a second per MiB.
     fn transfer_max(&self, bytes: u64) -> Duration {
         self.limits.sibling_idle * 2 + Duration::from_secs(bytes >> 20)
     }
+}
+
+/// Awaits another server's response, with a timeout.
+pub(super) async fn within<T>(
+    limit: Duration,
+    request: impl Future<Output = Result<T, SiblingError>>,
+) -> Result<T, SiblingError> {
+    tokio::time::timeout(limit, request)
+        .await
+        .unwrap_or_else(|_| Err(SiblingError::new(format!("no response within {limit:?}"))))
 }
 
 /// How many of `servers` have to have a blob.

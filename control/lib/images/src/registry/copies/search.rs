@@ -3,12 +3,10 @@
 use std::io;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{Copies, majority};
+use super::{Copies, majority, within};
 use crate::Digest;
 use crate::registry::siblings::SiblingError;
 
@@ -78,8 +76,9 @@ pub(in crate::registry) struct Holder {
 type Answer = (String, Result<Option<u64>, SiblingError>);
 
 /// A search in progress on all other servers.
-pub(super) struct Search<'a> {
-    asked: FuturesUnordered<BoxFuture<'a, Answer>>,
+pub(super) struct Search {
+    /// Tasks, so that the requests proceed while the caller fetches from a server that has responded.
+    asked: JoinSet<Answer>,
     tally: Tally,
     /// How long to wait for remaining responses that are unlikely to matter.
     patience: Duration,
@@ -87,7 +86,7 @@ pub(super) struct Search<'a> {
 
 impl Copies {
     /// Queries all other servers concurrently for a blob that this one lacks.
-    pub(super) fn search(&self, digest: Digest, effort: Effort) -> Search<'_> {
+    pub(super) fn search(&self, digest: Digest, effort: Effort) -> Search {
         let siblings = self.siblings.list();
         let tally = Tally {
             servers: siblings.len() + 1,
@@ -95,12 +94,12 @@ impl Copies {
             failed: Vec::new(),
             referenced: effort == Effort::All && self.is_referenced(&digest),
         };
-        let ask = |sibling: String| -> BoxFuture<'_, Answer> {
-            Box::pin(async move {
-                let asked = self.siblings.has(&sibling, digest);
-                let answer = self.answer(self.limits.sibling_idle, asked).await;
+        let ask = |sibling: String| {
+            let (peers, limit) = (self.siblings.clone(), self.limits.sibling_idle);
+            async move {
+                let answer = within(limit, peers.has(&sibling, digest)).await;
                 (sibling, answer)
-            })
+            }
         };
         Search {
             asked: siblings.into_iter().map(ask).collect(),
@@ -113,22 +112,23 @@ impl Copies {
     }
 }
 
-impl Search<'_> {
+impl Search {
     /// The next server that has the blob, in order of response.
     pub(super) async fn next(&mut self) -> Result<Holder, Missing> {
         loop {
             let verdict = self.tally.verdict(self.asked.is_empty());
             let answer = match verdict {
-                None => self.asked.next().await,
-                Some(missing) => match timeout(self.patience, self.asked.next()).await {
+                None => self.asked.join_next().await,
+                Some(missing) => match timeout(self.patience, self.asked.join_next()).await {
                     Ok(Some(answer)) => Some(answer),
                     Ok(None) | Err(_) => return Err(missing),
                 },
             };
             match answer {
-                Some((sibling, Ok(Some(size)))) => return Ok(Holder { sibling, size }),
-                Some((_, Ok(None))) => self.tally.without += 1,
-                Some((sibling, Err(e))) => self.failed(&sibling, &e),
+                Some(Ok((sibling, Ok(Some(size))))) => return Ok(Holder { sibling, size }),
+                Some(Ok((_, Ok(None)))) => self.tally.without += 1,
+                Some(Ok((sibling, Err(e)))) => self.failed(&sibling, &e),
+                Some(Err(panic)) => self.tally.failed.push(panic.to_string()),
                 None => {}
             }
         }

@@ -4,7 +4,7 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
 use tokio_util::io::ReaderStream;
 
-use super::{Copies, majority};
+use super::{Copies, majority, within};
 use crate::Digest;
 use crate::registry::blobs::READ_BYTES;
 use crate::registry::siblings::SiblingError;
@@ -61,12 +61,12 @@ impl Copies {
                 )));
             };
             let asked = self.siblings.has(sibling, *digest);
-            if self.answer(self.limits.sibling_idle, asked).await? == Some(size) {
+            if within(self.limits.sibling_idle, asked).await? == Some(size) {
                 continue;
             }
             let content = ReaderStream::with_capacity(file, READ_BYTES).map_err(disk);
             let offered = self.siblings.offer(sibling, *digest, size, content.boxed());
-            self.answer(self.transfer_max(size), offered).await?;
+            within(self.transfer_max(size), offered).await?;
         }
         Ok(())
     }
