@@ -3,12 +3,10 @@
 use std::io;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{Copies, majority};
+use super::{Copies, majority, within};
 use crate::Digest;
 use crate::registry::siblings::SiblingError;
 
@@ -17,7 +15,8 @@ use crate::registry::siblings::SiblingError;
 pub(in crate::registry) enum Missing {
     /// There is none.
     Nowhere,
-    /// A server that may have it could not be asked, or did not give it. Says which and why.
+    /// A server that may have it was unreachable or failed to send it. The text names the server
+    /// and the cause.
     Unreachable(String),
 }
 
@@ -37,25 +36,25 @@ pub(in crate::registry) enum Effort {
     Majority,
 }
 
-/// What the servers said so far.
+/// The responses so far.
 #[derive(Debug)]
 struct Tally {
-    /// All of them, this one among them.
+    /// The number of servers, including this one.
     servers: usize,
     /// Those that do not have it.
     without: usize,
-    /// Those that did not say, or did not give what they said they had.
+    /// The errors of servers that did not respond, or failed to send the blob.
     failed: Vec<String>,
     /// Whether the index refers to it, so that some server has it.
     referenced: bool,
 }
 
 impl Tally {
-    /// What is clear by now, or what the rest is unlikely to change.
+    /// The result, if it is certain or the remaining responses are unlikely to change it.
     ///
-    /// A blob that nothing refers to is given up soon after most servers said that they do not have it: a
-    /// client that asks before it pushes shall not wait long for a server that is down. One that is
-    /// referred to exists, so that "no" would be wrong.
+    /// An unreferenced blob counts as missing once a majority lacks it, so that a client's check
+    /// before a push does not wait long for a server that is down. A referenced blob exists, so
+    /// that shortcut would be wrong.
     fn verdict(&self, all_answered: bool) -> Option<Missing> {
         let most = self.without >= majority(self.servers);
         if !self.referenced && most || all_answered && self.failed.is_empty() {
@@ -76,17 +75,18 @@ pub(in crate::registry) struct Holder {
 
 type Answer = (String, Result<Option<u64>, SiblingError>);
 
-/// All other servers, being asked.
-pub(super) struct Search<'a> {
-    asked: FuturesUnordered<BoxFuture<'a, Answer>>,
+/// A search in progress on all other servers.
+pub(super) struct Search {
+    /// Tasks, so that the requests proceed while the caller fetches from a server that has responded.
+    asked: JoinSet<Answer>,
     tally: Tally,
-    /// For those who have not answered yet, when their answer is unlikely to matter.
+    /// How long to wait for remaining responses that are unlikely to matter.
     patience: Duration,
 }
 
 impl Copies {
-    /// Asks every other server at once. This one does not have it.
-    pub(super) fn search(&self, digest: Digest, effort: Effort) -> Search<'_> {
+    /// Queries all other servers concurrently for a blob that this one lacks.
+    pub(super) fn search(&self, digest: Digest, effort: Effort) -> Search {
         let siblings = self.siblings.list();
         let tally = Tally {
             servers: siblings.len() + 1,
@@ -94,12 +94,12 @@ impl Copies {
             failed: Vec::new(),
             referenced: effort == Effort::All && self.is_referenced(&digest),
         };
-        let ask = |sibling: String| -> BoxFuture<'_, Answer> {
-            Box::pin(async move {
-                let asked = self.siblings.has(&sibling, digest);
-                let answer = self.answer(self.limits.sibling_idle, asked).await;
+        let ask = |sibling: String| {
+            let (peers, limit) = (self.siblings.clone(), self.limits.sibling_idle);
+            async move {
+                let answer = within(limit, peers.has(&sibling, digest)).await;
                 (sibling, answer)
-            })
+            }
         };
         Search {
             asked: siblings.into_iter().map(ask).collect(),
@@ -112,28 +112,29 @@ impl Copies {
     }
 }
 
-impl Search<'_> {
-    /// The next server that has it, in the order of their answers.
+impl Search {
+    /// The next server that has the blob, in order of response.
     pub(super) async fn next(&mut self) -> Result<Holder, Missing> {
         loop {
             let verdict = self.tally.verdict(self.asked.is_empty());
             let answer = match verdict {
-                None => self.asked.next().await,
-                Some(missing) => match timeout(self.patience, self.asked.next()).await {
+                None => self.asked.join_next().await,
+                Some(missing) => match timeout(self.patience, self.asked.join_next()).await {
                     Ok(Some(answer)) => Some(answer),
                     Ok(None) | Err(_) => return Err(missing),
                 },
             };
             match answer {
-                Some((sibling, Ok(Some(size)))) => return Ok(Holder { sibling, size }),
-                Some((_, Ok(None))) => self.tally.without += 1,
-                Some((sibling, Err(e))) => self.failed(&sibling, &e),
+                Some(Ok((sibling, Ok(Some(size))))) => return Ok(Holder { sibling, size }),
+                Some(Ok((_, Ok(None)))) => self.tally.without += 1,
+                Some(Ok((sibling, Err(e)))) => self.failed(&sibling, &e),
+                Some(Err(panic)) => self.tally.failed.push(panic.to_string()),
                 None => {}
             }
         }
     }
 
-    /// A server that has it did not give it.
+    /// Records that a server failed to send a blob that it has.
     pub(super) fn failed(&mut self, sibling: &str, why: &SiblingError) {
         self.tally.failed.push(format!("{sibling}: {why}"));
     }
