@@ -1,11 +1,13 @@
 //! Checks the architecture's dependency rules against the manifests and sources. ARCHITECTURE.md gives the reasons.
 //!
-//! A new crate needs a row in [`ALLOWED`], and a new top-level module of the API server a place in [`API_SERVER_LAYERS`].
+//! A new crate needs a row in [`ALLOWED`], and a new top-level module of a layered crate a place in [`modules`].
 
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 #[path = "layering/imports.rs"]
 mod imports;
+#[path = "layering/modules.rs"]
+mod modules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -381,20 +383,6 @@ const NEVER: &[Rule] = &[
     ),
 ];
 
-/// The top-level modules of the API server, highest layer first. A module may use only those in later rows.
-const API_SERVER_LAYERS: &[&[&str]] = &[
-    &["server", "fuzz"],
-    &["maintenance"],
-    &["endpoints", "bootstrap"],
-    &["custom", "aggregate", "servers"],
-    &["registry"],
-    &["admission"],
-    &["access", "fairness", "outbound"],
-    &["resources", "audit"],
-    &["storage", "openapi"],
-    &["testing"],
-];
-
 /// Rules within a crate: a folder, a text, the only files and subfolders that may contain it, and the reason.
 const WITHIN: &[(&str, &str, &[&str], &str)] = &[
     (
@@ -630,38 +618,6 @@ fn restricted_names_appear_only_in_the_allowed_files() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-#[test]
-fn the_api_server_imports_only_lower_layers() {
-    let folder = metadata().workspace_root.join("control/apiserver/src");
-    let layer = |name: &str| API_SERVER_LAYERS.iter().position(|row| row.contains(&name));
-    let mut missing: BTreeSet<&str> = API_SERVER_LAYERS.concat().into_iter().collect();
-    let mut wrong = Vec::new();
-    for (path, code) in sources(&folder) {
-        let file = path.strip_prefix(&folder).unwrap().to_str().unwrap();
-        if file == "lib.rs" {
-            continue;
-        }
-        let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
-        let module: Vec<&str> = module.split('/').collect();
-        let top = module[0];
-        missing.retain(|name| *name != top);
-        let Some(own) = layer(top) else {
-            wrong.push(format!("{file}: {top} is not in API_SERVER_LAYERS"));
-            continue;
-        };
-        for name in imports::top_level_names(&module, &code) {
-            // A name without a layer is a re-export of lib.rs, which could hide an upward import.
-            if name != top && layer(name).is_none_or(|other| other <= own) {
-                wrong.push(format!(
-                    "{file} uses crate::{name}, which is not a module below {top}"
-                ));
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert!(missing.is_empty(), "there are no modules {missing:?}");
 }
 
 #[test]

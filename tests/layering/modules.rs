@@ -1,0 +1,58 @@
+//! The order of the top-level modules within a crate.
+
+use crate::{imports, metadata, sources};
+use std::collections::BTreeSet;
+
+/// Top-level modules, highest layer first. A module may use only those in later rows.
+type Layers = &'static [&'static [&'static str]];
+
+/// Checks the modules of a crate's source folder. The crate's root may use all of them.
+fn check(folder: &str, layers: Layers) {
+    let folder = metadata().workspace_root.join(folder);
+    let layer = |name: &str| layers.iter().position(|row| row.contains(&name));
+    let mut missing: BTreeSet<&str> = layers.concat().into_iter().collect();
+    let mut wrong = Vec::new();
+    for (path, code) in sources(&folder) {
+        let file = path.strip_prefix(&folder).unwrap().to_str().unwrap();
+        if file == "lib.rs" || file == "main.rs" {
+            continue;
+        }
+        let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
+        let module: Vec<&str> = module.split('/').collect();
+        let top = module[0];
+        missing.retain(|name| *name != top);
+        let Some(own) = layer(top) else {
+            wrong.push(format!("{file}: {top} has no layer"));
+            continue;
+        };
+        for name in imports::top_level_names(&module, &code) {
+            // A name without a layer is a re-export of the root, which could hide an upward import.
+            if name != top && layer(name).is_none_or(|other| other <= own) {
+                wrong.push(format!(
+                    "{file} uses crate::{name}, which is not a module below {top}"
+                ));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(missing.is_empty(), "there are no modules {missing:?}");
+}
+
+#[test]
+fn the_api_server_imports_only_lower_layers() {
+    check(
+        "control/apiserver/src",
+        &[
+            &["server", "fuzz"],
+            &["maintenance"],
+            &["endpoints", "bootstrap"],
+            &["custom", "aggregate", "servers"],
+            &["registry"],
+            &["admission"],
+            &["access", "fairness", "outbound"],
+            &["resources", "audit"],
+            &["storage", "openapi"],
+            &["testing"],
+        ],
+    );
+}
