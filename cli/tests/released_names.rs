@@ -23,6 +23,7 @@ fn released_types_are_the_renamed_ones() {
         euston_agent::PortWish => euston_agent::ListenPort,
         euston_fields::Beginnings => euston_fields::InitialFieldSetCache,
         euston_fields::Misfit => euston_fields::SchemaMismatch,
+        euston_fields::Place => euston_fields::SchemaNode,
         euston_network::OutsideClient => euston_network::EgressClient,
         euston_network::PortWish => euston_network::ListenPort,
         euston_network::StandIn => euston_network::WarmStandby,
@@ -33,6 +34,7 @@ fn released_types_are_the_renamed_ones() {
         euston_tls::Outward<String> => euston_tls::ResponseBody<String>,
         heartbeat::Desk => heartbeat::HeartbeatService,
         heartbeat::desk::Desk => heartbeat::HeartbeatService,
+        heartbeat::desk::Fence => heartbeat::service::Fence,
         heartbeat::Granted => heartbeat::HeartbeatResponse,
         heartbeat::Judged => heartbeat::SweepResult,
         heartbeat::Knock => heartbeat::ProbeResult,
@@ -44,8 +46,13 @@ fn released_types_are_the_renamed_ones() {
         heartbeat::Terms => heartbeat::HeartbeatConfig,
         images::Alone => images::NoPeers,
         images::Needs => images::ImageRequirements,
+        images::HttpSiblings<(), ()> => images::HttpPeers<(), ()>,
+        images::SiblingBody => images::PeerBody,
+        images::SiblingError => images::PeerError,
         dyn images::Siblings => dyn images::RegistryPeers,
-        scheduler::company::Company => scheduler::company::InterPodConstraints,
+        scheduler::company::Company => scheduler::inter_pod::InterPodConstraints,
+        scheduler::company::Term => scheduler::inter_pod::Term,
+        scheduler::company::Who => scheduler::inter_pod::PodSelector,
         dyn scheduler::framework::Survey => dyn scheduler::framework::PreFilter,
     }
 }
@@ -54,7 +61,11 @@ fn released_types_are_the_renamed_ones() {
 fn released_functions_are_the_renamed_ones() {
     fn same<F>(_: F, _: F) {}
     same(euston_client::lean, euston_client::without_managed_fields);
+    same(euston_fields::Place, euston_fields::SchemaNode);
+    same(heartbeat::knock, heartbeat::probe_agent);
     same(heartbeat::runs_once, heartbeat::requires_fencing);
     same(images::Alone, images::NoPeers);
+    let _ = (heartbeat::Desk::knocked, heartbeat::Ledger::knocked);
+    let _ = |registry: &images::Registry| registry.sibling_router(|_| true);
     assert!(euston_tls::throwaway("example.com").is_ok());
 }

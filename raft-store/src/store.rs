@@ -17,7 +17,8 @@ use crate::metrics::Scrape;
 use crate::mvcc;
 use crate::mvcc::{Outcome, StateHash};
 use crate::node::{
-    self, Answer, Backup, DiskHealth, Leadership, MemberChange, Question, Request, Requests, Shared,
+    self, Backup, DiskHealth, LeaderQuery, LeaderResponse, Leadership, MemberChange, Request,
+    Requests, Shared,
 };
 use crate::transport::{Inbox, Transport};
 use crate::txn::{Consistency, RangeRequest, RangeResponse, Txn, TxnResponse};
@@ -506,9 +507,10 @@ impl Store {
         }
         let mut leadership = self.leadership();
         loop {
-            match self.ask(what, Question::MoveLeader(to)).await? {
-                Answer::NotFound => return Err(Error::MemberNotFound { id: to }),
-                Answer::Done | Answer::Remaining(_) | Answer::NotLeader => {}
+            match self.ask(what, LeaderQuery::MoveLeader(to)).await? {
+                LeaderResponse::NotFound => return Err(Error::MemberNotFound { id: to }),
+                LeaderResponse::Done | LeaderResponse::Remaining(_) | LeaderResponse::NotLeader => {
+                }
             }
             let moved = leadership
                 .wait_for(|now| now.leader == Some(to) || self.inner.shared.stop_cause().is_some());
@@ -593,10 +595,10 @@ impl Store {
     /// [`Error::LeaseNotFound`], [`Error::Timeout`], [`Error::Stopped`].
     pub async fn lease_keep_alive(&self, id: i64) -> Result<i64, Error> {
         match self
-            .ask("keeping a lease alive", Question::KeepAlive(id))
+            .ask("keeping a lease alive", LeaderQuery::KeepAlive(id))
             .await?
         {
-            Answer::Remaining(ttl) => Ok(ttl.granted_seconds),
+            LeaderResponse::Remaining(ttl) => Ok(ttl.granted_seconds),
             _ => Err(Error::LeaseNotFound { id }),
         }
     }
@@ -607,10 +609,10 @@ impl Store {
     /// As [`Store::lease_keep_alive`].
     pub async fn lease_time_to_live(&self, id: i64) -> Result<LeaseTtl, Error> {
         match self
-            .ask("querying a lease", Question::TimeToLive(id))
+            .ask("querying a lease", LeaderQuery::TimeToLive(id))
             .await?
         {
-            Answer::Remaining(ttl) => Ok(ttl),
+            LeaderResponse::Remaining(ttl) => Ok(ttl),
             _ => Err(Error::LeaseNotFound { id }),
         }
     }
@@ -714,7 +716,11 @@ impl Store {
         self.answer(what, answer).await
     }
 
-    async fn ask(&self, what: &'static str, question: Question) -> Result<Answer, Error> {
+    async fn ask(
+        &self,
+        what: &'static str,
+        question: LeaderQuery,
+    ) -> Result<LeaderResponse, Error> {
         let (reply, answer) = oneshot::channel();
         self.send(0, |room| Request::Ask {
             question,

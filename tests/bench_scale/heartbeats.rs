@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
-use euston_heartbeat::desk::{Group, HeartbeatService};
+use euston_heartbeat::service::{Group, HeartbeatService};
 use euston_heartbeat::{BEAT_PATH, EVERY, HeartbeatConfig, Line};
 use euston_tests::markdown::{table, thousands};
 use euston_tls::{

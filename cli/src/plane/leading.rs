@@ -55,8 +55,8 @@ pub(crate) async fn run(
             term,
             "became the leader; starting the controllers and the scheduler"
         );
-        if let Some(desk) = &options.0.heartbeats {
-            desk.lead();
+        if let Some(heartbeats) = &options.0.heartbeats {
+            heartbeats.lead();
         }
         let working = shutdown.child_token();
         let mut work = Box::pin(work_with_current_ca(&api, &options, &trust, &working));

@@ -85,7 +85,7 @@ impl Plane {
             ca_pem: ca_pem.to_owned(),
         };
         let members = Arc::new(heartbeat::Members::new(config.store.clone()));
-        let desk = HeartbeatService::start(members, config.terms, Some(node_client.clone()));
+        let heartbeats = HeartbeatService::start(members, config.terms, Some(node_client.clone()));
         let api_config = euston_apiserver::Config {
             store: config.store.clone(),
             images: config.images,
@@ -132,7 +132,7 @@ impl Plane {
         api.add_metrics(move || renewer.metrics());
         api.add_metrics(euston_scheduler::metrics);
         api.add_metrics(euston_client::work_queue_metrics);
-        let router = api.router().merge(desk.router()).merge(routes(&api));
+        let router = api.router().merge(heartbeats.router()).merge(routes(&api));
         let router = router.merge(certificates.router()).merge(at_rest.router());
         let router = router.merge(volumes);
         parts.spawn(
@@ -141,7 +141,7 @@ impl Plane {
         );
         let options = euston_controllers::Options {
             signer: Some(Arc::new(signer::Signer(config.pki.authority.clone()))),
-            heartbeats: Some(desk),
+            heartbeats: Some(heartbeats),
             ..Default::default()
         };
         parts.spawn(

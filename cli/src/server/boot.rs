@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::Router;
 use euston_agent::Agent;
-use euston_images::{HttpSiblings, RegistryPeers};
+use euston_images::{HttpPeers, RegistryPeers};
 use euston_join::client::{JOIN_PATIENCE, ServerJoin, join_server};
 use euston_tls::HttpsClient;
 use kube::Client;
@@ -266,7 +266,7 @@ fn siblings(store: &Store, pki: &Pki) -> anyhow::Result<Arc<dyn RegistryPeers>> 
         let client = client.clone();
         async move { client.send(request).await }
     };
-    Ok(Arc::new(HttpSiblings::new(other_servers(store), send)))
+    Ok(Arc::new(HttpPeers::new(other_servers(store), send)))
 }
 
 /// Lists the API addresses of the other servers.

@@ -104,7 +104,7 @@ impl Operations<'_> {
                 self.pki.authority.clone(),
             ))
             .merge(backup::router(store.clone(), self.source(api)))
-            .merge(self.images.sibling_router(may_everything))
+            .merge(self.images.peer_router(may_everything))
     }
 
     /// Starts the background tasks.

@@ -124,14 +124,14 @@ pub(crate) fn find_instance<'a>(node: &Node, instances: &[&'a Instance]) -> Opti
 
 /// What is known about a node.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Known<'a> {
+pub(crate) struct NodeState<'a> {
     pub(crate) machine: Option<(&'a NodePool, &'a Machine)>,
     pub(crate) instance: Option<&'a Instance>,
     pub(crate) saturated: bool,
 }
 
 /// The merge patch for the node's metadata and spec, if they need one.
-pub(crate) fn patch(node: &Node, known: Known<'_>) -> Option<Value> {
+pub(crate) fn patch(node: &Node, known: NodeState<'_>) -> Option<Value> {
     let (mut labels, mut wanted) = (BTreeMap::new(), taints(node).to_vec());
     let (mut spec, mut annotations) = (json!({}), json!({}));
     let phase = known.machine.map(|(_, machine)| machine.phase);

@@ -206,8 +206,8 @@ async fn prepare(
 ) -> Option<Arc<Shared>> {
     let informers = Informers::start(&client, pods, &shutdown);
     let nodes_to_judge = WorkQueue::default();
-    if let Some(desk) = options.heartbeats.clone() {
-        let listen = node::listen(informers.nodes.clone(), desk, nodes_to_judge.clone());
+    if let Some(heartbeats) = options.heartbeats.clone() {
+        let listen = node::listen(informers.nodes.clone(), heartbeats, nodes_to_judge.clone());
         let listen = shutdown.clone().run_until_cancelled_owned(listen);
         controllers.spawn(async move {
             listen.await;

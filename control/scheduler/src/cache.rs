@@ -7,8 +7,8 @@ use std::sync::Arc;
 use ahash::{HashMap, HashMapExt};
 use euston_client::ObjectKey;
 
-use crate::company::{InterPodConstraints, Namespaces};
 use crate::framework::Events;
+use crate::inter_pod::{InterPodConstraints, Namespaces};
 use crate::journal::Journal;
 use crate::locality::LocalityIndex;
 use crate::node::{NodeFacts, NodeInfo, Usage};

@@ -4,6 +4,16 @@
 #[doc(hidden)]
 pub use crate::framework::PreFilter as Survey;
 
-/// The former name of [`crate::company::InterPodConstraints`].
-#[deprecated(since = "0.2.0", note = "renamed to `InterPodConstraints`")]
-pub type Company = crate::company::InterPodConstraints;
+/// The former name of [`crate::inter_pod`].
+#[doc(hidden)]
+pub mod company {
+    pub use crate::inter_pod::*;
+
+    /// The former name of [`InterPodConstraints`].
+    #[deprecated(since = "0.2.0", note = "renamed to `InterPodConstraints`")]
+    pub type Company = InterPodConstraints;
+
+    /// The former name of [`PodSelector`].
+    #[deprecated(since = "0.2.0", note = "renamed to `PodSelector`")]
+    pub type Who = PodSelector;
+}

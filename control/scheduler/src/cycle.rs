@@ -12,7 +12,7 @@ use crate::node::NodeInfo;
 use crate::plugins::AFFINITY_MISMATCH;
 use crate::pod::PodInfo;
 use crate::random::Random;
-use crate::ranking::{Known, Rankings};
+use crate::ranking::{RankingLookup, Rankings};
 
 /// In clusters of up to this many nodes, all feasible nodes are scored.
 const SAMPLE_MIN: usize = 100;
@@ -162,9 +162,9 @@ impl Scheduler {
             // worse.
             let is_free = |at: usize| cache.ahead_of(pod, &nodes[at].facts.name).next().is_none();
             match rankings.ask(pod, &views, cache, &self.plugins, random) {
-                Known::Best(at) if is_free(at) => return Decision::Node(at),
-                Known::Nowhere(why) => return Decision::None(why),
-                Known::Best(_) | Known::Nothing => {}
+                RankingLookup::Best(at) if is_free(at) => return Decision::Node(at),
+                RankingLookup::Nowhere(why) => return Decision::None(why),
+                RankingLookup::Best(_) | RankingLookup::Nothing => {}
             }
         }
         let asked = self.find_feasible(pod, cache, &views, &mut diagnosis);

@@ -16,12 +16,12 @@
 
 mod bind;
 mod cache;
-pub mod company;
 mod compat;
 pub mod cycle;
 mod default_constraints;
 mod evict;
 pub mod framework;
+pub mod inter_pod;
 mod journal;
 mod locality;
 mod metrics;
@@ -44,6 +44,7 @@ mod topology_counts;
 pub mod volumes;
 
 pub use cache::Cache;
+pub use compat::company;
 pub use metrics::metrics;
 pub use node::{NodeFacts, NodeInfo, Usage};
 pub use plugins::default_plugins;

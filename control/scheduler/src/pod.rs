@@ -8,7 +8,7 @@ use euston_api::volumes::{PodClaim, pod_claims};
 use euston_client::ObjectKey;
 use k8s_openapi::api::core::v1::{Pod, PodSpec, Toleration};
 
-use crate::company::InterPodConstraints;
+use crate::inter_pod::InterPodConstraints;
 use crate::resources::Resources;
 use crate::volumes::Demand;
 

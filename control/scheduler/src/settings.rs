@@ -14,19 +14,19 @@ use crate::plugins::{Allocation, Amount, BalancedAllocation, InterPodAffinity};
 pub(crate) const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
 const WEIGHT_MAX: i64 = 100;
 const BALANCED: &str = "NodeResourcesBalancedAllocation";
-const COMPANY: &str = "InterPodAffinity";
+const POD_AFFINITY: &str = "InterPodAffinity";
 const FIT: &str = "NodeResourcesFit";
 const NODES: &str = "NodeAffinity";
 const SPREAD: &str = "PodTopologySpread";
 /// The plugins that take arguments.
-pub(crate) const NAMES: [&str; 5] = [COMPANY, NODES, BALANCED, FIT, SPREAD];
+pub(crate) const NAMES: [&str; 5] = [POD_AFFINITY, NODES, BALANCED, FIT, SPREAD];
 
 /// The plugin arguments of one profile.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Settings {
     pub(crate) allocation: Allocation,
     pub(crate) balanced: BalancedAllocation,
-    pub(crate) company: InterPodAffinity,
+    pub(crate) pod_affinity: InterPodAffinity,
     /// The node affinity added to every pod.
     pub(crate) added: NodeTerms,
     /// Default spread constraints for pods that have none. `None` prefers different nodes for the
@@ -77,7 +77,7 @@ struct BalancedArgs {
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-struct CompanyArgs {
+struct PodAffinityArgs {
     hard_pod_affinity_weight: Option<i64>,
     ignore_preferred_terms_of_existing_pods: bool,
 }
@@ -111,9 +111,9 @@ impl Settings {
                     self.balanced = balanced;
                 }
             }
-            COMPANY => {
-                let args: CompanyArgs = read(name, args, path, errors);
-                self.company = args.read(path, errors);
+            POD_AFFINITY => {
+                let args: PodAffinityArgs = read(name, args, path, errors);
+                self.pod_affinity = args.read(path, errors);
             }
             NODES => {
                 let args: NodesArgs = read(name, args, path, errors);
@@ -174,7 +174,7 @@ impl BalancedArgs {
     }
 }
 
-impl CompanyArgs {
+impl PodAffinityArgs {
     fn read(self, path: &Path, errors: &mut ErrorList) -> InterPodAffinity {
         let default = InterPodAffinity::default();
         let hard_weight = self.hard_pod_affinity_weight.unwrap_or(default.hard_weight);
@@ -340,8 +340,11 @@ mod tests {
         let balanced = taken(BALANCED, resources).balanced;
         assert_eq!(balanced, BalancedAllocation { amounts });
         let args = json!({"hardPodAffinityWeight": 0, "ignorePreferredTermsOfExistingPods": true});
-        let company = taken(COMPANY, args).company;
-        assert_eq!((company.hard_weight, company.ignores_others), (0, true));
+        let pod_affinity = taken(POD_AFFINITY, args).pod_affinity;
+        assert_eq!(
+            (pod_affinity.hard_weight, pod_affinity.ignores_others),
+            (0, true)
+        );
         let disks =
             json!({"matchExpressions": [{"key": "disk", "operator": "In", "values": ["ssd"]}]});
         let added = json!({"addedAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {
@@ -390,7 +393,7 @@ mod tests {
         );
         for weight in [-1, 101] {
             check(
-                COMPANY,
+                POD_AFFINITY,
                 json!({"hardPodAffinityWeight": weight}),
                 &[
                     "args.hardPodAffinityWeight: Invalid value",

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ahash::{HashMap, RandomState};
 
-use crate::company::{Among, InterPodConstraints, Namespaces, Spread, Term, Who};
+use crate::inter_pod::{Among, InterPodConstraints, Namespaces, PodSelector, Spread, Term};
 use crate::node::NodeFacts;
 use crate::pod::PodInfo;
 
@@ -21,7 +21,7 @@ const TALLIES_MAX: usize = 1024;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Query {
     /// A pod must match all of these.
-    pub who: Vec<Who>,
+    pub who: Vec<PodSelector>,
     /// Excludes terminating pods.
     pub staying: bool,
     /// The topology key.
@@ -77,7 +77,7 @@ fn includes(among: Option<&Among>, node: &NodeFacts) -> bool {
 
 /// The kind of affinity term that an existing pod applies to incoming pods.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Opinion {
+pub(crate) enum AffinityKind {
     /// Required anti-affinity.
     Apart,
     /// Required affinity.
@@ -154,7 +154,7 @@ struct Tally {
     counts: Counts,
 }
 
-type Held = HashMap<(Opinion, Arc<Term>), Counts>;
+type Held = HashMap<(AffinityKind, Arc<Term>), Counts>;
 
 /// The values that a label has.
 #[derive(Default)]
@@ -185,13 +185,13 @@ fn places(pod: &PodInfo) -> [&str; 2] {
     [&pod.key.namespace, ""]
 }
 
-fn opinions(pod: &PodInfo) -> impl Iterator<Item = (Opinion, &Arc<Term>)> {
+fn opinions(pod: &PodInfo) -> impl Iterator<Item = (AffinityKind, &Arc<Term>)> {
     let company = &pod.company;
-    let apart = company.apart.iter().map(|term| (Opinion::Apart, term));
+    let apart = company.apart.iter().map(|term| (AffinityKind::Apart, term));
     let near = company.near.iter();
-    let near = near.map(|term| (Opinion::Near, term));
+    let near = near.map(|term| (AffinityKind::Near, term));
     let preferred = company.preferred.iter();
-    let preferred = preferred.map(|(weight, term)| (Opinion::Prefers(*weight), term));
+    let preferred = preferred.map(|(weight, term)| (AffinityKind::Prefers(*weight), term));
     apart.chain(near).chain(preferred)
 }
 
@@ -269,7 +269,11 @@ impl TopologyCounts {
                 }
             }
             let at = self.tallies.len();
-            let only = query.who.iter().find_map(Who::only_namespace).cloned();
+            let only = query
+                .who
+                .iter()
+                .find_map(PodSelector::only_namespace)
+                .cloned();
             let place = self.by_namespace.entry(only.unwrap_or_default());
             place.or_default().push(at);
             self.by_query.insert(query.clone(), at);
@@ -337,7 +341,7 @@ impl TopologyCounts {
         &'a self,
         pod: &'a PodInfo,
         namespaces: &'a Namespaces,
-    ) -> impl Iterator<Item = (&'a Opinion, &'a Arc<Term>, &'a Counts)> {
+    ) -> impl Iterator<Item = (&'a AffinityKind, &'a Arc<Term>, &'a Counts)> {
         places(pod)
             .into_iter()
             .filter_map(|place| self.held.get(place))

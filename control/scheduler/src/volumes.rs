@@ -234,9 +234,9 @@ mod tests {
     use serde_json::{Value, json};
 
     /// An in-memory list of API objects.
-    struct Known(Vec<Value>);
+    struct FakeObjects(Vec<Value>);
 
-    impl Known {
+    impl FakeObjects {
         fn find<T: DeserializeOwned>(&self, kind: &str, name: &str) -> Option<Arc<T>> {
             let mut all = self.0.iter();
             let found = all.find(|o| o["kind"] == kind && o["metadata"]["name"] == name)?;
@@ -244,7 +244,7 @@ mod tests {
         }
     }
 
-    impl Storage for Known {
+    impl Storage for FakeObjects {
         fn claim(&self, _: &str, name: &str) -> Option<Arc<PersistentVolumeClaim>> {
             self.find("PersistentVolumeClaim", name)
         }
@@ -295,7 +295,7 @@ mod tests {
     }
 
     /// The outcome on nodes a and b for a pod with these claims.
-    fn decided(claims: &[&str], known: &Known) -> [String; 2] {
+    fn decided(claims: &[&str], known: &FakeObjects) -> [String; 2] {
         let volumes: Vec<Value> = claims
             .iter()
             .map(|c| json!({"name": c, "persistentVolumeClaim": {"claimName": c}}))
@@ -328,7 +328,7 @@ mod tests {
         going["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
         let mut busy = claim("busy", "made", "");
         busy["spec"]["accessModes"] = json!(["ReadWriteOncePod"]);
-        let known = Known(vec![
+        let known = FakeObjects(vec![
             class("made", "x.com/y", later),
             class("found", NO_PROVISIONER, later),
             class("now", "x.com/y", "Immediate"),
@@ -386,7 +386,7 @@ mod tests {
 
     #[test]
     fn room_is_made_for_a_pod_on_a_node_that_its_volumes_can_be_reached_from() {
-        let known = Known(vec![
+        let known = FakeObjects(vec![
             claim("data", "found", "pv-b"),
             volume("pv-b", "found", "b"),
         ]);

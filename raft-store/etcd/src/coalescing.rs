@@ -24,18 +24,18 @@ const KEPT_BYTES: usize = 16 << 10;
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// A byte stream that buffers writes until [`CoalescingConnection`] flushes them.
-pub(crate) struct Gathering<I>(Arc<Mutex<Gathered<I>>>);
+pub(crate) struct BufferedStream<I>(Arc<Mutex<WriteBuffer<I>>>);
 
-struct Gathered<I> {
+struct WriteBuffer<I> {
     io: I,
     waiting: Vec<u8>,
     /// How much of `waiting` is written.
     written: usize,
 }
 
-impl<I> Gathering<I> {
+impl<I> BufferedStream<I> {
     pub(crate) fn new(io: I) -> Self {
-        Self(Arc::new(Mutex::new(Gathered {
+        Self(Arc::new(Mutex::new(WriteBuffer {
             io,
             waiting: Vec::new(),
             written: 0,
@@ -48,7 +48,7 @@ impl<I> Gathering<I> {
     }
 }
 
-impl<I: AsyncWrite + Unpin> Gathered<I> {
+impl<I: AsyncWrite + Unpin> WriteBuffer<I> {
     /// Writes what was gathered.
     fn poll_write_out(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.written < self.waiting.len() {
@@ -68,7 +68,7 @@ impl<I: AsyncWrite + Unpin> Gathered<I> {
     }
 }
 
-impl<I: AsyncRead + Unpin> AsyncRead for Gathering<I> {
+impl<I: AsyncRead + Unpin> AsyncRead for BufferedStream<I> {
     fn poll_read(
         self: Pin<&mut Self>,
         task: &mut Context<'_>,
@@ -78,7 +78,7 @@ impl<I: AsyncRead + Unpin> AsyncRead for Gathering<I> {
     }
 }
 
-impl<I: AsyncWrite + Unpin> AsyncWrite for Gathering<I> {
+impl<I: AsyncWrite + Unpin> AsyncWrite for BufferedStream<I> {
     fn poll_write(
         self: Pin<&mut Self>,
         task: &mut Context<'_>,
@@ -122,17 +122,17 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Gathering<I> {
     }
 }
 
-/// Drives a connection over a [`Gathering`].
+/// Drives a connection over a [`BufferedStream`].
 pub(crate) struct CoalescingConnection<C: Future, I> {
     pub(crate) connection: C,
-    io: Gathering<I>,
+    io: BufferedStream<I>,
     has_waited: bool,
     /// The connection's result, kept while its last output is written.
     ended: Option<C::Output>,
 }
 
 impl<C: Future, I> CoalescingConnection<C, I> {
-    pub(crate) fn new(connection: C, io: Gathering<I>) -> Self {
+    pub(crate) fn new(connection: C, io: BufferedStream<I>) -> Self {
         Self {
             connection,
             io,
@@ -181,7 +181,7 @@ mod tests {
     #[tokio::test]
     async fn what_is_written_while_a_connection_is_polled_leaves_at_once_when_it_rests() {
         let (near, mut far) = duplex(1 << 20);
-        let io = Gathering::new(near);
+        let io = BufferedStream::new(near);
         let mut writing = io.share();
         let (go_on, mut told) = tokio::sync::mpsc::channel::<()>(1);
         let connection = Box::pin(async move {
@@ -210,7 +210,7 @@ mod tests {
     #[tokio::test]
     async fn every_byte_arrives_in_order_however_slowly_it_is_taken() {
         let (near, mut far) = duplex(1000);
-        let io = Gathering::new(near);
+        let io = BufferedStream::new(near);
         let mut writing = io.share();
         let sizes = [
             1,

@@ -10,11 +10,11 @@ use tonic::{Request, Response, Status};
 use crate::context::Context;
 use crate::leader::{self, Wanted};
 use crate::translate::{Refused, key_value, status_of, watch_status, wire};
-use crate::turns::{self, Place};
 use crate::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse, election_server,
 };
+use crate::wait_queue::{self, Contender};
 
 #[derive(Clone)]
 pub(crate) struct ElectionService(pub(crate) Arc<Context>);
@@ -29,7 +29,7 @@ impl election_server::Election for ElectionService {
         let over = leader::over(Arc::clone(&self.0), Wanted::by(request.metadata()));
         let CampaignRequest { name, lease, value } = request.into_inner();
         let (place, revision) = tokio::select! {
-            taken = turns::take(&self.0, name.clone(), lease, value) => taken?,
+            taken = wait_queue::take(&self.0, name.clone(), lease, value) => taken?,
             why = over => return Err(why),
         };
         Ok(Response::new(CampaignResponse {
@@ -60,8 +60,8 @@ impl election_server::Election for ElectionService {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
-        let keys = turns::keys_of(&request.into_inner().name);
-        let (first, revision) = turns::first(&self.0, &keys).await?;
+        let keys = wait_queue::keys_of(&request.into_inner().name);
+        let (first, revision) = wait_queue::first(&self.0, &keys).await?;
         let first = first.ok_or(Refused::NobodyElected)?;
         Ok(Response::new(response(&self.0, first, revision)))
     }
@@ -75,7 +75,7 @@ impl election_server::Election for ElectionService {
         let over = leader::over(Arc::clone(&self.0), Wanted::by(request.metadata()));
         let observer = Observer {
             context: Arc::clone(&self.0),
-            keys: turns::keys_of(&request.into_inner().name),
+            keys: wait_queue::keys_of(&request.into_inner().name),
             elected: None,
         };
         let answers = futures::stream::try_unfold(observer, |mut observer| async move {
@@ -100,9 +100,9 @@ impl election_server::Election for ElectionService {
     }
 }
 
-fn place(leader: Option<LeaderKey>) -> Result<Place, Status> {
+fn place(leader: Option<LeaderKey>) -> Result<Contender, Status> {
     let leader = leader.ok_or(Refused::LeaderKeyMissing)?;
-    Ok(Place {
+    Ok(Contender {
         key: leader.key,
         // A create revision of 0 would match a key that does not exist.
         since: u64::try_from(leader.revision)
@@ -144,7 +144,7 @@ impl Observer {
                 }
                 continue;
             }
-            let (first, revision) = turns::first(&self.context, &self.keys).await?;
+            let (first, revision) = wait_queue::first(&self.context, &self.keys).await?;
             let range = match &first {
                 Some(first) => KeyRange::Key(first.key.clone()),
                 None => self.keys.clone(),

@@ -42,7 +42,7 @@ mod route;
 mod serve;
 mod snapshot;
 mod translate;
-mod turns;
+mod wait_queue;
 mod watch;
 
 use std::future::Future;

@@ -9,8 +9,8 @@ use tonic::{Request, Response, Status};
 use crate::context::Context;
 use crate::leader::{self, Wanted};
 use crate::translate::{Refused, status_of};
-use crate::turns;
 use crate::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server};
+use crate::wait_queue;
 
 #[derive(Clone)]
 pub(crate) struct LockService(pub(crate) Arc<Context>);
@@ -22,7 +22,7 @@ impl lock_server::Lock for LockService {
         let over = leader::over(Arc::clone(&self.0), Wanted::by(request.metadata()));
         let LockRequest { name, lease } = request.into_inner();
         let (place, revision) = tokio::select! {
-            taken = turns::take(&self.0, name, lease, Bytes::new()) => taken?,
+            taken = wait_queue::take(&self.0, name, lease, Bytes::new()) => taken?,
             why = over => return Err(why),
         };
         Ok(Response::new(LockResponse {

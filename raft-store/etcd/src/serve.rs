@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::coalescing::{CoalescingConnection, Gathering};
+use crate::coalescing::{BufferedStream, CoalescingConnection};
 use crate::config::EtcdConfig;
 use crate::context::Context;
 use crate::route::Routes;
@@ -143,7 +143,7 @@ impl Server {
         I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let config: &EtcdConfig = &self.context.config;
-        let io = Gathering::new(io);
+        let io = BufferedStream::new(io);
         let service = service_fn(|request| Arc::clone(&self.routes).answer(request));
         let connection = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
@@ -170,7 +170,7 @@ impl Server {
     where
         I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let io = Gathering::new(io);
+        let io = BufferedStream::new(io);
         let service = service_fn(|request| Arc::clone(&self.routes).page(request));
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
@@ -190,7 +190,7 @@ impl Server {
     async fn drive<C, I>(
         &self,
         connection: Pin<&mut C>,
-        io: Gathering<I>,
+        io: BufferedStream<I>,
         end: impl Fn(Pin<&mut C>),
         address: SocketAddr,
     ) where

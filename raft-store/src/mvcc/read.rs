@@ -47,7 +47,7 @@ impl State {
         dirty: bool,
     ) -> Result<RangeResponse, Error> {
         self.check_readable(request)?;
-        let mut answer = Answer::new(request);
+        let mut answer = RangeCollector::new(request);
         match request.at_revision {
             Some(at) if dirty || at < self.revision => {
                 self.visit_at(&request.range, at, |record| answer.take(record));
@@ -167,13 +167,13 @@ impl PastKey {
 }
 
 /// Collects what a request wants of the keys it is shown.
-struct Answer<'a> {
+struct RangeCollector<'a> {
     request: &'a RangeRequest,
     kvs: Vec<KeyValue>,
     count: usize,
 }
 
-impl<'a> Answer<'a> {
+impl<'a> RangeCollector<'a> {
     fn new(request: &'a RangeRequest) -> Self {
         Self {
             request,

@@ -82,7 +82,7 @@ pub(crate) enum Refusal {
 
 /// A query that only the leader can answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum LeaderQuery {
     /// Renew a lease.
     KeepAlive(i64),
     /// How long a lease has to live.
@@ -91,9 +91,9 @@ pub(crate) enum Question {
     MoveLeader(u64),
 }
 
-/// The leader's response to a [`Question`].
+/// The leader's response to a [`LeaderQuery`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum LeaderResponse {
     /// How long the lease was granted for, and has to live.
     Remaining(LeaseTtl),
     /// There is no such lease, or no such member.
@@ -171,13 +171,13 @@ pub(crate) enum Frame {
         term: u64,
         why: Refusal,
     },
-    Question {
+    LeaderQuery {
         id: u64,
-        question: Question,
+        question: LeaderQuery,
     },
-    Answer {
+    LeaderResponse {
         id: u64,
-        answer: Answer,
+        answer: LeaderResponse,
     },
     Probe {
         /// By the sender's clock.
@@ -207,11 +207,11 @@ impl Frame {
             _ => None,
         };
         let kind = match self {
-            Self::Probe { sent, .. } => Kind::Question(proto::Question {
+            Self::Probe { sent, .. } => Kind::LeaderQuery(proto::LeaderQuery {
                 id: probe_id(sent),
                 what: Some(proto::What::TimeToLive(0)),
             }),
-            Self::ProbeResponse { sent, .. } => Kind::Answer(proto::Answer {
+            Self::ProbeResponse { sent, .. } => Kind::LeaderResponse(proto::LeaderResponse {
                 id: probe_id(sent),
                 what: 2,
                 lease: None,
@@ -242,28 +242,28 @@ impl Frame {
                     Refusal::Unhealthy => 4,
                 },
             }),
-            Self::Question { id, question } => Kind::Question(proto::Question {
+            Self::LeaderQuery { id, question } => Kind::LeaderQuery(proto::LeaderQuery {
                 id: *id,
                 what: Some(match question {
-                    Question::KeepAlive(lease) => proto::What::KeepAlive(*lease),
-                    Question::TimeToLive(lease) => proto::What::TimeToLive(*lease),
-                    Question::MoveLeader(member) => proto::What::MoveLeader(*member),
+                    LeaderQuery::KeepAlive(lease) => proto::What::KeepAlive(*lease),
+                    LeaderQuery::TimeToLive(lease) => proto::What::TimeToLive(*lease),
+                    LeaderQuery::MoveLeader(member) => proto::What::MoveLeader(*member),
                 }),
             }),
-            Self::Answer { id, answer } => Kind::Answer(proto::Answer {
+            Self::LeaderResponse { id, answer } => Kind::LeaderResponse(proto::LeaderResponse {
                 id: *id,
                 lease: match answer {
-                    Answer::Remaining(ttl) => Some(proto::Ttl {
+                    LeaderResponse::Remaining(ttl) => Some(proto::Ttl {
                         granted_seconds: ttl.granted_seconds,
                         remaining_seconds: ttl.remaining_seconds,
                     }),
                     _ => None,
                 },
                 what: match answer {
-                    Answer::Remaining(_) => 1,
-                    Answer::NotFound => 2,
-                    Answer::Done => 3,
-                    Answer::NotLeader => 4,
+                    LeaderResponse::Remaining(_) => 1,
+                    LeaderResponse::NotFound => 2,
+                    LeaderResponse::Done => 3,
+                    LeaderResponse::NotLeader => 4,
                 },
             }),
         };
@@ -285,11 +285,11 @@ impl Frame {
         };
         let sent = |id: u64| Duration::from_micros(id & !PROBE_BIT);
         Ok(match frame.kind.ok_or("unknown frame type")? {
-            Kind::Question(probe) if probe.id & PROBE_BIT != 0 => Self::Probe {
+            Kind::LeaderQuery(probe) if probe.id & PROBE_BIT != 0 => Self::Probe {
                 sent: sent(probe.id),
                 report: frame.report.ok_or("a probe lacks its report")?.into(),
             },
-            Kind::Answer(response) if response.id & PROBE_BIT != 0 => Self::ProbeResponse {
+            Kind::LeaderResponse(response) if response.id & PROBE_BIT != 0 => Self::ProbeResponse {
                 sent: sent(response.id),
                 report: frame.report.map(Into::into),
             },
@@ -320,27 +320,27 @@ impl Frame {
                     other => return Err(format!("a rejection has the unknown reason {other}")),
                 },
             },
-            Kind::Question(question) => Self::Question {
+            Kind::LeaderQuery(question) => Self::LeaderQuery {
                 id: question.id,
                 question: match question.what.ok_or("unknown request type")? {
-                    proto::What::KeepAlive(lease) => Question::KeepAlive(lease),
-                    proto::What::TimeToLive(lease) => Question::TimeToLive(lease),
-                    proto::What::MoveLeader(member) => Question::MoveLeader(member),
+                    proto::What::KeepAlive(lease) => LeaderQuery::KeepAlive(lease),
+                    proto::What::TimeToLive(lease) => LeaderQuery::TimeToLive(lease),
+                    proto::What::MoveLeader(member) => LeaderQuery::MoveLeader(member),
                 },
             },
-            Kind::Answer(answer) => Self::Answer {
+            Kind::LeaderResponse(answer) => Self::LeaderResponse {
                 id: answer.id,
                 answer: match answer.what {
                     1 => {
                         let ttl = answer.lease.unwrap_or_default();
-                        Answer::Remaining(LeaseTtl {
+                        LeaderResponse::Remaining(LeaseTtl {
                             granted_seconds: ttl.granted_seconds,
                             remaining_seconds: ttl.remaining_seconds,
                         })
                     }
-                    2 => Answer::NotFound,
-                    3 => Answer::Done,
-                    4 => Answer::NotLeader,
+                    2 => LeaderResponse::NotFound,
+                    3 => LeaderResponse::Done,
+                    4 => LeaderResponse::NotLeader,
                     other => return Err(format!("unknown response type {other}")),
                 },
             },
@@ -385,9 +385,9 @@ mod proto {
         #[prost(message, tag = "3")]
         Refused(Refused),
         #[prost(message, tag = "4")]
-        Question(Question),
+        LeaderQuery(LeaderQuery),
         #[prost(message, tag = "5")]
-        Answer(Answer),
+        LeaderResponse(LeaderResponse),
     }
 
     #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -423,7 +423,7 @@ mod proto {
     }
 
     #[derive(Clone, Copy, PartialEq, prost::Message)]
-    pub(super) struct Question {
+    pub(super) struct LeaderQuery {
         #[prost(uint64, tag = "1")]
         pub(super) id: u64,
         #[prost(oneof = "What", tags = "2, 3, 4")]
@@ -441,7 +441,7 @@ mod proto {
     }
 
     #[derive(Clone, Copy, PartialEq, prost::Message)]
-    pub(super) struct Answer {
+    pub(super) struct LeaderResponse {
         #[prost(uint64, tag = "1")]
         pub(super) id: u64,
         #[prost(uint32, tag = "2")]
@@ -506,22 +506,22 @@ pub(super) mod tests {
             frames.push(Frame::Refused { id, term: 1, why });
         }
         for question in [
-            Question::KeepAlive(-1),
-            Question::TimeToLive(5),
-            Question::MoveLeader(u64::MAX),
+            LeaderQuery::KeepAlive(-1),
+            LeaderQuery::TimeToLive(5),
+            LeaderQuery::MoveLeader(u64::MAX),
         ] {
-            frames.push(Frame::Question { id: 8, question });
+            frames.push(Frame::LeaderQuery { id: 8, question });
         }
         for answer in [
-            Answer::Remaining(LeaseTtl {
+            LeaderResponse::Remaining(LeaseTtl {
                 granted_seconds: 15,
                 remaining_seconds: 9,
             }),
-            Answer::NotFound,
-            Answer::Done,
-            Answer::NotLeader,
+            LeaderResponse::NotFound,
+            LeaderResponse::Done,
+            LeaderResponse::NotLeader,
         ] {
-            frames.push(Frame::Answer { id: 8, answer });
+            frames.push(Frame::LeaderResponse { id: 8, answer });
         }
         let sent = Duration::from_micros(1_234_567);
         let report = Report {
@@ -551,8 +551,8 @@ pub(super) mod tests {
             let is_known = match FirstFrame::decode(frame.encode()).unwrap().kind {
                 Some(proto::Kind::Raft(_) | proto::Kind::Forward(_)) => true,
                 Some(proto::Kind::Refused(refused)) => (1..=4).contains(&refused.why),
-                Some(proto::Kind::Question(question)) => question.what.is_some(),
-                Some(proto::Kind::Answer(answer)) => (1..=4).contains(&answer.what),
+                Some(proto::Kind::LeaderQuery(question)) => question.what.is_some(),
+                Some(proto::Kind::LeaderResponse(answer)) => (1..=4).contains(&answer.what),
                 None => false,
             };
             assert!(is_known, "{frame:?}");

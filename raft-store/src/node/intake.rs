@@ -19,13 +19,13 @@ pub(crate) struct Ended;
 /// The sending end. It is unbounded, because every request already holds a permit of a bounded
 /// queue.
 #[derive(Clone)]
-pub(crate) struct Requests(Arc<Shelf>);
+pub(crate) struct Requests(Arc<SharedQueue>);
 
 /// Where the thread takes them from.
-pub(crate) struct Intake(Arc<Shelf>);
+pub(crate) struct Intake(Arc<SharedQueue>);
 
 #[derive(Default)]
-struct Shelf {
+struct SharedQueue {
     waiting: Mutex<Waiting>,
     arrived: Condvar,
 }
@@ -57,8 +57,8 @@ enum Thread {
 
 /// Both ends.
 pub(crate) fn intake() -> (Requests, Intake) {
-    let shelf = Arc::new(Shelf::default());
-    (Requests(Arc::clone(&shelf)), Intake(shelf))
+    let queue = Arc::new(SharedQueue::default());
+    (Requests(Arc::clone(&queue)), Intake(queue))
 }
 
 impl Requests {

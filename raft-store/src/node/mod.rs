@@ -51,7 +51,7 @@ use crate::watch::Hub;
 pub(crate) use self::core::LEASE_TICKS;
 pub(crate) use change::MemberChange;
 pub(crate) use dir::MEMBER_FILE;
-pub(crate) use frame::{Answer, Question};
+pub(crate) use frame::{LeaderQuery, LeaderResponse};
 pub(crate) use fs::DiskHealth;
 pub(crate) use inbox::CoreInbox;
 pub(crate) use intake::{Requests, intake};
@@ -87,8 +87,8 @@ pub(crate) enum Request {
     },
     /// Ask the leader.
     Ask {
-        question: Question,
-        reply: oneshot::Sender<Result<Answer, Error>>,
+        question: LeaderQuery,
+        reply: oneshot::Sender<Result<LeaderResponse, Error>>,
         room: Room,
     },
     /// Remove compacted history from this member's files.

@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
 use super::WatchBatch;
-use super::shown::{Events, Shown};
+use super::events::{Events, LazyEvents};
 use crate::kv::{KeyRange, Revision};
 use crate::mvcc::{Edits, State};
 use crate::node::Shared;
@@ -193,7 +193,7 @@ impl Watchers {
     }
 
     fn publish(&mut self, revision: Revision, edits: &Edits) {
-        let shown = Shown::new(edits);
+        let shown = LazyEvents::new(edits);
         if !self.by_key.is_empty() {
             for (at, edit) in edits.iter().enumerate() {
                 if let Some(group) = self.by_key.get_mut(edit.key()) {

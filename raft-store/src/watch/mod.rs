@@ -1,7 +1,7 @@
 //! Watches: every change of a range of keys, in order, once.
 
+mod events;
 mod hub;
-mod shown;
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -15,9 +15,9 @@ use crate::error::{Error, StopCause};
 use crate::kv::{Event, KeyRange, Revision};
 use crate::mvcc::FIRST_REVISION;
 use crate::node::Shared;
+use events::LazyEvents;
 pub(crate) use hub::Hub;
 use hub::{Lane, Registration};
-use shown::Shown;
 
 /// Revisions that a watcher reads from history at a time while it catches up: enough to spread the cost of the
 /// lock, few enough that another task gets its turn within some tens of microseconds.
@@ -188,7 +188,7 @@ impl Watcher {
         })?;
         if !stretch.is_empty() {
             for edits in &stretch {
-                if let Some(events) = Shown::new(edits).select(&self.range) {
+                if let Some(events) = LazyEvents::new(edits).select(&self.range) {
                     self.found.push_back(WatchBatch {
                         revision: self.next,
                         events,

@@ -13,7 +13,7 @@ use crate::api::Result;
 use crate::autoscaler::{Input, Plan, needs_eviction};
 use crate::load::Loads;
 use crate::machines::{self, Cause, Observed};
-use crate::nodes::{self, Known, Nodes, TAINT_UNINITIALIZED};
+use crate::nodes::{self, NodeState, Nodes, TAINT_UNINITIALIZED};
 use crate::notice::Notice;
 use crate::pool::{FINALIZER, Machine, NodePool, Phase};
 use crate::restore;
@@ -398,7 +398,7 @@ impl Controller {
                 let message = "Waiting for the provider to list an instance with this node's provider ID, name or address";
                 notices.push(Notice::normal(&**node, "Uninitialized", message.to_owned()));
             }
-            let known = Known {
+            let known = NodeState {
                 machine,
                 instance,
                 saturated: self.loads.is_avoided(name),

@@ -24,7 +24,7 @@ pub(super) struct ReplicaRecommendation {
 
 /// Why a metric gives no recommendation.
 #[derive(Clone, Debug)]
-pub(super) struct Trouble {
+pub(super) struct MetricFailure {
     pub(super) reason: &'static str,
     pub(super) message: String,
 }
@@ -82,7 +82,7 @@ pub(super) fn without_metrics(
 pub(super) fn by_metrics(
     scaler: &HorizontalPodAutoscaler,
     current: i32,
-    wishes: Vec<Result<ReplicaRecommendation, Trouble>>,
+    wishes: Vec<Result<ReplicaRecommendation, MetricFailure>>,
     memory: &mut Memory,
     now: Timestamp,
 ) -> Decision {

@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
 use super::behavior::{Behavior, Memory};
-use super::plan::{Decision, ReplicaRecommendation, Trouble, by_metrics, without_metrics};
+use super::plan::{Decision, MetricFailure, ReplicaRecommendation, by_metrics, without_metrics};
 use super::proposal::{Aim, Proposal, Sample, Target, Tolerance, of_share, of_whole, per_pod};
 use crate::pods::tests::at;
 
@@ -248,7 +248,7 @@ fn decide(scaler: &HorizontalPodAutoscaler, current: i32, wishes: &[Option<i32>]
             name: format!("m{place}"),
             status: MetricStatus::default(),
         }),
-        None => Err(Trouble {
+        None => Err(MetricFailure {
             reason: "FailedGetPodsMetric",
             message: "no answer".into(),
         }),

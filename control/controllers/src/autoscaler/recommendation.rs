@@ -7,7 +7,7 @@ use k8s_openapi::api::autoscaling::v2::{
 };
 use kube::Client;
 
-use super::plan::{ReplicaRecommendation, Trouble};
+use super::plan::{MetricFailure, ReplicaRecommendation};
 use super::proposal::{Aim, Proposal, Target, of_share, of_whole, per_pod};
 use super::source;
 
@@ -37,13 +37,13 @@ fn average(target: &MetricTarget) -> Option<i64> {
 pub(super) async fn wish(
     metric: &MetricSpec,
     asked: MetricQuery<'_>,
-) -> Result<ReplicaRecommendation, Trouble> {
+) -> Result<ReplicaRecommendation, MetricFailure> {
     let type_ = metric.type_.clone();
     let status = MetricStatus {
         type_: type_.clone(),
         ..MetricStatus::default()
     };
-    let trouble = |reason: &'static str| move |message: String| Trouble { reason, message };
+    let trouble = |reason: &'static str| move |message: String| MetricFailure { reason, message };
     if let Some(source) = &metric.resource {
         let (proposal, name) = of_resource(&source.name, None, &source.target, asked)
             .await

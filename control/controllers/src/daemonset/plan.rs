@@ -45,7 +45,7 @@ struct Bounds {
 
 /// A node's pods, oldest first.
 #[derive(Default)]
-struct Place<'a> {
+struct NodePods<'a> {
     /// The number of terminating pods. No new pod is created until they are gone.
     ending: usize,
     finished: Vec<&'a Arc<Pod>>,
@@ -92,8 +92,8 @@ impl View<'_> {
         })
     }
 
-    fn places(&self) -> BTreeMap<&str, Place<'_>> {
-        let mut places: BTreeMap<&str, Place<'_>> = BTreeMap::new();
+    fn places(&self) -> BTreeMap<&str, NodePods<'_>> {
+        let mut places: BTreeMap<&str, NodePods<'_>> = BTreeMap::new();
         for pod in self.pods {
             let Some(node) = node_of(pod) else { continue };
             let place = places.entry(node).or_default();
@@ -179,7 +179,7 @@ struct Update<'a> {
 fn replace_on<'a>(
     view: &View<'_>,
     fit: Fit,
-    place: &Place<'a>,
+    place: &NodePods<'a>,
     bounds: Option<Bounds>,
     update: &mut Update<'a>,
     plan: &mut Plan,
@@ -205,7 +205,7 @@ fn surge_on<'a>(
     view: &View<'_>,
     node: &str,
     fit: Fit,
-    place: &Place<'a>,
+    place: &NodePods<'a>,
     update: &mut Update<'a>,
     plan: &mut Plan,
 ) {

@@ -43,11 +43,11 @@ pub(super) struct Load {
 
 #[derive(Deserialize)]
 struct Line {
-    services: Vec<Said>,
+    services: Vec<LoadReport>,
 }
 
 #[derive(Deserialize)]
-struct Said {
+struct LoadReport {
     namespace: String,
     name: String,
     #[serde(flatten)]

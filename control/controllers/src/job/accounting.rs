@@ -42,7 +42,7 @@ pub(super) struct Tracked<'a> {
 
 /// What to do with a tracked pod.
 #[derive(Debug)]
-pub(super) enum Fate {
+pub(super) enum PodDisposition {
     Stays,
     /// Count it and remove the finalizer.
     Counts(End),
@@ -180,7 +180,7 @@ impl<'a> PodAccounting<'a> {
         mut self,
         status: &mut JobStatus,
         wanted: &Wanted,
-        fate: impl Fn(&Tracked<'a>) -> Fate,
+        fate: impl Fn(&Tracked<'a>) -> PodDisposition,
     ) -> Vec<Arc<Pod>> {
         let named = self.tracked.iter().filter(|one| one.named);
         let mut go: Vec<Arc<Pod>> = named.map(|one| one.pod.clone()).collect();
@@ -189,12 +189,14 @@ impl<'a> PodAccounting<'a> {
                 break;
             }
             let list = match fate(one) {
-                Fate::Stays => continue,
-                Fate::Counts(End::Succeeded) if !wanted.indexed => &mut self.uncounted.succeeded,
-                Fate::Counts(End::Failed(verdict)) if verdict != Verdict::Ignore => {
+                PodDisposition::Stays => continue,
+                PodDisposition::Counts(End::Succeeded) if !wanted.indexed => {
+                    &mut self.uncounted.succeeded
+                }
+                PodDisposition::Counts(End::Failed(verdict)) if verdict != Verdict::Ignore => {
                     &mut self.uncounted.failed
                 }
-                Fate::Counts(_) | Fate::Goes => {
+                PodDisposition::Counts(_) | PodDisposition::Goes => {
                     go.push(one.pod.clone());
                     continue;
                 }

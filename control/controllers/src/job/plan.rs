@@ -13,7 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::{Job, JobStatus};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::accounting::{End, Fate, PodAccounting, end_of};
+use super::accounting::{End, PodAccounting, PodDisposition, end_of};
 use super::backoff::{self, Backoff};
 use super::indexes::Indexes;
 use super::pod;
@@ -143,18 +143,20 @@ pub(super) fn plan(job: &Job, pods: &[Arc<Pod>], backoff: Option<Backoff>, now: 
     plan.let_go = ledger.write(&mut status, &wanted, |one| {
         let dying = pods::is_terminating(one.pod) && !pods::is_finished(one.pod);
         match (&one.end, over) {
-            (Some(_), _) if !one.belongs => Fate::Goes,
+            (Some(_), _) if !one.belongs => PodDisposition::Goes,
             // Stopped because the Job already succeeded. Do not count it.
-            (_, Some(true)) if dying => Fate::Goes,
-            (Some(End::Failed(_)), _) if was_enough && pods::is_terminating(one.pod) => Fate::Goes,
-            (None, Some(false)) if dying => Fate::Counts(End::Failed(Verdict::Count)),
-            (None, _) if wanted.leaving => Fate::Goes,
-            (None, _) => Fate::Stays,
+            (_, Some(true)) if dying => PodDisposition::Goes,
+            (Some(End::Failed(_)), _) if was_enough && pods::is_terminating(one.pod) => {
+                PodDisposition::Goes
+            }
+            (None, Some(false)) if dying => PodDisposition::Counts(End::Failed(Verdict::Count)),
+            (None, _) if wanted.leaving => PodDisposition::Goes,
+            (None, _) => PodDisposition::Stays,
             // Keep it until its replacement has inherited the failure count.
             (Some(End::Failed(_)), None) if !wanted.leaving && is_waiting(&waiting, one.pod) => {
-                Fate::Stays
+                PodDisposition::Stays
             }
-            (Some(end), _) => Fate::Counts(end.clone()),
+            (Some(end), _) => PodDisposition::Counts(end.clone()),
         }
     });
     let count = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);

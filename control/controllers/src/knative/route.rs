@@ -182,7 +182,7 @@ pub(super) fn services(
 
 /// The external address of applications.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ExternalAddress {
     /// The domain suffix of their host names.
     domain: String,
     /// The HTTP port, unless it is 80.
@@ -196,7 +196,7 @@ pub(super) struct Place {
 /// Derives the external address from the nodes and Knative's `config-domain` ConfigMap. If that
 /// sets no domain, uses one that needs no DNS setup: `localhost` for a loopback node,
 /// `ADDRESS.sslip.io` otherwise.
-pub(super) fn place(nodes: &[Arc<Node>], config: Option<&ConfigMap>) -> Place {
+pub(super) fn place(nodes: &[Arc<Node>], config: Option<&ConfigMap>) -> ExternalAddress {
     let gate = |node: &Node| {
         let ports = node.metadata.annotations.as_ref()?.get(GATEWAY_PORTS)?;
         let (port, tls_port) = ingress::read_ports(ports);
@@ -230,7 +230,7 @@ pub(super) fn place(nodes: &[Arc<Node>], config: Option<&ConfigMap>) -> Place {
         }
         _ => "localhost".to_owned(),
     };
-    Place {
+    ExternalAddress {
         domain,
         port,
         tls_port,
@@ -238,7 +238,7 @@ pub(super) fn place(nodes: &[Arc<Node>], config: Option<&ConfigMap>) -> Place {
     }
 }
 
-fn is_local(route: &Route, place: &Place) -> bool {
+fn is_local(route: &Route, place: &ExternalAddress) -> bool {
     let labels = route.metadata.labels.as_ref();
     place.domain == "svc.cluster.local"
         || labels
@@ -246,7 +246,7 @@ fn is_local(route: &Route, place: &Place) -> bool {
             .is_some_and(|v| v == "cluster-local")
 }
 
-fn host(route: &Route, name: &str, place: &Place) -> String {
+fn host(route: &Route, name: &str, place: &ExternalAddress) -> String {
     let namespace = route.metadata.namespace.as_deref().unwrap_or_default();
     if is_local(route, place) {
         format!("{name}.{namespace}.svc.cluster.local")
@@ -255,7 +255,7 @@ fn host(route: &Route, name: &str, place: &Place) -> String {
     }
 }
 
-fn url(route: &Route, name: &str, place: &Place) -> String {
+fn url(route: &Route, name: &str, place: &ExternalAddress) -> String {
     let host = host(route, name, place);
     let (scheme, port) = match (is_local(route, place), place.tls) {
         (true, _) => ("http", None),
@@ -293,7 +293,11 @@ pub(super) fn rule(host: String, service: String) -> IngressRule {
 }
 
 /// The Ingress for the `services` that the Route owns; `None` if it has no external hosts.
-pub(super) fn ingress(route: &Route, services: &[String], place: &Place) -> Option<Ingress> {
+pub(super) fn ingress(
+    route: &Route,
+    services: &[String],
+    place: &ExternalAddress,
+) -> Option<Ingress> {
     if is_local(route, place) || services.is_empty() {
         return None;
     }
@@ -318,7 +322,7 @@ pub(super) fn status(
     route: &Route,
     targets: &Result<Vec<Target>, Verdict>,
     ingress: Verdict,
-    place: &Place,
+    place: &ExternalAddress,
     now: &Time,
 ) -> RouteStatus {
     let before = route.status.clone().unwrap_or_default();
@@ -389,8 +393,8 @@ mod tests {
         )
     }
 
-    fn outside() -> Place {
-        Place {
+    fn outside() -> ExternalAddress {
+        ExternalAddress {
             tls_port: None,
             tls: false,
             domain: "example.com".to_owned(),

@@ -31,11 +31,11 @@ const ASK_AGAIN: Duration = Duration::from_millis(500);
 struct Controller {
     shared: Arc<Shared>,
     recorder: EventRecorder,
-    desk: HeartbeatService,
+    heartbeats: HeartbeatService,
 }
 
 pub(super) async fn run(shared: Arc<Shared>) {
-    let Some(desk) = shared.options.heartbeats.clone() else {
+    let Some(heartbeats) = shared.options.heartbeats.clone() else {
         return;
     };
     let waits = |pod: &Pod| pods::is_terminating(pod) && requires_fencing(pod);
@@ -67,7 +67,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     });
     let controller = Controller {
         recorder: EventRecorder::new(shared.client.clone(), "node-controller", None),
-        desk,
+        heartbeats,
         shared: shared.clone(),
     };
     run_controller("fenced-pods", queue, WORKERS, &shared, controller).await;
@@ -88,7 +88,7 @@ impl Reconcile for Controller {
         let Some(delay) = recorded(&pod).limit() else {
             return Ok(Next::Done);
         };
-        if self.desk.is_silent(node) != Some(true) {
+        if self.heartbeats.is_silent(node) != Some(true) {
             // An earlier leader may have marked the node as not ready. When this leader finds it
             // silent, the Node object will not change, so poll.
             let informer = &self.shared.informers.nodes;
@@ -100,7 +100,7 @@ impl Reconcile for Controller {
                 false => Next::Done,
             });
         }
-        match self.desk.fence_with_delay(node, delay).await {
+        match self.heartbeats.fence_with_delay(node, delay).await {
             Fence::In(left) => return Ok(Next::After(left + Duration::from_millis(1))),
             Fence::Unknown => return Ok(Next::After(ASK_AGAIN)),
             Fence::Certain => {}

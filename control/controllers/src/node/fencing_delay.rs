@@ -28,7 +28,7 @@ const RETRY: Duration = Duration::from_millis(100);
 
 struct Controller {
     shared: Arc<Shared>,
-    desk: HeartbeatService,
+    heartbeats: HeartbeatService,
 }
 
 pub(super) fn recorded(pod: &Pod) -> FencingDelay {
@@ -41,7 +41,7 @@ fn is_fenced(pod: &Pod) -> bool {
 }
 
 pub(super) async fn run(shared: Arc<Shared>) {
-    let Some(desk) = shared.options.heartbeats.clone() else {
+    let Some(heartbeats) = shared.options.heartbeats.clone() else {
         return;
     };
     let queue: WorkQueue<ObjectKey> = WorkQueue::default();
@@ -54,17 +54,21 @@ pub(super) async fn run(shared: Arc<Shared>) {
         }
     });
     let controller = Controller {
-        desk: desk.clone(),
+        heartbeats: heartbeats.clone(),
         shared: shared.clone(),
     };
     tokio::select! {
         () = run_controller("fencing-delay", queue.clone(), WORKERS, &shared, controller) => {}
-        () = follow_nodes(&shared, &desk, &queue) => {}
+        () = follow_nodes(&shared, &heartbeats, &queue) => {}
     }
 }
 
 /// Enqueues the fenced pods of each node whose delay changes. Never returns.
-async fn follow_nodes(shared: &Shared, desk: &HeartbeatService, queue: &WorkQueue<ObjectKey>) {
+async fn follow_nodes(
+    shared: &Shared,
+    heartbeats: &HeartbeatService,
+    queue: &WorkQueue<ObjectKey>,
+) {
     let mut known = HashMap::new();
     loop {
         tokio::time::sleep(POLL).await;
@@ -72,7 +76,7 @@ async fn follow_nodes(shared: &Shared, desk: &HeartbeatService, queue: &WorkQueu
         let names = nodes.iter().filter(|node| beats(node));
         let delays: HashMap<String, Duration> = names
             .filter_map(|node| node.metadata.name.as_ref())
-            .filter_map(|name| Some((name.clone(), desk.fencing_delay(name)?)))
+            .filter_map(|name| Some((name.clone(), heartbeats.fencing_delay(name)?)))
             .collect();
         for (name, delay) in &delays {
             if known.get(name) != Some(delay) {
@@ -94,7 +98,7 @@ impl Reconcile for Controller {
         };
         let has_heartbeats = |name: &&str| informers.nodes.get("", name).is_some_and(|n| beats(&n));
         let node = pods::node_name(&pod).filter(has_heartbeats);
-        let Some(of_node) = node.and_then(|node| self.desk.fencing_delay(node)) else {
+        let Some(of_node) = node.and_then(|node| self.heartbeats.fencing_delay(node)) else {
             return Ok(Next::Done);
         };
         let wanted = FencingDelay::wanted(&pod, of_node);

@@ -35,7 +35,7 @@ use crate::writes;
 const WORKERS: usize = 8;
 /// Maximum concurrent TCP probes of agents. Each takes under a second on a fast network. Nodes over
 /// the limit stay overdue and are probed later.
-const KNOCKS_MAX: usize = 256;
+const PROBES_MAX: usize = 256;
 
 /// When each node was last heard from, by the local clock, because node clocks are not trusted. All
 /// nodes count as heard at startup. Bounded by the number of nodes and leases.
@@ -128,12 +128,12 @@ pub(super) fn beats(node: &Node) -> bool {
 
 /// Registers all nodes that send heartbeats with the failure detector, so that it also notices
 /// those lost together with the previous leader.
-fn expect_nodes(nodes: &Informer<Node>, desk: HeartbeatService) {
+fn expect_nodes(nodes: &Informer<Node>, heartbeats: HeartbeatService) {
     nodes.on_change(move |delta| {
         let name = |node: &Node| node.metadata.name.clone().unwrap_or_default();
         match (delta.new, delta.old) {
-            (Some(node), _) if beats(node) => desk.expect(&name(node)),
-            (_, Some(old)) if beats(old) => desk.forget(&name(old)),
+            (Some(node), _) if beats(node) => heartbeats.expect(&name(node)),
+            (_, Some(old)) if beats(old) => heartbeats.forget(&name(old)),
             _ => {}
         }
     });
@@ -142,27 +142,27 @@ fn expect_nodes(nodes: &Informer<Node>, desk: HeartbeatService) {
 /// Enqueues nodes that become silent. A node that recovers updates its own status.
 pub(crate) async fn listen(
     nodes: Informer<Node>,
-    desk: HeartbeatService,
+    heartbeats: HeartbeatService,
     queue: WorkQueue<ObjectKey>,
 ) {
-    expect_nodes(&nodes, desk.clone());
-    let mut knocks = JoinSet::new();
+    expect_nodes(&nodes, heartbeats.clone());
+    let mut probes = JoinSet::new();
     let mut ticks = tokio::time::interval(SWEEP);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        while knocks.try_join_next().is_some() {}
-        let judged = desk.sweep();
+        while probes.try_join_next().is_some() {}
+        let judged = heartbeats.sweep();
         for node in judged.late {
             let known = nodes.get("", &node);
             let Some(agent) = known.and_then(|node| agent_address(&node)) else {
-                desk.knocked(&node, ProbeResult::Unanswered);
+                heartbeats.record_probe(&node, ProbeResult::Unanswered);
                 continue;
             };
-            if knocks.len() < KNOCKS_MAX {
-                let desk = desk.clone();
-                let probe = tcp_probe(agent, desk.probe_timeout(&node));
-                knocks.spawn(async move { desk.knocked(&node, probe.await) });
+            if probes.len() < PROBES_MAX {
+                let heartbeats = heartbeats.clone();
+                let probe = tcp_probe(agent, heartbeats.probe_timeout(&node));
+                probes.spawn(async move { heartbeats.record_probe(&node, probe.await) });
             }
         }
         for node in judged.fallen {
@@ -191,16 +191,16 @@ impl Reconcile for Controller {
         }
         let now = Timestamp::now();
         let grace = self.shared.options.node_monitor_grace;
-        let desk = self.shared.options.heartbeats.as_ref();
-        let desk = desk.filter(|_| beats(&node));
-        let silent_for = match desk {
-            Some(desk) if desk.is_silent(name) == Some(true) => grace,
+        let heartbeats = self.shared.options.heartbeats.as_ref();
+        let heartbeats = heartbeats.filter(|_| beats(&node));
+        let silent_for = match heartbeats {
+            Some(heartbeats) if heartbeats.is_silent(name) == Some(true) => grace,
             Some(_) => Duration::ZERO,
             None => self.by_lease(name),
         };
         // If many nodes fail at once, the fault is probably on this side, and evicting all their
         // pods would do harm.
-        let believed = desk.is_none_or(|desk| !desk.is_doubtful());
+        let believed = heartbeats.is_none_or(|heartbeats| !heartbeats.is_doubtful());
         let others = self.ready.load(Ordering::Relaxed);
         let another_ready = believed && others > usize::from(is_ready(&node));
         let plan = lifecycle::plan(&node, silent_for, grace, another_ready, now);

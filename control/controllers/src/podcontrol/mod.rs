@@ -1,9 +1,9 @@
 //! Creates and deletes pods for any kind of owner, and accounts for writes that the cache does not
 //! show yet.
 
-mod room;
+mod messages;
+mod pending_limit;
 mod template;
-mod words;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::claim::newest_owned;
 use crate::error::{Attempt, Error, explain};
 use crate::{pods, writes};
 
-pub(crate) use room::{Crowded, is_crowded, room};
+pub(crate) use pending_limit::{Crowded, is_crowded, room};
 pub(crate) use template::{encode, pod, post};
 
 /// Maximum pods created or deleted per reconcile, so that a huge owner does not hold a worker for
@@ -186,7 +186,7 @@ impl PodControl {
         for created in &outcome.done {
             self.fence.wrote(key.clone(), created);
             let name = created.name.as_deref().unwrap_or_default();
-            let message = words::created(about, name);
+            let message = messages::created(about, name);
             self.recorder
                 .event(about, EventType::Normal, "SuccessfulCreate", message);
         }
@@ -238,7 +238,7 @@ impl PodControl {
                 .await
             {
                 Ok(_) => {
-                    let message = words::deleted(about, name);
+                    let message = messages::deleted(about, name);
                     self.recorder
                         .event(about, EventType::Normal, "SuccessfulDelete", message);
                     self.settled(&pod, &uid);

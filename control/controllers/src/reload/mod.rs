@@ -26,7 +26,7 @@ use crate::Shared;
 use crate::error::{Attempt, Error};
 use crate::run::{Reconcile, run_controller};
 use kinds::Workload;
-use plan::{Seen, changed, is_asked_for};
+use plan::{Fingerprints, changed, is_asked_for};
 pub(crate) use plan::{Source, sources};
 
 /// Workloads of one kind reconciled at once.
@@ -140,7 +140,7 @@ impl<W: Workload> Reconcile for Controller<W> {
         }
         let now = self.look(key, &sources(workload.template())).await?;
         // Treat an invalid annotation as absent, so that it causes no restart.
-        let before: Seen = noted
+        let before: Fingerprints = noted
             .and_then(|noted| serde_json::from_str(noted).ok())
             .unwrap_or_default();
         let changed = changed(&before, &now);
@@ -172,10 +172,10 @@ impl<W: Workload> Controller<W> {
         &self,
         key: &ObjectKey,
         sources: &std::collections::BTreeSet<Source>,
-    ) -> Result<Seen, Error> {
+    ) -> Result<Fingerprints, Error> {
         let maps: Api<ConfigMap> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let secrets: Api<Secret> = Api::namespaced(self.shared.client.clone(), &key.namespace);
-        let mut seen = Seen::new();
+        let mut seen = Fingerprints::new();
         for source in sources {
             let found = match source {
                 Source::ConfigMap(name) => maps

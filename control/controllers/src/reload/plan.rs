@@ -116,11 +116,11 @@ pub(crate) fn sources(template: &PodTemplateSpec) -> BTreeSet<Source> {
 }
 
 /// What was last seen of each source: a fingerprint, empty where it did not exist.
-pub(crate) type Seen = BTreeMap<Source, String>;
+pub(crate) type Fingerprints = BTreeMap<Source, String>;
 
 /// The sources that changed since `before`. Added and removed references do not count, because a
 /// template change triggers its own rollout.
-pub(crate) fn changed<'a>(before: &Seen, now: &'a Seen) -> Vec<&'a Source> {
+pub(crate) fn changed<'a>(before: &Fingerprints, now: &'a Fingerprints) -> Vec<&'a Source> {
     now.iter()
         .filter(|(source, fingerprint)| before.get(*source).is_some_and(|old| old != *fingerprint))
         .map(|(source, _)| source)
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn only_what_was_used_before_can_have_changed() {
-        let seen = |text: Value| serde_json::from_value::<Seen>(text).unwrap();
+        let seen = |text: Value| serde_json::from_value::<Fingerprints>(text).unwrap();
         let before = seen(
             json!({"configmap/a": "1", "configmap/b": "2", "secret/c": "", "secret/gone": "9"}),
         );
@@ -237,7 +237,7 @@ mod tests {
             .map(|s| s.to_string())
             .collect();
         assert_eq!(changed, ["configmap/b", "secret/c"]);
-        assert!(serde_json::from_value::<Seen>(json!({"pod/a": "1"})).is_err());
+        assert!(serde_json::from_value::<Fingerprints>(json!({"pod/a": "1"})).is_err());
     }
 
     #[test]

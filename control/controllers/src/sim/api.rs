@@ -66,7 +66,7 @@ impl Target {
 #[derive(Debug)]
 pub(super) struct Refusal(pub(super) u16, pub(super) &'static str);
 
-pub(super) type Answer = Result<Arc<Value>, Refusal>;
+pub(super) type ApiResult = Result<Arc<Value>, Refusal>;
 
 const CONFLICT: Refusal = Refusal(409, "Conflict");
 const NOT_FOUND: Refusal = Refusal(404, "NotFound");
@@ -141,7 +141,7 @@ impl State {
         last
     }
 
-    pub(super) fn create(&mut self, target: &Target, mut object: Value) -> Answer {
+    pub(super) fn create(&mut self, target: &Target, mut object: Value) -> ApiResult {
         self.made += 1;
         let mut name = text(&object, "/metadata/name").to_owned();
         if name.is_empty() {
@@ -182,7 +182,7 @@ impl State {
         target: &Target,
         preconditions: &Value,
         change: impl FnOnce(&mut Value),
-    ) -> Answer {
+    ) -> ApiResult {
         let name = target.name.clone().unwrap_or_default();
         let key = (target.namespace.clone(), name);
         let before = self
@@ -211,7 +211,7 @@ impl State {
         Ok(self.commit(&target.resource, key, Some(after).filter(|_| !goes)))
     }
 
-    pub(super) fn delete(&mut self, target: &Target, options: &Value) -> Answer {
+    pub(super) fn delete(&mut self, target: &Target, options: &Value) -> ApiResult {
         let name = target.name.clone().unwrap_or_default();
         let key = (target.namespace.clone(), name);
         let before = self

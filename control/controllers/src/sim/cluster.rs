@@ -44,15 +44,15 @@ impl Group for Term {
 /// The heartbeat service and the leader term.
 #[derive(Clone)]
 pub(super) struct Hearing {
-    pub(super) desk: HeartbeatService,
+    pub(super) heartbeats: HeartbeatService,
     term: Arc<Term>,
 }
 
 impl Hearing {
     pub(super) fn start() -> Self {
         let term: Arc<Term> = Arc::default();
-        let desk = HeartbeatService::start(term.clone(), HeartbeatConfig::default(), None);
-        Self { desk, term }
+        let heartbeats = HeartbeatService::start(term.clone(), HeartbeatConfig::default(), None);
+        Self { heartbeats, term }
     }
 }
 
@@ -84,8 +84,8 @@ async fn lead(server: Server, hearing: Option<Hearing>, stop: CancellationToken)
         if let Some(hearing) = &hearing {
             hearing.term.0.fetch_add(1, Ordering::SeqCst);
         }
-        let desk = hearing.as_ref().map(|hearing| hearing.desk.clone());
-        controllers.spawn(work(server.clone(), desk, term.clone()));
+        let heartbeats = hearing.as_ref().map(|hearing| hearing.heartbeats.clone());
+        controllers.spawn(work(server.clone(), heartbeats, term.clone()));
         server.0.died.notified().await;
         term.cancel();
         controllers.abort_all();

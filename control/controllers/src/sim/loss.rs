@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::api::{State, at, text};
 use super::cluster::{Cluster, Hearing};
 use super::random::Random;
-use super::serve::{Server, Trouble};
+use super::serve::{FaultRates, Server};
 use super::story::{create, seeds, target, template};
 
 const NODES: u64 = 5;
@@ -39,7 +39,7 @@ async fn agent(server: Server, hearing: Hearing, name: String, link: Link, offse
         let sent = Instant::now();
         let is_up = *link.lock();
         let granted = match is_up {
-            true => hearing.desk.hear(name.clone()).await.ok().flatten(),
+            true => hearing.heartbeats.hear(name.clone()).await.ok().flatten(),
             false => None,
         };
         if let Some(granted) = granted {
@@ -132,7 +132,7 @@ fn is_well(server: &Server) -> Result<(), String> {
     })
 }
 
-async fn play(seed: u64, trouble: Trouble) {
+async fn play(seed: u64, trouble: FaultRates) {
     let server = Server::new(seed);
     let mut random = Random::new(seed ^ 0xdead);
     set_up(&server, &mut random);
@@ -169,7 +169,7 @@ async fn play(seed: u64, trouble: Trouble) {
         let state = if *is_up { "is there" } else { "is cut off" };
         told.push(format!("{:?} {n:?} {state}", began.elapsed()));
     }
-    *server.0.trouble.lock() = Trouble::default();
+    *server.0.trouble.lock() = FaultRates::default();
     let end = Instant::now() + SOON;
     while let Err(why) = is_well(&server) {
         assert!(Instant::now() < end, "{}\n{why}", told.join("\n  "));
@@ -180,7 +180,7 @@ async fn play(seed: u64, trouble: Trouble) {
 #[tokio::test(start_paused = true)]
 async fn pods_of_lost_nodes_run_elsewhere_whoever_leads() {
     for seed in seeds() {
-        let trouble = Trouble {
+        let trouble = FaultRates {
             writes: seed % 3 * 4,
             watches: seed % 4 * 3,
             lag_ms: seed % 5 * 20,

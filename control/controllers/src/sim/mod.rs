@@ -7,7 +7,7 @@
 //! write and is then replaced ([`cluster`]). Time is tokio's paused time, so minutes take
 //! milliseconds.
 //!
-//! [`judges`] has one row per kind, with the invariants that always hold and the state that must be
+//! [`invariants`] has one row per kind, with the invariants that always hold and the state that must be
 //! reached once faults stop. To add a workload controller, start it in `spawn_workloads`, and add a
 //! row there and steps in [`story`].
 //!
@@ -17,7 +17,7 @@
 
 mod api;
 mod cluster;
-mod judges;
+mod invariants;
 mod loss;
 mod nodes;
 mod random;

@@ -20,15 +20,15 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::api::{Answer, Refusal, Selection, State, Target, merge};
-use super::judges::Watchman;
+use super::api::{ApiResult, Refusal, Selection, State, Target, merge};
+use super::invariants::InvariantChecker;
 use super::random::Random;
 
 type AnswerBody = UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// The fault rates.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Trouble {
+pub(super) struct FaultRates {
     /// The percentage of writes that are rejected, or applied without a response.
     pub(super) writes: u64,
     /// The percentage of watch deliveries that end the watch.
@@ -41,8 +41,8 @@ pub(super) struct Shared {
     pub(super) state: Mutex<State>,
     pub(super) changed: Notify,
     pub(super) random: Mutex<Random>,
-    pub(super) trouble: Mutex<Trouble>,
-    pub(super) watchman: Mutex<Watchman>,
+    pub(super) trouble: Mutex<FaultRates>,
+    pub(super) watchman: Mutex<InvariantChecker>,
     /// The number of writes until the leader crashes.
     pub(super) writes_left: Mutex<Option<u64>>,
     pub(super) died: Notify,
@@ -184,7 +184,7 @@ impl Server {
         reply(answer)
     }
 
-    fn apply(&self, method: &Method, target: &Target, body: &Value) -> Answer {
+    fn apply(&self, method: &Method, target: &Target, body: &Value) -> ApiResult {
         let is_status = target.sub.as_deref() == Some("status");
         self.with(|state| {
             let before = self.0.watchman.lock().look(state);
@@ -277,7 +277,7 @@ impl Server {
     }
 }
 
-fn reply(answer: Answer) -> Response<AnswerBody> {
+fn reply(answer: ApiResult) -> Response<AnswerBody> {
     let (code, body) = match answer {
         Ok(body) => (200, body),
         Err(Refusal(code, reason)) => {

@@ -8,10 +8,10 @@ use tokio::time::{Instant, sleep};
 
 use super::api::{Target, merge, text};
 use super::cluster::Cluster;
-use super::judges::settled;
+use super::invariants::settled;
 use super::nodes::BROKEN;
 use super::random::Random;
-use super::serve::{Server, Trouble};
+use super::serve::{FaultRates, Server};
 
 /// The seeds of every test run, including those that have found a bug.
 const SEEDS: Range<u64> = 0..12;
@@ -242,7 +242,7 @@ async fn settle(server: &Server, told: &dyn Fn() -> String) {
 
 /// Runs one scenario with faults, then lets it converge without them. `dies_at` crashes the leader
 /// at that write.
-async fn play(seed: u64, trouble: Trouble, dies_at: Option<u64>) {
+async fn play(seed: u64, trouble: FaultRates, dies_at: Option<u64>) {
     let server = Server::new(seed);
     let mut random = Random::new(seed ^ 0xbeef);
     *server.0.trouble.lock() = trouble;
@@ -262,7 +262,7 @@ async fn play(seed: u64, trouble: Trouble, dies_at: Option<u64>) {
             step(&server, &mut random)
         ));
     }
-    *server.0.trouble.lock() = Trouble::default();
+    *server.0.trouble.lock() = FaultRates::default();
     for (resource, name) in [
         ("deployments", "web"),
         ("statefulsets", "db"),
@@ -289,7 +289,7 @@ pub(super) fn seeds() -> Vec<u64> {
 #[tokio::test(start_paused = true)]
 async fn every_workload_settles_whatever_goes_wrong() {
     for seed in seeds() {
-        let trouble = Trouble {
+        let trouble = FaultRates {
             writes: seed % 4 * 4,
             watches: seed % 3 * 5,
             lag_ms: seed % 5 * 100,
@@ -301,6 +301,6 @@ async fn every_workload_settles_whatever_goes_wrong() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_may_die_at_any_write() {
     for write in (1..60).step_by(6) {
-        play(write, Trouble::default(), Some(write)).await;
+        play(write, FaultRates::default(), Some(write)).await;
     }
 }

@@ -23,13 +23,13 @@ pub enum Scope<'a> {
 /// All roles and bindings. There is one writer, and decisions only read.
 #[derive(Debug, Default)]
 pub struct Policy {
-    cluster: Place,
-    namespaces: HashMap<String, Place>,
+    cluster: ScopePolicy,
+    namespaces: HashMap<String, ScopePolicy>,
 }
 
 /// The roles and bindings of one scope.
 #[derive(Debug, Default)]
-struct Place {
+struct ScopePolicy {
     roles: HashMap<String, Vec<PolicyRule>>,
     bindings: HashMap<String, Arc<Bound>>,
     users: HashMap<String, Vec<Arc<Bound>>>,
@@ -85,7 +85,7 @@ impl fmt::Display for Grant<'_> {
     }
 }
 
-impl Place {
+impl ScopePolicy {
     fn remove_binding(&mut self, name: &str) {
         let Some(old) = self.bindings.remove(name) else {
             return;
@@ -196,7 +196,7 @@ impl Policy {
         self.tidy(scope);
     }
 
-    fn place_mut(&mut self, scope: Scope<'_>) -> &mut Place {
+    fn place_mut(&mut self, scope: Scope<'_>) -> &mut ScopePolicy {
         match scope {
             Scope::Cluster => &mut self.cluster,
             Scope::Namespace(namespace) => self.namespaces.entry(namespace.to_owned()).or_default(),
@@ -206,7 +206,10 @@ impl Policy {
     /// Removes the entry of a namespace that has no roles or bindings left.
     fn tidy(&mut self, scope: Scope<'_>) {
         if let Scope::Namespace(namespace) = scope
-            && self.namespaces.get(namespace).is_some_and(Place::is_empty)
+            && self
+                .namespaces
+                .get(namespace)
+                .is_some_and(ScopePolicy::is_empty)
         {
             self.namespaces.remove(namespace);
         }

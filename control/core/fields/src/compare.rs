@@ -6,7 +6,7 @@ use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::element::Element;
-use crate::schema::{Place, Schema};
+use crate::schema::{Schema, SchemaNode};
 use crate::set::{Node, Set};
 use crate::tree::{Map, Text, Tree, side_by_side};
 use crate::walk::{self, DEPTH_MAX, Form};
@@ -102,7 +102,7 @@ struct Walk<'s> {
 impl Walk<'_> {
     fn values<'a>(
         &self,
-        at: Place,
+        at: SchemaNode,
         old: Option<&Tree<'a>>,
         new: Option<&Tree<'a>>,
         depth: usize,
@@ -126,7 +126,7 @@ impl Walk<'_> {
     fn form<'a>(
         &self,
         form: Form,
-        at: Place,
+        at: SchemaNode,
         old: Option<&Tree<'a>>,
         new: Option<&Tree<'a>>,
         depth: usize,
@@ -144,7 +144,7 @@ impl Walk<'_> {
 
     fn maps<'a>(
         &self,
-        at: Place,
+        at: SchemaNode,
         old: Option<&Tree<'a>>,
         new: Option<&Tree<'a>>,
         depth: usize,
@@ -167,7 +167,7 @@ impl Walk<'_> {
     fn field<'a>(
         &self,
         named: bool,
-        at: Place,
+        at: SchemaNode,
         old: Option<&Tree<'a>>,
         new: Option<&Tree<'a>>,
         depth: usize,
@@ -181,7 +181,7 @@ impl Walk<'_> {
     fn items<'t, 'a>(
         &self,
         form: Form,
-        at: Place,
+        at: SchemaNode,
         value: Option<&'t Tree<'a>>,
     ) -> Option<Vec<Item<'t, 'a>>> {
         let list = value.and_then(Tree::as_list).unwrap_or_default();
@@ -195,7 +195,7 @@ impl Walk<'_> {
     fn lists<'a>(
         &self,
         form: Form,
-        at: Place,
+        at: SchemaNode,
         old: Option<&Tree<'a>>,
         new: Option<&Tree<'a>>,
         depth: usize,

@@ -14,15 +14,15 @@
 //! - `merge.rs`, `remove.rs`: merging a configuration into an object, and removing abandoned
 //!   fields.
 //! - `managed.rs`: the entries of `metadata.managedFields`, and how an update changes them.
-//! - `begin.rs`: the entries of a new object.
+//! - `initial_fields.rs`: the entries of a new object.
 //! - `apply.rs`, `conflict.rs`: the apply operation and its conflicts.
 
 mod apply;
-mod begin;
 mod compare;
 mod compat;
 mod conflict;
 mod element;
+mod initial_fields;
 mod last_applied;
 mod managed;
 mod merge;
@@ -38,14 +38,14 @@ mod walk;
 mod tests;
 
 pub use apply::{Applied, ApplyError, Config, apply};
-pub use begin::InitialFieldSetCache;
 pub use compare::{Diff, compare, compare_objects};
 pub use compat::*;
 pub use conflict::{Conflict, Conflicts};
 pub use element::{Element, MalformedElement};
+pub use initial_fields::InitialFieldSetCache;
 pub use managed::{Managed, Manager, Operation, Owner};
 pub use open_api::OpenApi;
 pub use owned::{SchemaMismatch, owned};
-pub use schema::{Field, Place, Schema, Shape};
+pub use schema::{Field, Schema, SchemaNode, Shape};
 pub use set::Set;
 pub use tree::{Map, Tree};

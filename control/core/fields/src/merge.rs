@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use crate::element::Element;
-use crate::schema::{Place, Schema};
+use crate::schema::{Schema, SchemaNode};
 use crate::tree::{Map, Tree};
 use crate::walk::{self, DEPTH_MAX, Form};
 
@@ -18,7 +18,7 @@ pub(crate) fn merge<'a>(schema: &dyn Schema, live: Tree<'a>, config: &Tree<'a>) 
 
 fn value<'a>(
     schema: &dyn Schema,
-    at: Place,
+    at: SchemaNode,
     live: Option<Tree<'a>>,
     config: &Tree<'a>,
     depth: usize,
@@ -47,7 +47,7 @@ fn value<'a>(
 
 fn map<'a>(
     schema: &dyn Schema,
-    at: Place,
+    at: SchemaNode,
     live: Map<'a>,
     config: &Map<'a>,
     depth: usize,
@@ -70,7 +70,7 @@ fn map<'a>(
 /// places between them.
 fn list<'a>(
     schema: &dyn Schema,
-    at: Place,
+    at: SchemaNode,
     form: Form,
     live: Vec<Tree<'a>>,
     config: &[Tree<'a>],

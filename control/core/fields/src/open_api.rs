@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
-use crate::schema::{Field, Place, Schema, Shape};
+use crate::schema::{Field, Schema, SchemaNode, Shape};
 use crate::tree::Tree;
 
 /// The maximum schema depth that is read. Deeper values are treated as untyped.
@@ -25,10 +25,10 @@ pub struct OpenApi {
 #[derive(Clone, Default)]
 struct Row {
     shape: Option<Shape>,
-    fields: HashMap<String, Place>,
+    fields: HashMap<String, SchemaNode>,
     /// The schema of keys that are not in `fields`. `None` if there can be none.
-    rest: Option<Place>,
-    item: Option<Place>,
+    rest: Option<SchemaNode>,
+    item: Option<SchemaNode>,
     keys: Vec<(String, Option<Value>)>,
 }
 
@@ -46,7 +46,7 @@ impl OpenApi {
     }
 
     /// Adds `apiVersion`, `kind` and `metadata` to an object's schema.
-    fn embed(&mut self, at: Place) {
+    fn embed(&mut self, at: SchemaNode) {
         let leaf = self.push(leaf());
         let metadata = self.metadata.map(Schema::root);
         let Some(row) = row_of(at).and_then(|index| self.rows.get_mut(index)) else {
@@ -59,25 +59,25 @@ impl OpenApi {
             row.fields.insert(name.to_owned(), leaf);
         }
         let own = row.fields.get("metadata").copied();
-        let metadata = metadata.or(own).unwrap_or(Place::UNTYPED);
+        let metadata = metadata.or(own).unwrap_or(SchemaNode::UNTYPED);
         row.fields.insert("metadata".to_owned(), metadata);
     }
 
-    fn push(&mut self, row: Row) -> Place {
+    fn push(&mut self, row: Row) -> SchemaNode {
         let index = u32::try_from(self.rows.len()).ok();
         let Some(index) = index.filter(|index| *index < u32::MAX - ROWS) else {
             // No definition is large enough to have this many rows.
-            return Place::UNTYPED;
+            return SchemaNode::UNTYPED;
         };
         self.rows.push(row);
-        Place(ROWS | index)
+        SchemaNode(ROWS | index)
     }
 
-    fn read(&mut self, schema: &Value, depth: usize) -> Place {
+    fn read(&mut self, schema: &Value, depth: usize) -> SchemaNode {
         let is = |key: &str, text: &str| schema[key].as_str() == Some(text);
         let truth = |key: &str| schema[key].as_bool() == Some(true);
         if depth > DEPTH_MAX {
-            return Place::UNTYPED;
+            return SchemaNode::UNTYPED;
         }
         let open = truth("x-kubernetes-preserve-unknown-fields");
         let embedded = truth("x-kubernetes-embedded-resource");
@@ -87,14 +87,14 @@ impl OpenApi {
             return self.push(leaf());
         }
         if object && !known && !embedded {
-            return Place::UNTYPED;
+            return SchemaNode::UNTYPED;
         }
         let at = self.push(Row::default());
         let Some(index) = row_of(at) else { return at };
         let row = if object {
             let mut row = Row {
                 shape: Some(Shape::Map),
-                rest: (open || embedded).then_some(Place::UNTYPED),
+                rest: (open || embedded).then_some(SchemaNode::UNTYPED),
                 ..Row::default()
             };
             for (name, inner) in schema["properties"].as_object().into_iter().flatten() {
@@ -149,18 +149,18 @@ impl OpenApi {
         }
     }
 
-    fn row(&self, at: Place) -> Option<&Row> {
+    fn row(&self, at: SchemaNode) -> Option<&Row> {
         self.rows.get(row_of(at)?)
     }
 
     /// The metadata's schema, if the place is in it.
-    fn foreign(&self, at: Place) -> Option<&'static dyn Schema> {
+    fn foreign(&self, at: SchemaNode) -> Option<&'static dyn Schema> {
         self.metadata.filter(|_| at.0 < ROWS)
     }
 }
 
-fn row_of(at: Place) -> Option<usize> {
-    (at.0 >= ROWS && at != Place::UNTYPED).then_some((at.0 & !ROWS) as usize)
+fn row_of(at: SchemaNode) -> Option<usize> {
+    (at.0 >= ROWS && at != SchemaNode::UNTYPED).then_some((at.0 & !ROWS) as usize)
 }
 
 fn leaf() -> Row {
@@ -171,15 +171,15 @@ fn leaf() -> Row {
 }
 
 impl Schema for OpenApi {
-    fn root(&self) -> Place {
+    fn root(&self) -> SchemaNode {
         if self.rows.is_empty() {
-            Place::UNTYPED
+            SchemaNode::UNTYPED
         } else {
-            Place(ROWS)
+            SchemaNode(ROWS)
         }
     }
 
-    fn shape(&self, at: Place) -> Shape {
+    fn shape(&self, at: SchemaNode) -> Shape {
         if let Some(schema) = self.foreign(at) {
             return schema.shape(at);
         }
@@ -187,7 +187,7 @@ impl Schema for OpenApi {
         shape.unwrap_or(Shape::Untyped)
     }
 
-    fn field(&self, at: Place, name: &str) -> Option<Field> {
+    fn field(&self, at: SchemaNode, name: &str) -> Option<Field> {
         if let Some(schema) = self.foreign(at) {
             return schema.field(at, name);
         }
@@ -203,15 +203,15 @@ impl Schema for OpenApi {
         named.or(rest)
     }
 
-    fn item(&self, at: Place) -> Place {
+    fn item(&self, at: SchemaNode) -> SchemaNode {
         if let Some(schema) = self.foreign(at) {
             return schema.item(at);
         }
         let item = self.row(at).and_then(|row| row.item);
-        item.unwrap_or(Place::UNTYPED)
+        item.unwrap_or(SchemaNode::UNTYPED)
     }
 
-    fn key(&self, at: Place, nth: usize) -> Option<&str> {
+    fn key(&self, at: SchemaNode, nth: usize) -> Option<&str> {
         if let Some(schema) = self.foreign(at) {
             return schema.key(at, nth);
         }
@@ -219,7 +219,7 @@ impl Schema for OpenApi {
         Some(key)
     }
 
-    fn key_default(&self, at: Place, key: &str) -> Option<Tree<'_>> {
+    fn key_default(&self, at: SchemaNode, key: &str) -> Option<Tree<'_>> {
         if let Some(schema) = self.foreign(at) {
             return schema.key_default(at, key);
         }

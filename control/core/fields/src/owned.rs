@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 
 use crate::element::Element;
-use crate::schema::{Place, Schema};
+use crate::schema::{Schema, SchemaNode};
 use crate::set::{Node, Set};
 use crate::tree::Tree;
 use crate::walk::{self, DEPTH_MAX, Form};
@@ -48,7 +48,7 @@ struct Walk<'s, 'a> {
 }
 
 impl<'a> Walk<'_, 'a> {
-    fn value(&mut self, at: Place, value: &Tree<'a>) -> Node<'a> {
+    fn value(&mut self, at: SchemaNode, value: &Tree<'a>) -> Node<'a> {
         let form = match walk::form(self.schema, at, value) {
             _ if self.path.len() >= DEPTH_MAX => Form::Leaf,
             Some(form) => form,
@@ -82,7 +82,7 @@ impl<'a> Walk<'_, 'a> {
         }
     }
 
-    fn list(&mut self, at: Place, form: Form, list: &[Tree<'a>]) -> Set<'a> {
+    fn list(&mut self, at: SchemaNode, form: Form, list: &[Tree<'a>]) -> Set<'a> {
         let items = match walk::items(self.schema, at, form, list) {
             Ok(items) => items,
             Err((index, why)) => {

@@ -1,7 +1,7 @@
 //! Removes the fields that an applier no longer names.
 
 use crate::element::Element;
-use crate::schema::{Place, Schema};
+use crate::schema::{Schema, SchemaNode};
 use crate::set::{Node, Set};
 use crate::tree::Tree;
 use crate::walk;
@@ -18,7 +18,13 @@ pub(crate) fn remove(
     value(schema, schema.root(), object, last, managed);
 }
 
-fn value(schema: &dyn Schema, at: Place, tree: &mut Tree<'_>, last: &Set<'_>, managed: &Set<'_>) {
+fn value(
+    schema: &dyn Schema,
+    at: SchemaNode,
+    tree: &mut Tree<'_>,
+    last: &Set<'_>,
+    managed: &Set<'_>,
+) {
     if last.is_empty() {
         return;
     }
@@ -58,7 +64,7 @@ fn value(schema: &dyn Schema, at: Place, tree: &mut Tree<'_>, last: &Set<'_>, ma
 
 fn keep(
     schema: &dyn Schema,
-    at: Place,
+    at: SchemaNode,
     named: bool,
     tree: &mut Tree<'_>,
     last: Option<&Node<'_>>,

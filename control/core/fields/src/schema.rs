@@ -4,15 +4,15 @@ use crate::tree::Tree;
 
 /// An opaque handle for a node of a schema. Only the schema that returned it can interpret it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Place(pub u32);
+pub struct SchemaNode(pub u32);
 
-impl Place {
-    /// The place without type information. Objects are maps with arbitrary keys there, and lists
+impl SchemaNode {
+    /// The node without type information. Objects are maps with arbitrary keys there, and lists
     /// are atomic. The traversals handle it themselves and never pass it to a schema.
-    pub const UNTYPED: Place = Place(u32::MAX);
+    pub const UNTYPED: SchemaNode = SchemaNode(u32::MAX);
 }
 
-/// How the value at a place is owned and merged.
+/// How the value at a node is owned and merged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
     /// One value, owned as a whole: scalars, and lists, maps and objects that are `atomic`.
@@ -23,15 +23,15 @@ pub enum Shape {
     Set,
     /// A list of objects identified by [`Schema::key`] (`list-type: map`).
     Keyed,
-    /// Inferred from the value. See [`Place::UNTYPED`].
+    /// Inferred from the value. See [`SchemaNode::UNTYPED`].
     Untyped,
 }
 
 /// The schema of an object's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Field {
-    /// The place of its value.
-    pub place: Place,
+    /// The node of its value.
+    pub place: SchemaNode,
     /// The type lists it by name; otherwise it is a key of a map, or of an object that keeps
     /// unknown fields.
     pub named: bool,
@@ -39,7 +39,7 @@ pub struct Field {
 
 /// The type of an object.
 ///
-/// The traversals hold a [`Place`] and query it level by level, so an implementation can be an
+/// The traversals hold a [`SchemaNode`] and query it level by level, so an implementation can be an
 /// index into a table (built-in types, [`OpenApi`](crate::OpenApi)) or anything else that is fast.
 /// Nothing is cloned.
 ///
@@ -47,21 +47,21 @@ pub struct Field {
 /// `-preserve-unknown-fields`
 /// (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#merge-strategy>).
 pub trait Schema: Send + Sync {
-    /// The place of the whole object.
-    fn root(&self) -> Place;
+    /// The node of the whole object.
+    fn root(&self) -> SchemaNode;
 
-    /// The shape of the value at a place.
-    fn shape(&self, at: Place) -> Shape;
+    /// The shape of the value at a node.
+    fn shape(&self, at: SchemaNode) -> Shape;
 
     /// The field of that name in an object there; `None` if the type has no such field.
-    fn field(&self, at: Place, name: &str) -> Option<Field>;
+    fn field(&self, at: SchemaNode, name: &str) -> Option<Field>;
 
-    /// The place of a list's items.
-    fn item(&self, at: Place) -> Place;
+    /// The node of a list's items.
+    fn item(&self, at: SchemaNode) -> SchemaNode;
 
     /// The `nth` key field of a [`Shape::Keyed`] list.
-    fn key(&self, at: Place, nth: usize) -> Option<&str>;
+    fn key(&self, at: SchemaNode, nth: usize) -> Option<&str>;
 
     /// The default of a key field, such as `protocol: TCP` in ports.
-    fn key_default(&self, at: Place, key: &str) -> Option<Tree<'_>>;
+    fn key_default(&self, at: SchemaNode, key: &str) -> Option<Tree<'_>>;
 }

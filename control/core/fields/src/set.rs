@@ -291,7 +291,7 @@ impl Serialize for Written<'_, '_> {
             map.serialize_entry(".", &Empty {})?;
         }
         for (element, node) in &self.below.0 {
-            map.serialize_entry(&Shown(element), &Written::of(node))?;
+            map.serialize_entry(&SerializedElement(element), &Written::of(node))?;
         }
         map.end()
     }
@@ -300,9 +300,9 @@ impl Serialize for Written<'_, '_> {
 #[derive(serde::Serialize)]
 struct Empty {}
 
-struct Shown<'e>(&'e Element<'e>);
+struct SerializedElement<'e>(&'e Element<'e>);
 
-impl Serialize for Shown<'_> {
+impl Serialize for SerializedElement<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&self.0.wire())
     }

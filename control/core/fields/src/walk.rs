@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::element::Element;
-use crate::schema::{Field, Place, Schema, Shape};
+use crate::schema::{Field, Schema, SchemaNode, Shape};
 use crate::tree::{Map, Tree};
 
 /// Values deeper than this are atomic. A field set is stored four levels inside its object, and
@@ -21,7 +21,7 @@ pub(crate) enum Form {
 }
 
 /// The form of a value. `None` for null, which is compatible with any form.
-pub(crate) fn form(schema: &dyn Schema, at: Place, value: &Tree<'_>) -> Option<Form> {
+pub(crate) fn form(schema: &dyn Schema, at: SchemaNode, value: &Tree<'_>) -> Option<Form> {
     let shape = shape(schema, at);
     Some(match (shape, value) {
         (_, Tree::Null) => return None,
@@ -33,8 +33,8 @@ pub(crate) fn form(schema: &dyn Schema, at: Place, value: &Tree<'_>) -> Option<F
     })
 }
 
-pub(crate) fn shape(schema: &dyn Schema, at: Place) -> Shape {
-    if at == Place::UNTYPED {
+pub(crate) fn shape(schema: &dyn Schema, at: SchemaNode) -> Shape {
+    if at == SchemaNode::UNTYPED {
         Shape::Untyped
     } else {
         schema.shape(at)
@@ -42,9 +42,9 @@ pub(crate) fn shape(schema: &dyn Schema, at: Place) -> Shape {
 }
 
 /// The field of an object; `None` if the type has no such field.
-pub(crate) fn field(schema: &dyn Schema, at: Place, name: &str) -> Option<Field> {
+pub(crate) fn field(schema: &dyn Schema, at: SchemaNode, name: &str) -> Option<Field> {
     let free = Field {
-        place: Place::UNTYPED,
+        place: SchemaNode::UNTYPED,
         named: false,
     };
     match shape(schema, at) {
@@ -54,9 +54,9 @@ pub(crate) fn field(schema: &dyn Schema, at: Place, name: &str) -> Option<Field>
 }
 
 /// The same for a stored object, where an unknown field is treated as untyped.
-pub(crate) fn stored_field(schema: &dyn Schema, at: Place, name: &str) -> Field {
+pub(crate) fn stored_field(schema: &dyn Schema, at: SchemaNode, name: &str) -> Field {
     field(schema, at, name).unwrap_or(Field {
-        place: Place::UNTYPED,
+        place: SchemaNode::UNTYPED,
         named: false,
     })
 }
@@ -67,7 +67,7 @@ pub(crate) fn stored_field(schema: &dyn Schema, at: Place, name: &str) -> Field 
 /// Why the item has none.
 pub(crate) fn item<'a>(
     schema: &dyn Schema,
-    at: Place,
+    at: SchemaNode,
     form: Form,
     item: &Tree<'a>,
 ) -> Result<Element<'a>, Cow<'static, str>> {
@@ -120,7 +120,7 @@ type Items<'a, 't> = Vec<(Element<'a>, &'t Tree<'a>)>;
 /// The index of the first item without an identity, and the reason.
 pub(crate) fn items<'t, 'a>(
     schema: &dyn Schema,
-    at: Place,
+    at: SchemaNode,
     form: Form,
     list: &'t [Tree<'a>],
 ) -> Result<Items<'a, 't>, (usize, Cow<'static, str>)> {

@@ -67,7 +67,7 @@ struct Similar {
     last: Timestamp,
 }
 
-struct Known {
+struct RecordedEvent {
     name: String,
     count: i32,
     first: Timestamp,
@@ -93,7 +93,7 @@ pub(crate) struct EventLog {
     /// By object, type and reason.
     similar: Recent<Similar>,
     /// By the same and the message, where messages are not combined.
-    known: Recent<Known>,
+    known: Recent<RecordedEvent>,
     /// By object.
     buckets: Recent<Bucket>,
     seed: RandomState,
@@ -164,7 +164,7 @@ impl EventLog {
 
         self.serial += 1;
         let serial = self.serial;
-        let known = self.known.get_or_insert_with(known_key, || Known {
+        let known = self.known.get_or_insert_with(known_key, || RecordedEvent {
             name: event_name(about.name.as_deref().unwrap_or_default(), at, serial),
             count: 0,
             first: at,

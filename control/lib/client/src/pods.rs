@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::Api;
 use crate::informer::Informer;
-use crate::lean::without_managed_fields;
+use crate::managed_fields::without_managed_fields;
 
 /// Index by the uid of the controlling owner; what has none is under [`orphans_of`] its namespace.
 pub const BY_CONTROLLER: &str = "controller";

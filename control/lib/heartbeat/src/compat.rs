@@ -41,3 +41,30 @@ pub type Terms = crate::HeartbeatConfig;
 /// The former name of [`crate::HeartbeatResponse`].
 #[deprecated(since = "0.2.0", note = "renamed to `HeartbeatResponse`")]
 pub type Granted = crate::HeartbeatResponse;
+
+#[doc(hidden)]
+pub use crate::probe_agent as knock;
+
+/// The former name of [`crate::service`].
+#[doc(hidden)]
+pub mod desk {
+    #[allow(deprecated)]
+    pub use super::Desk;
+    pub use crate::service::*;
+}
+
+impl crate::HeartbeatService {
+    /// The former name of [`Self::record_probe`].
+    #[deprecated(since = "0.2.0", note = "renamed to `record_probe`")]
+    pub fn knocked(&self, node: &str, result: crate::ProbeResult) {
+        self.record_probe(node, result);
+    }
+}
+
+impl crate::FailureDetector {
+    /// The former name of [`Self::record_probe`].
+    #[deprecated(since = "0.2.0", note = "renamed to `record_probe`")]
+    pub fn knocked(&mut self, node: &str, result: crate::ProbeResult, now: std::time::Duration) {
+        self.record_probe(node, result, now);
+    }
+}

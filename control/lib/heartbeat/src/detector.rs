@@ -18,7 +18,7 @@ use std::time::Duration;
 use ahash::AHashMap;
 
 use crate::latency::Latency;
-use crate::{EVERY, HeartbeatConfig, ProbeResult, fenced_after, knock};
+use crate::{EVERY, HeartbeatConfig, ProbeResult, fenced_after, probe};
 
 /// How often [`FailureDetector::sweep`] is to be called.
 pub const SWEEP: Duration = Duration::from_millis(100);
@@ -34,7 +34,7 @@ const DOUBTFUL_PERCENT: usize = 55;
 /// How long nodes that fell silent together may stay silent.
 const DOUBTFUL_PATIENCE: Duration = Duration::from_secs(40);
 /// How often a late node is probed.
-const KNOCK_EVERY: Duration = Duration::from_millis(250);
+const PROBE_EVERY: Duration = Duration::from_millis(250);
 /// How long an agent that accepts connections may be silent. It either hangs or runs on an
 /// overloaded machine. Heartbeats have their own, nearly idle thread; an agent that cannot run it
 /// in this time cannot serve requests either.
@@ -60,7 +60,7 @@ struct Heard {
     /// It is suspect: its heartbeat stream broke, or it has sent no heartbeat in this term.
     dubious: bool,
     /// When a probe was last requested, since its last heartbeat.
-    knocked: Option<Duration>,
+    probed: Option<Duration>,
     /// The result of the last probe since its last heartbeat.
     answer: Option<ProbeResult>,
     /// Since when all probes have been refused.
@@ -74,7 +74,7 @@ struct Heard {
 pub struct SweepResult {
     /// Nodes that have become silent; all silent nodes if the ledger's doubt has changed.
     pub fallen: Vec<String>,
-    /// Late nodes. The caller probes them and reports the results to [`FailureDetector::knocked`].
+    /// Late nodes. The caller probes them and reports the results to [`FailureDetector::record_probe`].
     pub late: Vec<String>,
 }
 
@@ -122,7 +122,7 @@ impl FailureDetector {
                 silent: false,
                 lost: false,
                 dubious: now >= YOUNG,
-                knocked: None,
+                probed: None,
                 answer: None,
                 refused: None,
                 beat: None,
@@ -152,7 +152,7 @@ impl FailureDetector {
             heard.latency.arrived(now.saturating_sub(previous));
         }
         (heard.at, heard.beat) = (now, Some(now));
-        (heard.knocked, heard.answer, heard.refused) = (None, None, None);
+        (heard.probed, heard.answer, heard.refused) = (None, None, None);
         (heard.dubious, heard.lost) = (false, false);
         std::mem::replace(&mut heard.silent, false)
     }
@@ -167,7 +167,7 @@ impl FailureDetector {
     /// How long a TCP probe of the node may take.
     pub fn probe_timeout(&self, node: &str) -> Duration {
         let heard = self.nodes.get(node);
-        knock::TIMEOUT + heard.map_or(Duration::ZERO, |heard| heard.latency.allowance())
+        probe::TIMEOUT + heard.map_or(Duration::ZERO, |heard| heard.latency.allowance())
     }
 
     /// How much longer than `lease` the node's fenced pods should run: until the node could be found lost, and long
@@ -197,10 +197,10 @@ impl FailureDetector {
     }
 
     /// Records the result of probing a late node.
-    pub fn knocked(&mut self, node: &str, answer: ProbeResult, now: Duration) {
+    pub fn record_probe(&mut self, node: &str, answer: ProbeResult, now: Duration) {
         let now = self.awake(now);
         if let Some(heard) = self.nodes.get_mut(node)
-            && heard.knocked.is_some()
+            && heard.probed.is_some()
         {
             heard.answer = Some(answer);
             let refused = heard.refused.unwrap_or(now);
@@ -232,10 +232,10 @@ impl FailureDetector {
         let mut judged = SweepResult::default();
         for (name, heard) in &mut self.nodes {
             let age = now.saturating_sub(heard.at);
-            let knocked = |at| now.saturating_sub(at) < KNOCK_EVERY;
+            let probed = |at| now.saturating_sub(at) < PROBE_EVERY;
             let asked = is_late(heard) || heard.dubious;
-            if asked && !heard.silent && !heard.knocked.is_some_and(knocked) {
-                heard.knocked = Some(now);
+            if asked && !heard.silent && !heard.probed.is_some_and(probed) {
+                heard.probed = Some(now);
                 judged.late.push(name.clone());
             }
             let allowance = heard.latency.allowance();
@@ -307,8 +307,8 @@ mod tests {
     const LONG_AGO: Duration = Duration::ZERO;
 
     /// Reports an unanswered probe.
-    fn knocked(ledger: &mut FailureDetector, node: &str, now: u64) {
-        ledger.knocked(node, ProbeResult::Unanswered, ms(now));
+    fn probed(ledger: &mut FailureDetector, node: &str, now: u64) {
+        ledger.record_probe(node, ProbeResult::Unanswered, ms(now));
     }
 
     /// Simulates nodes that die at the given times, and returns when each was found silent.
@@ -329,10 +329,7 @@ mod tests {
             }
             if now % 100 == 0 {
                 let judged = ledger.sweep(ms(now));
-                judged
-                    .late
-                    .iter()
-                    .for_each(|n| knocked(&mut ledger, n, now));
+                judged.late.iter().for_each(|n| probed(&mut ledger, n, now));
                 for name in judged.fallen {
                     let n = names.iter().position(|known| *known == name).unwrap();
                     found[n].get_or_insert(now);
@@ -381,10 +378,7 @@ mod tests {
                 ledger.heard("slow", ms(now));
             }
             let judged = ledger.sweep(ms(now));
-            judged
-                .late
-                .iter()
-                .for_each(|n| knocked(&mut ledger, n, now));
+            judged.late.iter().for_each(|n| probed(&mut ledger, n, now));
             falls += judged.fallen.len();
         }
         assert!(falls <= 1, "it flapped {falls} times");
@@ -407,7 +401,7 @@ mod tests {
                         true => ProbeResult::Opened,
                         false => ProbeResult::Unanswered,
                     };
-                    ledger.knocked(late, answer, ms(*now));
+                    ledger.record_probe(late, answer, ms(*now));
                 }
                 !judged.fallen.is_empty()
             });
@@ -437,7 +431,7 @@ mod tests {
                 ledger.heard("other", ms(*now));
                 let judged = ledger.sweep(ms(*now));
                 for late in &judged.late {
-                    ledger.knocked(late, answer(now - 20_000), ms(*now));
+                    ledger.record_probe(late, answer(now - 20_000), ms(*now));
                 }
                 !judged.fallen.is_empty()
             });
@@ -479,7 +473,7 @@ mod tests {
                 ledger.heard("other", ms(*now));
                 let judged = ledger.sweep(ms(*now));
                 for late in &judged.late {
-                    ledger.knocked(late, answer, ms(*now));
+                    ledger.record_probe(late, answer, ms(*now));
                 }
                 !judged.fallen.is_empty()
             });
@@ -502,7 +496,7 @@ mod tests {
             }
             let judged = ledger.sweep(ms(now));
             for late in &judged.late {
-                ledger.knocked(late, ProbeResult::Refused, ms(now));
+                ledger.record_probe(late, ProbeResult::Refused, ms(now));
             }
             assert_eq!(judged.fallen, [""; 0], "at {now}");
         }
@@ -536,7 +530,7 @@ mod tests {
                 judged
                     .late
                     .iter()
-                    .for_each(|n| knocked(&mut ledger, n, *now));
+                    .for_each(|n| probed(&mut ledger, n, *now));
                 !judged.fallen.is_empty()
             });
             assert_eq!(found, Some(expect), "expected at {now}");

@@ -18,7 +18,7 @@
 //!    lost. So one of the two writes fails.
 //!
 //! A node that is merely slow is not lost: before its pods are replaced, the leader
-//! [probes](knock()) its agent's port. The port accepts connections as long as the agent's process
+//! [probes](probe_agent()) its agent's port. The port accepts connections as long as the agent's process
 //! exists, however busy the machine is. Once the process is gone, the machine refuses them, and the
 //! node is lost immediately.
 //!
@@ -26,17 +26,17 @@
 //! is fixed, because a new leader must know how long to wait; a pod that needs more has a
 //! [`FencingDelay`].
 //!
-//! [`desk`] is the server's side, with its I/O. `stream` and `knock` also do I/O; the rest is pure.
+//! [`service`] is the server's side, with its I/O. `stream` and `probe` also do I/O; the rest is pure.
 
 mod compat;
 mod delay;
-pub mod desk;
 mod detector;
+mod fencing;
 mod hedge;
-mod knock;
 mod latency;
 mod lease;
-mod once;
+mod probe;
+pub mod service;
 #[cfg(test)]
 mod sim;
 mod stop;
@@ -46,12 +46,12 @@ use std::time::Duration;
 
 pub use compat::*;
 pub use delay::FencingDelay;
-pub use desk::{Busy, Fence, Group, HeartbeatService};
 pub use detector::{FailureDetector, SWEEP, SweepResult};
+pub use fencing::{HEARTBEAT_ANNOTATION, has_claims, requires_fencing};
 pub use hedge::{Grant, Hedger};
-pub use knock::{ProbeResult, agent_address, knock, tcp_probe};
 pub use lease::{BootInstant, FencingLease, Renewed, RunPermit};
-pub use once::{HEARTBEAT_ANNOTATION, has_claims, requires_fencing};
+pub use probe::{ProbeResult, agent_address, probe_agent, tcp_probe};
+pub use service::{Busy, Fence, Group, HeartbeatService};
 pub use stop::{SHUTTING_DOWN, announced_stop};
 pub use stream::HeartbeatStream;
 

@@ -218,7 +218,7 @@ impl World {
                 true => ProbeResult::Refused,
                 false => ProbeResult::Unanswered,
             };
-            ledger.knocked(&late, answer, now);
+            ledger.record_probe(&late, answer, now);
         }
         if self.random.random_ratio(1, 50) {
             ledger.broke(&at.to_string());

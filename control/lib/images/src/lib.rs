@@ -22,10 +22,10 @@ mod files;
 pub mod fuzz;
 mod layout;
 mod listing;
-mod needs;
 mod package;
 mod reference;
 mod registry;
+mod requirements;
 mod rootfs;
 mod spin;
 
@@ -42,12 +42,12 @@ pub use digest::Digest;
 pub use euston_interfaces::policy::Capabilities;
 pub use files::{Entry, Files};
 pub use layout::{Layout, LayoutError};
-pub use needs::{ImageRequirements, world};
 pub use package::Package;
 pub use reference::{Reference, ReferenceError, Version};
 pub use registry::{
-    AutoPruner, BlobStream, Catalog, CatalogError, HttpSiblings, ImageNames, Limits, NoPeers,
-    OpenError, PruneError, Registry, RegistryPeers, SiblingBody, SiblingError, Stored, Swap, Usage,
+    AutoPruner, BlobStream, Catalog, CatalogError, HttpPeers, ImageNames, Limits, NoPeers,
+    OpenError, PeerBody, PeerError, PruneError, Registry, RegistryPeers, Stored, Swap, Usage,
     UsageError,
 };
+pub use requirements::{ImageRequirements, world};
 pub use spin::SpinBundle;

@@ -82,7 +82,7 @@ fn node_name_problems(name: &str) -> Vec<String> {
 
 /// The membership of a joining server.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum MemberState {
     /// It was added before but never started: the join is a retry, or a replacement added it.
     Waiting(GroupId),
     /// The group does not know it yet.
@@ -91,7 +91,7 @@ pub(crate) enum Place {
 
 /// What to do with a server that asks to join. Its peer URL is its identity until it has started, and
 /// has published its name.
-pub(crate) fn place(name: &str, peer_url: &str, members: &[Member]) -> Result<Place> {
+pub(crate) fn place(name: &str, peer_url: &str, members: &[Member]) -> Result<MemberState> {
     let problems = names::dns1123_label(name);
     if !problems.is_empty() {
         return Err(Refusal::invalid(format!(
@@ -103,11 +103,11 @@ pub(crate) fn place(name: &str, peer_url: &str, members: &[Member]) -> Result<Pl
         .iter()
         .find(|m| m.peer_urls.iter().any(|url| url == peer_url));
     if let Some(member) = same_url.filter(|m| !m.started) {
-        return Ok(Place::Waiting(member.id));
+        return Ok(MemberState::Waiting(member.id));
     }
     let same_name = members.iter().find(|m| m.name == name);
     match same_url.or(same_name) {
-        None => Ok(Place::New),
+        None => Ok(MemberState::New),
         Some(member) => Err(Refusal::conflict(format!(
             "the server {name} ({peer_url}) cannot join: the group has the member {id} with the name {:?} and peer URLs \
              {:?}, which has run before. If it is this machine, start it with its previous data directory. If that directory is lost, first `euston member remove {id}`, then join again",
@@ -268,17 +268,17 @@ mod tests {
     #[test]
     fn a_server_finds_its_place_or_hears_what_to_do() {
         for (name, url, expect) in [
-            ("s4", "https://10.0.0.4:2380", Ok(Place::New)),
+            ("s4", "https://10.0.0.4:2380", Ok(MemberState::New)),
             (
                 "s2",
                 "https://10.0.0.2:2380",
-                Ok(Place::Waiting(GroupId(0xa2))),
+                Ok(MemberState::Waiting(GroupId(0xa2))),
             ),
             // The place of a removed member whose replacement was announced, under its old name.
             (
                 "s1",
                 "https://10.0.0.2:2380",
-                Ok(Place::Waiting(GroupId(0xa2))),
+                Ok(MemberState::Waiting(GroupId(0xa2))),
             ),
             (
                 "s1",

@@ -22,7 +22,7 @@ impl Peers {
     }
 
     /// Reserves a slot for one more connection; `None` if the address is at its limit.
-    pub(crate) fn enter(&self, address: IpAddr) -> Option<Place> {
+    pub(crate) fn enter(&self, address: IpAddr) -> Option<ConnectionSlot> {
         // Nothing that holds the lock can panic.
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let count = counts.entry(address).or_default();
@@ -30,7 +30,7 @@ impl Peers {
             return None;
         }
         *count += 1;
-        Some(Place {
+        Some(ConnectionSlot {
             peers: self.clone(),
             address,
         })
@@ -38,12 +38,12 @@ impl Peers {
 }
 
 /// One connection's slot, released on drop.
-pub(crate) struct Place {
+pub(crate) struct ConnectionSlot {
     peers: Peers,
     address: IpAddr,
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let mut counts = self
             .peers

@@ -25,7 +25,7 @@ use tokio_util::task::TaskTracker;
 use tower::Service;
 
 use crate::activity::Activity;
-use crate::peers::{Peers, Place};
+use crate::peers::{ConnectionSlot, Peers};
 use crate::rest::heard_out;
 use crate::{PeerCertificate, PeerIdentity, TlsError};
 
@@ -245,7 +245,7 @@ impl Server {
         self,
         stream: TcpStream,
         peer: SocketAddr,
-        places: (OwnedSemaphorePermit, Place),
+        places: (OwnedSemaphorePermit, ConnectionSlot),
     ) {
         // Small responses must not wait for the peer's delayed ACK. A failure means that the peer
         // is gone, which the handshake reports.

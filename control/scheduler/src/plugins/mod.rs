@@ -52,7 +52,7 @@ pub(crate) fn plugins(settings: &Settings) -> Plugins {
         ],
         surveys: vec![
             (2, Box::new(topology_spread::PodTopologySpread)),
-            (2, Box::new(settings.company.clone())),
+            (2, Box::new(settings.pod_affinity.clone())),
         ],
         scores,
         sample_percent: 0,

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use crate::cache::Cache;
-use crate::company::{Namespaces, Term};
 use crate::framework::{Events, PreFilter, Reason, SCORE_MAX, View, standing};
+use crate::inter_pod::{Namespaces, Term};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
-use crate::topology_counts::{Counts, Opinion, Query};
+use crate::topology_counts::{AffinityKind, Counts, Query};
 
 /// Applies the affinity terms of the incoming pod and those of existing pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,12 +29,12 @@ impl Default for InterPodAffinity {
 }
 
 /// How many pods there are in each domain of a label.
-struct Seen<'a> {
+struct DomainCounts<'a> {
     domain: &'a str,
     counts: &'a Counts,
 }
 
-impl Seen<'_> {
+impl DomainCounts<'_> {
     /// The count in the node's domain, or `None` if the node lacks the topology key.
     fn at(&self, node: &NodeInfo) -> Option<i64> {
         let domain = node.facts.labels.get(self.domain)?;
@@ -45,12 +45,12 @@ impl Seen<'_> {
 struct Around<'a> {
     pod: &'a PodInfo,
     namespaces: &'a Namespaces,
-    near: Vec<(Seen<'a>, Query)>,
-    apart: Vec<(Seen<'a>, Query)>,
+    near: Vec<(DomainCounts<'a>, Query)>,
+    apart: Vec<(DomainCounts<'a>, Query)>,
     /// Existing pods whose required anti-affinity matches this pod.
-    against: Vec<(Seen<'a>, &'a Arc<Term>)>,
+    against: Vec<(DomainCounts<'a>, &'a Arc<Term>)>,
     /// Preferred terms of this pod and of existing pods.
-    preferred: Vec<(i64, Seen<'a>)>,
+    preferred: Vec<(i64, DomainCounts<'a>)>,
 }
 
 impl PreFilter for InterPodAffinity {
@@ -63,7 +63,7 @@ impl PreFilter for InterPodAffinity {
         let seen = |query: Query, term: &'a Term| {
             let counts = census.counts(&query)?;
             let domain = &*term.domain;
-            Some((Seen { domain, counts }, query))
+            Some((DomainCounts { domain, counts }, query))
         };
         let near = company.near.iter();
         let near = near.filter_map(|term| seen(Query::all_near(company, term), term));
@@ -83,14 +83,14 @@ impl PreFilter for InterPodAffinity {
         let ignored = self.ignores_others && company.preferred.is_empty();
         for (opinion, term, counts) in census.about(pod, cache.namespaces()) {
             let domain = &*term.domain;
-            let seen = Seen { domain, counts };
+            let seen = DomainCounts { domain, counts };
             let weight = match opinion {
-                Opinion::Apart => {
+                AffinityKind::Apart => {
                     around.against.push((seen, term));
                     continue;
                 }
-                Opinion::Near => self.hard_weight,
-                Opinion::Prefers(weight) => *weight,
+                AffinityKind::Near => self.hard_weight,
+                AffinityKind::Prefers(weight) => *weight,
             };
             if weight != 0 && !ignored {
                 around.preferred.push((weight, seen));
@@ -141,7 +141,7 @@ impl View for Around<'_> {
     }
 
     fn standing(&self, node: &NodeInfo, labels: &[String]) -> u64 {
-        let is_asked = |seen: &Seen<'_>| labels.iter().any(|label| label == seen.domain);
+        let is_asked = |seen: &DomainCounts<'_>| labels.iter().any(|label| label == seen.domain);
         let near = self.near.iter().filter(|(seen, _)| is_asked(seen));
         let near = near.map(|(seen, query)| standing(("near", query), seen.at(node)));
         let apart = self.apart.iter().filter(|(seen, _)| is_asked(seen));

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use crate::cache::Cache;
-use crate::company::{Namespaces, Spread};
 use crate::framework::{Events, PreFilter, Reason, SCORE_MAX, View, standing};
+use crate::inter_pod::{Namespaces, Spread};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 use crate::topology_counts::{Counts, Query};

@@ -126,12 +126,12 @@ impl Ranking {
 }
 
 /// A bounded set of rankings that evicts the least recently used one.
-struct Shelf {
+struct RankingCache {
     all: Vec<Ranking>,
     max: usize,
 }
 
-impl Shelf {
+impl RankingCache {
     fn new(max: usize) -> Self {
         Self {
             all: Vec::new(),
@@ -162,7 +162,7 @@ impl Shelf {
 }
 
 /// The result of a ranking lookup.
-pub(crate) enum Known {
+pub(crate) enum RankingLookup {
     /// The best node's position.
     Best(usize),
     /// No node is feasible.
@@ -173,8 +173,8 @@ pub(crate) enum Known {
 
 /// The rankings of one scheduler, for one cache.
 pub(crate) struct Rankings {
-    for_strangers: Shelf,
-    of_workloads: Shelf,
+    for_strangers: RankingCache,
+    of_workloads: RankingCache,
     /// The number of nodes scanned for each pod class that has no ranking. Once it reaches the
     /// cluster's size, a ranking would have cost no more, and one is built.
     spent: HashMap<u64, usize>,
@@ -188,8 +188,8 @@ pub(crate) struct Rankings {
 impl Default for Rankings {
     fn default() -> Self {
         Self {
-            for_strangers: Shelf::new(FOR_STRANGERS_MAX),
-            of_workloads: Shelf::new(OF_WORKLOADS_MAX),
+            for_strangers: RankingCache::new(FOR_STRANGERS_MAX),
+            of_workloads: RankingCache::new(OF_WORKLOADS_MAX),
             spent: HashMap::new(),
             // Fixed seeds are safe: a hash only finds candidates, which are then compared in full.
             hasher: RandomState::with_seeds(1, 2, 3, 4),
@@ -220,7 +220,7 @@ impl Rankings {
         cache: &Cache,
         plugins: &Plugins,
         random: &mut Random,
-    ) -> Known {
+    ) -> RankingLookup {
         self.decisions += 1;
         let labels = labels(views, cache);
         let own = self.own(pod, &labels);
@@ -236,7 +236,7 @@ impl Rankings {
                     false => self.for_stranger(pod, &labels, cache).map(Some),
                 };
                 let Some(for_stranger) = ranking else {
-                    return Known::Nothing;
+                    return RankingLookup::Nothing;
                 };
                 abroad = for_stranger;
                 let scope = if is_whole { Scope::All } else { Scope::Home };
@@ -255,7 +255,7 @@ impl Rankings {
         if let Some(abroad) = &mut abroad {
             abroad.asked = self.decisions;
             if abroad.catch_up(cache, &mut judge).is_none() {
-                return Known::Nothing;
+                return RankingLookup::Nothing;
             }
         }
         own.asked = self.decisions;
@@ -279,12 +279,12 @@ impl Rankings {
             self.for_strangers.put(abroad);
         }
         let Some(best) = best else {
-            return Known::Nothing;
+            return RankingLookup::Nothing;
         };
         let known = match (best, &own.refusal) {
-            (Some(at), _) => Known::Best(at),
-            (None, Some(why)) => Known::Nowhere(why.clone()),
-            (None, None) => Known::Nothing,
+            (Some(at), _) => RankingLookup::Best(at),
+            (None, Some(why)) => RankingLookup::Nowhere(why.clone()),
+            (None, None) => RankingLookup::Nothing,
         };
         self.of_workloads.put(own);
         known

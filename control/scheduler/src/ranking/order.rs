@@ -43,7 +43,7 @@ pub(super) struct Labels {
 }
 
 /// A node's tier and rank.
-struct Place {
+struct TierAndRank {
     tier: usize,
     rank: Rank,
 }
@@ -51,7 +51,7 @@ struct Place {
 /// The nodes that were feasible when last evaluated.
 pub(super) struct Order {
     /// Keyed by node index.
-    places: HashMap<u32, Place>,
+    places: HashMap<u32, TierAndRank>,
     tiers: Vec<Tier>,
 }
 
@@ -109,7 +109,7 @@ impl Order {
         let tier = self.tier(node, &labels.shared, standing, judge.relative)?;
         let rank = (score, judge.random.number(), at);
         self.tiers[tier].nodes.insert(rank);
-        self.places.insert(at, Place { tier, rank });
+        self.places.insert(at, TierAndRank { tier, rank });
         Some(())
     }
 

@@ -1,7 +1,7 @@
 //! The API as clients see it: one member in this process, the generated clients over a connection to it.
 
 use crate::common;
-mod turns;
+mod locks_and_elections;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use common::{Channel, Client, soon, until};
 use raft_store::{Config, Store};
 use raft_store_etcd::etcdserverpb::request_op::Request as Step;
-use raft_store_etcd::etcdserverpb::response_op::Response as Answer;
+use raft_store_etcd::etcdserverpb::response_op::Response as OpResponse;
 use raft_store_etcd::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, DeleteRangeRequest, HashKvRequest, HashRequest,
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
@@ -283,14 +283,14 @@ async fn a_transaction_reads_writes_and_sorts_within_itself() {
         .into_iter()
         .map(|answer| answer.response.unwrap())
         .collect();
-    let Answer::Txn(inner) = &answers[1] else {
+    let OpResponse::Txn(inner) = &answers[1] else {
         panic!("{answers:?}")
     };
-    let Some(Answer::Put(inner)) = &inner.responses[0].response else {
+    let Some(OpResponse::Put(inner)) = &inner.responses[0].response else {
         panic!("{inner:?}")
     };
     assert_eq!(inner.prev_kv.as_ref().unwrap().value, "1");
-    let Answer::Range(range) = &answers[2] else {
+    let OpResponse::Range(range) = &answers[2] else {
         panic!("{answers:?}")
     };
     assert_eq!(range.kvs[0].key, "c", "the last comes first");

@@ -23,7 +23,7 @@ pub struct Change {
 
 /// A response that a client got.
 #[derive(Clone, Debug)]
-enum Told {
+enum ClientResult {
     /// The value was written, conditionally on the revision `over` if that is set.
     Written { value: String, over: Option<i64> },
     /// It was not written, since the key was not at the revision `over`.
@@ -33,10 +33,10 @@ enum Told {
 }
 
 #[derive(Clone, Debug)]
-struct Answer {
+struct RecordedResponse {
     key: String,
     revision: i64,
-    told: Told,
+    told: ClientResult,
 }
 
 /// See the module.
@@ -45,7 +45,7 @@ pub struct Record {
     /// The newest revision in any response.
     newest: AtomicI64,
     /// Since the last check.
-    answers: Mutex<Vec<Answer>>,
+    answers: Mutex<Vec<RecordedResponse>>,
     /// Values whose write has an unknown outcome.
     open: Mutex<HashSet<String>>,
     /// When the first write of each term was acknowledged.
@@ -83,7 +83,7 @@ impl Record {
         );
         self.open.lock().remove(value);
         let value = value.to_owned();
-        self.answered(key, revision, Told::Written { value, over });
+        self.answered(key, revision, ClientResult::Written { value, over });
     }
 
     pub fn refused(&self, before: Before, key: &str, value: &str, over: i64, revision: i64) {
@@ -93,7 +93,7 @@ impl Record {
             before.0
         );
         self.open.lock().remove(value);
-        self.answered(key, revision, Told::Refused { over });
+        self.answered(key, revision, ClientResult::Refused { over });
     }
 
     pub fn read(&self, before: Before, key: &str, found: Option<Version>, revision: i64) {
@@ -102,12 +102,12 @@ impl Record {
             "{key} was read at revision {revision}, after {}",
             before.0
         );
-        self.answered(key, revision, Told::Read(found));
+        self.answered(key, revision, ClientResult::Read(found));
     }
 
-    fn answered(&self, key: &str, revision: i64, told: Told) {
+    fn answered(&self, key: &str, revision: i64, told: ClientResult) {
         let key = key.to_owned();
-        self.answers.lock().push(Answer {
+        self.answers.lock().push(RecordedResponse {
             key,
             revision,
             told,
@@ -127,7 +127,7 @@ impl Record {
         let answers = self.answers.lock();
         let written = answers
             .iter()
-            .filter(|answer| matches!(answer.told, Told::Written { .. }));
+            .filter(|answer| matches!(answer.told, ClientResult::Written { .. }));
         written.count()
     }
 
@@ -144,7 +144,7 @@ impl Record {
         let acknowledged: HashMap<&str, i64> = answers
             .iter()
             .filter_map(|answer| match &answer.told {
-                Told::Written { value, .. } => Some((&value[..], answer.revision)),
+                ClientResult::Written { value, .. } => Some((&value[..], answer.revision)),
                 _ => None,
             })
             .collect();
@@ -162,7 +162,7 @@ impl Record {
             }
             let now = before.get(&answer.key);
             match &answer.told {
-                Told::Written { value, over } => {
+                ClientResult::Written { value, over } => {
                     assert_eq!(
                         now,
                         Some(&(answer.revision, value.clone())),
@@ -173,14 +173,14 @@ impl Record {
                         assert_eq!(was, *over, "{answer:?}");
                     }
                 }
-                Told::Refused { over } => {
+                ClientResult::Refused { over } => {
                     assert_ne!(
                         now.map_or(0, |(revision, _)| *revision),
                         *over,
                         "{answer:?}"
                     );
                 }
-                Told::Read(found) => assert_eq!(now, found.as_ref(), "{answer:?}"),
+                ClientResult::Read(found) => assert_eq!(now, found.as_ref(), "{answer:?}"),
             }
         }
         for change in changes {

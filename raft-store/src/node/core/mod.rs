@@ -6,12 +6,12 @@
 
 mod append;
 mod apply;
-mod asked;
+mod batching;
 mod election;
-mod gather;
+mod interfaces;
 mod peers;
 mod renewals;
-mod seams;
+mod requests;
 mod space;
 mod timing;
 mod unwritten;
@@ -27,7 +27,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::oneshot;
 
-use super::frame::{Answer, Frame, Proposal, Question};
+use super::frame::{Frame, LeaderQuery, LeaderResponse, Proposal};
 use super::log::Position;
 use super::proposals::{Pending, Proposals, Taken};
 use super::reads::{Reads, Waiting};
@@ -38,13 +38,13 @@ use crate::kv::Revision;
 use crate::lessor::Lessor;
 
 use append::Commands;
+use batching::{Forwarded, Patience, ProposalBatcher};
 pub(crate) use election::LEASE_TICKS;
 pub(super) use election::TURNS_END_TICKS;
-use gather::{Forwarded, Patience, ProposalBatcher};
+pub(crate) use interfaces::Arrived;
+pub(super) use interfaces::{Disk, Outlet};
 use peers::Peers;
 use renewals::{Asker, Renewal};
-pub(crate) use seams::Arrived;
-pub(super) use seams::{Disk, Outlet};
 use timing::Timing;
 use unwritten::Unwritten;
 
@@ -88,7 +88,7 @@ pub(super) struct Core<D: Disk, O: Outlet> {
     read_salt: u64,
     /// Counts the reads that other members have asked this one to confirm.
     questions_confirmed: u64,
-    questions: BTreeMap<u64, Asked>,
+    questions: BTreeMap<u64, PendingQuery>,
     last_question: u64,
     lessor: Lessor,
     renewals: Vec<Renewal>,
@@ -131,9 +131,9 @@ struct Role {
     term: u64,
 }
 
-struct Asked {
-    question: Question,
-    reply: oneshot::Sender<Result<Answer, Error>>,
+struct PendingQuery {
+    question: LeaderQuery,
+    reply: oneshot::Sender<Result<LeaderResponse, Error>>,
     sent: Option<Duration>,
     /// Its place in the queue, until it is answered.
     _room: Option<Room>,
@@ -332,12 +332,12 @@ impl<D: Disk, O: Outlet> Core<D, O> {
     /// Queues a query that only the leader can answer.
     pub(super) fn ask(
         &mut self,
-        question: Question,
-        reply: oneshot::Sender<Result<Answer, Error>>,
+        question: LeaderQuery,
+        reply: oneshot::Sender<Result<LeaderResponse, Error>>,
         room: Option<Room>,
     ) {
         self.last_question += 1;
-        let asked = Asked {
+        let asked = PendingQuery {
             question,
             reply,
             sent: None,
@@ -371,16 +371,17 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                     self.refuse(id, why);
                 }
             }
-            Frame::Question { id, question } => {
+            Frame::LeaderQuery { id, question } => {
                 if let Some(answer) = self.take_question(Asker::There(from, id), question) {
-                    self.outlet.frame(from, Frame::Answer { id, answer });
+                    self.outlet
+                        .frame(from, Frame::LeaderResponse { id, answer });
                 }
             }
             Frame::Probe { sent, report } => self.probe_received(from, sent, report),
             Frame::ProbeResponse { sent, report } => self.probe_answered(from, sent, report),
-            Frame::Answer { id, answer } => {
+            Frame::LeaderResponse { id, answer } => {
                 // Otherwise it is retried at a later tick.
-                if answer != Answer::NotLeader {
+                if answer != LeaderResponse::NotLeader {
                     self.answered(id, answer);
                 }
             }

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::{Core, Disk, Outlet};
 use crate::error::Error;
 use crate::kv::Revision;
-use crate::node::frame::{Answer, Frame, Question};
+use crate::node::frame::{Frame, LeaderQuery, LeaderResponse};
 use crate::node::reads::Waiting;
 
 /// Renewals that may wait for a round of a few milliseconds: far more than a busy group gets in
@@ -35,12 +35,16 @@ pub(super) struct Renewal {
 
 impl<D: Disk, O: Outlet> Core<D, O> {
     /// Responds to a query; `None` if the response has to wait.
-    pub(super) fn take_question(&mut self, asker: Asker, question: Question) -> Option<Answer> {
-        let Question::KeepAlive(lease) = question else {
+    pub(super) fn take_question(
+        &mut self,
+        asker: Asker,
+        question: LeaderQuery,
+    ) -> Option<LeaderResponse> {
+        let LeaderQuery::KeepAlive(lease) = question else {
             return Some(self.answer_question(question));
         };
         if !self.is_leader() {
-            return Some(Answer::NotLeader);
+            return Some(LeaderResponse::NotLeader);
         }
         let waits = self.renewals.iter().any(|waiting| waiting.asker == asker);
         if !waits && self.renewals.len() < RENEWALS_MAX {
@@ -72,11 +76,12 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 Err(oneshot::error::TryRecvError::Empty) => self.renewals.push(renewal),
                 Err(oneshot::error::TryRecvError::Closed) | Ok(Err(_)) => {}
                 Ok(Ok(_)) => {
-                    let answer = self.answer_question(Question::KeepAlive(renewal.lease));
+                    let answer = self.answer_question(LeaderQuery::KeepAlive(renewal.lease));
                     match renewal.asker {
                         Asker::Here(id) => self.answered(id, answer),
                         Asker::There(member, id) => {
-                            self.outlet.frame(member, Frame::Answer { id, answer });
+                            self.outlet
+                                .frame(member, Frame::LeaderResponse { id, answer });
                         }
                     }
                 }

@@ -116,7 +116,7 @@ enum By {
     /// The calling thread writes. Holds the number of the last part written.
     Caller(u64),
     Thread {
-        desk: Arc<WriteQueue>,
+        queue: Arc<WriteQueue>,
         /// `None` once it has been joined.
         thread: Option<JoinHandle<()>>,
     },
@@ -135,14 +135,14 @@ impl Writer {
         let By::Caller(written) = self.by else {
             return Ok(());
         };
-        let desk = Arc::new(WriteQueue::default());
-        desk.shelf.lock().written = written;
-        let (files, at) = (Arc::clone(&self.files), Arc::clone(&desk));
+        let queue = Arc::new(WriteQueue::default());
+        queue.state.lock().written = written;
+        let (files, at) = (Arc::clone(&self.files), Arc::clone(&queue));
         let thread = thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || at.serve(&files, wake))?;
         self.by = By::Thread {
-            desk,
+            queue,
             thread: Some(thread),
         };
         Ok(())
@@ -160,7 +160,7 @@ impl Writer {
                 *written = part.number.max(*written);
                 Ok(())
             }
-            By::Thread { desk, .. } => desk.put(part),
+            By::Thread { queue, .. } => queue.put(part),
         }
     }
 
@@ -168,7 +168,7 @@ impl Writer {
     pub(super) fn written(&self) -> Result<u64, StopCause> {
         match &self.by {
             By::Caller(written) => Ok(*written),
-            By::Thread { desk, .. } => desk.shelf.lock().written(),
+            By::Thread { queue, .. } => queue.state.lock().written(),
         }
     }
 
@@ -176,7 +176,7 @@ impl Writer {
     pub(super) fn is_truncating(&self) -> bool {
         match &self.by {
             By::Caller(_) => false,
-            By::Thread { desk, .. } => desk.shelf.lock().truncating.is_some(),
+            By::Thread { queue, .. } => queue.state.lock().truncating.is_some(),
         }
     }
 
@@ -185,16 +185,16 @@ impl Writer {
     pub(super) fn wait(&self) -> Result<(), StopCause> {
         match &self.by {
             By::Caller(_) => Ok(()),
-            By::Thread { desk, .. } => desk.wait(Shelf::is_idle),
+            By::Thread { queue, .. } => queue.wait(QueueState::is_idle),
         }
     }
 }
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        if let By::Thread { desk, thread } = &mut self.by {
-            desk.shelf.lock().closed = true;
-            desk.work.notify_one();
+        if let By::Thread { queue, thread } = &mut self.by {
+            queue.state.lock().closed = true;
+            queue.work.notify_one();
             // Join, so that the files are closed on return. The thread catches its own panics.
             let _ = thread.take().map(JoinHandle::join);
         }
@@ -204,7 +204,7 @@ impl Drop for Writer {
 /// The queue to the writer thread.
 #[derive(Default)]
 struct WriteQueue {
-    shelf: Mutex<Shelf>,
+    state: Mutex<QueueState>,
     /// Signalled when there is a part to write, or the queue is closed.
     work: Condvar,
     /// Signalled when a write has finished or failed.
@@ -212,7 +212,7 @@ struct WriteQueue {
 }
 
 #[derive(Default)]
-struct Shelf {
+struct QueueState {
     next: Option<Part>,
     /// Of `next` and of what is being written.
     waiting_bytes: usize,
@@ -224,7 +224,7 @@ struct Shelf {
     closed: bool,
 }
 
-impl Shelf {
+impl QueueState {
     fn is_idle(&self) -> bool {
         self.next.is_none() && !self.is_writing
     }
@@ -239,28 +239,28 @@ impl Shelf {
 
 impl WriteQueue {
     fn put(&self, part: Part) -> Result<(), StopCause> {
-        self.wait(|shelf| shelf.waiting_bytes < WAITING_BYTES_MAX)?;
-        let mut shelf = self.shelf.lock();
-        shelf.waiting_bytes += part.bytes;
-        shelf.truncating = part.truncated.or(shelf.truncating);
-        shelf.next = Some(match shelf.next.take() {
+        self.wait(|state| state.waiting_bytes < WAITING_BYTES_MAX)?;
+        let mut state = self.state.lock();
+        state.waiting_bytes += part.bytes;
+        state.truncating = part.truncated.or(state.truncating);
+        state.next = Some(match state.next.take() {
             Some(before) => before.and(part),
             None => part,
         });
-        let wakes = !shelf.is_writing;
-        drop(shelf);
+        let wakes = !state.is_writing;
+        drop(state);
         if wakes {
             self.work.notify_one();
         }
         Ok(())
     }
 
-    fn wait(&self, until: impl Fn(&Shelf) -> bool) -> Result<(), StopCause> {
-        let mut shelf = self.shelf.lock();
-        while shelf.failure.is_none() && !until(&shelf) {
-            self.done.wait(&mut shelf);
+    fn wait(&self, until: impl Fn(&QueueState) -> bool) -> Result<(), StopCause> {
+        let mut state = self.state.lock();
+        while state.failure.is_none() && !until(&state) {
+            self.done.wait(&mut state);
         }
-        shelf.written().map(drop)
+        state.written().map(drop)
     }
 
     /// Writes until the queue is closed or a write fails, after which the disk's content is
@@ -270,17 +270,17 @@ impl WriteQueue {
             let result = catch_unwind(AssertUnwindSafe(|| files.append(&part)))
                 .unwrap_or_else(|panic| Err(panicked("writing the log", &*panic)));
             let failed = result.is_err();
-            let mut shelf = self.shelf.lock();
-            shelf.is_writing = false;
-            shelf.waiting_bytes -= part.bytes;
+            let mut state = self.state.lock();
+            state.is_writing = false;
+            state.waiting_bytes -= part.bytes;
             match result {
                 Ok(()) => {
-                    shelf.written = part.number.max(shelf.written);
-                    shelf.truncating.take_if(|at| Some(*at) == part.truncated);
+                    state.written = part.number.max(state.written);
+                    state.truncating.take_if(|at| Some(*at) == part.truncated);
                 }
-                Err(cause) => shelf.failure = Some(cause),
+                Err(cause) => state.failure = Some(cause),
             }
-            drop(shelf);
+            drop(state);
             self.done.notify_all();
             wake();
             if failed {
@@ -290,16 +290,16 @@ impl WriteQueue {
     }
 
     fn take(&self) -> Option<Part> {
-        let mut shelf = self.shelf.lock();
+        let mut state = self.state.lock();
         loop {
-            if let Some(part) = shelf.next.take() {
-                shelf.is_writing = true;
+            if let Some(part) = state.next.take() {
+                state.is_writing = true;
                 return Some(part);
             }
-            if shelf.closed {
+            if state.closed {
                 return None;
             }
-            self.work.wait(&mut shelf);
+            self.work.wait(&mut state);
         }
     }
 }

@@ -86,7 +86,7 @@ struct Write {
 
 /// A disk's pending writes.
 #[derive(Default)]
-struct Desk {
+struct PendingWrites {
     /// Not durable yet.
     writes: VecDeque<Write>,
     /// The last write that is reported as durable.
@@ -101,7 +101,7 @@ pub(super) struct SimDisk {
     pub(super) seen: Arc<Mutex<Image>>,
     /// What survives a crash.
     durable: Arc<Mutex<Image>>,
-    desk: Arc<Mutex<Desk>>,
+    pending: Arc<Mutex<PendingWrites>>,
     pub(super) space: Arc<Mutex<DiskSpace>>,
     random: Arc<Mutex<StdRng>>,
     faults: Arc<Faults>,
@@ -116,7 +116,7 @@ impl SimDisk {
             conf_state: image.meta.conf_state.clone(),
             seen: Arc::new(Mutex::new(image.clone())),
             durable: Arc::new(Mutex::new(image)),
-            desk: Arc::default(),
+            pending: Arc::default(),
             space: Arc::default(),
             random: Arc::new(Mutex::new(random)),
             faults,
@@ -126,13 +126,13 @@ impl SimDisk {
     /// What is there after a crash, as a new member finds it.
     pub(super) fn after_crash(&self) -> Self {
         let mut durable = self.durable.lock().unwrap();
-        let mut desk = std::mem::take(&mut *self.desk.lock().unwrap());
+        let mut pending = std::mem::take(&mut *self.pending.lock().unwrap());
         let survive = self
             .random
             .lock()
             .unwrap()
-            .random_range(0..=desk.writes.len());
-        for write in desk.writes.drain(..survive) {
+            .random_range(0..=pending.writes.len());
+        for write in pending.writes.drain(..survive) {
             durable.write(&write.entries, Some(&write.hard_state));
         }
         let mut image = durable.clone();
@@ -160,7 +160,7 @@ impl SimDisk {
         let mut durable = self.durable.lock().unwrap();
         if durable.last().index < meta.position.index {
             // Happens only with an injected fault: nothing is applied before it is written.
-            for write in self.desk.lock().unwrap().writes.drain(..) {
+            for write in self.pending.lock().unwrap().writes.drain(..) {
                 durable.write(&write.entries, Some(&write.hard_state));
             }
         }
@@ -177,25 +177,27 @@ impl SimDisk {
 
     /// The number of the last write that was handed over and is not durable.
     pub(super) fn newest_write(&self) -> Option<u64> {
-        let desk = self.desk.lock().unwrap();
-        let newest = desk.writes.back().map(|write| write.number);
-        newest.filter(|number| *number > desk.written)
+        let pending = self.pending.lock().unwrap();
+        let newest = pending.writes.back().map(|write| write.number);
+        newest.filter(|number| *number > pending.written)
     }
 
     /// Writes and syncs all up to a number, in one piece, or fails.
     pub(super) fn write_until(&self, number: u64) {
         let mut random = self.random.lock().unwrap();
         let mut durable = self.durable.lock().unwrap();
-        let mut desk = self.desk.lock().unwrap();
-        let count = desk.writes.partition_point(|write| write.number <= number);
-        if count == 0 || desk.has_failed {
+        let mut pending = self.pending.lock().unwrap();
+        let count = pending
+            .writes
+            .partition_point(|write| write.number <= number);
+        if count == 0 || pending.has_failed {
             return;
         }
-        desk.has_failed = self.faults.disk > 0.0 && random.random_bool(self.faults.disk);
-        if !desk.has_failed {
-            desk.written = desk.writes[count - 1].number;
+        pending.has_failed = self.faults.disk > 0.0 && random.random_bool(self.faults.disk);
+        if !pending.has_failed {
+            pending.written = pending.writes[count - 1].number;
         }
-        let is_there = if desk.has_failed {
+        let is_there = if pending.has_failed {
             random.random_bool(0.5)
         } else {
             !self.faults.is(Planted::SkippedSyncs)
@@ -203,7 +205,7 @@ impl SimDisk {
         if !is_there {
             return;
         }
-        for write in desk.writes.drain(..count) {
+        for write in pending.writes.drain(..count) {
             durable.write(&write.entries, Some(&write.hard_state));
         }
     }
@@ -220,7 +222,7 @@ impl Disk for SimDisk {
         let mut seen = self.seen.lock().unwrap();
         seen.write(&entries, hard_state);
         if sync {
-            self.desk.lock().unwrap().writes.push_back(Write {
+            self.pending.lock().unwrap().writes.push_back(Write {
                 number,
                 entries,
                 hard_state: seen.hard_state.clone(),
@@ -230,17 +232,17 @@ impl Disk for SimDisk {
     }
 
     fn written(&self) -> Result<u64, StopCause> {
-        let desk = self.desk.lock().unwrap();
-        if desk.has_failed {
+        let pending = self.pending.lock().unwrap();
+        if pending.has_failed {
             return Err(StopCause::Disk {
                 what: "a simulated write".to_owned(),
                 error: "a simulated failure".into(),
             });
         }
-        let last = desk.writes.back();
+        let last = pending.writes.back();
         match last.filter(|_| self.faults.is(Planted::EarlyAnswers)) {
             Some(last) => Ok(last.number),
-            None => Ok(desk.written),
+            None => Ok(pending.written),
         }
     }
 
@@ -331,7 +333,7 @@ impl Storage for SimDisk {
 
 /// Puts a snapshot from another member in the place of everything.
 pub(super) fn install(disk: &SimDisk, meta: &Meta, state: &State) {
-    disk.desk.lock().unwrap().writes.clear();
+    disk.pending.lock().unwrap().writes.clear();
     let mut seen = disk.seen.lock().unwrap();
     let hard_state = HardState {
         commit: meta.position.index,

@@ -10,7 +10,7 @@ use crate::kv::{Event, EventKind, Revision};
 
 /// What a client asked for. Values are unique.
 #[derive(Clone, Debug)]
-pub(super) enum Asked {
+pub(super) enum ClientRequest {
     Put {
         key: String,
         value: String,
@@ -28,7 +28,7 @@ pub(super) enum Asked {
 
 /// The response that the client got.
 #[derive(Clone, Debug)]
-pub(super) enum Told {
+pub(super) enum ClientResponse {
     /// It wrote, at this revision.
     Wrote(Revision),
     /// The key was not as expected, as of this revision.
@@ -45,8 +45,8 @@ pub(super) enum Told {
 pub(super) struct Operation {
     pub(super) began: u64,
     pub(super) ended: u64,
-    pub(super) asked: Asked,
-    pub(super) told: Told,
+    pub(super) asked: ClientRequest,
+    pub(super) told: ClientResponse,
 }
 
 /// The keys at a revision: value and the revision that wrote it.
@@ -74,27 +74,32 @@ pub(super) fn check(
     let mut by_revision: BTreeMap<Revision, Vec<&Operation>> = BTreeMap::new();
     for operation in operations {
         match (&operation.asked, &operation.told) {
-            (Asked::Put { value, .. } | Asked::Swap { value, .. }, Told::Wrote(revision))
-                if written.get(value) != Some(revision) =>
-            {
+            (
+                ClientRequest::Put { value, .. } | ClientRequest::Swap { value, .. },
+                ClientResponse::Wrote(revision),
+            ) if written.get(value) != Some(revision) => {
                 return Err(format!(
                     "an acknowledged write is lost: {operation:?}; the store has it at {:?}",
                     written.get(value)
                 ));
             }
-            (Asked::Put { value, .. } | Asked::Swap { value, .. }, Told::Failed) => {
+            (
+                ClientRequest::Put { value, .. } | ClientRequest::Swap { value, .. },
+                ClientResponse::Failed,
+            ) => {
                 if let Some(revision) = written.get(value) {
                     return Err(format!(
                         "what was said to have failed is there at {revision}: {operation:?}"
                     ));
                 }
             }
-            (_, Told::Differs(revision) | Told::Found(_, revision)) => {
+            (_, ClientResponse::Differs(revision) | ClientResponse::Found(_, revision)) => {
                 by_revision.entry(*revision).or_default().push(operation);
             }
             _ => {}
         }
-        if let (Asked::Swap { value, .. }, Told::Differs(_)) = (&operation.asked, &operation.told)
+        if let (ClientRequest::Swap { value, .. }, ClientResponse::Differs(_)) =
+            (&operation.asked, &operation.told)
             && let Some(revision) = written.get(value)
         {
             return Err(format!(
@@ -123,10 +128,15 @@ pub(super) fn check(
 
 fn judge(operation: &Operation, keys: &Keys) -> Result<(), String> {
     match (&operation.asked, &operation.told) {
-        (Asked::Read { key }, Told::Found(found, _)) if keys.get(key) != found.as_ref() => Err(
-            format!("{operation:?}, but the key was {:?}", keys.get(key)),
-        ),
-        (Asked::Swap { key, seen, .. }, Told::Differs(_))
+        (ClientRequest::Read { key }, ClientResponse::Found(found, _))
+            if keys.get(key) != found.as_ref() =>
+        {
+            Err(format!(
+                "{operation:?}, but the key was {:?}",
+                keys.get(key)
+            ))
+        }
+        (ClientRequest::Swap { key, seen, .. }, ClientResponse::Differs(_))
             if keys.get(key).map_or(0, |(_, revision)| *revision) == *seen =>
         {
             Err(format!("{operation:?}, but the key was as expected"))
@@ -138,10 +148,10 @@ fn judge(operation: &Operation, keys: &Keys) -> Result<(), String> {
 /// Revisions must not go back in time.
 fn check_order(operations: &[Operation]) -> Result<(), String> {
     let revision = |operation: &Operation| match operation.told {
-        Told::Wrote(revision) | Told::Differs(revision) | Told::Found(_, revision) => {
-            Some(revision)
-        }
-        Told::Failed | Told::Unknown => None,
+        ClientResponse::Wrote(revision)
+        | ClientResponse::Differs(revision)
+        | ClientResponse::Found(_, revision) => Some(revision),
+        ClientResponse::Failed | ClientResponse::Unknown => None,
     };
     let mut by_end: Vec<&Operation> = operations.iter().collect();
     by_end.sort_by_key(|operation| operation.ended);
@@ -158,7 +168,7 @@ fn check_order(operations: &[Operation]) -> Result<(), String> {
         let (Some(before), Some(now)) = (newest, revision(operation)) else {
             continue;
         };
-        let wrote = matches!(operation.told, Told::Wrote(_));
+        let wrote = matches!(operation.told, ClientResponse::Wrote(_));
         let least = revision(before).unwrap_or(0) + u64::from(wrote);
         if now < least {
             return Err(format!(

@@ -76,7 +76,7 @@ fn at(each: f64, size: u64) -> u64 {
 #[derive(Debug, Clone)]
 enum Of<'s> {
     /// A value described by a schema node. The flag is true for a whole resource.
-    Place(&'s Schema, bool),
+    FieldPath(&'s Schema, bool),
     /// The metadata of a whole object.
     Metadata,
     Text,
@@ -124,7 +124,7 @@ impl<'s> Guess<'s> {
         Guess {
             cost: 0,
             size: Size::up_to(elements_max(schema)),
-            of: Of::Place(schema, whole),
+            of: Of::FieldPath(schema, whole),
         }
     }
 
@@ -136,7 +136,7 @@ impl<'s> Guess<'s> {
     fn is_text(&self) -> bool {
         match &self.of {
             Of::Text => true,
-            Of::Place(schema, _) => {
+            Of::FieldPath(schema, _) => {
                 schema.of == Some(Type::String)
                     && !matches!(
                         schema.values.format.as_deref(),
@@ -150,7 +150,7 @@ impl<'s> Guess<'s> {
     fn is_list(&self) -> bool {
         match &self.of {
             Of::List(_) => true,
-            Of::Place(schema, _) => schema.of == Some(Type::Array),
+            Of::FieldPath(schema, _) => schema.of == Some(Type::Array),
             _ => false,
         }
     }
@@ -168,7 +168,7 @@ impl<'s> Guess<'s> {
     fn item(&self) -> Self {
         match &self.of {
             Of::List(item) | Of::Map(item) => item.as_ref().clone().costing(0),
-            Of::Place(schema, _) => match (&schema.items, &schema.additional) {
+            Of::FieldPath(schema, _) => match (&schema.items, &schema.additional) {
                 (Some(of), _) | (None, Some(Additional::Of(of))) => Guess::place(of, of.embedded),
                 _ => Guess::single(0),
             },
@@ -180,13 +180,13 @@ impl<'s> Guess<'s> {
         let unbounded = || Guess::text(0, Size::up_to(REQUEST - 2));
         match &self.of {
             Of::Metadata => unbounded(),
-            Of::Place(_, true) if name == "metadata" => Guess {
+            Of::FieldPath(_, true) if name == "metadata" => Guess {
                 cost: 0,
                 size: Size::up_to(0),
                 of: Of::Metadata,
             },
-            Of::Place(_, true) if matches!(name, "apiVersion" | "kind") => unbounded(),
-            Of::Place(schema, _) => {
+            Of::FieldPath(_, true) if matches!(name, "apiVersion" | "kind") => unbounded(),
+            Of::FieldPath(schema, _) => {
                 match property(schema, name) {
                     Some(of) => Guess::place(of, of.embedded),
                     // Kubernetes does not resolve a map key as a field. A number or boolean then

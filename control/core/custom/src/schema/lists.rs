@@ -6,17 +6,17 @@ use std::collections::HashSet;
 use euston_api::field::ErrorList;
 use serde_json::{Map, Value};
 
-use super::{ListType, Place, Schema};
+use super::{FieldPath, ListType, Schema};
 
 impl Schema {
     /// Reports duplicate items in sets and duplicate keys in map lists.
     pub fn duplicates(&self, object: &Value) -> ErrorList {
         let mut errors = ErrorList::new();
-        self.find_duplicates(object, &mut Place::default(), &mut errors);
+        self.find_duplicates(object, &mut FieldPath::default(), &mut errors);
         errors
     }
 
-    fn find_duplicates(&self, value: &Value, place: &mut Place, errors: &mut ErrorList) {
+    fn find_duplicates(&self, value: &Value, place: &mut FieldPath, errors: &mut ErrorList) {
         match value {
             Value::Object(fields) => {
                 for (name, value) in fields {

@@ -228,9 +228,9 @@ fn is_unwanted_null(value: &Value, schema: &Schema) -> bool {
 
 /// A path in an object, in Kubernetes' notation: `spec.list[0].name`.
 #[derive(Default)]
-pub(crate) struct Place(String);
+pub(crate) struct FieldPath(String);
 
-impl Place {
+impl FieldPath {
     /// Calls `work` with a field appended to this path.
     pub(crate) fn at_field<T>(&mut self, name: &str, work: impl FnOnce(&mut Self) -> T) -> T {
         let length = self.0.len();
@@ -263,7 +263,7 @@ impl Place {
 
 /// A traversal of a value that tracks its current path.
 trait Walker: Sized {
-    fn place(&mut self) -> &mut Place;
+    fn place(&mut self) -> &mut FieldPath;
 
     /// Runs `work` at a field.
     fn at_field(&mut self, name: &str, work: impl FnOnce(&mut Self)) {
@@ -279,7 +279,7 @@ trait Walker: Sized {
         *self.place() = place;
     }
 
-    fn at(&mut self, place: &mut Place, work: impl FnOnce(&mut Self)) {
+    fn at(&mut self, place: &mut FieldPath, work: impl FnOnce(&mut Self)) {
         std::mem::swap(self.place(), place);
         work(self);
         std::mem::swap(self.place(), place);

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{Additional, Place, Schema, Walker};
+use super::{Additional, FieldPath, Schema, Walker};
 use crate::metadata;
 
 /// Unknown fields past this are dropped without being listed.
@@ -11,7 +11,7 @@ const UNKNOWN_MAX: usize = 32;
 /// What pruning dropped, by path.
 #[derive(Default)]
 pub struct Pruned {
-    place: Place,
+    place: FieldPath,
     /// The paths, at most 32.
     pub unknown: Vec<String>,
 }
@@ -26,7 +26,7 @@ impl Pruned {
 }
 
 impl Walker for Pruned {
-    fn place(&mut self) -> &mut Place {
+    fn place(&mut self) -> &mut FieldPath {
         &mut self.place
     }
 }

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use euston_api::field::{ErrorKind, ErrorList, FieldError};
 use serde_json::{Map, Value};
 
-use super::{Additional, ListType, Place, Schema, Type, Walker, formats};
+use super::{Additional, FieldPath, ListType, Schema, Type, Walker, formats};
 use crate::metadata;
 
 /// The maximum number of errors reported. More would not be useful at once.
@@ -306,12 +306,12 @@ fn type_of(value: &Value) -> &'static str {
 /// The errors so far, and the current path.
 #[derive(Default)]
 struct Found {
-    place: Place,
+    place: FieldPath,
     errors: ErrorList,
 }
 
 impl Walker for Found {
-    fn place(&mut self) -> &mut Place {
+    fn place(&mut self) -> &mut FieldPath {
         &mut self.place
     }
 }

@@ -1,8 +1,8 @@
 //! Table-driven tests of the whole crate, with a schema that has every kind of list and map, and
 //! scenarios of successive writers.
 
-mod beginnings;
 mod comparing;
+mod initial_fields;
 mod owning;
 mod properties;
 mod sets;

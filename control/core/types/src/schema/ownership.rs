@@ -2,11 +2,11 @@
 
 use std::sync::LazyLock;
 
-use euston_fields::{Field, Place, Schema, Tree};
+use euston_fields::{Field, Schema, SchemaNode, Tree};
 
 use super::{FieldRef, Inner, ListType, Rules, Scalar, Shape, ShapeId, TypeId, types};
 
-/// The schema of a built-in kind. A [`Place`] is an index into one of the table's lists, and
+/// The schema of a built-in kind. A [`SchemaNode`] is an index into one of the table's lists, and
 /// which list that is.
 #[derive(Debug, Clone, Copy)]
 pub struct Builtin(pub Option<TypeId>);
@@ -24,60 +24,60 @@ pub fn object_meta() -> &'static dyn Schema {
     &*META
 }
 
-/// What is known about a place.
-enum Known {
+/// The entry of the table that a [`SchemaNode`] refers to.
+enum TableEntry {
     Type(TypeId),
     Field(FieldRef),
     /// A shape without rules of its own: in a list or map.
     Shape(Shape),
 }
 
-fn known(at: Place) -> Option<Known> {
+fn table_entry(at: SchemaNode) -> Option<TableEntry> {
     let index = at.0 & !LIST;
     Some(match at.0 & LIST {
-        TYPE => Known::Type(TypeId(u16::try_from(index).ok()?)),
-        FIELD => Known::Field(FieldRef {
+        TYPE => TableEntry::Type(TypeId(u16::try_from(index).ok()?)),
+        FIELD => TableEntry::Field(FieldRef {
             row: types().fields.get(index as usize)?,
         }),
-        SHAPE => Known::Shape(*types().shapes.get(index as usize)?),
+        SHAPE => TableEntry::Shape(*types().shapes.get(index as usize)?),
         _ => return None,
     })
 }
 
-fn inside(Inner(ShapeId(index)): Inner) -> Place {
-    Place(SHAPE | u32::from(index))
+fn inside(Inner(ShapeId(index)): Inner) -> SchemaNode {
+    SchemaNode(SHAPE | u32::from(index))
 }
 
-impl Known {
+impl TableEntry {
     fn shape(&self) -> Shape {
         match self {
-            Known::Type(of) => Shape::Struct(*of),
-            Known::Field(field) => field.shape(),
-            Known::Shape(shape) => *shape,
+            TableEntry::Type(of) => Shape::Struct(*of),
+            TableEntry::Field(field) => field.shape(),
+            TableEntry::Shape(shape) => *shape,
         }
     }
 
     fn rules(&self) -> &'static Rules {
         match self {
-            Known::Field(field) => field.rules(),
+            TableEntry::Field(field) => field.rules(),
             _ => &Rules::NONE,
         }
     }
 }
 
 impl Schema for Builtin {
-    fn root(&self) -> Place {
+    fn root(&self) -> SchemaNode {
         self.0
-            .map_or(Place::UNTYPED, |of| Place(TYPE | u32::from(of.0)))
+            .map_or(SchemaNode::UNTYPED, |of| SchemaNode(TYPE | u32::from(of.0)))
     }
 
-    fn shape(&self, at: Place) -> euston_fields::Shape {
+    fn shape(&self, at: SchemaNode) -> euston_fields::Shape {
         use euston_fields::Shape::{Keyed, Leaf, Map, Set, Untyped};
-        let Some(known) = known(at) else {
+        let Some(table_entry) = table_entry(at) else {
             return Untyped;
         };
-        let rules = known.rules();
-        match known.shape() {
+        let rules = table_entry.rules();
+        match table_entry.shape() {
             Shape::Scalar(Scalar::Raw | Scalar::Any | Scalar::Fields) => Untyped,
             Shape::Scalar(_) => Leaf,
             Shape::Struct(of) if types().get(of).atomic() => Leaf,
@@ -91,14 +91,14 @@ impl Schema for Builtin {
         }
     }
 
-    fn field(&self, at: Place, name: &str) -> Option<Field> {
-        match known(at)?.shape() {
+    fn field(&self, at: SchemaNode, name: &str) -> Option<Field> {
+        match table_entry(at)?.shape() {
             Shape::Struct(of) => {
                 let row = &types().types[usize::from(of.0)];
                 let fields = &types().fields[row.fields.start as usize..row.fields.end as usize];
                 let index = fields.binary_search_by(|f| f.name.cmp(name)).ok()?;
                 Some(Field {
-                    place: Place(FIELD | (row.fields.start + u32::try_from(index).ok()?)),
+                    place: SchemaNode(FIELD | (row.fields.start + u32::try_from(index).ok()?)),
                     named: true,
                 })
             }
@@ -110,23 +110,23 @@ impl Schema for Builtin {
         }
     }
 
-    fn item(&self, at: Place) -> Place {
-        match known(at).map(|known| known.shape()) {
+    fn item(&self, at: SchemaNode) -> SchemaNode {
+        match table_entry(at).map(|table_entry| table_entry.shape()) {
             Some(Shape::List(inner)) => inside(inner),
-            _ => Place::UNTYPED,
+            _ => SchemaNode::UNTYPED,
         }
     }
 
-    fn key(&self, at: Place, nth: usize) -> Option<&str> {
-        match known(at)? {
-            Known::Field(field) => field.list_map_keys().nth(nth),
+    fn key(&self, at: SchemaNode, nth: usize) -> Option<&str> {
+        match table_entry(at)? {
+            TableEntry::Field(field) => field.list_map_keys().nth(nth),
             _ => None,
         }
     }
 
-    fn key_default(&self, at: Place, key: &str) -> Option<Tree<'_>> {
-        match known(at)? {
-            Known::Field(list) => {
+    fn key_default(&self, at: SchemaNode, key: &str) -> Option<Tree<'_>> {
+        match table_entry(at)? {
+            TableEntry::Field(list) => {
                 let default = list.element()?.field(key)?.default_json()?;
                 Tree::parse(default.as_bytes()).ok()
             }
@@ -258,7 +258,12 @@ mod tests {
 
     #[test]
     fn every_place_of_every_kind_answers() {
-        fn walk(schema: &Builtin, at: Place, of: crate::schema::TypeRef, depth: usize) -> usize {
+        fn walk(
+            schema: &Builtin,
+            at: SchemaNode,
+            of: crate::schema::TypeRef,
+            depth: usize,
+        ) -> usize {
             if depth == 0 {
                 return 0;
             }

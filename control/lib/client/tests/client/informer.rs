@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-type Answer = Response<UnsyncBoxBody<Bytes, io::Error>>;
+type ScriptedResponse = Response<UnsyncBoxBody<Bytes, io::Error>>;
 
 /// Responds to each list with the next scripted one, and hands out the sender of each watch.
 struct Script {
@@ -48,7 +48,7 @@ impl Watch {
     }
 }
 
-fn answer(code: u16, body: &Value) -> Answer {
+fn answer(code: u16, body: &Value) -> ScriptedResponse {
     Response::builder()
         .status(code)
         .body(

@@ -76,7 +76,7 @@ struct Node {
 
 async fn send_heartbeats(
     cluster: Arc<Cluster>,
-    desk: HeartbeatService,
+    service: HeartbeatService,
     node: Arc<Node>,
     start: Instant,
 ) {
@@ -86,10 +86,10 @@ async fn send_heartbeats(
         let next = Instant::now() + EVERY;
         // Every server is a follower, which relays to the leader.
         let send = |_: &str| {
-            let (cluster, desk, name) = (cluster.clone(), desk.clone(), node.name);
+            let (cluster, service, name) = (cluster.clone(), service.clone(), node.name);
             async move {
                 sleep(cluster.round_trips(1.0)).await;
-                let granted = desk.hear(name.to_owned()).await.ok().flatten();
+                let granted = service.hear(name.to_owned()).await.ok().flatten();
                 sleep(cluster.round_trips(1.0)).await;
                 granted.map(|granted| ms(granted.lease_millis))
             }
@@ -103,10 +103,15 @@ async fn send_heartbeats(
 }
 
 /// The writes to the pod: the agent's confirmation, and the controller's fencing delay.
-async fn write_pod(cluster: Arc<Cluster>, desk: HeartbeatService, node: Arc<Node>, start: Instant) {
+async fn write_pod(
+    cluster: Arc<Cluster>,
+    service: HeartbeatService,
+    node: Arc<Node>,
+    start: Instant,
+) {
     loop {
         sleep(SWEEP).await;
-        let wanted = desk.fencing_delay(node.name).unwrap_or_default();
+        let wanted = service.fencing_delay(node.name).unwrap_or_default();
         if wanted > *node.delay.lock() {
             cluster.write().await;
             *node.delay.lock() = wanted;
@@ -118,21 +123,21 @@ async fn write_pod(cluster: Arc<Cluster>, desk: HeartbeatService, node: Arc<Node
     }
 }
 
-async fn sweep(cluster: Arc<Cluster>, desk: HeartbeatService, nodes: Vec<Arc<Node>>) {
+async fn sweep(cluster: Arc<Cluster>, service: HeartbeatService, nodes: Vec<Arc<Node>>) {
     loop {
         sleep(SWEEP).await;
-        NODES.iter().for_each(|name| desk.expect(name));
-        for late in desk.sweep().late {
+        NODES.iter().for_each(|name| service.expect(name));
+        for late in service.sweep().late {
             let is_dead = nodes.iter().any(|n| n.name == late && n.dead.load(SeqCst));
-            let (timeout, connects) = (desk.probe_timeout(&late), cluster.round_trips(1.0));
+            let (timeout, connects) = (service.probe_timeout(&late), cluster.round_trips(1.0));
             let (took, result) = match is_dead || connects > timeout {
                 true => (timeout, ProbeResult::Unanswered),
                 false => (connects, ProbeResult::Opened),
             };
-            let desk = desk.clone();
+            let service = service.clone();
             tokio::spawn(async move {
                 sleep(took).await;
-                desk.knocked(&late, result);
+                service.record_probe(&late, result);
             });
         }
     }
@@ -147,7 +152,7 @@ async fn play(seed: u64, round_trip: Duration, fsync: Duration) -> (Duration, Du
         random: Mutex::new(StdRng::seed_from_u64(seed)),
         term: AtomicU64::new(1),
     });
-    let desk = HeartbeatService::start(cluster.clone(), HeartbeatConfig::default(), None);
+    let service = HeartbeatService::start(cluster.clone(), HeartbeatConfig::default(), None);
     let start = Instant::now();
     let mut tasks = JoinSet::new();
     let nodes = NODES.map(|name| {
@@ -161,19 +166,19 @@ async fn play(seed: u64, round_trip: Duration, fsync: Duration) -> (Duration, Du
         });
         tasks.spawn(send_heartbeats(
             cluster.clone(),
-            desk.clone(),
+            service.clone(),
             node.clone(),
             start,
         ));
         tasks.spawn(write_pod(
             cluster.clone(),
-            desk.clone(),
+            service.clone(),
             node.clone(),
             start,
         ));
         node
     });
-    tasks.spawn(sweep(cluster.clone(), desk.clone(), nodes.to_vec()));
+    tasks.spawn(sweep(cluster.clone(), service.clone(), nodes.to_vec()));
     let runs = |node: &Node| node.pass.holds(BootInstant::at(start.elapsed()));
     // Returns the percentage of the time in which the pods ran.
     let observe = async |time: Duration| {
@@ -182,7 +187,7 @@ async fn play(seed: u64, round_trip: Duration, fsync: Duration) -> (Duration, Du
         while Instant::now() < end {
             sleep(SWEEP).await;
             for node in &nodes {
-                assert_ne!(desk.is_silent(node.name), Some(true), "{case}");
+                assert_ne!(service.is_silent(node.name), Some(true), "{case}");
                 checks += 1;
                 running += usize::from(runs(node));
             }
@@ -204,7 +209,7 @@ async fn play(seed: u64, round_trip: Duration, fsync: Duration) -> (Duration, Du
 
     let (victim, died) = (&nodes[0], Instant::now());
     victim.dead.store(true, SeqCst);
-    while desk.is_silent(victim.name) != Some(true) {
+    while service.is_silent(victim.name) != Some(true) {
         assert!(
             died.elapsed() < STEADY,
             "{case}: the dead node is not found"
@@ -213,7 +218,7 @@ async fn play(seed: u64, round_trip: Duration, fsync: Duration) -> (Duration, Du
     }
     let lost = died.elapsed();
     let delay = *victim.delay.lock();
-    while let Fence::In(left) = desk.fence_with_delay(victim.name, delay).await {
+    while let Fence::In(left) = service.fence_with_delay(victim.name, delay).await {
         sleep(left).await;
     }
     assert!(!runs(victim), "{case}: the pod runs after its fence");

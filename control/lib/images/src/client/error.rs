@@ -230,17 +230,17 @@ fn explain(body: &[u8]) -> (String, String) {
     }
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Answer {
+    enum ErrorBody {
         Oci { errors: Vec<One> },
         Status { reason: String, message: String },
     }
     let (code, message) = match serde_json::from_slice(body) {
-        Ok(Answer::Oci { errors }) => match errors.into_iter().next() {
+        Ok(ErrorBody::Oci { errors }) => match errors.into_iter().next() {
             Some(one) if one.message.is_empty() => (one.code.clone(), one.code),
             Some(one) => (one.code, one.message),
             None => (String::new(), String::new()),
         },
-        Ok(Answer::Status { reason, message }) => (reason, message),
+        Ok(ErrorBody::Status { reason, message }) => (reason, message),
         Err(_) => (String::new(), String::from_utf8_lossy(body).into_owned()),
     };
     // It ends up in the status of pods.

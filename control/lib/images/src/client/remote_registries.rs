@@ -239,7 +239,7 @@ impl Session {
     async fn token(&self, challenge: Challenge, about: &About) -> Result<String, ImageError> {
         /// Some token servers set both fields.
         #[derive(Deserialize)]
-        struct Answer {
+        struct TokenResponse {
             token: Option<String>,
             access_token: Option<String>,
         }
@@ -296,7 +296,7 @@ impl Session {
             };
             return Err(about.refused(status, &body));
         }
-        let answer = serde_json::from_slice::<Answer>(&body).ok();
+        let answer = serde_json::from_slice::<TokenResponse>(&body).ok();
         answer
             .and_then(|answer| answer.token.or(answer.access_token))
             .ok_or_else(|| about.damaged(format!("{realm} responded without a token")))

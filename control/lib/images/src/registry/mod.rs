@@ -11,7 +11,7 @@
 //!
 //! In a cluster, the servers share a [`Catalog`] as the index, and each has a folder of blobs. A
 //! push is acknowledged once a majority of the servers ([`RegistryPeers`] and this one) has its
-//! blobs and the index refers to them. The others fetch them afterwards (`upkeep`), or on demand
+//! blobs and the index refers to them. The others fetch them afterwards (`maintenance`), or on demand
 //! (`copies`). An upload stays on the server where it began, and the other servers forward its
 //! requests (`upload_api`).
 //!
@@ -29,17 +29,17 @@ mod copies;
 mod error;
 mod export;
 mod http;
+mod http_peers;
 mod image_api;
 mod index;
-mod over_http;
+mod maintenance;
 mod peer_api;
+mod peers;
 mod protocol;
 mod prune;
 mod repository;
 mod route;
 mod scrub;
-mod siblings;
-mod upkeep;
 mod upload_api;
 mod uploads;
 mod usage;
@@ -55,13 +55,13 @@ use blobs::{Blobs, blocking};
 use catalog::{Files, Kept};
 use copies::Copies;
 use index::Index;
-use upkeep::Upkeep;
+use maintenance::Maintenance;
 use uploads::Uploads;
 
 pub use catalog::{Catalog, CatalogError, Stored, Swap};
-pub use over_http::{HttpSiblings, SiblingBody};
+pub use http_peers::{HttpPeers, PeerBody};
+pub use peers::{BlobStream, NoPeers, PeerError, RegistryPeers};
 pub use prune::{AutoPruner, PruneError};
-pub use siblings::{BlobStream, NoPeers, RegistryPeers, SiblingError};
 pub use usage::{ImageNames, Usage, UsageError};
 
 /// Manifests that are pushed at one time. Each is held in memory.
@@ -153,7 +153,7 @@ struct Inner {
     index: Arc<Index>,
     /// Permits for concurrent manifest pushes.
     pushes: Semaphore,
-    _upkeep: AbortOnDropHandle<()>,
+    _maintenance: AbortOnDropHandle<()>,
     _scrub: AbortOnDropHandle<()>,
 }
 
@@ -191,7 +191,7 @@ impl Registry {
     }
 
     /// Opens this server's part of a registry whose index is in `catalog` and whose blobs are also on
-    /// `siblings`. If the folder has an index in files, it is moved into the catalogue: before this
+    /// `peers`. If the folder has an index in files, it is moved into the catalogue: before this
     /// returns if there are no peers, otherwise in the background as soon as they can be reached.
     ///
     /// # Errors
@@ -202,9 +202,9 @@ impl Registry {
     pub async fn open_shared(
         dir: &Path,
         catalog: Arc<dyn Catalog>,
-        siblings: Arc<dyn RegistryPeers>,
+        peers: Arc<dyn RegistryPeers>,
     ) -> Result<Self, OpenError> {
-        Self::open_shared_with(dir, catalog, siblings, Limits::default()).await
+        Self::open_shared_with(dir, catalog, peers, Limits::default()).await
     }
 
     /// [`Registry::open_shared`] with other bounds.
@@ -217,13 +217,13 @@ impl Registry {
     pub async fn open_shared_with(
         dir: &Path,
         catalog: Arc<dyn Catalog>,
-        siblings: Arc<dyn RegistryPeers>,
+        peers: Arc<dyn RegistryPeers>,
         limits: Limits,
     ) -> Result<Self, OpenError> {
-        let alone = siblings.list().is_empty();
+        let alone = peers.list().is_empty();
         let folder = dir.to_path_buf();
         let opening = move || {
-            let opened = copies(&folder, limits, siblings);
+            let opened = copies(&folder, limits, peers);
             let kept = catalog::kept(&repositories(&folder));
             Ok(opened.and_then(|copies| Ok((copies, kept?))))
         };
@@ -232,7 +232,7 @@ impl Registry {
         let index = Arc::new(Index::new(catalog.clone(), limits.manifests_max));
         if alone {
             for kept in std::mem::take(&mut kept) {
-                let moved = upkeep::take_over(&index, &copies, &kept).await;
+                let moved = maintenance::take_over(&index, &copies, &kept).await;
                 moved
                     .map_err(std::io::Error::other)
                     .map_err(OpenError::at("move into the shared index", &kept.path))?;
@@ -248,7 +248,7 @@ impl Registry {
         kept: Vec<Kept>,
     ) -> Self {
         let limits = copies.limits;
-        let upkeep = Upkeep {
+        let maintenance = Maintenance {
             index: index.clone(),
             copies: copies.clone(),
             catalog,
@@ -262,7 +262,7 @@ impl Registry {
                 index,
                 pushes: Semaphore::new(limits.uploads_max.min(PUSHES_MAX)),
                 _scrub: AbortOnDropHandle::new(tokio::spawn(scrub)),
-                _upkeep: AbortOnDropHandle::new(tokio::spawn(upkeep.run())),
+                _maintenance: AbortOnDropHandle::new(tokio::spawn(maintenance.run())),
             }),
         }
     }
@@ -274,10 +274,10 @@ impl Registry {
     }
 
     /// The routes through which other servers exchange blobs and forward uploads (below
-    /// `/euston/v1`; [`HttpSiblings`] is the client), to be merged into the API server's router.
+    /// `/euston/v1`; [`HttpPeers`] is the client), to be merged into the API server's router.
     /// `may` decides from a request's extensions whether it comes from a server of the cluster;
     /// others get 403.
-    pub fn sibling_router(
+    pub fn peer_router(
         &self,
         may: impl Fn(&::http::Extensions) -> bool + Send + Sync + 'static,
     ) -> axum::Router {
@@ -292,9 +292,9 @@ fn repositories(dir: &Path) -> PathBuf {
 fn copies(
     dir: &Path,
     limits: Limits,
-    siblings: Arc<dyn RegistryPeers>,
+    peers: Arc<dyn RegistryPeers>,
 ) -> Result<Arc<Copies>, OpenError> {
     let blobs = Blobs::open(&dir.join("blobs").join("sha256"))?;
     let uploads = Uploads::open(&dir.join("uploads"), limits)?;
-    Ok(Arc::new(Copies::new(blobs, uploads, limits, siblings)))
+    Ok(Arc::new(Copies::new(blobs, uploads, limits, peers)))
 }

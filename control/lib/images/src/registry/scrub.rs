@@ -40,7 +40,7 @@ async fn pass(index: &Index, copies: &Arc<Copies>) -> Result<(), String> {
         let size = match copies.blobs.open_blob(&digest).await {
             Ok(Some((_, size))) => size,
             Ok(None) => {
-                // Replaces an unreadable file. If this fails, `upkeep` reports and retries a missing one.
+                // Replaces an unreadable file. If this fails, `maintenance` reports and retries a missing one.
                 let _ = copies.bring(digest).await;
                 0
             }

@@ -72,7 +72,7 @@ pub(super) async fn continue_anywhere(
     // Parsed, so that no other text of the client becomes part of a path.
     let id = uuid::Uuid::try_parse(id).map_err(|_| unknown())?;
     let path = format!("{FORWARDED}/v2/{name}/blobs/uploads/{id}");
-    let sibling = find_server(copies, &path).await.ok_or_else(unknown)?;
+    let peer = find_server(copies, &path).await.ok_or_else(unknown)?;
     let uri = match parts.uri.query() {
         Some(query) => format!("{path}?{query}"),
         None => path,
@@ -81,9 +81,9 @@ pub(super) async fn continue_anywhere(
     let mut request = request.map_err(|e| OciError::bad_query(e.to_string()))?;
     // Not the client's credentials.
     *request.headers_mut() = select(&parts.headers, &[CONTENT_RANGE]);
-    let sent = copies.siblings.send(&sibling, request);
+    let sent = copies.peers.send(&peer, request);
     let mut response = within(FORWARD_MAX, sent).await.map_err(|why| {
-        OciError::unavailable(format!("the upload is on the server {sibling}: {why}"))
+        OciError::unavailable(format!("the upload is on the server {peer}: {why}"))
     })?;
     let relayed = [
         CONTENT_DIGEST,
@@ -100,13 +100,13 @@ pub(super) async fn continue_anywhere(
 
 /// The other server that has the upload at `path`. One that is down has lost its uploads.
 async fn find_server(copies: &Copies, path: &str) -> Option<String> {
-    let ask = |sibling: String| async move {
+    let ask = |peer: String| async move {
         let request = Request::head(path).body(Body::empty()).ok()?;
-        let sent = copies.siblings.send(&sibling, request);
+        let sent = copies.peers.send(&peer, request);
         let response = within(copies.limits.sibling_idle, sent).await.ok()?;
-        (response.status() == StatusCode::NO_CONTENT).then_some(sibling)
+        (response.status() == StatusCode::NO_CONTENT).then_some(peer)
     };
-    let mut answers: FuturesUnordered<_> = copies.siblings.list().into_iter().map(ask).collect();
+    let mut answers: FuturesUnordered<_> = copies.peers.list().into_iter().map(ask).collect();
     while let Some(answer) = answers.next().await {
         if answer.is_some() {
             return answer;

@@ -23,13 +23,13 @@ const MODULE: &[u8] = b"\0asm\x01\0\0\0";
 const COMPONENT: &[u8] = b"\0asm\x0d\0\x01\0";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 
-struct Answer {
+struct CollectedResponse {
     status: StatusCode,
     headers: http::HeaderMap,
     body: Bytes,
 }
 
-impl Answer {
+impl CollectedResponse {
     fn header(&self, name: impl http::header::AsHeaderName) -> &str {
         self.headers.get(name).map_or("", |v| v.to_str().unwrap())
     }
@@ -120,7 +120,7 @@ impl Site {
         path: &str,
         headers: &[(&str, &str)],
         body: impl Into<Body>,
-    ) -> Answer {
+    ) -> CollectedResponse {
         let mut request = Request::builder().method(method).uri(path);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -129,14 +129,14 @@ impl Site {
         let router = next_router(&self.routers, &self.turn, path);
         let response: Response<Body> = router.oneshot(request).await.unwrap();
         let (parts, body) = response.into_parts();
-        Answer {
+        CollectedResponse {
             status: parts.status,
             headers: parts.headers,
             body: body.collect().await.unwrap().to_bytes(),
         }
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    async fn get(&self, path: &str) -> CollectedResponse {
         self.send(Method::GET, path, &[], Body::empty()).await
     }
 
@@ -148,7 +148,12 @@ impl Site {
         digest
     }
 
-    async fn push_manifest(&self, name: &str, reference: &str, manifest: &Value) -> Answer {
+    async fn push_manifest(
+        &self,
+        name: &str,
+        reference: &str,
+        manifest: &Value,
+    ) -> CollectedResponse {
         let path = format!("/v2/{name}/manifests/{reference}");
         let headers = [(CONTENT_TYPE.as_str(), MANIFEST)];
         self.send(Method::PUT, &path, &headers, manifest.to_string())

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
-use euston_images::{Digest, HttpSiblings, Limits, NoPeers, Registry, SiblingBody};
+use euston_images::{Digest, HttpPeers, Limits, NoPeers, PeerBody, Registry};
 use http::{Method, Request, StatusCode};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -293,7 +293,7 @@ async fn only_servers_get_through_the_door_and_only_with_what_they_say_it_is() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open_shared(dir.path(), Memory::new(), Arc::new(NoPeers));
     let registry = registry.await.unwrap();
-    let router = registry.sibling_router(|extensions| extensions.get::<u8>() == Some(&1));
+    let router = registry.peer_router(|extensions| extensions.get::<u8>() == Some(&1));
     let digest = Digest::of(LAYER);
     let path = |hex: &str| format!("/euston/v1/blobs/sha256/{hex}");
     let (right, hex) = (path(&digest.hex()), digest.hex());
@@ -376,7 +376,7 @@ async fn an_index_in_files_of_one_of_several_servers_moves_when_most_have_its_bl
 async fn three_servers_over_http_are_one_registry() {
     let dir = tempfile::tempdir().unwrap();
     let catalog = Memory::new();
-    let client: Client<HttpConnector, SiblingBody> =
+    let client: Client<HttpConnector, PeerBody> =
         Client::builder(TokioExecutor::new()).build_http();
     let mut listeners = Vec::new();
     for _ in 0..3 {
@@ -388,7 +388,7 @@ async fn three_servers_over_http_are_one_registry() {
     for (listener, own) in listeners.into_iter().zip(&urls) {
         let others: Vec<String> = urls.iter().filter(|url| *url != own).cloned().collect();
         let client = client.clone();
-        let siblings = HttpSiblings::new(
+        let peers = HttpPeers::new(
             move || others.clone(),
             move |request| {
                 let client = client.clone();
@@ -396,9 +396,9 @@ async fn three_servers_over_http_are_one_registry() {
             },
         );
         let place = dir.path().join(own.rsplit(':').next().unwrap());
-        let registry = Registry::open_shared(&place, catalog.clone(), Arc::new(siblings));
+        let registry = Registry::open_shared(&place, catalog.clone(), Arc::new(peers));
         let registry = registry.await.unwrap();
-        let router = registry.router().merge(registry.sibling_router(|_| true));
+        let router = registry.router().merge(registry.peer_router(|_| true));
         let serve = tokio::spawn(async move { axum::serve(listener, router).await });
         servers.push((place, serve, registry));
     }

@@ -6,7 +6,9 @@ use axum::body::Body;
 use euston_images::{Digest, Limits};
 use http::{Method, Request, StatusCode};
 
-use crate::support::{Answer, Cluster, Fault, get, manifest, post_blob, push, put_manifest};
+use crate::support::{
+    Cluster, CollectedResponse, Fault, get, manifest, post_blob, push, put_manifest,
+};
 
 fn limits() -> Limits {
     Limits {
@@ -22,7 +24,7 @@ async fn call(
     path: &str,
     range: &str,
     body: &'static str,
-) -> Answer {
+) -> CollectedResponse {
     let mut request = Request::builder().method(method).uri(path);
     if !range.is_empty() {
         request = request.header("content-range", range);

@@ -51,7 +51,7 @@ const PLACE_FILE: &str = "member.json";
 /// The stored membership. It is written last, so its presence means that the join is complete.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Place {
+struct StoredMembership {
     name: String,
     peer_url: String,
     cluster_id: GroupId,
@@ -119,7 +119,7 @@ pub async fn join_server(join: &ServerJoin) -> Result<JoinedServer, JoinError> {
     }
     let authority =
         Authority::import_with_history(&join.dir, &answer.ca, &answer.ca_key, &answer.ca_history)?;
-    let place = Place {
+    let place = StoredMembership {
         name: join.name.clone(),
         peer_url: join.peer_url.clone(),
         cluster_id: answer.cluster_id,
@@ -135,12 +135,12 @@ pub async fn join_server(join: &ServerJoin) -> Result<JoinedServer, JoinError> {
     })
 }
 
-fn load(join: &ServerJoin) -> Result<Option<Place>, JoinError> {
+fn load(join: &ServerJoin) -> Result<Option<StoredMembership>, JoinError> {
     let path = join.dir.join(PLACE_FILE);
     let Some(text) = files::read(&path)? else {
         return Ok(None);
     };
-    let place: Place = serde_json::from_str(&text)
+    let place: StoredMembership = serde_json::from_str(&text)
         .map_err(|e| JoinError::Answer(format!("{} is damaged: {e}", path.display())))?;
     if (&place.name, &place.peer_url) != (&join.name, &join.peer_url) {
         return Err(JoinError::OtherData {
@@ -155,7 +155,7 @@ fn load(join: &ServerJoin) -> Result<Option<Place>, JoinError> {
     Ok(Some(place))
 }
 
-fn save(dir: &Path, place: &Place) -> Result<(), JoinError> {
+fn save(dir: &Path, place: &StoredMembership) -> Result<(), JoinError> {
     let text = serde_json::to_string_pretty(place)
         .map_err(|e| JoinError::Answer(format!("cannot store the membership: {e}")))?;
     Ok(files::write(

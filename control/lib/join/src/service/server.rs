@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 
 use super::{Inner, from, read};
 use crate::group::{GroupError, GroupId};
-use crate::plan::{self, Place};
+use crate::plan::{self, MemberState};
 use crate::refusal::{Refusal, Result};
 use crate::token::Role;
 use crate::wire::{ServerRequest, ServerResponse};
@@ -62,15 +62,15 @@ async fn take_place(inner: &Inner, name: &str, peer_url: &str) -> Result<GroupId
     let _one_at_a_time = inner.places.lock().await;
     let members = inner.group.members().await?;
     match plan::place(name, peer_url, &members)? {
-        Place::Waiting(id) => Ok(id),
-        Place::New => match inner.group.add_learner(peer_url).await {
+        MemberState::Waiting(id) => Ok(id),
+        MemberState::New => match inner.group.add_learner(peer_url).await {
             Ok(member) => Ok(member.id),
             // It may have asked another server at the same moment.
             Err(GroupError::Refused(why)) => {
                 let members = inner.group.members().await?;
                 match plan::place(name, peer_url, &members)? {
-                    Place::Waiting(id) => Ok(id),
-                    Place::New => Err(Refusal::conflict(why)),
+                    MemberState::Waiting(id) => Ok(id),
+                    MemberState::New => Err(Refusal::conflict(why)),
                 }
             }
             Err(e) => Err(e.into()),

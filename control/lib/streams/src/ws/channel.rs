@@ -31,7 +31,7 @@ impl Form {
 
 /// A decoded client message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Said {
+pub(crate) enum ClientMessage {
     /// Bytes for a channel.
     Data(u8, Bytes),
     /// The end of a channel (v5).
@@ -58,16 +58,20 @@ pub(crate) enum BadMessage {
 ///
 /// # Errors
 /// See [`BadMessage`].
-pub(crate) fn decode(form: Form, closes: bool, mut message: Bytes) -> Result<Said, BadMessage> {
+pub(crate) fn decode(
+    form: Form,
+    closes: bool,
+    mut message: Bytes,
+) -> Result<ClientMessage, BadMessage> {
     let Some(&first) = message.first() else {
-        return Ok(Said::Nothing);
+        return Ok(ClientMessage::Nothing);
     };
     match form {
         Form::Binary if closes && first == CLOSE => match message[..] {
-            [_, channel] => Ok(Said::Close(channel)),
+            [_, channel] => Ok(ClientMessage::Close(channel)),
             _ => Err(BadMessage::Close(message.len())),
         },
-        Form::Binary => Ok(Said::Data(first, message.split_off(1))),
+        Form::Binary => Ok(ClientMessage::Data(first, message.split_off(1))),
         Form::Base64 => {
             if !first.is_ascii_digit() {
                 return Err(BadMessage::Channel(char::from(first)));
@@ -75,10 +79,10 @@ pub(crate) fn decode(form: Form, closes: bool, mut message: Bytes) -> Result<Sai
             let bytes = STANDARD
                 .decode(&message[1..])
                 .map_err(|error| BadMessage::Base64(error.to_string()))?;
-            Ok(Said::Data(first - b'0', bytes.into()))
+            Ok(ClientMessage::Data(first - b'0', bytes.into()))
         }
         // These forms are one-way, so client messages are ignored.
-        Form::Plain | Form::PlainBase64 => Ok(Said::Nothing),
+        Form::Plain | Form::PlainBase64 => Ok(ClientMessage::Nothing),
     }
 }
 
@@ -106,22 +110,22 @@ pub(crate) fn encode(form: Form, channel: u8, bytes: &[u8]) -> Bytes {
 mod tests {
     use super::*;
 
-    fn data(channel: u8, bytes: &'static [u8]) -> Result<Said, BadMessage> {
-        Ok(Said::Data(channel, Bytes::from_static(bytes)))
+    fn data(channel: u8, bytes: &'static [u8]) -> Result<ClientMessage, BadMessage> {
+        Ok(ClientMessage::Data(channel, Bytes::from_static(bytes)))
     }
 
     #[test]
     fn messages_are_read_in_every_form() {
         use Form::{Base64, Binary};
         for (form, closes, message, expect) in [
-            (Binary, true, &b""[..], Ok(Said::Nothing)),
+            (Binary, true, &b""[..], Ok(ClientMessage::Nothing)),
             (Binary, true, b"\0abc", data(0, b"abc")),
             (Binary, true, b"\x04", data(4, b"")),
-            (Binary, true, b"\xff\0", Ok(Said::Close(0))),
+            (Binary, true, b"\xff\0", Ok(ClientMessage::Close(0))),
             (Binary, true, b"\xff", Err(BadMessage::Close(1))),
             (Binary, true, b"\xff\0\0", Err(BadMessage::Close(3))),
             (Binary, false, b"\xff\0", data(255, b"\0")),
-            (Base64, false, b"", Ok(Said::Nothing)),
+            (Base64, false, b"", Ok(ClientMessage::Nothing)),
             (Base64, false, b"0YWJj", data(0, b"abc")),
             (Base64, false, b"4", data(4, b"")),
             (Base64, false, b"\0YWJj", Err(BadMessage::Channel('\0'))),
@@ -143,7 +147,7 @@ mod tests {
             for bytes in [&b""[..], b"a", b"ab", b"abc", &[0xff; 300]] {
                 let message = encode(form, 3, bytes);
                 let said = decode(form, true, message).unwrap();
-                assert_eq!(said, Said::Data(3, Bytes::copy_from_slice(bytes)));
+                assert_eq!(said, ClientMessage::Data(3, Bytes::copy_from_slice(bytes)));
             }
         }
         assert_eq!(&encode(Form::Plain, 0, b"abc")[..], b"abc");

@@ -10,7 +10,7 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error as WsError, Message, Utf8Bytes, error::CapacityError};
 use tokio_util::sync::CancellationToken;
 
-use super::channel::{self, BadMessage, Form, Said};
+use super::channel::{self, BadMessage, ClientMessage, Form};
 use crate::alive::{Activity, IDLE_MAX, LINGER, PING_EVERY};
 use crate::mux::{self, Filler, Inbox, Out, Outbox};
 
@@ -212,13 +212,13 @@ async fn reading(
         };
         activity.note();
         match channel::decode(dialect.form, dialect.closes, bytes)? {
-            Said::Nothing => {}
-            Said::Data(channel, bytes) => {
+            ClientMessage::Nothing => {}
+            ClientMessage::Data(channel, bytes) => {
                 if let Some(Some(filler)) = fillers.get(usize::from(channel)) {
                     filler.fill(bytes).await;
                 }
             }
-            Said::Close(channel) => {
+            ClientMessage::Close(channel) => {
                 let filler = fillers.get_mut(usize::from(channel));
                 if let Some(filler) = filler.and_then(Option::take) {
                     filler.end();

@@ -4,7 +4,7 @@ use std::io::{Cursor, Read, Result, Write};
 
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocket};
 
-use super::channel::{Form, Said, decode, encode};
+use super::channel::{ClientMessage, Form, decode, encode};
 use super::{MESSAGE_BYTES_MAX, config};
 
 /// A socket that yields the client's bytes and discards writes.
@@ -41,9 +41,12 @@ pub fn websocket_frames(data: &[u8]) {
         let message = message.into_data();
         assert!(message.len() <= MESSAGE_BYTES_MAX);
         for closes in [false, true] {
-            if let Ok(Said::Data(channel, bytes)) = decode(form, closes, message.clone()) {
+            if let Ok(ClientMessage::Data(channel, bytes)) = decode(form, closes, message.clone()) {
                 let again = encode(form, channel, &bytes);
-                assert_eq!(decode(form, closes, again), Ok(Said::Data(channel, bytes)));
+                assert_eq!(
+                    decode(form, closes, again),
+                    Ok(ClientMessage::Data(channel, bytes))
+                );
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::node::Reply;
 use crate::node::frame::Proposal;
 use crate::node::reads::Waiting;
 use crate::node::sim::Planted;
-use crate::node::sim::history::{Asked, Operation, Told};
+use crate::node::sim::history::{ClientRequest, ClientResponse, Operation};
 use crate::txn::{Compare, CompareOp, RangeRequest, Txn};
 use crate::watch::Watcher;
 
@@ -57,21 +57,21 @@ impl World {
         let value = format!("v{}", self.values);
         let seen = self.clients[at].seen.get(&key).copied().unwrap_or(0);
         let asked = match self.random.random_range(0..3) {
-            0 => Asked::Put { key, value },
-            1 => Asked::Swap { key, seen, value },
-            _ => Asked::Read { key },
+            0 => ClientRequest::Put { key, value },
+            1 => ClientRequest::Swap { key, seen, value },
+            _ => ClientRequest::Read { key },
         };
         if !self.is_up(id) {
             return;
         }
         let life = self.nodes[&id].life;
         let mut txn = match &asked {
-            Asked::Put { key, value } | Asked::Swap { key, value, .. } => {
+            ClientRequest::Put { key, value } | ClientRequest::Swap { key, value, .. } => {
                 Some(Txn::put(key.clone(), value.clone()))
             }
-            Asked::Read { .. } => None,
+            ClientRequest::Read { .. } => None,
         };
-        if let (Some(txn), Asked::Swap { key, seen, .. }) = (&mut txn, &asked) {
+        if let (Some(txn), ClientRequest::Swap { key, seen, .. }) = (&mut txn, &asked) {
             txn.compare = vec![Compare::mod_revision(key.clone(), CompareOp::Equal, *seen)];
         }
         let answering = match txn {
@@ -111,11 +111,15 @@ impl World {
         let told = match &mut answering {
             Answering::Write(answer) => match answer.try_recv() {
                 Ok(Ok(Outcome::Txn(Ok(response)))) if response.succeeded => {
-                    Some(Told::Wrote(response.revision))
+                    Some(ClientResponse::Wrote(response.revision))
                 }
-                Ok(Ok(Outcome::Txn(Ok(response)))) => Some(Told::Differs(response.revision)),
-                Ok(Err(error)) if !error.outcome_unknown() => Some(Told::Failed),
-                Ok(Err(_)) | Err(oneshot::error::TryRecvError::Closed) => Some(Told::Unknown),
+                Ok(Ok(Outcome::Txn(Ok(response)))) => {
+                    Some(ClientResponse::Differs(response.revision))
+                }
+                Ok(Err(error)) if !error.outcome_unknown() => Some(ClientResponse::Failed),
+                Ok(Err(_)) | Err(oneshot::error::TryRecvError::Closed) => {
+                    Some(ClientResponse::Unknown)
+                }
                 Ok(Ok(other)) => {
                     self.fail(format!("a write was answered with {other:?}"));
                     None
@@ -124,21 +128,26 @@ impl World {
             },
             Answering::Read(id, life, answer) => match answer.try_recv() {
                 Ok(Ok(_)) => Some(self.read(*id, *life, &asked)),
-                Ok(Err(_)) | Err(oneshot::error::TryRecvError::Closed) => Some(Told::Unknown),
+                Ok(Err(_)) | Err(oneshot::error::TryRecvError::Closed) => {
+                    Some(ClientResponse::Unknown)
+                }
                 Err(oneshot::error::TryRecvError::Empty) => None,
             },
         };
-        let told = told.or_else(|| (self.now - began > PATIENCE).then_some(Told::Unknown));
+        let told =
+            told.or_else(|| (self.now - began > PATIENCE).then_some(ClientResponse::Unknown));
         let Some(told) = told else {
             self.clients[at].asked = Some((asked, began, answering));
             return;
         };
-        if HEALED.contains(&began) && matches!(told, Told::Unknown | Told::Failed) {
+        if HEALED.contains(&began)
+            && matches!(told, ClientResponse::Unknown | ClientResponse::Failed)
+        {
             self.fail(format!(
                 "what was asked at {began} ms, long after all was healed, was not answered: {asked:?}, {told:?}"
             ));
         }
-        if let (Asked::Read { key }, Told::Found(found, _)) = (&asked, &told) {
+        if let (ClientRequest::Read { key }, ClientResponse::Found(found, _)) = (&asked, &told) {
             let revision = found.as_ref().map_or(0, |(_, revision)| *revision);
             self.clients[at].seen.insert(key.clone(), revision);
         }
@@ -151,9 +160,9 @@ impl World {
     }
 
     /// Reads a member's state after it has confirmed the read.
-    fn read(&self, id: u64, life: u64, asked: &Asked) -> Told {
-        let Asked::Read { key } = asked else {
-            return Told::Unknown;
+    fn read(&self, id: u64, life: u64, asked: &ClientRequest) -> ClientResponse {
+        let ClientRequest::Read { key } = asked else {
+            return ClientResponse::Unknown;
         };
         let Some(running) = self
             .nodes
@@ -161,7 +170,7 @@ impl World {
             .filter(|node| node.life == life)
             .and_then(|node| node.running.as_ref())
         else {
-            return Told::Unknown;
+            return ClientResponse::Unknown;
         };
         let request = RangeRequest::new(KeyRange::key(key.clone()));
         match running.shared.state.read().range(&request) {
@@ -172,9 +181,9 @@ impl World {
                         kv.mod_revision,
                     )
                 });
-                Told::Found(found, response.revision)
+                ClientResponse::Found(found, response.revision)
             }
-            Err(_) => Told::Unknown,
+            Err(_) => ClientResponse::Unknown,
         }
     }
 

@@ -8,7 +8,7 @@ use crate::command::Command;
 use crate::error::Error;
 use crate::mvcc::Outcome;
 use crate::node::Reply;
-use crate::node::frame::{Answer, Proposal, Question};
+use crate::node::frame::{LeaderQuery, LeaderResponse, Proposal};
 
 /// The minimum TTL, which is of the same order as detecting a dead leader.
 const TTL_SECONDS: i64 = 2;
@@ -21,7 +21,7 @@ pub(super) struct Holder {
     /// Until then it must live; `None` before it is known to have been granted.
     lives_until: Option<u64>,
     granting: Option<(u64, oneshot::Receiver<Result<Outcome, Error>>)>,
-    renewing: Option<(u64, oneshot::Receiver<Result<Answer, Error>>)>,
+    renewing: Option<(u64, oneshot::Receiver<Result<LeaderResponse, Error>>)>,
 }
 
 impl World {
@@ -54,7 +54,7 @@ impl World {
                 Ok(())
             });
         } else if self.random.random_bool(0.3) {
-            let question = Question::KeepAlive(self.holder.lease);
+            let question = LeaderQuery::KeepAlive(self.holder.lease);
             let (reply, answer) = oneshot::channel();
             self.holder.renewing = Some((self.now, answer));
             self.drive(id, |core| {
@@ -83,13 +83,13 @@ impl World {
             return;
         };
         match answer.try_recv() {
-            Ok(Ok(Answer::Remaining(_))) => {
+            Ok(Ok(LeaderResponse::Remaining(_))) => {
                 // Unless it expired while the response was in flight.
                 if let Some(until) = &mut self.holder.lives_until {
                     *until = (*until).max(asked + TTL);
                 }
             }
-            Ok(Ok(Answer::NotFound)) => self.lease_ended("a leader does not know it"),
+            Ok(Ok(LeaderResponse::NotFound)) => self.lease_ended("a leader does not know it"),
             Err(oneshot::error::TryRecvError::Empty) if self.now - asked < PATIENCE => {
                 self.holder.renewing = Some((asked, answer));
             }

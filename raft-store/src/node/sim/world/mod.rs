@@ -20,7 +20,7 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::oneshot;
 
 use super::disk::{Image, SimDisk, install};
-use super::history::{Asked, Operation};
+use super::history::{ClientRequest, Operation};
 use super::{Faults, Planted};
 use crate::error::{Error, StopCause};
 use crate::kv::{Event, Revision};
@@ -129,7 +129,7 @@ enum Happening {
 }
 
 struct Client {
-    asked: Option<(Asked, u64, Answering)>,
+    asked: Option<(ClientRequest, u64, Answering)>,
     /// The revision last seen of each key, for swaps.
     seen: BTreeMap<String, Revision>,
     watch: Option<(u64, u64, Watcher)>,

@@ -9,7 +9,7 @@ use super::{CLIENTS, Sent, World};
 use crate::member::DiskSpace;
 use crate::mvcc::State;
 use crate::node::frame::Frame;
-use crate::node::sim::history::{self, Operation, Told};
+use crate::node::sim::history::{self, ClientResponse, Operation};
 
 impl World {
     fn newest(&self) -> Option<u64> {
@@ -110,7 +110,7 @@ impl World {
                     began,
                     ended: u64::MAX,
                     asked,
-                    told: Told::Unknown,
+                    told: ClientResponse::Unknown,
                 });
             }
         }

@@ -97,7 +97,7 @@ pub(in crate::node) fn seeds() -> [Vec<u8>; 2] {
     );
     let compacted = (
         COMPACTED.into(),
-        Place::encode(Place {
+        HistoryPosition::encode(HistoryPosition {
             revision: 1,
             step: 0,
         }),

@@ -2,7 +2,7 @@
 //!
 //! | bucket | an entry's key | its value |
 //! | --- | --- | --- |
-//! | `key` | [`Place`] in history | what a write made of a key. Of those up to the compaction point, the last one of each key that lived on |
+//! | `key` | [`HistoryPosition`] in history | what a write made of a key. Of those up to the compaction point, the last one of each key that lived on |
 //! | `lease` | u64 id | a lease |
 //! | `meta` | a name | how far history is compacted, as a place |
 //!
@@ -53,7 +53,7 @@ const BUCKETS: [&str; 10] = [
 const COMPACTED: &str = "finishedCompactRev";
 const COMPACTING: &str = "scheduledCompactRev";
 
-/// The suffix of a deletion's [`Place`].
+/// The suffix of a deletion's [`HistoryPosition`].
 const DELETED: u8 = b't';
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -82,13 +82,13 @@ struct Lease {
 
 /// Where a change is in history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct HistoryPosition {
     revision: Revision,
     /// Which change of its transaction it is, from 0 on.
     step: u64,
 }
 
-impl Place {
+impl HistoryPosition {
     fn encode(self) -> Vec<u8> {
         let (revision, step) = (self.revision.to_be_bytes(), self.step.to_be_bytes());
         [&revision[..], b"_", &step].concat()
@@ -130,7 +130,10 @@ pub(super) fn write(state: &State, out: &mut impl Write) -> io::Result<()> {
     let meta: Vec<Entry> = (state.compacted() > 0)
         .then(|| {
             let revision = state.compacted();
-            (COMPACTED.into(), Place { revision, step: 0 }.encode())
+            (
+                COMPACTED.into(),
+                HistoryPosition { revision, step: 0 }.encode(),
+            )
         })
         .into_iter()
         .collect();
@@ -173,7 +176,7 @@ fn since(state: &State) -> impl Iterator<Item = Entry> {
             .map(move |(step, edit)| match Change::from(edit) {
                 Change::Put(kv) => put(step, kv),
                 Change::Delete(key) => {
-                    let mut place = Place { revision, step }.encode();
+                    let mut place = HistoryPosition { revision, step }.encode();
                     place.push(DELETED);
                     let kv = KeyValue {
                         key,
@@ -195,7 +198,10 @@ fn put(step: u64, kv: kv::KeyValue) -> Entry {
         value: kv.value,
         lease: kv.lease,
     };
-    (Place { revision, step }.encode(), kv.encode_to_vec())
+    (
+        HistoryPosition { revision, step }.encode(),
+        kv.encode_to_vec(),
+    )
 }
 
 /// Reads a database of so many bytes.
@@ -204,7 +210,7 @@ pub(super) fn read(input: impl Read + Seek, bytes: u64) -> Result<State, Unreada
     let mut compacted = 0;
     database.visit(META, &mut |key, value| {
         if [COMPACTED, COMPACTING].map(str::as_bytes).contains(&key) {
-            compacted = compacted.max(Place::decode(value)?.0.revision);
+            compacted = compacted.max(HistoryPosition::decode(value)?.0.revision);
         }
         Ok(())
     })?;
@@ -233,14 +239,14 @@ struct History {
     next: Revision,
     /// The keys as they are at the compaction point, until it has been passed.
     base: BTreeMap<Bytes, kv::KeyValue>,
-    last: Option<Place>,
+    last: Option<HistoryPosition>,
     /// Those of the last revision.
     changes: Vec<Change>,
 }
 
 impl History {
     fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), String> {
-        let (place, deleted) = Place::decode(key)?;
+        let (place, deleted) = HistoryPosition::decode(key)?;
         if self.last.is_some_and(|last| place <= last) {
             return Err(format!("{place:?} comes after {:?}", self.last));
         }
@@ -266,7 +272,7 @@ impl History {
 
     fn end_revision(&mut self) -> Result<(), String> {
         let changes = std::mem::take(&mut self.changes);
-        let Some(Place { revision, .. }) = self.last else {
+        let Some(HistoryPosition { revision, .. }) = self.last else {
             return Ok(());
         };
         if revision <= self.compacted {

@@ -104,7 +104,7 @@ fn a_compaction_that_etcd_had_not_finished_is_taken_for_done() {
     };
     let begun = (
         COMPACTING.into(),
-        Place {
+        HistoryPosition {
             revision: 3,
             step: 0,
         }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Seen {
+struct PartialPod {
     metadata: Meta,
     spec: Spec,
     status: PodStatus,
@@ -48,7 +48,7 @@ impl From<Named> for Container {
 
 /// A partial pod with the same table row as the stored one, or `None` if that cannot be decoded.
 pub(super) fn sketch(json: &[u8]) -> Option<Pod> {
-    let Seen {
+    let PartialPod {
         metadata,
         spec,
         status,

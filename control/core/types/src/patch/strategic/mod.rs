@@ -25,7 +25,7 @@ mod schema;
 
 use serde_json::{Map, Value};
 
-use self::schema::Known;
+use self::schema::KeySchema;
 use super::PatchError;
 use super::go_format::{go_format, kind};
 use crate::schema::{TypeId, types};
@@ -50,7 +50,7 @@ pub fn strategic_merge(original: Value, patch: &[u8], of: TypeId) -> Result<Valu
         Value::Object(map) => map,
         _ => Map::new(),
     };
-    let known = Known::Fields(types().get(of));
+    let known = KeySchema::Fields(types().get(of));
     let merged = merge_object(original, patch, known).map_err(Fault::into_error)?;
     Ok(Value::Object(merged))
 }
@@ -126,7 +126,7 @@ impl Fault {
 fn merge_object(
     mut original: Map<String, Value>,
     mut patch: Map<String, Value>,
-    known: Known,
+    known: KeySchema,
 ) -> Result<Map<String, Value>, Fault> {
     match patch.get(PATCH).map(Value::as_str) {
         None => {}
@@ -204,7 +204,7 @@ fn retain_keys(
 fn order_lists(
     original: &mut Map<String, Value>,
     patch: &mut Map<String, Value>,
-    known: Known,
+    known: KeySchema,
 ) -> Result<(), Fault> {
     for (name, directive) in take_prefixed(patch, ORDER) {
         let field = known.field(&name);

@@ -4,7 +4,7 @@ use crate::schema::{FieldRef, PatchStrategy, Shape, TypeRef, types};
 
 /// What is known about the keys of an object.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Known {
+pub(super) enum KeySchema {
     /// They are the fields of a type.
     Fields(TypeRef),
     /// They are free, and every value has this shape.
@@ -17,44 +17,44 @@ pub(super) enum Known {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Field {
     /// About the keys of the value, or of the items of a list.
-    pub(super) known: Known,
+    pub(super) known: KeySchema,
     row: Option<FieldRef>,
 }
 
-impl Known {
+impl KeySchema {
     /// Looks up a key of such an object. Unknown fields are left for the decoder to report.
     pub(super) fn field(self, name: &str) -> Field {
         match self {
-            Known::Fields(of) => match of.field(name) {
+            KeySchema::Fields(of) => match of.field(name) {
                 Some(row) => Field {
                     known: inside(row.shape()),
                     row: Some(row),
                 },
                 None => Field {
-                    known: Known::Nothing,
+                    known: KeySchema::Nothing,
                     row: None,
                 },
             },
-            Known::Values(shape) => Field {
+            KeySchema::Values(shape) => Field {
                 known: inside(shape),
                 row: None,
             },
-            Known::Nothing => Field {
-                known: Known::Nothing,
+            KeySchema::Nothing => Field {
+                known: KeySchema::Nothing,
                 row: None,
             },
         }
     }
 }
 
-fn inside(shape: Shape) -> Known {
+fn inside(shape: Shape) -> KeySchema {
     match shape {
-        Shape::Scalar(_) => Known::Nothing,
-        Shape::Struct(id) => Known::Fields(types().get(id)),
-        Shape::Map(values) => Known::Values(values.shape()),
+        Shape::Scalar(_) => KeySchema::Nothing,
+        Shape::Struct(id) => KeySchema::Fields(types().get(id)),
+        Shape::Map(values) => KeySchema::Values(values.shape()),
         Shape::List(items) => match items.shape() {
-            Shape::Struct(id) => Known::Fields(types().get(id)),
-            _ => Known::Nothing,
+            Shape::Struct(id) => KeySchema::Fields(types().get(id)),
+            _ => KeySchema::Nothing,
         },
     }
 }

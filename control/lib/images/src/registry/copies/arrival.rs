@@ -17,7 +17,7 @@ use super::search::{Effort, Holder, Missing};
 use super::{Copies, within};
 use crate::Digest;
 use crate::registry::blobs::READ_BYTES;
-use crate::registry::siblings::SiblingError;
+use crate::registry::peers::PeerError;
 
 /// The tail of a blob that is withheld from readers until the digest is verified. A corrupt blob is
 /// thus never delivered in full, and a blob up to this size is verified before any of it is sent.
@@ -167,9 +167,9 @@ impl Copies {
             match self.copy(&holder, digest, attempt, state).await {
                 Ok(()) => return Ok(Some(attempt)),
                 Err(why) => {
-                    let sibling = &holder.sibling;
-                    tracing::warn!(%sibling, %digest, %why, "a blob could not be copied from another server");
-                    search.failed(sibling, &why);
+                    let peer = &holder.peer;
+                    tracing::warn!(%peer, %digest, %why, "a blob could not be copied from another server");
+                    search.failed(peer, &why);
                 }
             }
             attempt += 1;
@@ -182,17 +182,17 @@ impl Copies {
         digest: Digest,
         attempt: u32,
         state: &watch::Sender<Arrival>,
-    ) -> Result<(), SiblingError> {
-        let disk = |e: io::Error| SiblingError::new(format!("this server's disk: {e}"));
+    ) -> Result<(), PeerError> {
+        let disk = |e: io::Error| PeerError::new(format!("this server's disk: {e}"));
         let idle = self.limits.sibling_idle;
-        let asked = self.siblings.fetch(&holder.sibling, digest);
+        let asked = self.peers.fetch(&holder.peer, digest);
         let Some((size, mut content)) = within(idle, asked).await? else {
-            return Err(SiblingError::new("it does not have the blob any more"));
+            return Err(PeerError::new("it does not have the blob any more"));
         };
         let max = self.limits.content_bytes_max();
         if size > max {
             let why = format!("it has {size} bytes for the blob, which may have {max}");
-            return Err(SiblingError::new(why));
+            return Err(PeerError::new(why));
         }
         let mut upload = self.uploads.scratch().await.map_err(disk)?;
         let path = Arc::new(upload.path().to_path_buf());
@@ -212,12 +212,12 @@ impl Copies {
                 Ok(None) => break,
                 Err(_) => {
                     let why = format!("it stopped after {written} of {size} bytes");
-                    return Err(SiblingError::new(why));
+                    return Err(PeerError::new(why));
                 }
             };
             if written + chunk.len() as u64 > size {
                 let why = format!("it sent more than the {size} bytes that it announced");
-                return Err(SiblingError::new(why));
+                return Err(PeerError::new(why));
             }
             upload.write(&chunk).await.map_err(disk)?;
             upload.flush().await.map_err(disk)?;
@@ -226,7 +226,7 @@ impl Copies {
         let (file, found) = upload.finish().await.map_err(disk)?;
         if found != digest {
             let why = format!("it sent {written} of {size} bytes, whose digest is {found}");
-            return Err(SiblingError::new(why));
+            return Err(PeerError::new(why));
         }
         self.blobs.adopt(file, digest).await.map_err(disk)
     }

@@ -17,7 +17,7 @@ pub(super) use spread::TooFew;
 
 use super::Limits;
 use super::blobs::Blobs;
-use super::siblings::{RegistryPeers, SiblingError};
+use super::peers::{PeerError, RegistryPeers};
 use super::uploads::Uploads;
 use crate::Digest;
 use arrival::Arrival;
@@ -31,7 +31,7 @@ pub(super) struct Copies {
     pub(super) blobs: Blobs,
     pub(super) uploads: Uploads,
     pub(super) limits: Limits,
-    pub(super) siblings: Arc<dyn RegistryPeers>,
+    pub(super) peers: Arc<dyn RegistryPeers>,
     /// The blobs that the index referred to when it was last read. If one is not found, a server
     /// that has it is down.
     referenced: RwLock<Arc<HashSet<Digest>>>,
@@ -45,13 +45,13 @@ impl Copies {
         blobs: Blobs,
         uploads: Uploads,
         limits: Limits,
-        siblings: Arc<dyn RegistryPeers>,
+        peers: Arc<dyn RegistryPeers>,
     ) -> Self {
         Self {
             blobs,
             uploads,
             limits,
-            siblings,
+            peers,
             referenced: RwLock::default(),
             arriving: Mutex::default(),
             transfers: Semaphore::new(TRANSFERS_MAX),
@@ -102,11 +102,11 @@ impl Copies {
 /// Awaits another server's response, with a timeout.
 pub(super) async fn within<T>(
     limit: Duration,
-    request: impl Future<Output = Result<T, SiblingError>>,
-) -> Result<T, SiblingError> {
+    request: impl Future<Output = Result<T, PeerError>>,
+) -> Result<T, PeerError> {
     tokio::time::timeout(limit, request)
         .await
-        .unwrap_or_else(|_| Err(SiblingError::new(format!("no response within {limit:?}"))))
+        .unwrap_or_else(|_| Err(PeerError::new(format!("no response within {limit:?}"))))
 }
 
 /// How many of `servers` have to have a blob.

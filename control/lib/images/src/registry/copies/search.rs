@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::{Copies, majority, within};
 use crate::Digest;
-use crate::registry::siblings::SiblingError;
+use crate::registry::peers::PeerError;
 
 /// Why a blob was not found.
 #[derive(Clone, Debug)]
@@ -69,16 +69,16 @@ impl Tally {
 
 /// A server that has the blob.
 pub(in crate::registry) struct Holder {
-    pub(super) sibling: String,
+    pub(super) peer: String,
     pub(in crate::registry) size: u64,
 }
 
-type Answer = (String, Result<Option<u64>, SiblingError>);
+type PeerResponse = (String, Result<Option<u64>, PeerError>);
 
 /// A search in progress on all other servers.
 pub(super) struct Search {
     /// Tasks, so that the requests proceed while the caller fetches from a server that has responded.
-    asked: JoinSet<Answer>,
+    asked: JoinSet<PeerResponse>,
     tally: Tally,
     /// How long to wait for remaining responses that are unlikely to matter.
     patience: Duration,
@@ -87,22 +87,22 @@ pub(super) struct Search {
 impl Copies {
     /// Queries all other servers concurrently for a blob that this one lacks.
     pub(super) fn search(&self, digest: Digest, effort: Effort) -> Search {
-        let siblings = self.siblings.list();
+        let peers = self.peers.list();
         let tally = Tally {
-            servers: siblings.len() + 1,
+            servers: peers.len() + 1,
             without: 1,
             failed: Vec::new(),
             referenced: effort == Effort::All && self.is_referenced(&digest),
         };
-        let ask = |sibling: String| {
-            let (peers, limit) = (self.siblings.clone(), self.limits.sibling_idle);
+        let ask = |peer: String| {
+            let (peers, limit) = (self.peers.clone(), self.limits.sibling_idle);
             async move {
-                let answer = within(limit, peers.has(&sibling, digest)).await;
-                (sibling, answer)
+                let answer = within(limit, peers.has(&peer, digest)).await;
+                (peer, answer)
             }
         };
         Search {
-            asked: siblings.into_iter().map(ask).collect(),
+            asked: peers.into_iter().map(ask).collect(),
             tally,
             patience: match effort {
                 Effort::All => self.limits.sibling_idle,
@@ -125,9 +125,9 @@ impl Search {
                 },
             };
             match answer {
-                Some(Ok((sibling, Ok(Some(size))))) => return Ok(Holder { sibling, size }),
+                Some(Ok((peer, Ok(Some(size))))) => return Ok(Holder { peer, size }),
                 Some(Ok((_, Ok(None)))) => self.tally.without += 1,
-                Some(Ok((sibling, Err(e)))) => self.failed(&sibling, &e),
+                Some(Ok((peer, Err(e)))) => self.failed(&peer, &e),
                 Some(Err(panic)) => self.tally.failed.push(panic.to_string()),
                 None => {}
             }
@@ -135,8 +135,8 @@ impl Search {
     }
 
     /// Records that a server failed to send a blob that it has.
-    pub(super) fn failed(&mut self, sibling: &str, why: &SiblingError) {
-        self.tally.failed.push(format!("{sibling}: {why}"));
+    pub(super) fn failed(&mut self, peer: &str, why: &PeerError) {
+        self.tally.failed.push(format!("{peer}: {why}"));
     }
 }
 

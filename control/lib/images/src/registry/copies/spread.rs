@@ -7,7 +7,7 @@ use tokio_util::io::ReaderStream;
 use super::{Copies, majority, within};
 use crate::Digest;
 use crate::registry::blobs::READ_BYTES;
-use crate::registry::siblings::SiblingError;
+use crate::registry::peers::PeerError;
 
 /// Too few servers have the blobs.
 #[derive(Debug, thiserror::Error)]
@@ -24,12 +24,12 @@ impl Copies {
     /// period. This server must have them all. The caller applies a timeout. Transfers to the
     /// remaining servers are then cancelled; those fetch the blobs once the index refers to them.
     pub(in crate::registry) async fn spread(&self, digests: &[Digest]) -> Result<(), TooFew> {
-        let siblings = self.siblings.list();
-        let servers = siblings.len() + 1;
+        let peers = self.peers.list();
+        let servers = peers.len() + 1;
         let needed = majority(servers);
-        let mut under_way: FuturesUnordered<_> = siblings
+        let mut under_way: FuturesUnordered<_> = peers
             .iter()
-            .map(|sibling| async move { (sibling, self.give(sibling, digests).await) })
+            .map(|peer| async move { (peer, self.give(peer, digests).await) })
             .collect();
         let (mut have, mut failed) = (1, Vec::new());
         while have < needed {
@@ -43,7 +43,7 @@ impl Copies {
             }
             match under_way.next().await {
                 Some((_, Ok(()))) => have += 1,
-                Some((sibling, Err(e))) => failed.push(format!("{sibling}: {e}")),
+                Some((peer, Err(e))) => failed.push(format!("{peer}: {e}")),
                 None => {}
             }
         }
@@ -51,21 +51,21 @@ impl Copies {
     }
 
     /// Sends a server those of the blobs that it lacks.
-    async fn give(&self, sibling: &str, digests: &[Digest]) -> Result<(), SiblingError> {
-        let disk = |e| SiblingError::new(format!("a blob cannot be read here: {e}"));
+    async fn give(&self, peer: &str, digests: &[Digest]) -> Result<(), PeerError> {
+        let disk = |e| PeerError::new(format!("a blob cannot be read here: {e}"));
         for digest in digests {
             let opened = self.blobs.open_blob(digest).await.map_err(disk)?;
             let Some((file, size)) = opened else {
-                return Err(SiblingError::new(format!(
+                return Err(PeerError::new(format!(
                     "{digest} was removed from this server"
                 )));
             };
-            let asked = self.siblings.has(sibling, *digest);
+            let asked = self.peers.has(peer, *digest);
             if within(self.limits.sibling_idle, asked).await? == Some(size) {
                 continue;
             }
             let content = ReaderStream::with_capacity(file, READ_BYTES).map_err(disk);
-            let offered = self.siblings.offer(sibling, *digest, size, content.boxed());
+            let offered = self.peers.offer(peer, *digest, size, content.boxed());
             within(self.transfer_max(size), offered).await?;
         }
         Ok(())

@@ -13,7 +13,7 @@ use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
 use euston_images::{
-    Catalog, CatalogError, Digest, HttpSiblings, Limits, Registry, SiblingBody, Stored, Swap,
+    Catalog, CatalogError, Digest, HttpPeers, Limits, PeerBody, Registry, Stored, Swap,
 };
 use futures::{StreamExt, stream};
 use http::{Method, Request, Response, StatusCode};
@@ -173,7 +173,7 @@ pub struct Net {
 }
 
 impl Net {
-    async fn send(&self, request: Request<SiblingBody>) -> Result<Response<Body>, String> {
+    async fn send(&self, request: Request<PeerBody>) -> Result<Response<Body>, String> {
         let to = format!("http://{}", request.uri().host().unwrap());
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         let fault = (self.faults.lock().unwrap())(&to, &method, &path);
@@ -281,11 +281,11 @@ impl Cluster {
             let net = Arc::clone(&net);
             async move { net.send(request).await }
         };
-        let siblings = Arc::new(HttpSiblings::new(list, send));
+        let peers = Arc::new(HttpPeers::new(list, send));
         let dir = &self.servers[index].dir;
-        let registry = Registry::open_shared_with(dir, self.catalog.clone(), siblings, self.limits);
+        let registry = Registry::open_shared_with(dir, self.catalog.clone(), peers, self.limits);
         let registry = registry.await.unwrap();
-        let router = registry.sibling_router(|_| true);
+        let router = registry.peer_router(|_| true);
         self.net.servers.lock().unwrap().insert(url, Some(router));
         self.servers[index].registry = Some(registry);
     }
@@ -330,30 +330,30 @@ impl Cluster {
         *self.net.faults.lock().unwrap() = Arc::new(faults);
     }
 
-    pub async fn send(&self, index: usize, request: Request<Body>) -> Answer {
+    pub async fn send(&self, index: usize, request: Request<Body>) -> CollectedResponse {
         send(self.router(index), request).await
     }
 }
 
 /// A response, possibly incomplete.
 #[derive(Debug)]
-pub struct Answer {
+pub struct CollectedResponse {
     pub status: StatusCode,
     pub headers: http::HeaderMap,
     /// `Err` if the body broke off.
     pub body: Result<Bytes, String>,
 }
 
-impl Answer {
+impl CollectedResponse {
     pub fn text(&self) -> String {
         String::from_utf8_lossy(self.body.as_ref().unwrap()).into_owned()
     }
 }
 
-pub async fn send(router: Router, request: Request<Body>) -> Answer {
+pub async fn send(router: Router, request: Request<Body>) -> CollectedResponse {
     let (parts, body) = router.oneshot(request).await.unwrap().into_parts();
     let body = body.collect().await;
-    Answer {
+    CollectedResponse {
         status: parts.status,
         headers: parts.headers,
         body: body.map(|b| b.to_bytes()).map_err(|e| e.to_string()),
@@ -397,7 +397,7 @@ pub fn manifest(layer: &[u8]) -> Value {
 
 /// Pushes an image through one server. Returns the response to its manifest, or to the first
 /// rejected blob.
-pub async fn push(router: Router, name: &str, tag: &str, layer: &[u8]) -> Answer {
+pub async fn push(router: Router, name: &str, tag: &str, layer: &[u8]) -> CollectedResponse {
     for blob in [b"{}", layer] {
         let blob = Bytes::copy_from_slice(blob);
         let answer = send(router.clone(), post_blob(name, blob)).await;

@@ -60,7 +60,7 @@ const JUDGES: [Judge; 6] = [
 
 /// Checks the invariants across each controller write.
 #[derive(Debug, Default)]
-pub(super) struct Watchman {
+pub(super) struct InvariantChecker {
     /// Checks are suspended until this time, while controllers may not have seen an external
     /// change.
     pub(super) excused_until: jiff::Timestamp,
@@ -70,7 +70,7 @@ pub(super) struct Watchman {
 #[derive(Debug)]
 pub(super) struct Look(Vec<Promise>);
 
-impl Watchman {
+impl InvariantChecker {
     pub(super) fn look(&self, state: &State) -> Look {
         let mut promises = Vec::new();
         for judge in &JUDGES {

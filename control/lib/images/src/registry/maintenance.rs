@@ -53,7 +53,7 @@ impl From<IndexError> for TakeOverError {
 }
 
 /// The state of the maintenance task.
-pub(super) struct Upkeep {
+pub(super) struct Maintenance {
     pub(super) index: Arc<Index>,
     pub(super) copies: Arc<Copies>,
     pub(super) catalog: Arc<dyn Catalog>,
@@ -61,7 +61,7 @@ pub(super) struct Upkeep {
     pub(super) kept: Vec<Kept>,
 }
 
-impl Upkeep {
+impl Maintenance {
     /// Runs until it is dropped.
     pub(super) async fn run(mut self) {
         let mut changes = self.catalog.changes();

@@ -4,9 +4,6 @@
 #[cfg(test)]
 mod tests;
 
-#[allow(deprecated)]
-pub use crate::compat::Desk;
-
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -32,7 +29,7 @@ use tokio::time::Instant;
 use crate::stream::{self, LINE_PATH, LINE_PROTOCOL};
 use crate::{
     BEAT_PATH, BREAK_PATH, FailureDetector, HeartbeatConfig, HeartbeatResponse, ProbeResult,
-    RELAY_PATH, REQUEST_TIMEOUT, SweepResult, knock,
+    RELAY_PATH, REQUEST_TIMEOUT, SweepResult, probe,
 };
 
 /// Heartbeats that may wait for the next round: several from each of 5,000 nodes. Further ones are
@@ -122,7 +119,9 @@ enum DetectorInput {
 
 impl fmt::Debug for HeartbeatService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Desk").field(&self.0.terms).finish()
+        f.debug_tuple("HeartbeatService")
+            .field(&self.0.terms)
+            .finish()
     }
 }
 
@@ -138,7 +137,7 @@ impl HeartbeatService {
         others: Option<HttpsClient>,
     ) -> Self {
         let (queue, beats) = mpsc::channel(QUEUE_MAX);
-        let desk = Self(Arc::new(Inner {
+        let service = Self(Arc::new(Inner {
             group,
             terms,
             others,
@@ -148,8 +147,8 @@ impl HeartbeatService {
             lines: Arc::new(Semaphore::new(LINES_MAX)),
         }));
         // Ends with the last handle, which holds the sender.
-        tokio::spawn(run(Arc::downgrade(&desk.0), beats));
-        desk
+        tokio::spawn(run(Arc::downgrade(&service.0), beats));
+        service
     }
 
     /// The routes for agents and other servers. They read `euston_tls::PeerIdentity` from the requests' extensions.
@@ -213,15 +212,15 @@ impl HeartbeatService {
         judged.unwrap_or_default()
     }
 
-    /// Records the result of a [TCP probe](crate::knock()) of a late node.
-    pub fn knocked(&self, node: &str, answer: ProbeResult) {
-        self.ledger(|ledger, now| ledger.knocked(node, answer, now));
+    /// Records the result of a [TCP probe](crate::probe_agent()) of a late node.
+    pub fn record_probe(&self, node: &str, answer: ProbeResult) {
+        self.ledger(|ledger, now| ledger.record_probe(node, answer, now));
     }
 
     /// How long a [TCP probe](crate::tcp_probe) of the node may take.
     pub fn probe_timeout(&self, node: &str) -> Duration {
         let timeout = self.ledger(|ledger, _| ledger.probe_timeout(node));
-        timeout.unwrap_or(knock::TIMEOUT)
+        timeout.unwrap_or(probe::TIMEOUT)
     }
 
     /// The node's share of the [`FencingDelay`](crate::FencingDelay) of its pods. `None` if no delay may be recorded:
@@ -408,7 +407,7 @@ impl HeartbeatService {
 }
 
 /// Batches heartbeats into rounds.
-async fn run(desk: Weak<Inner>, mut beats: mpsc::Receiver<DetectorInput>) {
+async fn run(service: Weak<Inner>, mut beats: mpsc::Receiver<DetectorInput>) {
     let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));
     loop {
         let Ok(permit) = rounds.clone().acquire_owned().await else {
@@ -424,11 +423,11 @@ async fn run(desk: Weak<Inner>, mut beats: mpsc::Receiver<DetectorInput>) {
         {
             round.push(beat);
         }
-        let Some(desk) = desk.upgrade().map(HeartbeatService) else {
+        let Some(service) = service.upgrade().map(HeartbeatService) else {
             return;
         };
         tokio::spawn(async move {
-            desk.round(round).await;
+            service.round(round).await;
             drop(permit);
         });
     }
@@ -453,11 +452,11 @@ fn no_node() -> Response {
 }
 
 /// An agent's heartbeat.
-async fn beat(State(desk): State<HeartbeatService>, request: Request) -> Response {
+async fn beat(State(service): State<HeartbeatService>, request: Request) -> Response {
     let Some(node) = node_of(&request) else {
         return no_node();
     };
-    match desk.hear(node).await {
+    match service.hear(node).await {
         Ok(Some(granted)) => Json(granted).into_response(),
         Ok(None) => refusal(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -471,7 +470,7 @@ async fn beat(State(desk): State<HeartbeatService>, request: Request) -> Respons
 }
 
 /// Opens an agent's heartbeat stream.
-async fn open_line(State(desk): State<HeartbeatService>, mut request: Request) -> Response {
+async fn open_line(State(service): State<HeartbeatService>, mut request: Request) -> Response {
     let Some(node) = node_of(&request) else {
         return no_node();
     };
@@ -482,14 +481,14 @@ async fn open_line(State(desk): State<HeartbeatService>, mut request: Request) -
         let why = format!("this needs HTTP/1.1 and an upgrade to {LINE_PROTOCOL}");
         return refusal(StatusCode::UPGRADE_REQUIRED, &why);
     };
-    let Ok(place) = desk.0.lines.clone().try_acquire_owned() else {
+    let Ok(place) = service.0.lines.clone().try_acquire_owned() else {
         let why = "this server has too many heartbeat connections; use another server";
         return refusal(StatusCode::TOO_MANY_REQUESTS, why);
     };
-    let desk = Arc::downgrade(&desk.0);
+    let service = Arc::downgrade(&service.0);
     tokio::spawn(async move {
         match tokio::time::timeout(REQUEST_TIMEOUT, upgrade).await {
-            Ok(Ok(upgraded)) => attend(desk, node, TokioIo::new(upgraded)).await,
+            Ok(Ok(upgraded)) => attend(service, node, TokioIo::new(upgraded)).await,
             Ok(Err(error)) => tracing::debug!(%node, %error, "a heartbeat connection failed"),
             Err(_) => tracing::debug!(%node, "the upgrade of a heartbeat connection timed out"),
         }
@@ -503,22 +502,22 @@ async fn open_line(State(desk): State<HeartbeatService>, mut request: Request) -
 }
 
 /// Serves a node's heartbeat stream until it breaks or the service is dropped.
-async fn attend(desk: Weak<Inner>, node: String, mut line: impl AsyncRead + AsyncWrite + Unpin) {
+async fn attend(service: Weak<Inner>, node: String, mut line: impl AsyncRead + AsyncWrite + Unpin) {
     while let Ok(true) = tokio::time::timeout(LINE_SILENT, stream::beaten(&mut line)).await {
-        let Some(desk) = desk.upgrade().map(HeartbeatService) else {
+        let Some(service) = service.upgrade().map(HeartbeatService) else {
             return;
         };
         // If the queue is full, the agent gets no lease and tries another server.
-        let granted = desk.hear(node.clone()).await.ok().flatten();
+        let granted = service.hear(node.clone()).await.ok().flatten();
         let lease = granted.map(|granted| Duration::from_millis(granted.lease_millis));
         let told = tokio::time::timeout(REQUEST_TIMEOUT, stream::grant(&mut line, lease)).await;
         if told != Ok(true) {
             break;
         }
     }
-    if let Some(desk) = desk.upgrade() {
+    if let Some(service) = service.upgrade() {
         // If the queue is full, the node is detected by its missing heartbeats.
-        let _ = desk.queue.try_send(DetectorInput::Break(node));
+        let _ = service.queue.try_send(DetectorInput::Break(node));
     }
 }
 
@@ -541,12 +540,12 @@ async fn names(request: Request) -> Result<Vec<String>, Response> {
 }
 
 /// Heartbeats that another server relays.
-async fn relayed(State(desk): State<HeartbeatService>, request: Request) -> Response {
+async fn relayed(State(service): State<HeartbeatService>, request: Request) -> Response {
     let nodes = match names(request).await {
         Ok(nodes) => nodes,
         Err(refusal) => return refusal,
     };
-    match desk.take(&nodes).await {
+    match service.take(&nodes).await {
         Some(granted) => Json(granted).into_response(),
         None => refusal(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -556,10 +555,10 @@ async fn relayed(State(desk): State<HeartbeatService>, request: Request) -> Resp
 }
 
 /// Nodes whose heartbeat streams to another server broke.
-async fn relayed_breaks(State(desk): State<HeartbeatService>, request: Request) -> Response {
+async fn relayed_breaks(State(service): State<HeartbeatService>, request: Request) -> Response {
     match names(request).await {
         Ok(nodes) => {
-            desk.note_breaks(&nodes);
+            service.note_breaks(&nodes);
             StatusCode::OK.into_response()
         }
         Err(refusal) => refusal,

@@ -33,7 +33,7 @@ async fn server(authority: &Authority, leader: Option<String>) -> (HeartbeatServ
     let ca_pem = authority.ca_pem();
     let itself = authority.issue_client("s", &[MASTERS]).unwrap();
     let others = HttpsClient::new(ca_pem, Some(&itself)).unwrap();
-    let desk = HeartbeatService::start(
+    let service = HeartbeatService::start(
         Arc::new(Member(leader)),
         HeartbeatConfig::default(),
         Some(others),
@@ -43,7 +43,7 @@ async fn server(authority: &Authority, leader: Option<String>) -> (HeartbeatServ
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());
     let limits = ServeLimits::default();
-    let router = desk.router();
+    let router = service.router();
     tokio::spawn(serve(
         listener,
         tls,
@@ -51,7 +51,7 @@ async fn server(authority: &Authority, leader: Option<String>) -> (HeartbeatServ
         limits,
         CancellationToken::new(),
     ));
-    (desk, url)
+    (service, url)
 }
 
 #[tokio::test]
@@ -91,14 +91,14 @@ async fn a_line_to_any_server_brings_heartbeats_and_its_own_end_before_the_leade
 #[tokio::test(start_paused = true)]
 async fn the_wait_for_fences_begins_with_the_election() {
     for (is_told, expect) in [(true, true), (false, false)] {
-        let desk =
+        let service =
             HeartbeatService::start(Arc::new(Member(None)), HeartbeatConfig::default(), None);
         if is_told {
-            desk.lead();
+            service.lead();
         }
         // Longer than any lease.
         tokio::time::sleep(Duration::from_secs(60)).await;
-        let is_certain = desk.fence("n1").await == Fence::Certain;
+        let is_certain = service.fence("n1").await == Fence::Certain;
         assert_eq!(is_certain, expect, "told: {is_told}");
     }
 }

@@ -2,9 +2,6 @@
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/> and
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/>.
 
-#[allow(deprecated)]
-pub use crate::compat::Company;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -23,7 +20,7 @@ pub type Namespaces = HashMap<Arc<str>, Labels>;
 
 /// Selects pods by namespace and labels.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Who {
+pub struct PodSelector {
     /// Namespaces listed by name, in addition to those that [`like`](Self::like) selects.
     pub namespaces: BTreeSet<Arc<str>>,
     /// The namespace selector.
@@ -32,7 +29,7 @@ pub struct Who {
     pub selector: LabelSelector,
 }
 
-impl Who {
+impl PodSelector {
     /// Whether a pod with this namespace and these labels matches.
     pub fn includes(&self, namespace: &str, labels: &Labels, namespaces: &Namespaces) -> bool {
         self.includes_namespace(namespace, namespaces) && self.selector.matches(labels)
@@ -58,7 +55,7 @@ impl Who {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Term {
     /// The pods that the term matches.
-    pub who: Who,
+    pub who: PodSelector,
     /// The node label named by `topologyKey`.
     pub domain: Arc<str>,
 }
@@ -245,7 +242,7 @@ impl Term {
             term.mismatch_label_keys.as_ref(),
         );
         Self {
-            who: Who {
+            who: PodSelector {
                 namespaces,
                 like,
                 selector,
@@ -267,7 +264,7 @@ impl Spread {
         let selector = with_own(selector, labels, constraint.match_label_keys.as_ref(), None);
         Self {
             term: Term {
-                who: Who {
+                who: PodSelector {
                     namespaces: [namespace.into()].into(),
                     like: None,
                     selector,

@@ -10,14 +10,14 @@ use crate::mvcc::{Edit, Edits};
 pub(super) type Events = Arc<[Event]>;
 
 /// A revision's edits, and their events, which are built on first use.
-pub(super) struct Shown<'a> {
+pub(super) struct LazyEvents<'a> {
     edits: &'a Edits,
     events: OnceCell<Events>,
     /// Whether a key was changed more than once, which it nearly never is.
     twice: bool,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> LazyEvents<'a> {
     pub(super) fn new(edits: &'a Edits) -> Self {
         Self {
             edits,

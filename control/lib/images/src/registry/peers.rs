@@ -9,14 +9,14 @@ use http::{Request, Response};
 use crate::Digest;
 
 /// The content of a blob as it arrives.
-pub type BlobStream = BoxStream<'static, Result<Bytes, SiblingError>>;
+pub type BlobStream = BoxStream<'static, Result<Bytes, PeerError>>;
 
 /// Why a request to another server failed. Its message completes the sentence "server X: ...".
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct SiblingError(String);
+pub struct PeerError(String);
 
-impl SiblingError {
+impl PeerError {
     /// An error with the given message.
     pub fn new(why: impl Into<String>) -> Self {
         Self(why.into())
@@ -36,7 +36,7 @@ pub trait RegistryPeers: Send + Sync + 'static {
     ///
     /// # Errors
     /// When the server did not respond.
-    async fn has(&self, sibling: &str, digest: Digest) -> Result<Option<u64>, SiblingError>;
+    async fn has(&self, peer: &str, digest: Digest) -> Result<Option<u64>, PeerError>;
 
     /// Fetches a blob and its size; `None` if the server does not have it.
     ///
@@ -44,9 +44,9 @@ pub trait RegistryPeers: Send + Sync + 'static {
     /// When the server did not respond; in the stream, when the transfer was interrupted.
     async fn fetch(
         &self,
-        sibling: &str,
+        peer: &str,
         digest: Digest,
-    ) -> Result<Option<(u64, BlobStream)>, SiblingError>;
+    ) -> Result<Option<(u64, BlobStream)>, PeerError>;
 
     /// Sends the server a blob of `size` bytes. It is durable there when this returns.
     ///
@@ -54,24 +54,20 @@ pub trait RegistryPeers: Send + Sync + 'static {
     /// When the server did not store it.
     async fn offer(
         &self,
-        sibling: &str,
+        peer: &str,
         digest: Digest,
         size: u64,
         content: BlobStream,
-    ) -> Result<(), SiblingError>;
+    ) -> Result<(), PeerError>;
 
-    /// Sends a request, whose URI is a path, to the server's [`sibling_router`](super::Registry::sibling_router).
+    /// Sends a request, whose URI is a path, to the server's [`peer_router`](super::Registry::peer_router).
     /// Without it, an upload must continue on the server where it began.
     ///
     /// # Errors
     /// When the server did not respond.
-    async fn send(
-        &self,
-        sibling: &str,
-        _request: Request<Body>,
-    ) -> Result<Response<Body>, SiblingError> {
-        let why = format!("requests cannot be sent to {sibling}");
-        Err(SiblingError::new(why))
+    async fn send(&self, peer: &str, _request: Request<Body>) -> Result<Response<Body>, PeerError> {
+        let why = format!("requests cannot be sent to {peer}");
+        Err(PeerError::new(why))
     }
 }
 
@@ -85,21 +81,15 @@ impl RegistryPeers for NoPeers {
         Vec::new()
     }
 
-    async fn has(&self, _: &str, _: Digest) -> Result<Option<u64>, SiblingError> {
+    async fn has(&self, _: &str, _: Digest) -> Result<Option<u64>, PeerError> {
         Ok(None)
     }
 
-    async fn fetch(&self, _: &str, _: Digest) -> Result<Option<(u64, BlobStream)>, SiblingError> {
+    async fn fetch(&self, _: &str, _: Digest) -> Result<Option<(u64, BlobStream)>, PeerError> {
         Ok(None)
     }
 
-    async fn offer(
-        &self,
-        sibling: &str,
-        _: Digest,
-        _: u64,
-        _: BlobStream,
-    ) -> Result<(), SiblingError> {
-        Err(SiblingError::new(format!("there is no server {sibling}")))
+    async fn offer(&self, peer: &str, _: Digest, _: u64, _: BlobStream) -> Result<(), PeerError> {
+        Err(PeerError::new(format!("there is no server {peer}")))
     }
 }

@@ -31,10 +31,10 @@ const TEXTS_MAX: usize = 32;
 pub struct InitialFieldSetCache {
     hash: RandomState,
     /// Keyed by the text's hash. `None` for a text seen only once, which is not worth caching yet.
-    seen: Mutex<HashMap<u64, Option<Seen>>>,
+    seen: Mutex<HashMap<u64, Option<CachedFieldSet>>>,
 }
 
-struct Seen {
+struct CachedFieldSet {
     text: Box<str>,
     fields: Arc<str>,
 }
@@ -114,7 +114,7 @@ impl InitialFieldSetCache {
         };
         let fields = read(schema, name, text)?;
         if again {
-            let known = Seen {
+            let known = CachedFieldSet {
                 text: text.into(),
                 fields: fields.clone(),
             };

@@ -5,7 +5,7 @@ use raft::eraftpb::Message;
 use super::{Asker, Core, Disk, Outlet};
 use crate::command;
 use crate::error::Error;
-use crate::node::frame::{Answer, Frame, Proposal, ProposalId, Question, Refusal};
+use crate::node::frame::{Frame, LeaderQuery, LeaderResponse, Proposal, ProposalId, Refusal};
 
 /// A read's context: the member ID, its incarnation, and the round.
 const READ_CONTEXT_BYTES: usize = 3 * size_of::<u64>();
@@ -156,7 +156,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
 
     fn send_questions(&mut self) {
         self.questions.retain(|_, asked| !asked.reply.is_closed());
-        let due: Vec<(u64, Question)> = self
+        let due: Vec<(u64, LeaderQuery)> = self
             .questions
             .iter()
             .filter(|(_, asked)| {
@@ -175,37 +175,38 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                     self.answered(id, answer);
                 }
             } else if let Some(leader) = self.leader() {
-                self.outlet.frame(leader, Frame::Question { id, question });
+                self.outlet
+                    .frame(leader, Frame::LeaderQuery { id, question });
             }
         }
     }
 
     /// Completes a local query.
-    pub(super) fn answered(&mut self, id: u64, answer: Answer) {
+    pub(super) fn answered(&mut self, id: u64, answer: LeaderResponse) {
         if let Some(asked) = self.questions.remove(&id) {
             drop(asked.reply.send(Ok(answer)));
         }
     }
 
-    pub(super) fn answer_question(&mut self, question: Question) -> Answer {
+    pub(super) fn answer_question(&mut self, question: LeaderQuery) -> LeaderResponse {
         if !self.is_leader() {
-            return Answer::NotLeader;
+            return LeaderResponse::NotLeader;
         }
         match question {
-            Question::KeepAlive(lease) => match self.lessor.renew(self.now, lease) {
-                Some(_) => self.answer_question(Question::TimeToLive(lease)),
-                None => Answer::NotFound,
+            LeaderQuery::KeepAlive(lease) => match self.lessor.renew(self.now, lease) {
+                Some(_) => self.answer_question(LeaderQuery::TimeToLive(lease)),
+                None => LeaderResponse::NotFound,
             },
-            Question::TimeToLive(lease) => match self.lessor.remaining(self.now, lease) {
-                Some(ttl) => Answer::Remaining(ttl),
-                None => Answer::NotFound,
+            LeaderQuery::TimeToLive(lease) => match self.lessor.remaining(self.now, lease) {
+                Some(ttl) => LeaderResponse::Remaining(ttl),
+                None => LeaderResponse::NotFound,
             },
-            Question::MoveLeader(to) => {
+            LeaderQuery::MoveLeader(to) => {
                 if self.raft.raft.prs().conf().voters().contains(to) {
                     self.raft.transfer_leader(to);
-                    Answer::Done
+                    LeaderResponse::Done
                 } else {
-                    Answer::NotFound
+                    LeaderResponse::NotFound
                 }
             }
         }

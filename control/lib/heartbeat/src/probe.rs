@@ -35,7 +35,7 @@ pub enum ProbeResult {
 
 /// Tries to connect, and sends nothing. It does not verify that the listener is the agent, and need
 /// not.
-pub async fn knock(agent: SocketAddr) -> ProbeResult {
+pub async fn probe_agent(agent: SocketAddr) -> ProbeResult {
     tcp_probe(agent, TIMEOUT).await
 }
 
@@ -78,9 +78,9 @@ mod tests {
     async fn who_listens_is_there_though_it_takes_nobody_in() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        assert_eq!(knock(address).await, ProbeResult::Opened);
+        assert_eq!(probe_agent(address).await, ProbeResult::Opened);
         // Nothing listens on this port.
         let nobody = ([127, 0, 0, 1], 1).into();
-        assert_eq!(knock(nobody).await, ProbeResult::Refused);
+        assert_eq!(probe_agent(nobody).await, ProbeResult::Refused);
     }
 }

@@ -27,14 +27,14 @@ pub(crate) fn keys_of(name: &[u8]) -> KeyRange {
 
 /// A contender's key.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct Contender {
     pub(crate) key: Bytes,
     /// Its create revision, which orders the queue.
     pub(crate) since: Revision,
     pub(crate) lease: i64,
 }
 
-impl Place {
+impl Contender {
     /// Applies an operation if the key has not been deleted or recreated. Returns the revision if
     /// so.
     pub(crate) async fn update(
@@ -76,7 +76,7 @@ pub(crate) async fn take(
     name: Bytes,
     lease: i64,
     value: Bytes,
-) -> Result<(Place, Revision), Status> {
+) -> Result<(Contender, Revision), Status> {
     let keys = keys_of(&name);
     // A separate task, so that the key is still removed if the client disconnects during this call.
     let waiting = tokio::spawn(Waiting::begin(Arc::clone(context), name, lease, value)).await;
@@ -89,7 +89,7 @@ pub(crate) async fn take(
 /// A queued contender, which leaves the queue on drop.
 struct Waiting {
     context: Arc<Context>,
-    place: Place,
+    place: Contender,
     leaves: bool,
 }
 
@@ -119,7 +119,7 @@ impl Waiting {
             _ => None,
         };
         let since = before.as_ref().map(|kv| kv.create_revision);
-        let place = Place {
+        let place = Contender {
             key,
             since: since.unwrap_or(answer.revision),
             lease,
@@ -155,7 +155,7 @@ impl Drop for Waiting {
 }
 
 /// Waits until a key is first in the queue, and returns the revision at which it was.
-async fn wait(context: &Context, keys: &KeyRange, place: &Place) -> Result<Revision, Status> {
+async fn wait(context: &Context, keys: &KeyRange, place: &Contender) -> Result<Revision, Status> {
     loop {
         let request = RangeRequest {
             keys_only: true,
