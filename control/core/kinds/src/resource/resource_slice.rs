@@ -7,7 +7,7 @@ use euston_api::names;
 use euston_api::placement::validate_node_selector;
 use euston_model::strategy::{AGE, Column, Fields, NAME, Strategy};
 use jiff::Timestamp;
-use k8s_openapi::api::resource::v1::{Device, ResourceSlice, ResourceSliceSpec};
+use k8s_openapi::api::resource::v1::{Device, DeviceAttribute, ResourceSlice, ResourceSliceSpec};
 use serde_json::Value;
 
 use super::devices::{validate_driver, validate_taint};
@@ -17,6 +17,8 @@ use crate::common::pod_spec::{required_name, text};
 
 /// The maximum number of devices in a slice.
 const DEVICES_MAX: usize = 128;
+/// The same if any device [is advanced](is_advanced): Kubernetes' `ResourceSliceMaxDevicesWithAdvancedFeatures`.
+const ADVANCED_DEVICES_MAX: usize = 64;
 /// Attributes and capacities of a device together.
 const ATTRIBUTES_MAX: usize = 32;
 const TAINTS_MAX: usize = 16;
@@ -36,8 +38,12 @@ impl Strategy for ResourceSliceStrategy {
         validate_place(spec, &path, &mut errors);
         let devices = spec.devices.as_deref().unwrap_or_default();
         let here = path.child("devices");
-        if devices.len() > DEVICES_MAX {
-            errors.too_many(here.clone(), devices.len(), DEVICES_MAX);
+        let devices_max = match devices.iter().any(is_advanced) {
+            true => ADVANCED_DEVICES_MAX,
+            false => DEVICES_MAX,
+        };
+        if devices.len() > devices_max {
+            errors.too_many(here.clone(), devices.len(), devices_max);
         }
         let mut seen = BTreeSet::new();
         for (index, device) in devices.iter().enumerate() {
@@ -153,6 +159,23 @@ fn validate_place(spec: &ResourceSliceSpec, path: &Path, errors: &mut ErrorList)
     }
 }
 
+/// Whether it has taints, consumes counters, or has an attribute that is a list.
+fn is_advanced(device: &Device) -> bool {
+    let is_list = |attribute: &DeviceAttribute| {
+        attribute.bools.is_some()
+            || attribute.ints.is_some()
+            || attribute.strings.is_some()
+            || attribute.versions.is_some()
+    };
+    device.taints.iter().flatten().next().is_some()
+        || device.consumes_counters.iter().flatten().next().is_some()
+        || device
+            .attributes
+            .iter()
+            .flatten()
+            .any(|(_, attribute)| is_list(attribute))
+}
+
 fn validate_device(device: &Device, path: &Path, errors: &mut ErrorList) {
     required_name(
         &device.name,
@@ -206,6 +229,36 @@ mod tests {
     fn slice(spec: Value) -> Value {
         let base = json!({"driver": "gpu.example.com", "nodeName": "n", "pool": {"name": "n", "generation": 1, "resourceSliceCount": 1}});
         json!({"metadata": {"name": "s"}, "spec": merged(&base, &spec)})
+    }
+
+    #[test]
+    fn one_advanced_device_halves_the_size_of_a_slice() {
+        for (first, max) in [
+            (json!({"taints": [], "consumesCounters": []}), 128),
+            (json!({"attributes": {"a": {"int": 1}}}), 128),
+            (json!({"attributes": {"a": {"ints": [1]}}}), 64),
+            (
+                json!({"taints": [{"key": "a", "effect": "NoSchedule"}]}),
+                64,
+            ),
+            (
+                json!({"consumesCounters": [{"counterSet": "a", "counters": {"a": {"value": "1"}}}]}),
+                64,
+            ),
+        ] {
+            let of = |count: usize| {
+                let mut devices =
+                    Vec::from_iter((0..count).map(|n| json!({"name": format!("d{n}")})));
+                devices[0] = merged(&devices[0], &first);
+                slice(json!({"devices": devices}))
+            };
+            check_create(&ResourceSliceStrategy, &of(max), &[]);
+            let error = format!(
+                "spec.devices: Too many: {}: must have at most {max} items",
+                max + 1
+            );
+            check_create(&ResourceSliceStrategy, &of(max + 1), &[&error]);
+        }
     }
 
     #[test]
