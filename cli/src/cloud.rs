@@ -11,8 +11,7 @@ use euston_cloud::{Cloud, CloudProvider, JoinTarget, Settings, Timing};
 use euston_scheduler::Profile;
 use serde::Deserialize;
 
-use crate::args::{DevArgs, ServerArgs, duration};
-use crate::data_dir::DataDir;
+use crate::parse::duration;
 use crate::plane::Pki;
 use crate::registration::Provider;
 
@@ -57,56 +56,19 @@ struct LocalSection {
 }
 
 /// What differs between `euston dev` and `euston server`.
-struct Host<'a> {
-    provider: Option<Provider>,
-    profiles: Vec<Profile>,
-    pki: &'a Pki,
-    servers: Box<dyn Fn() -> Vec<String> + Send + Sync>,
-    agent_port: u16,
-    local_directory: PathBuf,
+pub(crate) struct Host<'a> {
+    pub(crate) provider: Option<Provider>,
+    pub(crate) profiles: Vec<Profile>,
+    pub(crate) pki: &'a Pki,
+    pub(crate) servers: Box<dyn Fn() -> Vec<String> + Send + Sync>,
+    pub(crate) agent_port: u16,
+    pub(crate) local_directory: PathBuf,
     /// Whether local agents end with this process.
-    owns_agents: bool,
-}
-
-pub(crate) fn of_dev(args: &DevArgs, place: &DataDir, pki: &Pki) -> anyhow::Result<Option<Cloud>> {
-    let url = format!("https://127.0.0.1:{}", args.api_port);
-    args.cloud.build(Host {
-        provider: args.pods.registration.cloud_provider,
-        profiles: args.scheduling.profiles()?,
-        pki,
-        servers: Box::new(move || vec![url.clone()]),
-        agent_port: args.agent_port,
-        local_directory: place.path().join("cloud"),
-        owns_agents: true,
-    })
-}
-
-pub(crate) fn of_server(
-    args: &ServerArgs,
-    pki: &Pki,
-    store: &raft_store::Store,
-) -> anyhow::Result<Option<Cloud>> {
-    let (store, user) = (store.clone(), rustix::process::getuid().as_raw());
-    args.cloud.build(Host {
-        provider: args.pods.registration.cloud_provider,
-        profiles: args.scheduling.profiles()?,
-        pki,
-        servers: Box::new(move || {
-            store
-                .members()
-                .into_iter()
-                .flat_map(|member| member.client_urls)
-                .collect()
-        }),
-        agent_port: args.agent_port,
-        // Outside the data directory, so that the next leader on this machine finds the instances.
-        local_directory: std::env::temp_dir().join(format!("euston-cloud-{user}")),
-        owns_agents: false,
-    })
+    pub(crate) owns_agents: bool,
 }
 
 impl CloudArgs {
-    fn build(&self, host: Host<'_>) -> anyhow::Result<Option<Cloud>> {
+    pub(crate) fn build(&self, host: Host<'_>) -> anyhow::Result<Option<Cloud>> {
         let path = self.cloud_config.as_deref();
         match (host.provider, path) {
             (None, _) => return Ok(None),

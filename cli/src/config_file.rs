@@ -8,19 +8,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, Args, Command};
+use clap::{Arg, ArgAction, Command};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 
-const FLAG: &str = "config";
-const FILE_BYTES_MAX: u64 = 1 << 20;
+use crate::config_flag::FLAG;
 
-#[derive(Args, Debug, Clone)]
-pub(crate) struct ConfigFile {
-    /// YAML file of flags by their long names, as in `data-dir: /var/lib/euston`. Command-line flags take precedence
-    #[arg(id = FLAG, long = FLAG, value_name = "FILE")]
-    _path: Option<PathBuf>,
-}
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The values of each flag, as written.
 type Settings = BTreeMap<String, Vec<String>>;

@@ -8,7 +8,8 @@ use euston_dashboard::{Cluster, Dashboard, Deploy};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use crate::args::{Format, Global};
+use crate::global::Global;
+use crate::output::Format;
 use crate::signals::Signals;
 use crate::{cluster, deploy, output};
 

@@ -7,7 +7,9 @@ use anyhow::bail;
 use euston_agent::{HOLLOW_TAINT, HollowConfig, HollowNodes};
 use serde::Serialize;
 
-use crate::args::{AgentArgs, Format, Global};
+use crate::agent::AgentArgs;
+use crate::global::Global;
+use crate::output::Format;
 use crate::signals::Signals;
 use crate::{cluster, machine, output, plane};
 

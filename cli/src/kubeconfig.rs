@@ -3,19 +3,26 @@
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use euston_tls::Identity;
 
-use crate::args::{Global, KubeconfigArgs};
 use crate::cluster::{Source, Surroundings, choose};
-use crate::output;
+use crate::global::Global;
+use crate::output::{self, Format};
 
 /// The file's name in the data directory.
 pub(crate) const FILE: &str = "kubeconfig";
+
+#[derive(clap::Args, Debug, Clone)]
+pub(crate) struct KubeconfigArgs {
+    /// Data directory of a server or of `euston dev` [default: that of the running `euston dev`]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_dir: Option<PathBuf>,
+}
 
 /// Writes the text of a kubeconfig with everything embedded. The server's URL is ours, and the rest
 /// is base64, so that nothing needs quoting.
@@ -102,8 +109,8 @@ pub(crate) fn print(args: &KubeconfigArgs, global: &Global) -> anyhow::Result<()
         )
     })?;
     match global.output {
-        crate::args::Format::Text => output::text(&text),
-        crate::args::Format::Json => {
+        Format::Text => output::text(&text),
+        Format::Json => {
             let value: serde_json::Value = serde_saphyr::from_str(&text)
                 .with_context(|| format!("{} is not YAML", path.display()))?;
             output::json(&value)

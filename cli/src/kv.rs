@@ -11,10 +11,51 @@ use kube::client::Body;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::args::{Format, Global, KvArgs, KvCommand};
+use crate::global::Global;
+use crate::output::Format;
 use crate::{cluster, output};
 
 const DEFAULT_NAMESPACE: &str = "default";
+
+#[derive(clap::Args, Debug, Clone)]
+pub(crate) struct KvArgs {
+    /// The namespace of the bucket, regardless of the kubeconfig's context [default: default]
+    #[arg(short, long, global = true)]
+    pub(crate) namespace: Option<String>,
+    /// The bucket
+    #[arg(short, long, global = true, default_value = "default")]
+    pub(crate) bucket: String,
+    #[command(subcommand)]
+    pub(crate) command: KvCommand,
+}
+
+#[derive(clap::Subcommand, Debug, Clone)]
+pub(crate) enum KvCommand {
+    /// Print the raw value of a key
+    Get {
+        /// The key
+        key: String,
+    },
+    /// Write a value
+    Put {
+        /// The key
+        key: String,
+        /// The value [default: read from stdin]
+        value: Option<String>,
+    },
+    /// List keys; `kubectl get buckets` lists buckets
+    List {
+        /// Key prefix
+        #[arg(default_value = "")]
+        prefix: String,
+    },
+    /// Delete keys; `kubectl delete bucket` deletes a whole bucket
+    Delete {
+        /// The keys
+        #[arg(required = true)]
+        keys: Vec<String>,
+    },
+}
 
 /// A page of keys.
 #[derive(Deserialize)]

@@ -30,8 +30,7 @@ pub(crate) fn stop_hint() -> &'static str {
 }
 
 /// Starts logging: warnings and leader changes with repeats folded, unless `-v` or `RUST_LOG` asks for more.
-pub(crate) fn start(global: &crate::args::Global) {
-    let verbose = global.verbose;
+pub(crate) fn start(options: &LoggingArgs, verbose: u8) {
     // "euston" is a prefix of the names of all our crates but one. kube warns of each rejected
     // watch, which is routine when a node watches objects of pods that were just deleted. Our
     // informers log failures that persist.
@@ -47,7 +46,7 @@ pub(crate) fn start(global: &crate::args::Global) {
     // See <https://no-color.org>.
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     let output = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
-    let output = match global.logging.log_format {
+    let output = match options.log_format {
         LogFormat::Text => output
             .with_ansi(!is_plain && std::io::stderr().is_terminal())
             .boxed(),

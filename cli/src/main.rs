@@ -9,6 +9,7 @@ mod certificate;
 mod cloud;
 mod cluster;
 mod config_file;
+mod config_flag;
 mod dashboard;
 mod data_dir;
 mod deploy;
@@ -16,6 +17,7 @@ mod dev;
 mod download;
 mod encryption;
 mod gateway;
+mod global;
 mod hollow;
 mod image;
 mod kubeconfig;
@@ -29,6 +31,7 @@ mod node;
 mod node_images;
 mod node_options;
 mod output;
+mod parse;
 mod permissions;
 mod plane;
 mod proxy;
@@ -87,7 +90,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    logging::start(&cli.global);
+    logging::start(&cli.global.logging, cli.global.verbose);
     let logging = cli.global.logging.clone();
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -10,7 +10,8 @@ use euston_join::client::{
 use euston_join::{AlarmList, GroupId, MemberList};
 use serde_json::json;
 
-use crate::args::{Format, Global};
+use crate::global::Global;
+use crate::output::Format;
 use crate::server::retirement::service::{PATH, Proof};
 use crate::{cluster, output};
 

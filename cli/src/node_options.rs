@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use euston_agent::EvictionThresholds;
 
-use crate::args::duration;
+use crate::parse::duration;
 use crate::registration::Registration;
 
 /// Registration, host paths, eviction, shutdown and metrics.

@@ -4,6 +4,14 @@ use std::io::Write;
 
 use serde::Serialize;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Format {
+    /// Human-readable text
+    Text,
+    /// JSON
+    Json,
+}
+
 /// Joins an error and its causes into one sentence, omitting causes that are already in the text.
 pub(crate) fn sentence(error: &anyhow::Error) -> String {
     let mut text = String::new();

@@ -13,8 +13,9 @@ use raft_store::{NewGroup, SnapshotFormat, SnapshotStatus, Txn, revisions_to_ski
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use crate::args::{Format, Global};
 use crate::data_dir::DataDir;
+use crate::global::Global;
+use crate::output::Format;
 use crate::server::{backup, retirement};
 use crate::{cluster, machine, output, permissions};
 

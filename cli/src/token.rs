@@ -1,13 +1,49 @@
 //! `euston token`
 
+use std::time::Duration;
+
 use euston_join::Role;
 use euston_join::tokens::{self, NewToken, TokenInfo};
 use euston_tls::Fingerprint;
 use jiff::Timestamp;
 use serde_json::json;
 
-use crate::args::{Format, Global, TokenCommand, TokenRole};
+use crate::global::Global;
+use crate::output::Format;
+use crate::parse::duration;
 use crate::{cluster, output};
+
+/// What a token lets its holder do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum TokenRole {
+    /// Join as a node
+    Agent,
+    /// Join as a server, with full access to the cluster
+    Server,
+}
+
+#[derive(clap::Subcommand, Debug, Clone)]
+pub(crate) enum TokenCommand {
+    /// Create a join token and print it. It cannot be shown again
+    Create {
+        /// Role of the machines that join with it
+        #[arg(long, value_enum, default_value_t = TokenRole::Agent)]
+        role: TokenRole,
+        /// Time until it expires, as in 1h or 7d [default: no expiry]
+        #[arg(long, value_name = "DURATION", value_parser = duration)]
+        ttl: Option<Duration>,
+        /// Description, shown by `euston token list`
+        #[arg(long, default_value = "")]
+        description: String,
+    },
+    /// List tokens, without their secrets
+    List,
+    /// Delete a join token. Nodes that have already joined are not affected
+    Delete {
+        /// Token ID, as shown by `euston token list`
+        id: String,
+    },
+}
 
 /// Runs a token command against the cluster that is found.
 ///

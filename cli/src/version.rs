@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::args::{Format, Global, VersionArgs};
+use crate::global::Global;
+use crate::output::Format;
 use crate::{cluster, output};
 
 /// The Kubernetes API that this program serves and speaks.
@@ -13,6 +14,13 @@ const KUBERNETES: &str = "v1.37.0";
 const COMMIT: Option<&str> = option_env!("EUSTON_COMMIT");
 /// For the cluster's response.
 const PATIENCE: Duration = Duration::from_secs(3);
+
+#[derive(clap::Args, Debug, Clone)]
+pub(crate) struct VersionArgs {
+    /// Print only the client version
+    #[arg(long)]
+    pub(crate) client: bool,
+}
 
 /// Prints the versions of program and cluster; a cluster that cannot be asked is not an error.
 ///

@@ -15,8 +15,9 @@ use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 
-use crate::args::{Format, Global};
 use crate::backup::{self, S3Options};
+use crate::global::Global;
+use crate::output::Format;
 use crate::volume_transfer::{Chunks, Reply, claim_path};
 use crate::{cluster, output, streaming};
 

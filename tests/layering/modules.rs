@@ -39,6 +39,57 @@ fn check(folder: &str, layers: Layers) {
 }
 
 #[test]
+fn the_command_line_imports_only_lower_layers() {
+    check(
+        "cli/src",
+        &[
+            // These two need the whole command line.
+            &["config_file", "manual"],
+            &["args"],
+            // Commands, and the parts of a cluster that they start.
+            &["dev", "hollow", "member", "snapshot"],
+            &["server"],
+            &["agent", "cloud", "store"],
+            &["dashboard", "plane", "volume"],
+            &["backup", "certificate", "deploy", "encryption"],
+            &["data_dir", "image", "kv", "token", "version"],
+            &["kubeconfig", "streaming"],
+            // Flags and helpers that commands share.
+            &["global", "volume_transfer"],
+            &[
+                "cluster",
+                "logging",
+                "management",
+                "node",
+                "node_options",
+                "signals",
+                "spin_project",
+            ],
+            &[
+                "acme",
+                "api_options",
+                "config_flag",
+                "gateway",
+                "node_images",
+                "registration",
+                "scheduling",
+            ],
+            &[
+                "download",
+                "machine",
+                "output",
+                "parse",
+                "permissions",
+                "proxy",
+                "sessions",
+                "systemd",
+                "telemetry",
+            ],
+        ],
+    );
+}
+
+#[test]
 fn the_api_server_imports_only_lower_layers() {
     check(
         "control/apiserver/src",

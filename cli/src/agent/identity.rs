@@ -9,7 +9,7 @@ use euston_tls::{Renewable, Trust};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::args::AgentArgs;
+use super::args::AgentArgs;
 use crate::data_dir::DataDir;
 use crate::machine;
 

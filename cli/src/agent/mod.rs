@@ -1,5 +1,6 @@
 //! `euston agent`: a node of a cluster.
 
+mod args;
 mod identity;
 
 use std::net::SocketAddr;
@@ -10,11 +11,12 @@ use euston_agent::Agent;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
-use crate::args::{AgentArgs, Format};
 use crate::data_dir::DataDir;
+use crate::output::Format;
 use crate::registration::Provider;
 use crate::signals::Signals;
 use crate::{machine, node, output, plane};
+pub(crate) use args::AgentArgs;
 
 /// How long the node's pods may take to stop.
 const STOP: Duration = Duration::from_secs(20);

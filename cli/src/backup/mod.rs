@@ -26,7 +26,9 @@ use jiff::Timestamp;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use crate::args::{Format, Global, duration};
+use crate::global::Global;
+use crate::output::Format;
+use crate::parse::duration;
 use crate::{cluster, machine, output, streaming};
 use archive::Contents;
 pub(crate) use archive::is_archive;

@@ -17,8 +17,8 @@ use super::s3_options::S3Options;
 use super::selection::{self, Listed};
 use super::source::Source;
 use super::transfer::{self, Depth};
-use crate::args::duration;
 use crate::output;
+use crate::parse::duration;
 
 /// The longest time between two looks at the wall clock.
 const CLOCK_CHECK: Duration = Duration::from_secs(30);

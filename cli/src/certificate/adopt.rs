@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::{Api, Client};
 use serde_json::json;
 
-use crate::args::Format;
+use crate::output::Format;
 use crate::{machine, output};
 
 /// A little more than the API server's own limit.

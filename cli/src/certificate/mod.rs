@@ -17,7 +17,9 @@ use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::args::{Format, Global, duration};
+use crate::global::Global;
+use crate::output::Format;
+use crate::parse::duration;
 use crate::{cluster, output};
 pub(crate) use missing::check_ca;
 pub(crate) use renewer::Renewer;

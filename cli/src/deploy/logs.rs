@@ -11,8 +11,7 @@ use kube::{Api, ResourceExt};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::args::Format;
-use crate::output;
+use crate::output::{self, Format};
 
 const STREAMS_MAX: usize = 32;
 /// A longer line is split.

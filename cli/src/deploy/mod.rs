@@ -19,7 +19,8 @@ use serde_json::{Value, json};
 pub(crate) use self::args::DeployArgs;
 use self::artifact::Artifact;
 use self::target::Target;
-use crate::args::{Format, Global};
+use crate::global::Global;
+use crate::output::Format;
 use crate::signals::Signals;
 use crate::{cluster, output};
 

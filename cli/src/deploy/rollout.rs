@@ -18,9 +18,8 @@ use super::plan::{Plan, Workload};
 use super::progress::{self, Progress};
 use super::target::Target;
 use super::url;
-use crate::args::Format;
 use crate::image::Source;
-use crate::output;
+use crate::output::{self, Format};
 
 /// How long a rollout may be blocked before it fails, and how long a Job is observed for early failure.
 const GRACE: Duration = Duration::from_secs(3);

@@ -10,8 +10,7 @@ use super::artifact::Artifact;
 use super::changes::Snapshot;
 use super::target::Target;
 use super::{logs, manifests, rollout};
-use crate::args::Format;
-use crate::output;
+use crate::output::{self, Format};
 
 /// A project that does not load may be missing a file that is not watched yet.
 const RELOAD: Duration = Duration::from_secs(2);

@@ -13,8 +13,9 @@ use euston_images::NoPeers;
 use euston_join::JoinService;
 use kube::Client;
 
+use super::args::DevArgs;
+use super::args::NODES_MAX;
 use super::nodes;
-use crate::args::{DevArgs, NODES_MAX};
 use crate::data_dir::DataDir;
 use crate::kubeconfig;
 use crate::plane::{self, Parts, Pki, Plane};
@@ -61,7 +62,7 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
         &place.kubeconfig(),
         &kubeconfig::render(&url, ca_pem, &pki.admin),
     )?;
-    let cloud = crate::cloud::of_dev(args, &place, &pki)?;
+    let cloud = super::cloud::build(args, &place, &pki)?;
     // The nodes of a cloud are separate processes, which join with a token and can fail alone.
     let group = cloud.is_some().then(|| Arc::new(StoreGroup(store.clone())));
     let mut parts = Parts::default();

@@ -1,6 +1,8 @@
 //! `euston dev`: a whole cluster in this process.
 
+pub(crate) mod args;
 mod boot;
+mod cloud;
 mod manifest;
 mod nodes;
 mod rollout;
@@ -12,9 +14,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use euston_images::ImageClient;
 
-use crate::args::{DevArgs, Format};
+use crate::output::Format;
 use crate::signals::Signals;
 use crate::{image, output, plane, sessions};
+pub(crate) use args::DevArgs;
 use boot::Cluster;
 use summary::Summary;
 

@@ -7,7 +7,7 @@ use euston_agent::{Agent, AgentConfig, Heartbeat};
 use euston_sandbox::Runtime;
 use kube::Client;
 
-use crate::args::DevArgs;
+use super::args::DevArgs;
 use crate::data_dir::DataDir;
 use crate::node;
 use crate::plane::Pki;

@@ -9,11 +9,11 @@ use k8s_openapi::api::core::v1::Service;
 use kube::{Api, Client};
 use serde::Serialize;
 
+use super::args::DevArgs;
 use super::boot::Cluster;
 use super::manifest::Applied;
 use super::nodes;
 use super::rollout::{RolledOut, State};
-use crate::args::DevArgs;
 
 /// A description of the cluster; `-o json` prints it unchanged.
 #[derive(Debug, Serialize)]

@@ -13,7 +13,8 @@ use clap::Subcommand;
 use http::Request;
 use serde_json::json;
 
-use crate::args::{Format, Global};
+use crate::global::Global;
+use crate::output::Format;
 use crate::{cluster, output};
 pub(crate) use keys::{EncryptionArgs, ProviderKeys};
 use report::{PATH, Report};

@@ -1,5 +1,6 @@
 //! `euston image`
 
+mod args;
 mod check;
 mod inspect;
 mod prune;
@@ -13,8 +14,10 @@ use euston_images::{ImageClient, Listed, Pushed, Reference, names_server};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::args::{Format, Global, ImageCommand};
+use crate::global::Global;
+use crate::output::Format;
 use crate::{cluster, output};
+pub(crate) use args::ImageCommand;
 pub(crate) use source::Source;
 
 /// The output of `image push`.

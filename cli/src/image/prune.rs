@@ -5,8 +5,7 @@ use euston_images::{ImageClient, ImageError, Listed};
 use http::StatusCode;
 use serde_json::json;
 
-use crate::args::Format;
-use crate::output;
+use crate::output::{self, Format};
 
 /// Prunes the named repositories, or all those in which the user may delete. Reports what it removed even if it then fails.
 pub(super) async fn run(

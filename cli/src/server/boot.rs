@@ -13,11 +13,11 @@ use kube::Client;
 use raft_store::{Start, Store};
 use tokio::time::timeout;
 
+use super::args::ServerArgs;
 use super::member::{self, Member};
 use super::operations::{self, Operations};
 use super::retirement::watch::Watch;
 use super::{code, duplicate, node, retirement};
-use crate::args::ServerArgs;
 use crate::data_dir::DataDir;
 use crate::plane::{self, Parts, Pki, Plane};
 use crate::{machine, output};
@@ -129,7 +129,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         advertise: (address, args.api_port),
         profiles: args.scheduling.profiles()?,
         issuer: args.acme.issuer()?,
-        cloud: crate::cloud::of_server(args, &pki, &member.store)?,
+        cloud: super::cloud::build(args, &pki, &member.store)?,
         api_options,
         provider_keys,
         terms: args.liveness.terms(),

@@ -11,7 +11,7 @@ use raft_store_peer::{Caller, PeerConfig, PeerNetwork, PeerTls};
 
 use crate::data_dir::DataDir;
 use crate::plane::{Pki, SERVERS};
-pub(crate) use crate::store::StoreOptions;
+use crate::store::StoreOptions;
 
 /// The interval between log messages while there is no quorum.
 const STILL_WAITING: Duration = Duration::from_secs(10);

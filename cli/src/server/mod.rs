@@ -1,7 +1,9 @@
 //! `euston server`: a member of a cluster's control plane, with a node of its own.
 
+mod args;
 pub(crate) mod backup;
 mod boot;
+mod cloud;
 mod code;
 mod duplicate;
 pub(crate) mod group;
@@ -18,13 +20,11 @@ use euston_apiserver::MASTERS;
 use euston_tls::PeerIdentity;
 
 use self::retirement::marker::Retired;
-use crate::args::{Format, ServerArgs};
+use crate::output::Format;
 use crate::signals::Signals;
 use crate::{output, plane};
 
-pub(crate) use member::StoreOptions;
-pub(crate) use node::LivenessOptions;
-pub(crate) use operations::OperationsOptions;
+pub(crate) use args::ServerArgs;
 
 /// Runs the server until a signal, or until a part of it fails.
 ///

@@ -1,43 +1,14 @@
-//! The node that runs in a server's process, and how the server judges the liveness of nodes.
+//! The node that runs in a server's process.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use anyhow::Context;
-use clap::Args;
 use euston_agent::{Agent, AgentConfig, Heartbeat};
-use euston_heartbeat::HeartbeatConfig;
 use euston_sandbox::Runtime;
 
-use crate::args::{ServerArgs, duration};
+use super::args::ServerArgs;
 use crate::data_dir::DataDir;
 use crate::plane::Pki;
-
-/// Flags for the detection of lost nodes.
-#[derive(Args, Debug, Clone)]
-pub(crate) struct LivenessOptions {
-    /// How long a node may be silent before its replicated pods are replaced. From 2s to 1h, the same on every server
-    /// [default: 1.25 s, longer on slow links and disks]
-    #[arg(long, value_name = "DURATION", value_parser = node_loss_timeout)]
-    node_loss_timeout: Option<Duration>,
-}
-
-fn node_loss_timeout(text: &str) -> Result<Duration, String> {
-    let timeout = duration(text)?;
-    match (2..=3600).contains(&timeout.as_secs()) {
-        true => Ok(timeout),
-        false => Err("expected a duration from 2s to 1h".to_owned()),
-    }
-}
-
-impl LivenessOptions {
-    pub(super) fn terms(&self) -> HeartbeatConfig {
-        self.node_loss_timeout.map_or_else(
-            HeartbeatConfig::default,
-            HeartbeatConfig::with_node_loss_timeout,
-        )
-    }
-}
 
 /// Starts the node of this server.
 pub(super) async fn start(

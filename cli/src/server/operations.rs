@@ -2,21 +2,17 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
-use clap::Args;
 use euston_apiserver::{ApiServer, MASTERS};
 use euston_images::Registry;
 use euston_join::JoinService;
 
+use super::args::{OperationsOptions, ServerArgs};
 use super::group::StoreGroup;
 use super::member::Member;
 use super::{backup, may_everything, retirement};
-use crate::args::{ServerArgs, duration};
-use crate::backup::{
-    NODE_GRACE, Recovery, Restore, S3Options, Schedule, ScheduleOptions, Source, VolumeSource,
-};
+use crate::backup::{Recovery, Restore, Schedule, Source, VolumeSource};
 use crate::data_dir::DataDir;
 use crate::plane::{Parts, Pki, Plane};
 use crate::volume_transfer::Transfers;
@@ -24,22 +20,6 @@ use crate::{certificate, kubeconfig, machine};
 
 /// The `kubernetes` Service's address, under which pods reach the API.
 const SERVICE_IP: &str = "10.96.0.1";
-
-/// Flags for backups.
-#[derive(Args, Debug, Clone)]
-pub(crate) struct OperationsOptions {
-    #[command(flatten)]
-    schedule: ScheduleOptions,
-    /// Restore this backup into the empty data directory before starting: a file, s3://BUCKET/KEY.tar, or the newest
-    /// backup in a directory or under an S3 prefix. Later starts with the same value continue with the restored data
-    #[arg(long, value_name = "LOCATION", conflicts_with = "join")]
-    restore_from: Option<String>,
-    /// How long the nodes of the restored backup have to reconnect before their pods and volumes go to other nodes
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = NODE_GRACE, requires = "restore_from")]
-    restore_node_grace: Duration,
-    #[command(flatten)]
-    s3: S3Options,
-}
 
 impl OperationsOptions {
     /// Checks these flags, restores a backup if one is named, and checks that existing data has its CA.

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::boot::{Origin, Server};
-use crate::args::Format;
+use crate::output::Format;
 use crate::{node, output};
 
 /// A description of the server; `-o json` prints it unchanged.

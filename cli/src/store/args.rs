@@ -10,7 +10,7 @@ use super::StoreOptions;
 #[derive(Args, Debug, Clone)]
 pub(crate) struct StoreArgs {
     #[command(flatten)]
-    pub(crate) config: crate::config_file::ConfigFile,
+    pub(crate) config: crate::config_flag::ConfigFile,
     /// This member's name in --initial-cluster
     #[arg(long, value_name = "NAME")]
     pub(crate) name: String,

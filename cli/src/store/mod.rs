@@ -17,8 +17,8 @@ use args::State;
 pub(crate) use args::StoreArgs;
 pub(crate) use tuning::StoreOptions;
 
-use crate::args::Format;
 use crate::data_dir::DataDir;
+use crate::output::Format;
 use crate::signals::Signals;
 use crate::{output, permissions, plane};
 
