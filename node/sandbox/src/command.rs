@@ -2,7 +2,7 @@
 
 use crate::container::Shared;
 use crate::cpu::meter::Metered;
-use crate::cpu::threads;
+use crate::cpu::task;
 use crate::error::StartError;
 use crate::exit::Exit;
 use crate::image::{Command, Image, Linked};
@@ -48,11 +48,7 @@ pub(crate) fn spawn(shared: &Arc<Shared>, permits: Permits) {
         async move {
             let _told = Told(Arc::clone(&shared));
             let exit = {
-                let guest = Metered::new(
-                    run(Arc::clone(&shared)),
-                    Arc::clone(&shared.cpu),
-                    shared.host.pulse(),
-                );
+                let guest = Metered::new(run(Arc::clone(&shared)), Arc::clone(&shared.cpu));
                 tokio::select! {
                     biased;
                     // Dropping the guest unwinds its stack and frees its sandbox.
@@ -71,7 +67,7 @@ pub(crate) fn spawn(shared: &Arc<Shared>, permits: Permits) {
         }
     };
     // `conclude` reports its exit.
-    drop(threads::spawn(Arc::clone(&shared.cpu), task));
+    drop(task::spawn(Arc::clone(&shared.cpu), task));
 }
 
 /// Reports the exit of a command whose task panics, which is a bug in the host. The command would

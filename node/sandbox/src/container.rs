@@ -2,7 +2,7 @@
 
 use crate::admission::{Admission, Estimate};
 use crate::command;
-use crate::cpu::meter::CpuAccount;
+use crate::cpu::account::CpuAccount;
 use crate::error::{HandleError, ResizeError, StartError};
 use crate::exit::{CODE_INTERRUPTED, CODE_KILLED, CODE_TERMINATED, Exit};
 use crate::host::mount::{Files, Mount};
@@ -21,8 +21,11 @@ use crate::spec::{ContainerSpec, Entry, Exec, Output, Reuse, StdStream};
 use crate::state::{Accounts, Template};
 use crate::window::{Recent, Window};
 use parking_lot::Mutex;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -507,6 +510,21 @@ impl Shared {
             slot.get_or_insert(exit);
             first
         });
+    }
+
+    /// Runs `work` until the container is killed. Work that finishes at its first poll does not register for that.
+    pub(crate) async fn unless_killed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let (mut work, mut killed) = (pin!(work), pin!(self.kill.cancelled()));
+        poll_fn(|cx| {
+            if self.kill.is_cancelled() {
+                return Poll::Ready(None);
+            }
+            match work.as_mut().poll(cx) {
+                Poll::Ready(result) => Poll::Ready(Some(result)),
+                Poll::Pending => killed.as_mut().poll(cx).map(|()| None),
+            }
+        })
+        .await
     }
 
     /// Writes a message from the host to the guest's stderr.

@@ -7,7 +7,7 @@ use crate::plan::PoolPlan;
 use cranelift_codegen::isa::OwnedTargetIsa;
 use cranelift_codegen::settings::{self, Flags};
 use std::num::NonZeroUsize;
-use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
+use wasmtime::{Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
 /// Frames of a trap's backtrace that are kept: enough to get from a language's panic machinery
 /// down to the function that called it.
@@ -27,16 +27,35 @@ const INSTANCE_BYTES_MAX: usize = 32 * TABLE_ELEMENTS_MAX + (1 << 20);
 /// Table bytes that are cleared in place, as `PoolPlan::kept_bytes` of memory are: enough for the
 /// functions of most guests.
 const TABLE_KEPT_BYTES: usize = 16 << 10;
+/// The same with the page scan, which clears only what was written: enough for an interpreter.
+const SCANNED_TABLE_KEPT_BYTES: usize = 64 << 10;
+/// The most shards into which wasmtime divides a pool. Trimming takes one slot of each at a time, so the pools have that many more.
+pub(crate) const SHARDS_MAX: u32 = 16;
 /// Idle slots that stay bound to the module that used them last, so that the next request of that
 /// module finds its pages mapped. More apps than this, called in turn, remap at every call.
-const WARM_SLOTS: u32 = 128;
+pub(crate) const WARM_SLOTS: u32 = 128;
 
 /// Builds the engine for `plan`. If the host refuses the address space, tries smaller plans and
 /// finally one without pools. Also returns the plan that was used.
-pub(crate) fn build(mut plan: PoolPlan) -> Result<(Engine, PoolPlan), SandboxError> {
+pub(crate) fn build(plan: PoolPlan) -> Result<(Engine, PoolPlan), SandboxError> {
+    // Since Linux 6.7.
+    build_with(plan, PoolingAllocationConfig::is_pagemap_scan_available())
+}
+
+/// Whether the engine resets only the pages that a guest wrote.
+pub(crate) fn scans_pages(engine: &Engine) -> bool {
+    let pools = engine.get_pooling_config();
+    pools.is_some_and(|pools| pools.get_pagemap_scan() == Enabled::Yes)
+}
+
+fn build_with(mut plan: PoolPlan, page_scan: bool) -> Result<(Engine, PoolPlan), SandboxError> {
     loop {
-        match Engine::new(&config(&plan)) {
-            Ok(engine) => return Ok((engine, plan)),
+        let tried = match page_scan && plan.pooled {
+            true => plan.clone().with_page_scan(),
+            false => plan.clone(),
+        };
+        match Engine::new(&config(&tried, page_scan)) {
+            Ok(engine) => return Ok((engine, tried)),
             Err(error) if !plan.pooled => {
                 return Err(SandboxError::Engine {
                     reason: wasmtime_chain(&error),
@@ -97,10 +116,10 @@ pub(crate) fn without_sandboxes(cpu_features: Option<&str>) -> Result<Engine, St
     Engine::new(&config).map_err(|error| wasmtime_chain(&error))
 }
 
-fn config(plan: &PoolPlan) -> Config {
+fn config(plan: &PoolPlan, page_scan: bool) -> Config {
     let mut config = code();
     let strategy = if plan.pooled {
-        InstanceAllocationStrategy::Pooling(pools(plan))
+        InstanceAllocationStrategy::Pooling(pools(plan, page_scan))
     } else {
         InstanceAllocationStrategy::OnDemand
     };
@@ -127,8 +146,12 @@ fn code() -> Config {
     config
 }
 
-fn pools(plan: &PoolPlan) -> PoolingAllocationConfig {
-    let slots = plan.slots;
+fn pools(plan: &PoolPlan, page_scan: bool) -> PoolingAllocationConfig {
+    let slots = plan.slots.saturating_add(SHARDS_MAX);
+    let (scan, table_kept_bytes) = match page_scan {
+        true => (Enabled::Yes, SCANNED_TABLE_KEPT_BYTES),
+        false => (Enabled::No, TABLE_KEPT_BYTES),
+    };
     let memories = u32::try_from(MEMORIES_MAX).unwrap_or(u32::MAX);
     let mut pools = PoolingAllocationConfig::new();
     pools
@@ -146,9 +169,83 @@ fn pools(plan: &PoolPlan) -> PoolingAllocationConfig {
         .max_memories_per_component(memories)
         .max_tables_per_module(memories)
         .max_unused_warm_slots(WARM_SLOTS)
-        // Without `pagemap_scan`, which would be faster still: until wasmtime issue 14357 is
-        // solved it can leave a guest's swapped-out pages to the slot's next guest.
+        // Requires wasmtime 48.0.12. Earlier releases leave swapped-out pages to the slot's next guest.
+        .pagemap_scan(scan)
         .linear_memory_keep_resident(usize::try_from(plan.kept_bytes).unwrap_or(0))
-        .table_keep_resident(TABLE_KEPT_BYTES);
+        .table_keep_resident(table_kept_bytes);
     pools
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::plan::Machine;
+    use futures::executor::block_on;
+    use wasmtime::{Instance, Module, Ref, Store};
+
+    /// 1,024 slots, of which unused ones may keep 128 MiB.
+    pub(crate) fn plan() -> PoolPlan {
+        PoolPlan::new(Machine::detect(), Some(1 << 30))
+    }
+
+    /// Checks that a new instance has only its module's data, and then writes to every `stride`th page and to its table.
+    fn check_and_overwrite(module: &Module, data: (usize, &[u8]), stride: usize) -> usize {
+        let mut store = Store::new(module.engine(), ());
+        store.set_epoch_deadline(1);
+        let instance = block_on(Instance::new_async(&mut store, module, &[])).unwrap();
+        let memory = instance.get_memory(&mut store, "memory").unwrap();
+        memory.grow(&mut store, 320).unwrap();
+        let bytes = memory.data_mut(&mut store);
+        let mut expect = vec![0; bytes.len()];
+        expect[data.0..][..data.1.len()].copy_from_slice(data.1);
+        assert!(*bytes == expect, "memory of an earlier instance");
+        for page in bytes.chunks_mut(4096).step_by(stride) {
+            page.fill(0xa5);
+        }
+        let address = bytes.as_ptr().addr();
+        let table = instance.get_table(&mut store, "table").unwrap();
+        let function = instance.get_func(&mut store, "function");
+        for index in (0..table.size(&store)).step_by(100) {
+            assert!(table.get(&mut store, index).unwrap().is_null());
+            table.set(&mut store, index, Ref::Func(function)).unwrap();
+        }
+        address
+    }
+
+    #[test]
+    fn no_data_survives_in_a_slot() {
+        for page_scan in [false, PoolingAllocationConfig::is_pagemap_scan_available()] {
+            let (engine, plan) = build_with(plan(), page_scan).unwrap();
+            assert!(plan.pooled && scans_pages(&engine) == page_scan);
+            let module = |offset: usize, text: &str| {
+                let text = format!(
+                    r#"(module (memory (export "memory") 4) (data (i32.const {offset}) "{text}")
+                        (table (export "table") 20000 funcref) (func (export "function")))"#
+                );
+                Module::new(&engine, wat::parse_str(text).unwrap()).unwrap()
+            };
+            let (first, second) = (module(8192, "first"), module(70_000, "second"));
+            // More pages than are kept, more regions than one scan returns, and a few pages.
+            let strides = [1, 2, 1000, 1];
+            let slots = strides.map(|stride| check_and_overwrite(&first, (8192, b"first"), stride));
+            assert_eq!(slots, [slots[0]; 4]);
+
+            // The second module gets that slot once it is the only free one.
+            let (mut held, blank) = (Vec::new(), module(0, ""));
+            let hold = |module: &Module| {
+                let mut store = Store::new(&engine, ());
+                store.set_epoch_deadline(1);
+                let instance = block_on(Instance::new_async(&mut store, module, &[]));
+                instance.is_ok().then_some(store)
+            };
+            let own = hold(&first);
+            held.extend(std::iter::from_fn(|| hold(&blank)));
+            drop(own);
+            check_and_overwrite(&first, (8192, b"first"), 1);
+            assert_eq!(
+                check_and_overwrite(&second, (70_000, b"second"), 1),
+                slots[0]
+            );
+        }
+    }
 }

@@ -17,7 +17,7 @@
 //! granted by the spec and limited here.
 //!
 //! Guests run on dedicated threads ([`cpu::threads`]), so that a spinning guest does not block the
-//! node's tasks. CPU-heavy guests are scheduled by weight ([`cpu::scheduler`]), and no container
+//! node's tasks. Containers share them by weight ([`cpu`]), and no container
 //! can take all sandboxes ([`pool`]).
 
 mod admission;
@@ -43,13 +43,14 @@ mod state;
 mod tally;
 mod trace;
 mod trap;
+mod trim;
 mod window;
 
 pub use self::http::body::{Body, BoxError, empty, full};
 pub use compat::*;
 pub use component::Component;
 pub use container::{Container, Usage};
-pub use cpu::meter::Paused;
+pub use cpu::account::Paused;
 pub use error::{HandleError, ImageError, OutboundError, ResizeError, SandboxError, StartError};
 pub use exit::{Exit, ExitReason};
 pub use host::blobstore::Blobstore;

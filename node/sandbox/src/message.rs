@@ -3,7 +3,7 @@
 use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::meter::Metered;
-use crate::cpu::threads;
+use crate::cpu::task;
 use crate::error::HandleError;
 use crate::http::gate::Origin;
 use crate::http::serve::{deadline, refused};
@@ -25,13 +25,9 @@ pub(crate) async fn handle(shared: &Arc<Shared>, payload: Vec<u8>) -> Result<(),
     shared.requests.fetch_add(1, Ordering::Relaxed);
     let (sender, result) = tokio::sync::oneshot::channel();
     let shared = Arc::clone(shared);
-    drop(threads::spawn(Arc::clone(&shared.cpu), async move {
+    drop(task::spawn(Arc::clone(&shared.cpu), async move {
         let _held = (permits, token);
-        let guest = Metered::new(
-            run(&shared, ticket, payload),
-            Arc::clone(&shared.cpu),
-            shared.host.pulse(),
-        );
+        let guest = Metered::new(run(&shared, ticket, payload), Arc::clone(&shared.cpu));
         let _ = sender.send(tokio::select! {
             biased;
             () = shared.kill.cancelled() => Err(HandleError::Stopped),

@@ -27,8 +27,8 @@ pub struct PoolPlan {
     pub memory_budget_bytes: u64,
     /// Bytes that one guest memory can grow to, whatever its container's limit says.
     pub max_memory_bytes: u64,
-    /// Bytes of a slot's memory that are cleared in place when a guest ends, instead of being
-    /// given back to the system: the next guest then starts without page faults.
+    /// Bytes of a slot's memory that are reset in place when a guest ends, instead of being given back to the system: the next guest
+    /// then starts without page faults. They are the pages that the guest wrote if the kernel can list those, and otherwise the first.
     pub kept_bytes: u64,
     /// Threads that run guests.
     pub workers: usize,
@@ -55,13 +55,18 @@ const SLOTS_MIN: u64 = 64;
 /// Idle HTTP containers hold no slot, so this bounds running commands and in-flight requests. More
 /// slots would leave each too little resident memory, and cost mappings when the engine starts.
 const SLOTS_MAX: u64 = 4_096;
-/// Guests of Rust and C put 1 MiB of stack first and their data behind it. Keeping all that they
-/// touch about doubles the requests per second, as handing pages back interrupts every other
-/// thread of the process.
+/// The most that is kept of a slot without the page scan. Guests of Rust and C put 1 MiB of stack first and their data behind it.
+/// Keeping all that they touch about doubles the requests per second, as handing pages back interrupts every other thread of the process.
 const KEPT_MAX: u64 = 1_280 << 10;
-/// The share of the memory budget, as a divisor, that resident pages may take if every slot has
-/// been used.
+/// The share of the memory budget, as a divisor, that those pages may take if every slot has been used.
 const KEPT_SHARE: u64 = 4;
+/// The most that is kept of a slot with the page scan. An interpreter writes a few MiB for a request.
+const SCANNED_KEPT_MAX: u64 = 16 * MIB;
+/// With the page scan, unused slots keep at most this share of the memory budget, as a divisor, and at most [`KEPT_BUDGET_MAX`].
+const KEPT_BUDGET_SHARE: u64 = 8;
+const KEPT_BUDGET_MAX: u64 = GIB;
+/// The number of full slots that fit that budget, at least.
+const KEPT_SLOTS_MIN: u64 = 8;
 
 impl PoolPlan {
     /// Sizes the pools; `budget` replaces the share of memory that guests get by default.
@@ -110,6 +115,20 @@ impl PoolPlan {
             why: format!("the host refused to reserve {} slots", self.slots),
             ..self.clone()
         })
+    }
+
+    /// The same plan for a kernel that can list the pages that a guest wrote.
+    pub(crate) fn with_page_scan(self) -> Self {
+        let bytes = (self.kept_budget_bytes() / KEPT_SLOTS_MIN).min(SCANNED_KEPT_MAX);
+        Self {
+            kept_bytes: self.kept_bytes.max(bytes / 4096 * 4096),
+            ..self
+        }
+    }
+
+    /// What all unused slots together may keep with the page scan.
+    pub(crate) fn kept_budget_bytes(&self) -> u64 {
+        (self.memory_budget_bytes / KEPT_BUDGET_SHARE).min(KEPT_BUDGET_MAX)
     }
 
     /// The plan without pools.
@@ -221,6 +240,25 @@ mod tests {
                 kept <= plan.memory_budget_bytes / KEPT_SHARE,
                 "{name}: {plan}"
             );
+        }
+    }
+
+    #[test]
+    fn the_page_scan_keeps_an_interpreters_pages_if_the_budget_allows() {
+        for (memory, kept, budget) in [
+            (24 * GIB, 16 * MIB, GIB),
+            (1280 * MIB, 16 * MIB, 128 * MIB),
+            (320 * MIB, 4 * MIB, 32 * MIB),
+        ] {
+            let machine = Machine {
+                memory_bytes: memory,
+                max_maps: 65_530,
+                cpus: 2,
+            };
+            let plan = PoolPlan::new(machine, None);
+            assert!(plan.kept_bytes <= KEPT_MAX, "{plan}");
+            let plan = plan.with_page_scan();
+            assert_eq!((plan.kept_bytes, plan.kept_budget_bytes()), (kept, budget));
         }
     }
 

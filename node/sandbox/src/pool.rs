@@ -100,7 +100,7 @@ impl Pool {
     /// Takes slots for a sandbox, unless the container has enough for now or others come first.
     pub(crate) fn try_take(self: &Arc<Self>, holder: &Arc<Holder>, slots: u32) -> Option<Room> {
         let mut state = self.0.lock();
-        if state.waiting.contains_key(&holder.id) || state.somebody_lacks_room() {
+        if state.waiting.contains_key(&holder.id) || state.first_lacks_room() {
             return None;
         }
         may_have(holder.held(), slots, state.free).then(|| {
@@ -113,7 +113,7 @@ impl Pool {
     pub(crate) async fn take(self: &Arc<Self>, holder: &Arc<Holder>, slots: u32) -> Room {
         let (grant, granted) = oneshot::channel();
         let number = self.0.lock().wish(holder, Wish { slots, grant });
-        let _place = Place {
+        let _guard = QueueGuard {
             pool: self,
             holder,
             number,
@@ -122,7 +122,7 @@ impl Pool {
         self.serve();
         match granted.await {
             Ok(room) => room,
-            // Unreachable: only `_place` removes the request, and it is still alive.
+            // Unreachable: only `_guard` removes the request, and it is still alive.
             Err(_) => std::future::pending().await,
         }
     }
@@ -156,13 +156,13 @@ impl Drop for Room {
 }
 
 /// Removes a queued request on drop.
-struct Place<'a> {
+struct QueueGuard<'a> {
     pool: &'a Arc<Pool>,
     holder: &'a Arc<Holder>,
     number: u64,
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueGuard<'_> {
     fn drop(&mut self) {
         let wish = self.pool.0.lock().forget(self.holder, self.number);
         if wish.is_some() {
@@ -247,7 +247,7 @@ impl State {
 
     /// Whether the first request needs more slots than are free. Free slots are then reserved for
     /// it, so that large requests do not starve.
-    fn somebody_lacks_room(&self) -> bool {
+    fn first_lacks_room(&self) -> bool {
         self.first().is_some_and(|(_, _, slots)| slots > self.free)
     }
 

@@ -2,7 +2,7 @@
 
 use crate::container::{self, Container};
 use crate::cpu::threads::Threads;
-use crate::cpu::ticker::{Pulse, Ticker};
+use crate::cpu::ticker::Ticker;
 use crate::engine;
 use crate::error::{ImageError, SandboxError, StartError};
 use crate::host::Linkers;
@@ -22,6 +22,7 @@ use crate::plan::{Machine, PoolPlan};
 use crate::pool::Pool;
 use crate::spec::ContainerSpec;
 use crate::tally::{RuntimeMetrics, RuntimeUsage};
+use crate::trim::Trimmer;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -92,7 +93,7 @@ pub(crate) struct Host {
     compiler: Option<Compiler>,
     compiling: Queues,
     refusals: CompileFailureCache,
-    ticker: Ticker,
+    _ticker: Ticker,
     pub(crate) threads: Threads,
 }
 
@@ -111,13 +112,15 @@ impl Runtime {
         let (engine, plan) = engine::build(wanted)?;
         let cache = CodeCache::open(&config.cache_dir, config.cache_bytes_max, &engine)?;
         let linkers = Linkers::new(&engine)?;
-        let ticker = Ticker::start(&engine)?;
-        let threads = Threads::start(plan.workers)?;
+        let node_memory = Arc::new(MemoryAccount::new(Some(plan.memory_budget_bytes)));
+        let trimmer = Trimmer::start(&engine, &plan, &node_memory)?;
+        let ticker = Ticker::start(&engine, move || trimmer.iter().for_each(Trimmer::check))?;
+        let threads = Threads::start(plan.workers, ticker.pulse())?;
         tracing::info!("sandboxes of this node: {plan}");
         Ok(Self {
             source: None,
             inner: Arc::new(Host {
-                node_memory: Arc::new(MemoryAccount::new(Some(plan.memory_budget_bytes))),
+                node_memory,
                 node_files: Arc::new(NodeFiles::detect()),
                 pool: Pool::new(plan.slots),
                 command_slots: Arc::new(Semaphore::new(plan.command_slots as usize)),
@@ -132,7 +135,7 @@ impl Runtime {
                 linkers,
                 cache,
                 tally: RuntimeMetrics::default(),
-                ticker,
+                _ticker: ticker,
                 threads,
             }),
         })
@@ -157,7 +160,7 @@ impl Runtime {
         &self.inner.plan
     }
 
-    /// The threads that run light guests. Use them for tasks that mostly call guests: a call on the
+    /// The threads that run requests. Use them for tasks that mostly call guests: a call on the
     /// same thread needs no cross-thread wake-up.
     pub fn threads(&self) -> &Handle {
         self.inner.threads.handle()
@@ -326,10 +329,6 @@ impl Host {
 
     pub(crate) fn plan_command_slots(&self) -> usize {
         self.plan.command_slots as usize
-    }
-
-    pub(crate) fn pulse(&self) -> Arc<Pulse> {
-        self.ticker.pulse()
     }
 
     /// Runs blocking work outside the async threads.

@@ -1,6 +1,7 @@
 //! What a sandbox holds on the host's side: the data of a wasmtime store.
 
-use crate::cpu::meter::CpuAccount;
+use crate::cpu::account::CpuAccount;
+use crate::cpu::slice;
 use crate::host::environment::{Program, at_terminal};
 use crate::host::mount::Files;
 use crate::host::open_files::{FileAccounts, OpenFiles};
@@ -216,7 +217,9 @@ fn store<T: Limited>(engine: &Engine, data: T) -> Store<T> {
     // tokio's own yield: it lets the worker poll timers and I/O before this guest goes on, which
     // waking ourselves would not.
     store.epoch_deadline_callback(|_| {
-        crate::cpu::meter::interrupted();
+        if !slice::expire() {
+            return Ok(UpdateDeadline::Continue(1));
+        }
         Ok(UpdateDeadline::YieldCustom(
             1,
             Box::pin(tokio::task::yield_now()),

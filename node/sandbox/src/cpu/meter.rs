@@ -1,235 +1,114 @@
-//! Polls a guest's future: measures its CPU time, enforces the container's CPU limit, schedules
-//! CPU-heavy containers in turns, and tells the ticker that a guest is running.
+//! Polls a guest's future: waits until its container may run, measures the slice, and charges it.
 
-use crate::cpu::budget::Budget;
-use crate::cpu::credit::CpuCredit;
-use crate::cpu::scheduler::{Share, Ticket};
-use crate::cpu::start::{HOLD_MAX, StartPermit, StartQueue};
-use crate::cpu::threads::{Lanes, MAY_RUN_INLINE};
-use crate::cpu::ticker::Pulse;
-use crate::spec::Permission;
-use euston_platform::clock::thread_cpu_time;
-use parking_lot::RwLock;
-use std::cell::Cell;
+use super::account::CpuAccount;
+use super::class::{Class, Sample};
+use super::rounds::{Wait, Work};
+use super::scheduler::Ticket;
+use super::slice::{self, Slice};
+use super::start::{HOLD_MAX, StartPermit};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::time::Sleep;
 
-/// Guests without permission to run ask for it again this often.
-const ASK_AGAIN: Duration = Duration::from_millis(10);
-/// Uninterrupted CPU time after which a guest counts as CPU-heavy even if no other runs, because it
-/// competes with the node's own threads.
-const LONG: Duration = Duration::from_millis(10);
-
-/// CPU time of all sandboxes of one container, and what it may have.
-#[derive(Debug)]
-pub(crate) struct CpuAccount {
-    used_nanos: AtomicU64,
-    /// Changes when the container is resized; read for each slice that a guest runs.
-    budget: RwLock<Option<Budget>>,
-    appetite: CpuCredit,
-    share: Arc<Share>,
-    lanes: Arc<Lanes>,
-    permission: Option<Arc<dyn Permission>>,
-    /// The number of live [`Paused`] guards.
-    pauses: AtomicU32,
-    pub(crate) starts: StartQueue,
-    /// Whether other containers had run recently at the end of its last slice.
-    has_company: AtomicBool,
-}
-
-impl CpuAccount {
-    /// An account for a container with this request and limit, in thousandths of a CPU.
-    pub(crate) fn new(
-        request_millis: Option<u32>,
-        limit_millis: Option<u32>,
-        lanes: &Arc<Lanes>,
-        permission: Option<Arc<dyn Permission>>,
-    ) -> Self {
-        let now = Instant::now();
-        Self {
-            used_nanos: AtomicU64::new(0),
-            budget: RwLock::new(budget(limit_millis, now)),
-            appetite: CpuCredit::new(now),
-            share: Arc::new(Share::new(request_millis)),
-            lanes: Arc::clone(lanes),
-            permission,
-            pauses: AtomicU32::new(0),
-            starts: StartQueue::new(lanes.workers),
-            has_company: AtomicBool::new(true),
-        }
-    }
-
-    fn may_run(&self) -> bool {
-        self.pauses.load(Ordering::Relaxed) == 0
-            && self.permission.as_ref().is_none_or(|p| p.is_given())
-    }
-
-    /// Changes request and limit from now on; debts under the old limit are forgiven.
-    pub(crate) fn resize(&self, request_millis: Option<u32>, limit_millis: Option<u32>) {
-        self.share.resize(request_millis);
-        *self.budget.write() = budget(limit_millis, Instant::now());
-    }
-
-    pub(crate) fn used(&self) -> Duration {
-        Duration::from_nanos(self.used_nanos.load(Ordering::Relaxed))
-    }
-
-    pub(crate) fn lanes(&self) -> &Arc<Lanes> {
-        &self.lanes
-    }
-
-    /// Whether its guests wait for their turn, instead of running as soon as they can.
-    pub(crate) fn takes_turns(&self) -> bool {
-        if self.appetite.is_large() {
-            self.appetite.eat(Instant::now(), Duration::ZERO, false);
-        }
-        self.appetite.is_large()
-    }
-
-    /// Takes note of a slice; `is_long` if its guest has been running for long.
-    fn charge(&self, now: Instant, used: Duration, is_long: bool) {
-        let nanos = u64::try_from(used.as_nanos()).unwrap_or(u64::MAX);
-        self.used_nanos.fetch_add(nanos, Ordering::Relaxed);
-        let has_company = self.lanes.company.meets(self.share.id(), now);
-        self.has_company.store(has_company, Ordering::Relaxed);
-        self.appetite.eat(now, used, is_long || has_company);
-        if let Some(budget) = &*self.budget.read() {
-            budget.charge(now, used);
-        }
-    }
-
-    /// Whether its guests need short slices: to keep a lease or a limit, or to let other containers on the prompt threads respond.
-    fn needs_short_slices(&self, in_turn: bool) -> bool {
-        self.permission.is_some()
-            || self.budget.read().is_some()
-            || !in_turn && self.has_company.load(Ordering::Relaxed)
-    }
-
-    /// Adds CPU time that a host interface used on another thread.
-    pub(crate) fn charge_host(&self, used: Duration) {
-        self.charge(Instant::now(), used, false);
-    }
-
-    /// How long guests must pause because of the CPU limit, or because they may not run.
-    pub(crate) fn pause(&self, now: Instant) -> Option<Duration> {
-        if !self.may_run() {
-            return Some(ASK_AGAIN);
-        }
-        self.budget.read().as_ref()?.wait(now)
-    }
-}
-
-/// Keeps a container's guests and their SQL statements from running until it is dropped.
-#[derive(Debug)]
-pub struct Paused(Arc<CpuAccount>);
-
-impl Paused {
-    pub(crate) fn new(account: &Arc<CpuAccount>) -> Self {
-        account.pauses.fetch_add(1, Ordering::Relaxed);
-        Self(Arc::clone(account))
-    }
-}
-
-impl Drop for Paused {
-    fn drop(&mut self) {
-        self.0.pauses.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-fn budget(limit_millis: Option<u32>, now: Instant) -> Option<Budget> {
-    limit_millis.map(|millis| Budget::new(millis, now))
-}
-
-thread_local! {
-    /// The guest that runs on this thread was interrupted, and is not done.
-    static INTERRUPTED: Cell<bool> = const { Cell::new(false) };
-}
-
-/// To be called when a guest's slice is over.
-pub(crate) fn interrupted() {
-    INTERRUPTED.set(true);
-}
+/// CPU time without blocking after which a request counts as a computation. Moving it to another thread then costs little in
+/// comparison.
+const COMPUTATION_MIN: Duration = Duration::from_millis(1);
+/// CPU time without blocking after which a guest competes with the node's own threads, even if no other container runs.
+const CONTENDED_MIN: Duration = Duration::from_millis(10);
+/// A slice that waited for a CPU this long, and for half of its CPU time, was starved.
+const STARVED_MIN: Duration = Duration::from_micros(200);
 
 /// A guest's future with its meter.
 pub(crate) struct Metered<F> {
     guest: Pin<Box<F>>,
     account: Arc<CpuAccount>,
-    pulse: Arc<Pulse>,
     /// Armed while the container pays back CPU time.
     throttled: Option<Pin<Box<Sleep>>>,
-    /// Its place in the order, while it waits for its turn.
+    /// Set while it waits for a turn on the low-priority threads.
     ticket: Option<Arc<Ticket>>,
-    /// CPU time since it last paused by itself.
+    /// Set while it waits for a round on the request threads.
+    round: Option<Wait>,
+    /// CPU time since it last blocked.
     unbroken: Duration,
+    serves_requests: bool,
     start: Option<StartPermit>,
 }
 
+/// The permission to run one slice.
+struct Grant {
+    now: Instant,
+    /// It is a turn of the low-priority threads' scheduler.
+    is_turn: bool,
+}
+
 impl<F: Future> Metered<F> {
-    pub(crate) fn new(guest: F, account: Arc<CpuAccount>, pulse: Arc<Pulse>) -> Self {
+    pub(crate) fn new(guest: F, account: Arc<CpuAccount>) -> Self {
         Self {
             guest: Box::pin(guest),
             account,
-            pulse,
             throttled: None,
             ticket: None,
+            round: None,
             unbroken: Duration::ZERO,
+            serves_requests: false,
             start: None,
         }
     }
 
-    /// Holds `permit` until the guest first blocks, or has computed for long.
-    pub(crate) fn starting(mut self, permit: Option<StartPermit>) -> Self {
+    /// Marks the guest as an HTTP handler. It holds `permit` until it first blocks, or has computed for long.
+    pub(crate) fn serving(mut self, permit: Option<StartPermit>) -> Self {
+        self.serves_requests = true;
         self.start = permit;
         self
     }
 
-    /// Resolves when the guest may run. `true` if that is a turn, which ends with [`FairScheduler::ran`].
-    ///
-    /// [`FairScheduler::ran`]: crate::cpu::scheduler::FairScheduler::ran
-    fn turn(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
-        let Self {
-            account,
-            throttled,
-            ticket,
-            ..
-        } = self;
+    fn poll_grant(&mut self, cx: &mut Context<'_>) -> Poll<Grant> {
+        let account = &*self.account;
         let turns = &account.lanes.turns;
-        if let Some(mine) = &*ticket
-            && !account.may_run()
-        {
-            turns.leave(mine);
-            *ticket = None;
+        if let Some(ticket) = self.ticket.take_if(|_| !account.may_run()) {
+            turns.leave(&ticket);
         }
         // A ticket is issued only within the CPU limit, so its holder needs no check.
-        while ticket.is_none() {
-            if let Some(sleep) = throttled {
-                ready!(sleep.as_mut().poll(cx));
-                *throttled = None;
-            }
-            match account.pause(Instant::now()) {
-                Some(wait) => *throttled = Some(Box::pin(tokio::time::sleep(wait))),
-                None => break,
-            }
-        }
-        if let Some(mine) = &*ticket {
-            if !turns.may_run(mine, cx.waker()) {
+        if let Some(ticket) = &self.ticket {
+            if !turns.may_run(ticket, cx.waker()) {
                 return Poll::Pending;
             }
-            *ticket = None;
-            return Poll::Ready(true);
+            self.ticket = None;
+            let (now, is_turn) = (Instant::now(), true);
+            return Poll::Ready(Grant { now, is_turn });
         }
-        if !account.appetite.is_large() {
-            return Poll::Ready(false);
-        }
-        *ticket = turns.ask(&account.share, cx.waker());
-        match ticket {
-            None => Poll::Ready(true),
-            Some(_) => Poll::Pending,
+        let mut has_waited_for_round = false;
+        loop {
+            if let Some(sleep) = &mut self.throttled {
+                ready!(sleep.as_mut().poll(cx));
+                self.throttled = None;
+            }
+            if let Some(round) = &mut self.round {
+                let _ = ready!(Pin::new(round).poll(cx));
+                self.round = None;
+                has_waited_for_round = true;
+            }
+            let now = Instant::now();
+            if let Some(wait) = account.pause(now) {
+                self.throttled = Some(Box::pin(tokio::time::sleep(wait)));
+                continue;
+            }
+            let is_turn = account.has_low_priority();
+            if is_turn {
+                self.ticket = turns.ask(&account.share, cx.waker());
+                if self.ticket.is_some() {
+                    return Poll::Pending;
+                }
+            } else if !has_waited_for_round {
+                self.round = account.enter_round(Work::Begun);
+                if self.round.is_some() {
+                    continue;
+                }
+            }
+            return Poll::Ready(Grant { now, is_turn });
         }
     }
 }
@@ -247,41 +126,45 @@ impl<F: Future> Future for Metered<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.get_mut();
-        let in_turn = ready!(this.turn(cx));
-        let mut turn = in_turn.then(|| Turn {
-            account: &this.account,
+        let Grant { now, is_turn } = ready!(this.poll_grant(cx));
+        let account = &*this.account;
+        let mut turn = is_turn.then(|| Turn {
+            account,
             used: Duration::ZERO,
             over: false,
         });
-        INTERRUPTED.set(false);
-        let before = thread_cpu_time();
+        let slice = Slice::begin(now);
         let result = {
-            let _running = this.pulse.running(this.account.needs_short_slices(in_turn));
-            let may_run_inline = MAY_RUN_INLINE.replace(false);
-            let result = this.guest.as_mut().poll(cx);
-            MAY_RUN_INLINE.set(may_run_inline);
-            result
+            let is_short = account.needs_short_slices(is_turn);
+            let _running = account.lanes.pulse.running(is_short);
+            this.guest.as_mut().poll(cx)
         };
-        let used = thread_cpu_time().saturating_sub(before);
-        let now = Instant::now();
-        let is_interrupted = result.is_pending() && INTERRUPTED.get();
+        let elapsed = slice.end();
+        let (now, used) = (elapsed.end, elapsed.cpu);
+        let is_interrupted = result.is_pending() && slice::was_interrupted();
         let unbroken = this.unbroken + used;
-        this.unbroken = if is_interrupted {
-            unbroken
-        } else {
-            Duration::ZERO
-        };
+        this.unbroken = unbroken * u32::from(is_interrupted);
         if !is_interrupted || unbroken > HOLD_MAX {
             this.start = None;
         }
-        this.account.charge(now, used, unbroken > LONG);
+        let sample = Sample {
+            used,
+            is_computation: !this.serves_requests || unbroken > COMPUTATION_MIN,
+            is_contended: unbroken > CONTENDED_MIN,
+        };
+        let class = account.charge(now, sample);
         if let Some(turn) = &mut turn {
             turn.used = used;
+            if class == Class::Computing && elapsed.wall - used > STARVED_MIN.max(used / 2) {
+                account.lanes.contention.record_starvation(now);
+            }
             // Request the next turn now instead of at the next poll, so that the scheduler can
             // compare this guest with those that have smaller shares.
-            if is_interrupted && this.account.pause(now).is_none() {
+            if is_interrupted && account.pause(now).is_none() {
                 this.ticket = turn.again(cx);
             }
+        } else if class == Class::Busy {
+            account.charge_round(used);
         }
         result
     }

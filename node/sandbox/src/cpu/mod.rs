@@ -1,9 +1,26 @@
 //! CPU time of guests: worker threads, metering, limits and fair scheduling.
+//!
+//! [`class`] sorts containers by their recent use of CPU time, and that decides how their guests run:
+//!
+//! | Class | Threads | Order |
+//! | --- | --- | --- |
+//! | light | request threads | immediately |
+//! | busy | request threads | in weighted [`rounds`] |
+//! | computing | low-priority threads | slice by slice, by the [`scheduler`] |
+//!
+//! The kernel knows nothing of containers' weights. So while it keeps computing containers from running, busy ones join them on the
+//! low-priority threads, and one scheduler orders both.
 
-pub(crate) mod budget;
-pub(crate) mod credit;
+pub(crate) mod account;
+mod budget;
+mod class;
 pub(crate) mod meter;
-pub(crate) mod scheduler;
-pub(crate) mod start;
+mod rounds;
+mod scheduler;
+pub(crate) mod slice;
+mod start;
+pub(crate) mod task;
 pub(crate) mod threads;
 pub(crate) mod ticker;
+
+pub(crate) use start::StartPermit;

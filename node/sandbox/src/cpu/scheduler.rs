@@ -1,4 +1,4 @@
-//! Weighted fair scheduling of CPU-bound containers.
+//! Weighted fair scheduling on the low-priority threads.
 //!
 //! Each container has a virtual time: the CPU time that it used, divided by its weight. The
 //! container with the lowest virtual time gets the next slice, as in Linux's fair scheduler.
@@ -49,6 +49,10 @@ impl Share {
         self.id
     }
 
+    pub(super) fn weight(&self) -> u64 {
+        self.weight.load(Ordering::Relaxed)
+    }
+
     /// Applies a new CPU request to future usage.
     pub(crate) fn resize(&self, request_millis: Option<u32>) {
         self.weight.store(weight(request_millis), Ordering::Relaxed);
@@ -56,8 +60,7 @@ impl Share {
 
     /// Converts CPU time to virtual time. They are equal for a weight of one CPU.
     fn of(&self, time: Duration) -> u64 {
-        u64::try_from(time.as_nanos() * 1000 / u128::from(self.weight.load(Ordering::Relaxed)))
-            .unwrap_or(u64::MAX)
+        u64::try_from(time.as_nanos() * 1000 / u128::from(self.weight())).unwrap_or(u64::MAX)
     }
 }
 
@@ -82,7 +85,7 @@ enum State {
     Left,
 }
 
-/// The run queue of a runtime's CPU-bound guests.
+/// The run queue of the low-priority threads.
 #[derive(Debug)]
 pub(crate) struct FairScheduler(Mutex<Order>);
 
@@ -318,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_blocks_nobody() {
+    fn a_cancelled_ticket_passes_its_turn_on() {
         let turns = FairScheduler::new(1);
         let waker = Waker::noop();
         let share = || Arc::new(Share::new(None));

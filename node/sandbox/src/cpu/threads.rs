@@ -1,20 +1,14 @@
-//! The threads that run guests: one set for light containers, which run immediately, and one of
-//! lower priority for CPU-bound containers. A guest's task moves between them when its container's
-//! classification changes.
+//! The threads that run guests: the request threads, which also serve applications' connections, and a set of lower priority.
 
-use crate::cpu::credit::Contention;
-use crate::cpu::meter::CpuAccount;
-use crate::cpu::scheduler::FairScheduler;
+use super::class::Contention;
+use super::rounds::Rounds;
+use super::scheduler::FairScheduler;
+use super::ticker::Pulse;
 use crate::error::SandboxError;
 use std::cell::Cell;
-use std::future::Future;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::task::{JoinError, JoinHandle};
 
 /// Threads for file calls of guests, and for compiling. Calls beyond that wait for a thread.
 const BLOCKING_THREADS: usize = 64;
@@ -24,23 +18,42 @@ const EVENT_INTERVAL: u32 = 5;
 /// Tasks that a worker polls from its own queue before it takes a new one from outside: a request
 /// must not wait behind a row of spinning guests.
 const GLOBAL_QUEUE_INTERVAL: u32 = 3;
-/// The nice value of the threads for CPU-bound containers. At 10, other threads get nine times the
+/// The nice value of the low-priority threads. At 10, other threads get nine times the
 /// weight on a saturated machine, and these still make progress.
 const NICENESS: i32 = 10;
 
 thread_local! {
-    /// Set on the prompt threads, except while a guest runs there.
-    pub(super) static MAY_RUN_INLINE: Cell<bool> = const { Cell::new(false) };
+    static IS_REQUEST_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Handles for spawning tasks on either set of threads.
+pub(super) fn is_request_thread() -> bool {
+    IS_REQUEST_THREAD.get()
+}
+
+/// Distinguishes the current thread from the other live ones.
+pub(crate) fn current_id() -> usize {
+    IS_REQUEST_THREAD.with(|flag| std::ptr::from_ref(flag).addr())
+}
+
+/// Both sets of threads, and their schedulers.
 #[derive(Debug)]
 pub(crate) struct Lanes {
-    prompt: Handle,
-    patient: Handle,
+    requests: Handle,
+    low_priority: Handle,
     pub(super) workers: usize,
-    pub(crate) turns: FairScheduler,
-    pub(crate) company: Contention,
+    pub(super) rounds: Arc<Rounds>,
+    pub(super) turns: FairScheduler,
+    pub(super) contention: Contention,
+    pub(super) pulse: Arc<Pulse>,
+}
+
+impl Lanes {
+    pub(super) fn handle(&self, has_low_priority: bool) -> &Handle {
+        match has_low_priority {
+            true => &self.low_priority,
+            false => &self.requests,
+        }
+    }
 }
 
 /// Owns the threads. Dropping it stops them without waiting.
@@ -52,7 +65,7 @@ pub(crate) struct Threads {
 
 impl Threads {
     /// Starts `workers` threads of each kind.
-    pub(crate) fn start(workers: usize) -> Result<Self, SandboxError> {
+    pub(crate) fn start(workers: usize, pulse: Arc<Pulse>) -> Result<Self, SandboxError> {
         let start = |name: &str, on_start: fn()| {
             Builder::new_multi_thread()
                 .worker_threads(workers)
@@ -65,19 +78,24 @@ impl Threads {
                 .build()
                 .map_err(|source| SandboxError::Threads { source })
         };
-        let prompt = start("wasm-guest", || MAY_RUN_INLINE.set(true))?;
-        let patient = start("wasm-patient", || {
+        let requests = start("wasm-guest", || IS_REQUEST_THREAD.set(true))?;
+        let low_priority = start("wasm-compute", || {
             euston_platform::process::set_thread_niceness(NICENESS);
         })?;
+        let rounds = Arc::new(Rounds::new(workers));
+        let driver = Arc::clone(&rounds);
+        requests.spawn(async move { driver.run().await });
         Ok(Self {
             lanes: Arc::new(Lanes {
-                prompt: prompt.handle().clone(),
-                patient: patient.handle().clone(),
+                requests: requests.handle().clone(),
+                low_priority: low_priority.handle().clone(),
                 workers,
+                rounds,
                 turns: FairScheduler::new(workers),
-                company: Contention::new(Instant::now()),
+                contention: Contention::new(Instant::now()),
+                pulse,
             }),
-            runtimes: Some([prompt, patient]),
+            runtimes: Some([requests, low_priority]),
         })
     }
 
@@ -87,7 +105,7 @@ impl Threads {
 
     /// For tasks that support guests but run no guest code.
     pub(crate) fn handle(&self) -> &Handle {
-        &self.lanes.prompt
+        &self.lanes.requests
     }
 }
 
@@ -96,112 +114,6 @@ impl Drop for Threads {
         // Waiting for the threads would block, and panic where this is dropped on a tokio thread.
         for runtime in self.runtimes.take().into_iter().flatten() {
             runtime.shutdown_background();
-        }
-    }
-}
-
-/// The result of a task on one set of threads: `None` if it finished, or its continuation on the
-/// other set.
-pub(crate) struct Left(Option<JoinHandle<Left>>);
-
-/// Runs the task of a guest whose CPU time `cpu` counts.
-pub(crate) fn spawn<F>(cpu: Arc<CpuAccount>, task: F) -> JoinHandle<Left>
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    enter(cpu, Box::pin(task))
-}
-
-/// A task that [`start`] has started.
-pub(crate) enum Started {
-    Finished { panicked: bool },
-    Spawned(JoinHandle<Left>),
-}
-
-impl Started {
-    /// Waits for the task's end.
-    pub(crate) async fn panicked(self) -> bool {
-        match self {
-            Self::Finished { panicked } => panicked,
-            Self::Spawned(task) => ended(task).await.is_err(),
-        }
-    }
-}
-
-/// Like [`spawn`], but runs the first slice right here if this is a thread that the task would get. Most requests need no second
-/// slice, and then no task.
-pub(crate) fn start<F>(cpu: &Arc<CpuAccount>, task: F) -> Started
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    let mut task = Box::pin(task);
-    if MAY_RUN_INLINE.get() && !cpu.takes_turns() {
-        // If it is pending, the spawned task polls it again and registers its own waker.
-        let poll = || task.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        match catch_unwind(AssertUnwindSafe(poll)) {
-            Ok(Poll::Pending) => {}
-            done => {
-                return Started::Finished {
-                    panicked: done.is_err(),
-                };
-            }
-        }
-    }
-    Started::Spawned(enter(Arc::clone(cpu), task))
-}
-
-/// Waits for the task to finish, on either set of threads.
-///
-/// # Errors
-/// It panicked, or the threads are gone.
-pub(crate) async fn ended(mut task: JoinHandle<Left>) -> Result<(), JoinError> {
-    while let Left(Some(next)) = task.await? {
-        task = next;
-    }
-    Ok(())
-}
-
-fn enter<F>(cpu: Arc<CpuAccount>, task: Pin<Box<F>>) -> JoinHandle<Left>
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    let patient = cpu.takes_turns();
-    let lanes = cpu.lanes();
-    let lane = if patient {
-        &lanes.patient
-    } else {
-        &lanes.prompt
-    };
-    lane.clone().spawn(Roaming {
-        cpu,
-        task: Some(task),
-        patient,
-    })
-}
-
-struct Roaming<F> {
-    cpu: Arc<CpuAccount>,
-    /// `None` once the task has moved to the other set of threads.
-    task: Option<Pin<Box<F>>>,
-    patient: bool,
-}
-
-impl<F> Future for Roaming<F>
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    type Output = Left;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Left> {
-        if self.cpu.takes_turns() != self.patient
-            && let Some(task) = self.task.take()
-        {
-            // The other set polls it immediately, so no wake-up is lost.
-            return Poll::Ready(Left(Some(enter(Arc::clone(&self.cpu), task))));
-        }
-        match &mut self.task {
-            Some(task) => task.as_mut().poll(cx).map(|()| Left(None)),
-            None => Poll::Ready(Left(None)),
         }
     }
 }

@@ -20,6 +20,8 @@ const LONG_TICK: Duration = Duration::from_millis(4);
 const SHORT_TICKS: u32 = 50;
 /// Idle ticks before the thread parks. Waking it costs a system call, and requests come in bursts.
 const IDLE_TICKS: u32 = 50;
+/// The ticks between two reports that guests are running.
+const REPORT_TICKS: u32 = 128;
 
 /// Counts the guests that are on a CPU; shared with every guest.
 #[derive(Debug)]
@@ -68,7 +70,11 @@ pub(crate) struct Ticker {
 }
 
 impl Ticker {
-    pub(crate) fn start(engine: &Engine) -> Result<Self, SandboxError> {
+    /// `report` is called regularly while guests run, and once after they have stopped. It must not block.
+    pub(crate) fn start(
+        engine: &Engine,
+        report: impl Fn() + Send + 'static,
+    ) -> Result<Self, SandboxError> {
         let pulse = Arc::new(Pulse {
             running: AtomicUsize::new(0),
             asleep: AtomicBool::new(false),
@@ -83,7 +89,10 @@ impl Ticker {
             .name("wasm-ticker".to_owned())
             .spawn(move || {
                 let (mut idle, mut short_left) = (0, 0_u32);
-                loop {
+                for tick in (0..REPORT_TICKS).cycle() {
+                    if tick == 0 || idle >= IDLE_TICKS {
+                        report();
+                    }
                     {
                         let mut stopped = shared.stopped.lock();
                         if *stopped {

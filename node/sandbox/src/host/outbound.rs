@@ -14,9 +14,9 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::time::{Instant, Sleep};
+use tokio::time::Sleep;
 use wasmtime_wasi_http::{
     DEFAULT_FORBIDDEN_HEADERS, Error, RequestOptions, Result, WasiBody, WasiHttpHooks,
 };
@@ -156,7 +156,7 @@ async fn send(
         TimedBody {
             body,
             pause: options.between_bytes_timeout,
-            sleep: Box::pin(tokio::time::sleep(options.between_bytes_timeout)),
+            sleep: None,
             _exchange: exchange,
         }
         .boxed_unsync()
@@ -199,7 +199,8 @@ impl Drop for Exchange {
 struct TimedBody {
     body: Body,
     pause: Duration,
-    sleep: Pin<Box<Sleep>>,
+    /// Set while the reader waits for a frame.
+    sleep: Option<Pin<Box<Sleep>>>,
     _exchange: Exchange,
 }
 
@@ -213,20 +214,19 @@ impl http_body::Body for TimedBody {
     ) -> Poll<Option<Result<Frame<Bytes>>>> {
         match Pin::new(&mut self.body).poll_frame(cx) {
             Poll::Ready(Some(Ok(frame))) => {
-                let next = Instant::now()
-                    .checked_add(self.pause)
-                    .unwrap_or_else(|| Instant::now() + Duration::from_secs(86_400 * 365));
-                self.sleep.as_mut().reset(next);
+                self.sleep = None;
                 Poll::Ready(Some(Ok(frame)))
             }
             Poll::Ready(Some(Err(error))) => Poll::Ready(Some(Err(Error::InternalError(Some(
                 format!("the response was interrupted: {error}"),
             ))))),
             Poll::Ready(None) => Poll::Ready(None),
-            Poll::Pending => match self.sleep.as_mut().poll(cx) {
-                Poll::Ready(()) => Poll::Ready(Some(Err(Error::ConnectionReadTimeout))),
-                Poll::Pending => Poll::Pending,
-            },
+            Poll::Pending => {
+                let pause = self.pause;
+                let sleep = || Box::pin(tokio::time::sleep(pause));
+                ready!(self.sleep.get_or_insert_with(sleep).as_mut().poll(cx));
+                Poll::Ready(Some(Err(Error::ConnectionReadTimeout)))
+            }
         }
     }
 
@@ -244,6 +244,7 @@ mod tests {
     use super::*;
     use crate::http::body::{empty, full};
     use http_body_util::StreamBody;
+    use tokio::time::Instant;
 
     #[test]
     fn open_exchanges_are_bounded_and_counted_back() {

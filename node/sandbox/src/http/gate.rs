@@ -113,7 +113,7 @@ impl Gate {
             limit: shared.memory.limit(),
         };
         let until = deadline.min(Instant::now() + self.memory_patience);
-        let _place = Place::take(&self.waiting_for_memory, usize::MAX);
+        let _counted = Counted::new(&self.waiting_for_memory, usize::MAX);
         let admitted =
             tokio::time::timeout_at(until, shared.admission.admit(&demand, memory)).await;
         admitted.map(Some).map_err(|_| HandleError::NoMemory {
@@ -168,7 +168,7 @@ impl Gate {
         const BUSY: HandleError = HandleError::Busy {
             retry_after: RETRY_AFTER,
         };
-        let _place = Place::take(&self.waiting, self.queue.length).ok_or(BUSY)?;
+        let _counted = Counted::new(&self.waiting, self.queue.length).ok_or(BUSY)?;
         let until = deadline.min(Instant::now() + self.queue.patience.min(FOREVER));
         let waited = tokio::time::timeout_at(until, turn).await;
         waited.unwrap_or(Err(BUSY))
@@ -176,16 +176,16 @@ impl Gate {
 }
 
 /// Decrements a count of waiting requests on drop.
-pub(super) struct Place<'a>(&'a AtomicUsize);
+pub(super) struct Counted<'a>(&'a AtomicUsize);
 
-impl<'a> Place<'a> {
-    pub(super) fn take(count: &'a AtomicUsize, max: usize) -> Option<Self> {
-        let place = Self(count);
-        (count.fetch_add(1, Ordering::Relaxed) < max).then_some(place)
+impl<'a> Counted<'a> {
+    pub(super) fn new(count: &'a AtomicUsize, max: usize) -> Option<Self> {
+        let counted = Self(count);
+        (count.fetch_add(1, Ordering::Relaxed) < max).then_some(counted)
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Counted<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }

@@ -16,8 +16,11 @@ type Next = Option<Result<Frame<Bytes>, BoxError>>;
 /// complete from the start, it reports its length, which the client then receives.
 pub(crate) struct Gathered<B> {
     body: B,
-    /// Joined, and not read yet.
-    data: Option<Bytes>,
+    /// The first piece that is not read yet. Most bodies have no other, and need no copy.
+    first: Option<Bytes>,
+    rest: Vec<Bytes>,
+    /// The size of all those pieces.
+    bytes: usize,
     /// What follows the data and cannot be joined: the end, trailers or an error.
     behind: Option<Next>,
 }
@@ -27,37 +30,55 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Gathered<B> {
     pub(crate) fn begin(body: B) -> Self {
         let mut gathered = Self {
             body,
-            data: None,
+            first: None,
+            rest: Vec::new(),
+            bytes: 0,
             behind: None,
         };
-        // The reader polls again and registers its own waker.
-        let _ = gathered.gather(&mut Context::from_waker(Waker::noop()));
+        gathered.prefetch();
         gathered
+    }
+
+    /// Collects the frames that have become available.
+    pub(crate) fn prefetch(&mut self) {
+        // The reader polls again and registers its own waker.
+        let _ = self.gather(&mut Context::from_waker(Waker::noop()));
+    }
+
+    pub(crate) fn inner_mut(&mut self) -> &mut B {
+        &mut self.body
     }
 
     /// Ready when there is something to read.
     fn gather(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let (mut pieces, mut bytes) = (Vec::new(), 0);
-        while self.behind.is_none() && bytes < ENOUGH {
+        while self.behind.is_none() && self.bytes < ENOUGH {
             match Pin::new(&mut self.body).poll_frame(cx) {
                 Poll::Ready(Some(Ok(frame))) if frame.is_data() => {
                     let piece = frame.into_data().unwrap_or_default();
-                    bytes += piece.len();
-                    pieces.push(piece);
+                    self.bytes += piece.len();
+                    match self.first {
+                        None => self.first = Some(piece),
+                        Some(_) => self.rest.push(piece),
+                    }
                 }
                 Poll::Ready(next) => self.behind = Some(next),
                 Poll::Pending => break,
             }
         }
-        self.data = match pieces.len() {
-            // A single piece needs no copy.
-            0 | 1 => pieces.pop(),
-            _ => Some(pieces.concat().into()),
-        };
-        if self.data.is_none() && self.behind.is_none() {
+        if self.first.is_none() && self.behind.is_none() {
             return Poll::Pending;
         }
         Poll::Ready(())
+    }
+
+    fn take_data(&mut self) -> Option<Bytes> {
+        let first = self.first.take()?;
+        self.bytes = 0;
+        if self.rest.is_empty() {
+            return Some(first);
+        }
+        self.rest.insert(0, first);
+        Some(std::mem::take(&mut self.rest).concat().into())
     }
 }
 
@@ -67,10 +88,10 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Body for Gathered<B> {
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Next> {
         let this = self.get_mut();
-        if this.data.is_none() && this.behind.is_none() {
+        if this.first.is_none() && this.behind.is_none() {
             ready!(this.gather(cx));
         }
-        if let Some(data) = this.data.take() {
+        if let Some(data) = this.take_data() {
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }
         let next = this.behind.take().flatten();
@@ -82,12 +103,12 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Body for Gathered<B> {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.data.is_none() && matches!(self.behind, Some(None))
+        self.first.is_none() && matches!(self.behind, Some(None))
     }
 
     fn size_hint(&self) -> SizeHint {
         match self.behind {
-            Some(None) => SizeHint::with_exact(self.data.as_ref().map_or(0, Bytes::len) as u64),
+            Some(None) => SizeHint::with_exact(self.bytes as u64),
             _ => SizeHint::default(),
         }
     }

@@ -11,3 +11,5 @@ pub(crate) mod serve;
 /// How long an idle sandbox is kept. A longer time gains little for a container that is rarely called, and ten thousand such
 /// containers would fill the node's pool.
 const IDLE: std::time::Duration = std::time::Duration::from_secs(1);
+/// How many of the most recently used sandboxes are searched for one that ran on this thread, and so is in its CPU's caches.
+const NEAR_CANDIDATES: usize = 16;

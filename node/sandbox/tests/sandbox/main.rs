@@ -14,6 +14,7 @@ mod host_calls;
 mod hostile;
 mod http;
 mod images;
+mod inline;
 mod interfaces;
 mod keyvalue;
 mod loopback;

@@ -2,7 +2,7 @@
 
 use super::bindings::Outcome;
 use super::config::Databases;
-use crate::cpu::meter::CpuAccount;
+use crate::cpu::account::CpuAccount;
 use crate::host::HasGuest;
 use crate::host::services::HostServices;
 use crate::limits::MemoryAccounts;

@@ -2,7 +2,8 @@
 
 use super::Instance;
 use crate::container::Shared;
-use crate::http::IDLE;
+use crate::cpu::threads;
+use crate::http::{IDLE, NEAR_CANDIDATES};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,10 +14,17 @@ use tokio::sync::oneshot;
 #[derive(Default)]
 pub(crate) struct IdleInstances(Mutex<State>);
 
+struct Idle {
+    instance: Box<Instance>,
+    since: Instant,
+    /// The thread that ran it last.
+    thread: usize,
+}
+
 #[derive(Default)]
 struct State {
     /// Oldest first.
-    idle: Vec<(Instant, Box<Instance>)>,
+    idle: Vec<Idle>,
     /// Requests that wait for memory or a slot, and take a returned instance instead.
     waiting: VecDeque<oneshot::Sender<Box<Instance>>>,
     has_reaper: bool,
@@ -29,8 +37,11 @@ impl IdleInstances {
     /// An idle instance, or a receiver for the next one that is returned.
     pub(super) fn take(&self) -> Result<Box<Instance>, oneshot::Receiver<Box<Instance>>> {
         let mut state = self.0.lock();
-        if let Some((_, instance)) = state.idle.pop() {
-            return Ok(instance);
+        if let Some(newest) = state.idle.len().checked_sub(1) {
+            let here = threads::current_id();
+            let mut recent = state.idle.iter().rev().take(NEAR_CANDIDATES);
+            let older = recent.position(|idle| idle.thread == here).unwrap_or(0);
+            return Ok(state.idle.remove(newest - older).instance);
         }
         if state.waiting.len() == state.waiting.capacity() {
             state.waiting.retain(|request| !request.is_closed());
@@ -73,7 +84,11 @@ pub(super) fn put(shared: &Arc<Shared>, mut instance: Box<Instance>) {
             Err(returned) => instance = returned,
         }
     }
-    state.idle.push((Instant::now(), instance));
+    state.idle.push(Idle {
+        instance,
+        since: Instant::now(),
+        thread: threads::current_id(),
+    });
     if !std::mem::replace(&mut state.has_reaper, true) {
         shared.host.spawn(reap(Arc::clone(shared)));
     }
@@ -89,7 +104,7 @@ async fn reap(shared: Arc<Shared>) {
             () = shared.admission.pressure.notified() => true,
         };
         let mut state = shared.idle_instances.0.lock();
-        let is_expired = |(since, _): &(Instant, _)| all || since.elapsed() >= IDLE;
+        let is_expired = |idle: &Idle| all || idle.since.elapsed() >= IDLE;
         let count = state.idle.partition_point(is_expired);
         let expired: Vec<_> = state.idle.drain(..count).collect();
         let is_done = state.idle.is_empty();

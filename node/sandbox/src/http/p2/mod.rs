@@ -7,20 +7,24 @@ mod wear;
 
 use crate::admission::Ticket;
 use crate::container::Shared;
+use crate::cpu::StartPermit;
 use crate::cpu::meter::Metered;
-use crate::cpu::start::StartPermit;
-use crate::cpu::threads;
+use crate::cpu::task::Attached;
 use crate::error::HandleError;
 use crate::http::body::Body;
-use crate::http::gate::{Origin, Place};
+use crate::http::gate::{Counted, Origin};
 use crate::http::serve::{broken_off, deadline, refused, with_authority};
 use crate::pool::Room;
 use crate::state::{Guest, Limited};
 use http_body_util::BodyExt;
 use request_body::BodyGuard;
 use response::{Head, HeadRelay};
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -55,39 +59,46 @@ pub(crate) async fn handle(
 ) -> Result<http::Response<Body>, HandleError> {
     let request = with_authority(request)?;
     let deadline = deadline(shared);
-    let (entered, start, placement) = tokio::select! {
-        biased;
-        admitted = admit(shared, origin, deadline) => admitted?,
-        () = shared.kill.cancelled() => return Err(HandleError::Stopped),
-    };
+    let admitted = shared.unless_killed(admit(shared, origin, deadline)).await;
+    let (entered, start, placement) = admitted.ok_or(HandleError::Stopped)??;
     shared.requests.fetch_add(1, Ordering::Relaxed);
 
-    let (head_sender, head) = oneshot::channel::<Head>();
+    let (head_sender, mut head) = oneshot::channel::<Head>();
     // Dropped with this future, which ends a sandbox whose response is no longer awaited.
     let (caller, caller_left) = oneshot::channel::<()>();
     let failure = Arc::new(OnceLock::new());
     let task = {
         let (shared, failure, pre) = (Arc::clone(shared), Arc::clone(&failure), pre.clone());
-        async move {
+        Box::pin(async move {
             let _held = (entered, token);
             let guest = run(&shared, &pre, request, placement, head_sender, &failure);
-            let mut guest =
-                Metered::new(guest, Arc::clone(&shared.cpu), shared.host.pulse()).starting(start);
-            let error = tokio::select! {
-                biased;
-                () = shared.kill.cancelled() => HandleError::Stopped,
-                () = &mut guest => return,
-                () = async { tokio::time::sleep_until(deadline).await } => {
-                    HandleError::Timeout(shared.request_timeout)
+            let mut guest = Metered::new(guest, Arc::clone(&shared.cpu)).serving(start);
+            let ended = shared.unless_killed(async {
+                tokio::select! {
+                    biased;
+                    () = &mut guest => None,
+                    () = async { tokio::time::sleep_until(deadline).await } => {
+                        Some(HandleError::Timeout(shared.request_timeout))
+                    }
+                    () = left(caller_left) => Some(HandleError::Stopped),
                 }
-                () = left(caller_left) => HandleError::Stopped,
-            };
-            // Before the sandbox is dropped, so that the reader of its body finds the reason.
-            fail(&shared, &failure, error);
-        }
+            });
+            if let Some(error) = ended.await.unwrap_or(Some(HandleError::Stopped)) {
+                // Before the sandbox is dropped, so that the reader of its body finds the reason.
+                fail(&shared, &failure, error);
+            }
+        })
     };
-    let task = threads::start(&shared.cpu, task);
-    let Ok(head) = head.await else {
+    let mut task = Attached::new(&shared.cpu, task);
+    let head = poll_fn(|cx| match task.poll(cx) {
+        // Only the guest sends the head, so no waker is needed for it.
+        true => match head.try_recv() {
+            Err(TryRecvError::Empty) => Poll::Pending,
+            received => Poll::Ready(received.ok()),
+        },
+        false => Pin::new(&mut head).poll(cx).map(Result::ok),
+    });
+    let Some(head) = head.await else {
         let panicked = task.panicked().await;
         return Err(match failure.get() {
             Some(error) => error.clone(),
@@ -119,6 +130,9 @@ async fn admit(
 ) -> Result<(OwnedSemaphorePermit, Option<StartPermit>, Placement), HandleError> {
     let gate = &shared.gate;
     let entered = gate.enter(deadline).await?;
+    if !shared.cpu.admit(deadline).await {
+        return Err(HandleError::Timeout(shared.request_timeout));
+    }
     let start = shared.cpu.starts.acquire(deadline).await;
     let new = async {
         let ticket = gate.memory(shared, origin, deadline).await?;
@@ -151,7 +165,8 @@ async fn run(
     head: oneshot::Sender<Head>,
     failure: &OnceLock<HandleError>,
 ) {
-    let _place = Place::take(&shared.host.answering, usize::MAX);
+    let may_reuse = shared.p2_requests > 1;
+    let _counted = (!may_reuse).then(|| Counted::new(&shared.host.answering, usize::MAX));
     let mut instance = match placement {
         Placement::Reused(instance) => instance,
         Placement::New(room, ticket) => match Instance::new(shared, room, ticket).await {
@@ -159,7 +174,6 @@ async fn run(
             Err(error) => return fail(shared, failure, error),
         },
     };
-    let may_reuse = shared.p2_requests > 1;
     let _body = may_reuse.then(|| BodyGuard::attach(request.body_mut()));
     let (mut relay, head) = HeadRelay::new(head);
     if let Err(error) = relay.run(instance.call(pre, request, head)).await {
@@ -174,7 +188,7 @@ async fn run(
         }
     } else if may_reuse && instance.is_reusable(shared, relay.forward()) {
         idle::put(shared, instance);
-    } else if shared.host.answering.load(Ordering::Relaxed) == 1 {
+    } else if !may_reuse && shared.host.answering.load(Ordering::Relaxed) == 1 {
         // Dropping the store takes a fifth of a request's time, so the caller sends the response first. Concurrent requests gain
         // more from the warm memory that it frees.
         tokio::task::yield_now().await;

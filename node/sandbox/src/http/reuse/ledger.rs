@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 /// Sends the response head, or the error, to the caller.
-type Head = oneshot::Sender<Result<http::Response<Body>, HandleError>>;
+pub(super) type Head = oneshot::Sender<Result<http::Response<Body>, HandleError>>;
 /// The container's resources that a request holds until its response body ends.
 pub(super) type Held = (OwnedSemaphorePermit, TaskTrackerToken);
 
@@ -31,23 +31,16 @@ impl InFlightRequest {
         }
     }
 
-    /// Sends the response if the caller still waits. `answer` builds it from the body's deadline
-    /// and the resources that the request holds until then.
-    pub(super) fn answer(
-        self,
-        answer: impl FnOnce(Instant, Held) -> Result<http::Response<Body>, HandleError>,
-    ) {
-        if let Some(head) = self.head {
-            // If the caller has just gone away, the response is dropped.
-            let _ = head.send(answer(self.deadline, self.held));
-        }
+    /// The caller if it still waits, the deadline of the response's body, and the resources that the request holds until that ends.
+    pub(super) fn into_parts(self) -> Option<(Head, Instant, Held)> {
+        Some((self.head?, self.deadline, self.held))
     }
 }
 
 /// A sandbox's requests that have no response yet, and its overall deadline.
 #[derive(Default)]
 pub(super) struct Ledger {
-    visits: Vec<InFlightRequest>,
+    requests: Vec<InFlightRequest>,
     last: u64,
     /// The latest deadline of all requests since the sandbox was last idle.
     busy_until: Option<Instant>,
@@ -55,31 +48,36 @@ pub(super) struct Ledger {
 
 /// What to do about a sandbox.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Look {
+pub(super) enum Verdict {
     /// Check again at this time, or after the next poll.
     Until(Instant),
     /// It has nothing to do.
     Idle,
     /// All callers have gone away, so the sandbox can be terminated.
-    Forsaken,
+    Abandoned,
     /// It is still working after the deadlines of all its requests.
     Overdue,
 }
 
 impl Ledger {
     /// Registers a request, and returns its ID for [`Ledger::end`].
-    pub(super) fn begin(&mut self, mut visit: InFlightRequest) -> u64 {
+    pub(super) fn begin(&mut self, mut pending: InFlightRequest) -> u64 {
         self.last += 1;
-        visit.id = self.last;
-        self.busy_until = self.busy_until.max(Some(visit.deadline));
-        self.visits.push(visit);
+        pending.id = self.last;
+        self.busy_until = self.busy_until.max(Some(pending.deadline));
+        self.requests.push(pending);
         self.last
     }
 
     /// Removes a request to which the guest has responded.
     pub(super) fn end(&mut self, id: u64) -> Option<InFlightRequest> {
-        let at = self.visits.iter().position(|visit| visit.id == id)?;
-        Some(self.visits.swap_remove(at))
+        let at = self.requests.iter().position(|pending| pending.id == id)?;
+        Some(self.requests.swap_remove(at))
+    }
+
+    /// The number of requests so far.
+    pub(super) fn count(&self) -> u64 {
+        self.last
     }
 
     /// The guest has nothing left to do.
@@ -89,8 +87,8 @@ impl Ledger {
 
     /// Fails all waiting requests after the sandbox has terminated.
     pub(super) fn fail(&mut self, error: &HandleError) {
-        for visit in self.visits.drain(..) {
-            if let Some(head) = visit.head {
+        for pending in self.requests.drain(..) {
+            if let Some(head) = pending.head {
                 let _ = head.send(Err(error.clone()));
             }
         }
@@ -104,30 +102,30 @@ impl Ledger {
         now: Instant,
         streaming: bool,
         mut late: impl FnMut() -> HandleError,
-    ) -> Look {
+    ) -> Verdict {
         let mut next = self.busy_until;
-        for visit in &mut self.visits {
-            let Some(head) = &mut visit.head else {
+        for pending in &mut self.requests {
+            let Some(head) = &mut pending.head else {
                 continue;
             };
             if head.poll_closed(cx).is_ready() {
-                visit.head = None;
-            } else if visit.deadline <= now {
-                if let Some(head) = visit.head.take() {
+                pending.head = None;
+            } else if pending.deadline <= now {
+                if let Some(head) = pending.head.take() {
                     let _ = head.send(Err(late()));
                 }
             } else {
-                next = next.map(|next| next.min(visit.deadline));
+                next = next.map(|next| next.min(pending.deadline));
             }
         }
-        let forsaken = self.visits.iter().all(|visit| visit.head.is_none());
-        if !self.visits.is_empty() && forsaken && !streaming {
-            return Look::Forsaken;
+        let abandoned = self.requests.iter().all(|pending| pending.head.is_none());
+        if !self.requests.is_empty() && abandoned && !streaming {
+            return Verdict::Abandoned;
         }
         match next {
-            None => Look::Idle,
-            Some(next) if next <= now => Look::Overdue,
-            Some(next) => Look::Until(next),
+            None => Verdict::Idle,
+            Some(next) if next <= now => Verdict::Overdue,
+            Some(next) => Verdict::Until(next),
         }
     }
 }
@@ -140,11 +138,11 @@ mod tests {
     use tokio::sync::Semaphore;
     use tokio_util::task::TaskTracker;
 
-    type Answer = oneshot::Receiver<Result<http::Response<Body>, HandleError>>;
+    type Caller = oneshot::Receiver<Result<http::Response<Body>, HandleError>>;
 
     const LATE: HandleError = HandleError::Timeout(Duration::from_secs(1));
 
-    fn begin(ledger: &mut Ledger, deadline: Instant) -> (u64, Answer) {
+    fn begin(ledger: &mut Ledger, deadline: Instant) -> (u64, Caller) {
         let (head, answer) = oneshot::channel();
         let permit = Arc::new(Semaphore::new(1)).try_acquire_owned();
         let held = (permit.expect("a permit"), TaskTracker::new().token());
@@ -154,31 +152,31 @@ mod tests {
         )
     }
 
-    fn look(ledger: &mut Ledger, now: Instant, streaming: bool) -> Look {
+    fn look(ledger: &mut Ledger, now: Instant, streaming: bool) -> Verdict {
         let mut cx = Context::from_waker(futures::task::noop_waker_ref());
         ledger.look(&mut cx, now, streaming, || LATE)
     }
 
     #[test]
-    fn a_sandbox_ends_when_nobody_waits_or_its_time_is_over() {
+    fn a_sandbox_ends_without_callers_or_after_its_deadline() {
         let now = Instant::now();
         let after = |seconds| now + Duration::from_secs(seconds);
         let mut ledger = Ledger::default();
-        assert_eq!(look(&mut ledger, now, false), Look::Idle);
+        assert_eq!(look(&mut ledger, now, false), Verdict::Idle);
 
         let (first, _waits) = begin(&mut ledger, after(1));
         let (_, mut late) = begin(&mut ledger, after(2));
-        assert_eq!(look(&mut ledger, now, false), Look::Until(after(1)));
+        assert_eq!(look(&mut ledger, now, false), Verdict::Until(after(1)));
         // The first gets its response; the guest may keep working on it until the second's
         // deadline.
         assert!(ledger.end(first).is_some());
         assert!(ledger.end(first).is_none(), "once");
-        assert_eq!(look(&mut ledger, after(1), false), Look::Until(after(2)));
+        assert_eq!(look(&mut ledger, after(1), false), Verdict::Until(after(2)));
         // The second times out while the first response is still being read. Then that reader
         // leaves.
-        assert_eq!(look(&mut ledger, after(2), true), Look::Overdue);
+        assert_eq!(look(&mut ledger, after(2), true), Verdict::Overdue);
         assert!(matches!(late.try_recv(), Ok(Err(HandleError::Timeout(_)))));
-        assert_eq!(look(&mut ledger, now, false), Look::Forsaken);
+        assert_eq!(look(&mut ledger, now, false), Verdict::Abandoned);
     }
 
     #[test]
@@ -189,13 +187,13 @@ mod tests {
         let (_, left) = begin(&mut ledger, then);
         let (_, mut stays) = begin(&mut ledger, then);
         drop(left);
-        assert_eq!(look(&mut ledger, now, false), Look::Until(then));
+        assert_eq!(look(&mut ledger, now, false), Verdict::Until(then));
         ledger.fail(&HandleError::Stopped);
         assert!(matches!(stays.try_recv(), Ok(Err(HandleError::Stopped))));
         // Without requests, it may keep working until their last deadline.
-        assert_eq!(look(&mut ledger, now, false), Look::Until(then));
-        assert_eq!(look(&mut ledger, then, false), Look::Overdue);
+        assert_eq!(look(&mut ledger, now, false), Verdict::Until(then));
+        assert_eq!(look(&mut ledger, then, false), Verdict::Overdue);
         ledger.idle();
-        assert_eq!(look(&mut ledger, then, false), Look::Idle);
+        assert_eq!(look(&mut ledger, then, false), Verdict::Idle);
     }
 }

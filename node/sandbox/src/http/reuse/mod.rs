@@ -3,33 +3,35 @@
 //!
 //! - [`warm`] lists the sandboxes with spare capacity, and hands requests to them;
 //! - [`sandbox`] drives one sandbox from its first request to its end;
+//! - [`driver`] lets a request's own task poll that sandbox;
 //! - [`ledger`] tracks a sandbox's requests and deadlines;
-//! - [`answer`] is the body of a response.
+//! - [`body`] is the body of a response.
 //!
 //! A request goes to a sandbox of its container that has spare capacity. If there is none, or that
 //! sandbox does not pick the request up, it gets a new one. So a guest that computes never delays
 //! requests that could run beside it.
 
-mod answer;
+mod body;
+mod driver;
 mod ledger;
 mod sandbox;
 pub(crate) mod warm;
 
-use crate::admission::Ticket;
 use crate::container::Shared;
-use crate::cpu::threads;
 use crate::error::HandleError;
 use crate::http::body::Body;
 use crate::http::gate::Origin;
 use crate::http::serve::{deadline, with_url};
 use crate::state::Guest;
 use ledger::InFlightRequest;
+use sandbox::Resources;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
+use warm::Slot;
 use wasmtime_wasi_http::p3::bindings::ServicePre;
 
 /// The interval for checking whether a sandbox has picked up a request: a few ticks, enough to
@@ -41,7 +43,7 @@ const LOOKS: usize = 20;
 /// A request on its way into a sandbox.
 pub(crate) struct Job {
     request: http::Request<Body>,
-    visit: InFlightRequest,
+    pending: InFlightRequest,
 }
 
 /// Handles a request. `token` keeps the container from terminating meanwhile.
@@ -55,24 +57,30 @@ pub(crate) async fn handle(
     let request = with_url(request)?;
     let deadline = deadline(shared);
     let gate = &shared.gate;
-    let permit = tokio::select! {
-        biased;
-        () = shared.kill.cancelled() => return Err(HandleError::Stopped),
-        permit = gate.enter(deadline) => permit?,
-    };
+    let entered = shared.unless_killed(async {
+        let permit = gate.enter(deadline).await?;
+        match shared.cpu.admit(deadline).await {
+            true => Ok(permit),
+            false => Err(HandleError::Timeout(shared.request_timeout)),
+        }
+    });
+    let permit = entered.await.ok_or(HandleError::Stopped)??;
     shared.requests.fetch_add(1, Ordering::Relaxed);
-    let (head, mut answer) = oneshot::channel();
-    let visit = InFlightRequest::new(head, deadline, (permit, token));
-    let mut job = Box::new(Job { request, visit });
-    let until = deadline.min(Instant::now() + gate.memory_patience);
-    let ticket = loop {
+    let (head, mut response) = oneshot::channel();
+    let pending = InFlightRequest::new(head, deadline, (permit, token));
+    let mut job = Box::new(Job { request, pending });
+    let mut memory_deadline = None;
+    let (start, ticket) = loop {
         if let Some(slot) = shared.warm.pop() {
-            job = match slot.fill(job) {
+            job = match hand_over(shared, &slot, job) {
                 Err(job) => job,
                 Ok(()) => {
-                    for _ in 0..LOOKS {
-                        match tokio::time::timeout(PICK_UP, &mut answer).await {
-                            Ok(answer) => return answer.unwrap_or(Err(HandleError::Stopped)),
+                    if let Ok(response) = response.try_recv() {
+                        return response;
+                    }
+                    for _ in (0..LOOKS).take_while(|_| slot.is_filled()) {
+                        match tokio::time::timeout(PICK_UP, &mut response).await {
+                            Ok(response) => return response.unwrap_or(Err(HandleError::Stopped)),
                             Err(_) if slot.is_busy() => break,
                             Err(_) => {}
                         }
@@ -80,45 +88,47 @@ pub(crate) async fn handle(
                     match slot.take_back() {
                         Some(job) => job,
                         // The sandbox has picked it up.
-                        None => return answer.await.unwrap_or(Err(HandleError::Stopped)),
+                        None => return response.await.unwrap_or(Err(HandleError::Stopped)),
                     }
                 }
             };
             continue;
         }
-        // While there is no memory for a new sandbox, a running one may get room.
-        tokio::select! {
-            biased;
-            () = shared.kill.cancelled() => return Err(HandleError::Stopped),
-            ticket = gate.memory(shared, origin, until) => break ticket?,
-            () = shared.warm.offered.notified() => {}
+        let until = *memory_deadline
+            .get_or_insert_with(|| deadline.min(Instant::now() + gate.memory_patience));
+        // While it waits for a CPU or for memory, a running sandbox may get room.
+        let admitted = shared.unless_killed(async {
+            let new = async {
+                let start = shared.cpu.starts.acquire(until).await;
+                Ok::<_, HandleError>((start, gate.memory(shared, origin, until).await?))
+            };
+            tokio::select! {
+                biased;
+                admitted = new => Some(admitted),
+                () = shared.warm.offered.notified() => None,
+            }
+        });
+        if let Some(admitted) = admitted.await.ok_or(HandleError::Stopped)? {
+            break admitted?;
         }
     };
-    start(shared, pre, job, ticket, deadline).await?;
-    answer.await.unwrap_or(Err(HandleError::Stopped))
+    let room = shared.unless_killed(gate.room(shared, deadline)).await;
+    let resources = Resources {
+        room: room.ok_or(HandleError::Stopped)??,
+        ticket,
+        start,
+    };
+    sandbox::start(shared, pre, job, resources);
+    response.await.unwrap_or(Err(HandleError::Stopped))
 }
 
-/// Starts a sandbox for the request. Later requests may share it.
-async fn start(
-    shared: &Arc<Shared>,
-    pre: &ServicePre<Guest>,
-    job: Box<Job>,
-    ticket: Option<Ticket>,
-    deadline: Instant,
-) -> Result<(), HandleError> {
-    let room = tokio::select! {
-        biased;
-        () = shared.kill.cancelled() => return Err(HandleError::Stopped),
-        room = shared.gate.room(shared, deadline) => room?,
-    };
-    let task = sandbox::live(
-        Arc::clone(shared),
-        pre.clone(),
-        job,
-        ticket,
-        (room, shared.warm.token()),
-    );
-    // Detached. If it panics, its pending requests get an error.
-    drop(threads::spawn(Arc::clone(&shared.cpu), task));
+/// Passes a request to a sandbox, and lets that run in this task if it can. Returns the request if the sandbox is no longer available.
+fn hand_over(shared: &Shared, slot: &Slot, job: Box<Job>) -> Result<(), Box<Job>> {
+    // Claimed first, so that filling the slot does not wake the background task.
+    let claim = slot.driver.claim_inline(&shared.cpu);
+    slot.fill(job)?;
+    if let Some(claim) = claim {
+        claim.poll();
+    }
     Ok(())
 }

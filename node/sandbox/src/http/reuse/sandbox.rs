@@ -1,12 +1,13 @@
 //! One sandbox, from its first request to its end.
 
 use super::Job;
-use super::answer::{Answer, Source};
-use super::ledger::{Ledger, Look};
+use super::body::{ResponseBody, Source};
+use super::ledger::{self, InFlightRequest, Ledger, Verdict};
 use super::warm::{Slot, Warm};
 use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::meter::Metered;
+use crate::cpu::{StartPermit, slice};
 use crate::error::HandleError;
 use crate::http::IDLE;
 use crate::http::body::{Body, BoxError};
@@ -30,6 +31,9 @@ use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 use wasmtime_wasi_http::p3::Request;
 use wasmtime_wasi_http::p3::bindings::{Service, ServicePre};
 
+/// How often a store that keeps waking itself is polled before other tasks get the thread. A response with a short body takes three.
+const POLLS_MAX: usize = 16;
+
 /// The guest's response, whose body may still be streaming.
 type Head = Result<http::Response<HyperOutgoingBody>, HandleError>;
 
@@ -39,7 +43,9 @@ pub(super) struct SharedState {
     slot: Arc<Slot>,
     ledger: Mutex<Ledger>,
     /// Response bodies that are being read.
-    answers: Mutex<Vec<Arc<Mutex<Source>>>>,
+    bodies: Mutex<Vec<Arc<Mutex<Source>>>>,
+    /// Responses of the poll in progress. They are sent at its end, by when most bodies are complete.
+    outbox: Mutex<Vec<(ledger::Head, http::Response<Gathered<ResponseBody>>)>>,
     /// The guest is blocked or idle, so it can take another request.
     settled: AtomicBool,
     /// A request timed out, so the sandbox gets no more.
@@ -49,17 +55,32 @@ pub(super) struct SharedState {
 }
 
 impl SharedState {
-    pub(super) fn reader_came(&self, answer: &Arc<Mutex<Source>>) {
-        self.answers.lock().push(Arc::clone(answer));
+    pub(super) fn add_body(&self, answer: &Arc<Mutex<Source>>) {
+        self.bodies.lock().push(Arc::clone(answer));
     }
 
-    pub(super) fn reader_left(&self, answer: &Arc<Mutex<Source>>) {
-        self.answers.lock().retain(|one| !Arc::ptr_eq(one, answer));
-        self.slot.wake();
+    pub(super) fn remove_body(&self, answer: &Arc<Mutex<Source>>) {
+        self.bodies.lock().retain(|one| !Arc::ptr_eq(one, answer));
+        self.slot.driver.notify();
     }
 
     fn readers(&self) -> usize {
-        self.answers.lock().len()
+        self.bodies.lock().len()
+    }
+
+    /// Collects what the guest has written of the responses in the outbox.
+    fn prefetch(&self) {
+        for (_, response) in &mut *self.outbox.lock() {
+            response.body_mut().prefetch();
+        }
+    }
+
+    fn send_responses(&self) {
+        for (caller, mut response) in self.outbox.lock().drain(..) {
+            response.body_mut().inner_mut().is_sent = true;
+            // If the caller has just gone away, the response is dropped.
+            let _ = caller.send(Ok(response.map(BodyExt::boxed_unsync)));
+        }
     }
 
     pub(super) fn failure(&self) -> Option<&HandleError> {
@@ -71,7 +92,7 @@ impl SharedState {
         if !matches!(error, HandleError::Stopped | HandleError::Busy { .. }) {
             shared.note(&error.to_string());
         }
-        let answers = self.answers.lock().clone();
+        let answers = self.bodies.lock().clone();
         for answer in answers {
             answer.lock().settle();
         }
@@ -82,70 +103,109 @@ impl SharedState {
 /// On drop, unlists the sandbox and fails its waiting requests, however it terminated.
 struct Closing<'a> {
     warm: &'a Warm,
-    desk: &'a SharedState,
+    state: &'a SharedState,
 }
 
 impl Drop for Closing<'_> {
     fn drop(&mut self) {
-        self.desk.slot.end(self.warm);
-        let error = self.desk.failure().cloned();
+        self.state.slot.end(self.warm);
+        // Only a panic leaves responses here. They refer to this state.
+        self.state.outbox.lock().clear();
+        let error = self.state.failure().cloned();
         let error = error.unwrap_or(HandleError::Stopped);
-        self.desk.ledger.lock().fail(&error);
+        self.state.ledger.lock().fail(&error);
     }
 }
 
-/// Runs a sandbox, starting with the request `first`.
-pub(super) async fn live(
+/// What a new sandbox was granted.
+pub(super) struct Resources {
+    pub(super) room: Room,
+    pub(super) ticket: Option<Ticket>,
+    pub(super) start: Option<StartPermit>,
+}
+
+/// Starts a sandbox with the request `first`. Later requests may share it. If it panics, its pending requests get an error.
+pub(super) fn start(
+    shared: &Arc<Shared>,
+    pre: &ServicePre<Guest>,
+    first: Box<Job>,
+    resources: Resources,
+) {
+    let state = Arc::new(SharedState::default());
+    let driver = Arc::clone(&state.slot.driver);
+    let alive = shared.warm.token();
+    let sandbox = live(
+        Arc::clone(shared),
+        pre.clone(),
+        state,
+        first,
+        resources,
+        alive,
+    );
+    driver.start(&shared.cpu, Box::pin(sandbox));
+}
+
+async fn live(
     shared: Arc<Shared>,
     pre: ServicePre<Guest>,
+    state: Arc<SharedState>,
     first: Box<Job>,
-    ticket: Option<Ticket>,
+    resources: Resources,
     // Released last, after the sandbox is dropped.
-    _held: (Room, TaskTrackerToken),
+    _alive: TaskTrackerToken,
 ) {
-    let desk = Arc::new(SharedState::default());
+    let _room = resources.room;
     let _closing = Closing {
         warm: &shared.warm,
-        desk: &desk,
+        state: &state,
     };
-    let Job { request, visit } = *first;
-    let first = (desk.ledger.lock().begin(visit), request);
-    let guest = Metered::new(
-        run(&shared, &pre, &desk, first, ticket),
-        Arc::clone(&shared.cpu),
-        shared.host.pulse(),
-    );
+    let Job { request, pending } = *first;
+    let first = (state.ledger.lock().begin(pending), request);
+    let guest = run(&shared, &pre, &state, first, resources.ticket);
     // Dropped before `_closing`, so that callers learn of the termination only after it.
-    let mut guest = pin!(guest);
-    let ended = tokio::select! {
-        biased;
-        () = shared.kill.cancelled() => Some(HandleError::Stopped),
-        () = &mut guest => None,
-        error = watch(&shared, &desk) => Some(error),
-    };
-    if let Some(error) = ended {
-        desk.fail(&shared, error);
+    let mut guest = Metered::new(guest, Arc::clone(&shared.cpu)).serving(resources.start);
+    // The guest comes first, because it clears wake-ups that may have been for the others.
+    let ended = shared.unless_killed(async {
+        tokio::select! {
+            biased;
+            () = &mut guest => None,
+            error = watch(&shared, &state) => Some(error),
+        }
+    });
+    if let Some(error) = ended.await.unwrap_or(Some(HandleError::Stopped)) {
+        state.fail(&shared, error);
     }
 }
 
-/// Resolves when the sandbox must be terminated. Runs outside the store, because a guest that
-/// computes keeps everything inside from being polled.
-async fn watch(shared: &Shared, desk: &SharedState) -> HandleError {
+/// Resolves when the sandbox must be terminated, and closes its slot when it is idle and no longer wanted. Runs outside the store,
+/// because a guest that computes keeps everything inside from being polled.
+async fn watch(shared: &Shared, state: &SharedState) -> HandleError {
     let late = HandleError::Timeout(shared.request_timeout);
     let mut sleep: Option<Pin<Box<Sleep>>> = None;
+    // Kept across requests that are handled within one poll, so that those register no timer.
+    let mut expiry = None;
     poll_fn(|cx| {
         loop {
-            let read = desk.readers() > 0;
-            let look = desk.ledger.lock().look(cx, Instant::now(), read, || {
-                desk.retired.store(true, Ordering::Relaxed);
+            let read = state.readers() > 0;
+            let look = state.ledger.lock().look(cx, Instant::now(), read, || {
+                state.retired.store(true, Ordering::Relaxed);
                 shared.note(&late.to_string());
                 late.clone()
             });
             match look {
-                Look::Idle => return Poll::Pending,
-                Look::Forsaken => return Poll::Ready(HandleError::Stopped),
-                Look::Overdue => return Poll::Ready(late.clone()),
-                Look::Until(then) => {
+                Verdict::Idle => {
+                    let wait = expiry.get_or_insert_with(|| Box::pin(expire(shared, state)));
+                    if shared.host.node_memory.is_filling() || wait.as_mut().poll(cx).is_ready() {
+                        expiry = None;
+                        state.slot.close();
+                    }
+                    return Poll::Pending;
+                }
+                Verdict::Abandoned => return Poll::Ready(HandleError::Stopped),
+                Verdict::Overdue => return Poll::Ready(late.clone()),
+                Verdict::Until(then) => {
+                    // A busy sandbox must not take a notification that an idle one could act on.
+                    expiry = None;
                     let sleep =
                         sleep.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(then)));
                     if sleep.deadline() != then {
@@ -164,30 +224,26 @@ async fn watch(shared: &Shared, desk: &SharedState) -> HandleError {
 async fn run(
     shared: &Arc<Shared>,
     pre: &ServicePre<Guest>,
-    desk: &Arc<SharedState>,
+    state: &Arc<SharedState>,
     first: (u64, http::Request<Body>),
     ticket: Option<Ticket>,
 ) {
     let mut store = match shared.template.component_store(&shared.host.engine).await {
         Ok(store) => store,
-        Err(error) => return desk.fail(shared, HandleError::Unprepared(error.to_string())),
+        Err(error) => return state.fail(shared, HandleError::Unprepared(error.to_string())),
     };
     store.data_mut().limits().admit(ticket);
     let result = async {
         let service = pre.instantiate_async(&mut store).await?;
         let service = &service;
         let running = store.run_concurrent(async |accessor: &Accessor<Guest>| {
-            drive(accessor, shared, service, desk, first).await
+            drive(accessor, shared, service, state, first).await
         });
         let mut running = pin!(running);
         poll_fn(|cx| {
-            desk.slot.pass();
-            let polled = running.as_mut().poll(cx);
-            // The guest is blocked. If that is new, poll again so that it can offer to take more
-            // requests.
-            if polled.is_pending() && !desk.settled.swap(true, Ordering::Relaxed) {
-                return running.as_mut().poll(cx);
-            }
+            state.slot.pass();
+            let polled = poll_store(running.as_mut(), state, cx);
+            state.send_responses();
             polled
         })
         .await?
@@ -195,8 +251,33 @@ async fn run(
     .await;
     if let Err(error) = result {
         // Before the store is dropped, which ends the bodies that it feeds.
-        desk.fail(shared, refused(&error, store.data_mut().limits()));
+        state.fail(shared, refused(&error, store.data_mut().limits()));
     }
+}
+
+/// Polls a store until its guest is blocked or interrupted.
+fn poll_store<F: Future>(
+    mut store: Pin<&mut F>,
+    state: &SharedState,
+    cx: &mut Context<'_>,
+) -> Poll<F::Output> {
+    let driver = &state.slot.driver;
+    for _ in 0..POLLS_MAX {
+        driver.clear_wake_ups();
+        let polled = store.as_mut().poll(cx);
+        state.prefetch();
+        if polled.is_ready() || slice::was_interrupted() {
+            return polled;
+        }
+        // A guest that has just blocked is polled again, so that it can offer to take more requests.
+        if !state.settled.swap(true, Ordering::Relaxed) {
+            driver.notify();
+        }
+        if !driver.is_woken() {
+            break;
+        }
+    }
+    Poll::Pending
 }
 
 /// Gives the guest requests for as long as it may have them, and waits until it is done.
@@ -204,7 +285,7 @@ async fn drive(
     accessor: &Accessor<Guest>,
     shared: &Arc<Shared>,
     service: &Service,
-    desk: &Arc<SharedState>,
+    state: &Arc<SharedState>,
     (id, request): (u64, http::Request<Body>),
 ) -> wasmtime::Result<()> {
     let handler = *service.wasi_http_handler().func_handle().func();
@@ -212,59 +293,41 @@ async fn drive(
     calls.push(call(accessor, shared, service, id, request));
     let mut taken = 1;
     let mut closed = false;
-    let mut idle: Option<Pin<Box<dyn Future<Output = ()> + Send + '_>>> = None;
     poll_fn(|cx| {
         loop {
-            let mut answered = Vec::new();
-            while let Poll::Ready(Some(answer)) = calls.poll_next_unpin(cx) {
-                answered.push(answer?);
+            while let Poll::Ready(Some(returned)) = calls.poll_next_unpin(cx) {
+                let (id, head) = returned?;
+                respond(shared, state, id, head);
+            }
+            if calls.is_empty() {
+                state.settled.store(true, Ordering::Relaxed);
             }
             let fresh =
-                !closed && taken < shared.reuse.requests && !desk.retired.load(Ordering::Relaxed);
-            let inside = calls.len() + answered.len() + desk.readers();
+                !closed && taken < shared.reuse.requests && !state.retired.load(Ordering::Relaxed);
+            let inside = calls.len() + state.readers();
             let room = fresh
                 && inside < shared.reuse.at_once
-                && (calls.is_empty() || desk.settled.load(Ordering::Relaxed))
+                && state.settled.load(Ordering::Relaxed)
                 && ready(accessor, handler, cx);
-            let job = match desk.slot.poll(&shared.warm, room, cx) {
-                Poll::Ready(Some(job)) => Some(job),
-                Poll::Ready(None) => {
-                    closed = true;
-                    None
-                }
-                Poll::Pending => None,
-            };
-            // Respond after the offer, so that the same caller's next request finds this sandbox.
-            for (id, answer) in answered {
-                give(shared, desk, id, answer);
-            }
-            let busy = !calls.is_empty()
-                || desk.readers() > 0
-                || accessor.poll_no_interesting_tasks(cx).is_pending();
-            let job = match job {
-                None if busy => return Poll::Pending,
-                None => {
-                    desk.ledger.lock().idle();
-                    if closed || !fresh {
-                        return Poll::Ready(Ok(()));
-                    }
-                    let wait = idle.get_or_insert_with(|| Box::pin(bored(shared)));
-                    if wait.as_mut().poll(cx).is_pending() {
+            let job = match state.slot.poll(&shared.warm, room) {
+                Poll::Ready(Some(job)) => job,
+                other => {
+                    closed |= other.is_ready();
+                    if inside > 0 || accessor.poll_no_interesting_tasks(cx).is_pending() {
                         return Poll::Pending;
                     }
-                    match desk.slot.leave(&shared.warm) {
-                        Some(job) => job,
-                        None => return Poll::Ready(Ok(())),
-                    }
+                    state.ledger.lock().idle();
+                    return match closed || !fresh {
+                        true => Poll::Ready(Ok(())),
+                        false => Poll::Pending,
+                    };
                 }
-                Some(job) => job,
             };
-            idle = None;
             taken += 1;
             // The guest may compute now, and other requests must not wait behind it.
-            desk.settled.store(false, Ordering::Relaxed);
-            let Job { request, visit } = *job;
-            let id = desk.ledger.lock().begin(visit);
+            state.settled.store(false, Ordering::Relaxed);
+            let Job { request, pending } = *job;
+            let id = state.ledger.lock().begin(pending);
             calls.push(call(accessor, shared, service, id, request));
         }
     })
@@ -282,15 +345,26 @@ fn ready(
         .is_ready()
 }
 
-/// Resolves when an idle sandbox expires, or its slot or memory is needed.
-async fn bored(shared: &Shared) {
-    if shared.host.node_memory.is_filling() {
-        return;
-    }
+/// Resolves when an idle sandbox has had no request for a while, or its slot or memory is needed.
+async fn expire(shared: &Shared, state: &SharedState) {
+    let count = || state.ledger.lock().count();
+    let unused = async {
+        let mut quiet_halves = 0;
+        while quiet_halves < 2 {
+            let before = count();
+            tokio::time::sleep(IDLE / 2).await;
+            quiet_halves = if count() == before {
+                quiet_halves + 1
+            } else {
+                0
+            };
+        }
+    };
     tokio::select! {
-        () = tokio::time::sleep(IDLE) => {}
+        biased;
         () = shared.host.reclaim.notified() => {}
         () = shared.admission.pressure.notified() => {}
+        () = unused => {}
     }
 }
 
@@ -329,16 +403,20 @@ async fn call(
     Ok((id, answer))
 }
 
-/// Sends a response to its caller.
-fn give(shared: &Arc<Shared>, desk: &Arc<SharedState>, id: u64, answer: Head) {
-    let Some(visit) = desk.ledger.lock().end(id) else {
+/// Puts a response into the outbox, or sends an error at once.
+fn respond(shared: &Arc<Shared>, state: &Arc<SharedState>, id: u64, head: Head) {
+    let pending = state.ledger.lock().end(id);
+    let Some((caller, deadline, held)) = pending.and_then(InFlightRequest::into_parts) else {
         return;
     };
-    visit.answer(|deadline, held| {
-        let response = answer?;
-        Ok(response.map(|body| {
-            let (desk, shared) = (Arc::clone(desk), Arc::clone(shared));
-            Gathered::begin(Answer::new(body, desk, shared, deadline, held)).boxed_unsync()
-        }))
-    });
+    match head {
+        Ok(response) => {
+            let response = response.map(|body| {
+                let (state, shared) = (Arc::clone(state), Arc::clone(shared));
+                Gathered::begin(ResponseBody::new(body, state, shared, deadline, held))
+            });
+            state.outbox.lock().push((caller, response));
+        }
+        Err(error) => drop(caller.send(Err(error))),
+    }
 }

@@ -2,11 +2,13 @@
 //! ones expire under light load.
 
 use super::Job;
-use futures::task::AtomicWaker;
+use super::driver::Driver;
+use crate::cpu::threads;
+use crate::http::NEAR_CANDIDATES;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::task::{Context, Poll};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::task::Poll;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
@@ -29,15 +31,25 @@ struct State {
 }
 
 impl Warm {
-    /// The next sandbox to try.
+    /// The next sandbox to try, preferably one that this thread can poll at once.
     pub(super) fn pop(&self) -> Option<Arc<Slot>> {
-        self.state.lock().slots.pop()
+        let slots = &mut self.state.lock().slots;
+        let newest = slots.len().checked_sub(1)?;
+        let here = threads::current_id();
+        let recent = slots.iter().rev().take(NEAR_CANDIDATES).enumerate();
+        let cost = |slot: &Slot| {
+            let is_elsewhere = slot.thread.load(Ordering::Relaxed) != here;
+            (slot.driver.is_claimed(), is_elsewhere)
+        };
+        let (older, _) = recent.min_by_key(|(_, slot)| cost(slot))?;
+        Some(slots.remove(newest - older))
     }
 
     /// Adds a sandbox, unless the container is closing.
     fn push(&self, slot: &Arc<Slot>) -> bool {
         let mut state = self.state.lock();
         if !state.closed {
+            slot.thread.store(threads::current_id(), Ordering::Relaxed);
             state.slots.push(Arc::clone(slot));
             self.offered.notify_one();
         }
@@ -75,14 +87,16 @@ impl Warm {
 /// Hands one request at a time to a sandbox.
 #[derive(Default)]
 pub(super) struct Slot {
-    place: Mutex<Place>,
+    mailbox: Mutex<Mailbox>,
     /// How often the sandbox has run since it last polled this slot.
     passes: AtomicU32,
-    waker: AtomicWaker,
+    /// The thread that last offered it.
+    thread: AtomicUsize,
+    pub(super) driver: Arc<Driver>,
 }
 
 #[derive(Default)]
-enum Place {
+enum Mailbox {
     /// The sandbox is not offering to take a request, or a sender is about to fill the slot.
     #[default]
     Away,
@@ -96,48 +110,46 @@ enum Place {
 impl Slot {
     /// Stores a request, or returns it if the sandbox is no longer available.
     pub(super) fn fill(&self, job: Box<Job>) -> Result<(), Box<Job>> {
-        let mut place = self.place.lock();
-        if !matches!(*place, Place::Offered) {
+        let mut mailbox = self.mailbox.lock();
+        if !matches!(*mailbox, Mailbox::Offered) {
             return Err(job);
         }
-        *place = Place::Filled(job);
-        drop(place);
-        self.waker.wake();
+        *mailbox = Mailbox::Filled(job);
+        drop(mailbox);
+        self.driver.notify();
         Ok(())
+    }
+
+    pub(super) fn is_filled(&self) -> bool {
+        matches!(*self.mailbox.lock(), Mailbox::Filled(_))
     }
 
     /// Takes back a request that the sandbox has not picked up.
     pub(super) fn take_back(&self) -> Option<Box<Job>> {
-        let mut place = self.place.lock();
-        match std::mem::take(&mut *place) {
-            Place::Filled(job) => Some(job),
+        let mut mailbox = self.mailbox.lock();
+        match std::mem::take(&mut *mailbox) {
+            Mailbox::Filled(job) => Some(job),
             other => {
-                *place = other;
+                *mailbox = other;
                 None
             }
         }
     }
 
     /// Polls for the sandbox's next request; `None` means that there will be no more. With `offer`,
-    /// lists the sandbox as available.
-    pub(super) fn poll(
-        self: &Arc<Self>,
-        warm: &Warm,
-        offer: bool,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Box<Job>>> {
+    /// lists the sandbox as available. A change notifies its driver.
+    pub(super) fn poll(self: &Arc<Self>, warm: &Warm, offer: bool) -> Poll<Option<Box<Job>>> {
         self.passes.store(0, Ordering::Relaxed);
-        self.waker.register(cx.waker());
-        let mut place = self.place.lock();
-        match std::mem::take(&mut *place) {
-            Place::Filled(job) => Poll::Ready(Some(job)),
-            Place::Closed => {
-                *place = Place::Closed;
+        let mut mailbox = self.mailbox.lock();
+        match std::mem::take(&mut *mailbox) {
+            Mailbox::Filled(job) => Poll::Ready(Some(job)),
+            Mailbox::Closed => {
+                *mailbox = Mailbox::Closed;
                 Poll::Ready(None)
             }
-            Place::Away if offer => {
-                *place = Place::Offered;
-                drop(place);
+            Mailbox::Away if offer => {
+                *mailbox = Mailbox::Offered;
+                drop(mailbox);
                 if warm.push(self) {
                     return Poll::Pending;
                 }
@@ -145,29 +157,21 @@ impl Slot {
                 Poll::Ready(None)
             }
             other => {
-                *place = other;
+                *mailbox = other;
                 Poll::Pending
             }
         }
     }
 
     /// Closes the slot. A request that was just stored stays, for [`Slot::take_back`].
-    fn close(&self) {
-        let mut place = self.place.lock();
-        if !matches!(*place, Place::Filled(_)) {
-            *place = Place::Closed;
+    pub(super) fn close(&self) {
+        let mut mailbox = self.mailbox.lock();
+        if matches!(*mailbox, Mailbox::Filled(_) | Mailbox::Closed) {
+            return;
         }
-        drop(place);
-        self.waker.wake();
-    }
-
-    /// Ends the slot, unless a request has arrived meanwhile, which is then returned.
-    pub(super) fn leave(self: &Arc<Self>, warm: &Warm) -> Option<Box<Job>> {
-        let job = self.take_back();
-        if job.is_none() {
-            self.end(warm);
-        }
-        job
+        *mailbox = Mailbox::Closed;
+        drop(mailbox);
+        self.driver.notify();
     }
 
     /// Records that the sandbox runs.
@@ -186,10 +190,5 @@ impl Slot {
         self.passes.store(u32::MAX / 2, Ordering::Relaxed);
         self.close();
         warm.remove(self);
-    }
-
-    /// Makes the sandbox look again at what it has to do.
-    pub(super) fn wake(&self) {
-        self.waker.wake();
     }
 }

@@ -22,9 +22,13 @@ use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 const FINISHED_MAX: usize = 3;
 
 /// A response body that streams until the request's deadline.
-pub(super) struct Answer {
+pub(super) struct ResponseBody {
     source: Arc<Mutex<Source>>,
-    desk: Arc<SharedState>,
+    state: Arc<SharedState>,
+    /// Whether the sandbox still has to feed it.
+    is_open: bool,
+    /// Whether its caller has it. Until then the sandbox's own deadline applies.
+    pub(super) is_sent: bool,
     shared: Arc<Shared>,
     left: Allowance,
     deadline: Instant,
@@ -33,19 +37,21 @@ pub(super) struct Answer {
     _held: Held,
 }
 
-impl Answer {
+impl ResponseBody {
     pub(super) fn new(
         body: HyperOutgoingBody,
-        desk: Arc<SharedState>,
+        state: Arc<SharedState>,
         shared: Arc<Shared>,
         deadline: Instant,
         held: Held,
     ) -> Self {
         let source = Arc::new(Mutex::new(Source::new(body)));
-        desk.reader_came(&source);
+        state.add_body(&source);
         Self {
             source,
-            desk,
+            state,
+            is_open: true,
+            is_sent: false,
             left: Allowance::new(&shared),
             shared,
             deadline,
@@ -53,11 +59,17 @@ impl Answer {
             _held: held,
         }
     }
+
+    fn close(&mut self) {
+        if std::mem::take(&mut self.is_open) {
+            self.state.remove_body(&self.source);
+        }
+    }
 }
 
-impl Drop for Answer {
+impl Drop for ResponseBody {
     fn drop(&mut self) {
-        self.desk.reader_left(&self.source);
+        self.close();
     }
 }
 
@@ -85,7 +97,7 @@ impl Source {
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
-        desk: &SharedState,
+        state: &SharedState,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         if self.pieces.is_empty() {
             let Poll::Ready(piece) = Pin::new(&mut self.body).poll_frame(cx) else {
@@ -94,7 +106,7 @@ impl Source {
             };
             // Checked after polling: the failure is recorded before the sandbox is dropped.
             if piece.is_none()
-                && let Some(error) = desk.failure()
+                && let Some(error) = state.failure()
             {
                 return Poll::Ready(Some(Err(Box::new(error.clone()))));
             }
@@ -123,7 +135,7 @@ impl Source {
     }
 }
 
-impl http_body::Body for Answer {
+impl http_body::Body for ResponseBody {
     type Data = Bytes;
     type Error = BoxError;
 
@@ -132,13 +144,18 @@ impl http_body::Body for Answer {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = self.get_mut();
-        let next = this.source.lock().poll(cx, &this.desk);
+        let next = this.source.lock().poll(cx, &this.state);
         match next {
             Poll::Ready(Some(Ok(frame))) => match this.left.count(&frame, &this.shared) {
                 Ok(()) => Poll::Ready(Some(Ok(frame))),
                 Err(error) => Poll::Ready(Some(Err(Box::new(error)))),
             },
-            Poll::Ready(next) => Poll::Ready(next),
+            Poll::Ready(None) => {
+                this.close();
+                Poll::Ready(None)
+            }
+            Poll::Ready(error) => Poll::Ready(error),
+            Poll::Pending if !this.is_sent => Poll::Pending,
             Poll::Pending => {
                 let deadline = this.deadline;
                 let sleep = this

@@ -1,0 +1,179 @@
+//! A container's CPU time: what it has used, and when its guests may run.
+
+use super::budget::Budget;
+use super::class::{Class, Classifier, Sample};
+use super::rounds::{Quota, Wait, Work};
+use super::scheduler::Share;
+use super::start::StartQueue;
+use super::threads::Lanes;
+use crate::spec::Permission;
+use parking_lot::RwLock;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// Guests without permission to run ask for it again this often.
+const ASK_AGAIN: Duration = Duration::from_millis(10);
+
+/// Shared by all sandboxes of one container.
+#[derive(Debug)]
+pub(crate) struct CpuAccount {
+    used_nanos: AtomicU64,
+    /// Changes when the container is resized.
+    budget: RwLock<Option<Budget>>,
+    /// Whether there is a budget. Taking its lock for each slice would contend.
+    is_limited: AtomicBool,
+    classifier: Classifier,
+    pub(super) share: Arc<Share>,
+    quota: Arc<Quota>,
+    pub(super) lanes: Arc<Lanes>,
+    permission: Option<Arc<dyn Permission>>,
+    /// The number of live [`Paused`] guards.
+    pauses: AtomicU32,
+    pub(crate) starts: StartQueue,
+    /// Whether other containers had run recently at the end of its last slice.
+    has_neighbours: AtomicBool,
+}
+
+impl CpuAccount {
+    /// An account for a container with this request and limit, in thousandths of a CPU.
+    pub(crate) fn new(
+        request_millis: Option<u32>,
+        limit_millis: Option<u32>,
+        lanes: &Arc<Lanes>,
+        permission: Option<Arc<dyn Permission>>,
+    ) -> Self {
+        let now = Instant::now();
+        let share = Arc::new(Share::new(request_millis));
+        Self {
+            used_nanos: AtomicU64::new(0),
+            budget: RwLock::new(budget(limit_millis, now)),
+            is_limited: AtomicBool::new(limit_millis.is_some()),
+            classifier: Classifier::new(now),
+            quota: Quota::new(Arc::clone(&share)),
+            share,
+            lanes: Arc::clone(lanes),
+            permission,
+            pauses: AtomicU32::new(0),
+            starts: StartQueue::new(lanes.workers),
+            has_neighbours: AtomicBool::new(true),
+        }
+    }
+
+    pub(super) fn may_run(&self) -> bool {
+        self.pauses.load(Ordering::Relaxed) == 0
+            && self.permission.as_ref().is_none_or(|p| p.is_given())
+    }
+
+    /// Changes request and limit from now on; debts under the old limit are forgiven.
+    pub(crate) fn resize(&self, request_millis: Option<u32>, limit_millis: Option<u32>) {
+        self.share.resize(request_millis);
+        let mut current = self.budget.write();
+        *current = budget(limit_millis, Instant::now());
+        self.is_limited.store(current.is_some(), Ordering::Relaxed);
+    }
+
+    fn with_budget<T>(&self, use_it: impl FnOnce(&Budget) -> T) -> Option<T> {
+        if !self.is_limited.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.budget.read().as_ref().map(use_it)
+    }
+
+    pub(crate) fn used(&self) -> Duration {
+        Duration::from_nanos(self.used_nanos.load(Ordering::Relaxed))
+    }
+
+    /// Whether its guests belong on the low-priority threads.
+    pub(super) fn has_low_priority(&self) -> bool {
+        let is_low = |class| match class {
+            Class::Light => false,
+            Class::Busy => self.lanes.contention.has_starvation(Instant::now),
+            Class::Computing => true,
+        };
+        // The container may have been idle since its last slice.
+        is_low(self.classifier.class())
+            && is_low(self.classifier.record(Instant::now(), Sample::default()))
+    }
+
+    /// What work on the request threads must wait for, if anything.
+    pub(super) fn enter_round(&self, work: Work) -> Option<Wait> {
+        if self.classifier.class() == Class::Light {
+            return None;
+        }
+        self.lanes.rounds.enter(&self.quota, work)
+    }
+
+    /// Waits until the container's share of the request threads allows a new request. False if the deadline comes first.
+    pub(crate) async fn admit(&self, deadline: tokio::time::Instant) -> bool {
+        if self.has_low_priority() {
+            return true;
+        }
+        match self.enter_round(Work::New) {
+            Some(wait) => tokio::time::timeout_at(deadline, wait).await.is_ok(),
+            None => true,
+        }
+    }
+
+    /// Records CPU time that was used until `now`, and returns the container's class.
+    pub(super) fn charge(&self, now: Instant, mut sample: Sample) -> Class {
+        let nanos = u64::try_from(sample.used.as_nanos()).unwrap_or(u64::MAX);
+        self.used_nanos.fetch_add(nanos, Ordering::Relaxed);
+        let has_neighbours = self.lanes.contention.record(self.share.id(), now);
+        if self.has_neighbours.load(Ordering::Relaxed) != has_neighbours {
+            self.has_neighbours.store(has_neighbours, Ordering::Relaxed);
+        }
+        self.with_budget(|budget| budget.charge(now, sample.used));
+        sample.is_contended |= has_neighbours;
+        self.classifier.record(now, sample)
+    }
+
+    pub(super) fn charge_round(&self, used: Duration) {
+        self.lanes.rounds.charge(&self.quota, used);
+    }
+
+    /// Whether its guests need short slices: to keep a lease or a limit, or to let other containers on the request threads respond.
+    pub(super) fn needs_short_slices(&self, has_low_priority: bool) -> bool {
+        self.permission.is_some()
+            || self.is_limited.load(Ordering::Relaxed)
+            || !has_low_priority && self.has_neighbours.load(Ordering::Relaxed)
+    }
+
+    /// Adds CPU time that a host interface used on another thread.
+    pub(crate) fn charge_host(&self, used: Duration) {
+        let sample = Sample {
+            used,
+            ..Sample::default()
+        };
+        self.charge(Instant::now(), sample);
+    }
+
+    /// How long guests must pause because of the CPU limit, or because they may not run.
+    pub(crate) fn pause(&self, now: Instant) -> Option<Duration> {
+        if !self.may_run() {
+            return Some(ASK_AGAIN);
+        }
+        self.with_budget(|budget| budget.wait(now))?
+    }
+}
+
+/// Keeps a container's guests and their SQL statements from running until it is dropped.
+#[derive(Debug)]
+pub struct Paused(Arc<CpuAccount>);
+
+impl Paused {
+    pub(crate) fn new(account: &Arc<CpuAccount>) -> Self {
+        account.pauses.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::clone(account))
+    }
+}
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        self.0.pauses.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+fn budget(limit_millis: Option<u32>, now: Instant) -> Option<Budget> {
+    limit_millis.map(|millis| Budget::new(millis, now))
+}

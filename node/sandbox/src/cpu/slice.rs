@@ -1,0 +1,123 @@
+//! The time slice that a guest runs on this thread: its CPU time and its end.
+
+use euston_platform::clock::thread_cpu_time;
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+/// A tick does not interrupt a slice before this age. Most requests end sooner, and an interrupted one needs a task of its own.
+const SLICE_MIN: Duration = Duration::from_micros(300);
+/// A slice up to this length is charged by the wall clock, because reading the thread's CPU clock is a system call.
+const SHORT: Duration = Duration::from_micros(100);
+/// The greatest age of the reading from which a slice is measured. It bounds the excess charge for a slice that the kernel preempts.
+const READING_AGE_MAX: Duration = Duration::from_micros(200);
+
+thread_local! {
+    /// The last reading of this thread's CPU clock, and its time.
+    static READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
+    /// The start of the slice in progress.
+    static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
+    static INTERRUPTED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// A slice in progress. It ends on drop, also if a host function panics.
+pub(super) struct Slice {
+    began: Instant,
+    /// The CPU clock, shortly before `began`.
+    cpu_before: Duration,
+}
+
+/// The measurements of a slice.
+pub(super) struct Elapsed {
+    pub(super) end: Instant,
+    pub(super) wall: Duration,
+    /// Never less than the CPU time that was used.
+    pub(super) cpu: Duration,
+}
+
+impl Slice {
+    pub(super) fn begin(now: Instant) -> Self {
+        let cpu_before = match READING.get() {
+            Some((at, cpu)) if now.saturating_duration_since(at) < READING_AGE_MAX => cpu,
+            _ => read_cpu_clock(now),
+        };
+        BEGAN.set(Some(now));
+        INTERRUPTED.set(false);
+        Self {
+            began: now,
+            cpu_before,
+        }
+    }
+
+    pub(super) fn end(self) -> Elapsed {
+        let end = Instant::now();
+        let wall = end.saturating_duration_since(self.began);
+        let cpu = match wall <= SHORT {
+            true => wall,
+            false => wall.min(read_cpu_clock(end).saturating_sub(self.cpu_before)),
+        };
+        Elapsed { end, wall, cpu }
+    }
+}
+
+impl Drop for Slice {
+    fn drop(&mut self) {
+        BEGAN.set(None);
+    }
+}
+
+fn read_cpu_clock(now: Instant) -> Duration {
+    let cpu = thread_cpu_time();
+    READING.set(Some((now, cpu)));
+    cpu
+}
+
+/// Whether this thread is running a guest or one of its host calls.
+pub(super) fn is_running() -> bool {
+    BEGAN.get().is_some()
+}
+
+/// Called by a guest that sees a tick. Returns whether it must yield.
+pub(crate) fn expire() -> bool {
+    let is_over = BEGAN.get().is_none_or(|at| at.elapsed() >= SLICE_MIN);
+    INTERRUPTED.set(is_over);
+    is_over
+}
+
+/// Whether the last guest on this thread yielded at a tick, and so has more to compute.
+pub(crate) fn was_interrupted() -> bool {
+    INTERRUPTED.get()
+}
+
+pub(super) fn clear_interruption() {
+    INTERRUPTED.set(false);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slice_is_charged_for_computing_and_not_for_waiting() {
+        let time = Duration::from_millis(20);
+        let slice = Slice::begin(Instant::now());
+        std::thread::sleep(time);
+        assert!(slice.end().cpu < time / 2);
+
+        let slice = Slice::begin(Instant::now());
+        let before = thread_cpu_time();
+        while thread_cpu_time() - before < time {}
+        // The two clocks may differ slightly.
+        assert!(slice.end().cpu > time * 9 / 10);
+    }
+
+    #[test]
+    fn a_tick_spares_a_slice_that_has_just_begun() {
+        let slice = Slice::begin(Instant::now() + Duration::from_secs(3600));
+        assert!(is_running() && !expire() && !was_interrupted());
+        drop(slice);
+        let slice = Slice::begin(Instant::now() - SLICE_MIN);
+        assert!(expire() && was_interrupted());
+        drop(slice);
+        assert!(!is_running());
+    }
+}

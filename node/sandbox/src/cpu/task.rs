@@ -1,0 +1,153 @@
+//! Runs a guest's future: in the task of its caller where possible, otherwise in a task of its own, which moves between the two sets
+//! of threads when its container's class changes.
+
+use super::account::CpuAccount;
+use super::{slice, threads};
+use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::task::JoinHandle;
+
+/// The result of a task on one set of threads: `None` if it finished, or its continuation on the
+/// other set.
+pub(crate) struct Continuation(Option<JoinHandle<Continuation>>);
+
+/// Runs the task of a guest whose CPU time `cpu` counts.
+pub(crate) fn spawn<F>(cpu: Arc<CpuAccount>, task: F) -> JoinHandle<Continuation>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    spawn_boxed(cpu, Box::pin(task))
+}
+
+/// Whether the current task may poll a guest of this container: it is on a thread that the guest would get, and not within another
+/// guest's slice.
+pub(crate) fn may_run_inline(cpu: &CpuAccount) -> bool {
+    threads::is_request_thread() && !slice::is_running() && !cpu.has_low_priority()
+}
+
+/// The outcome of polling a guest's future in another task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    Blocked,
+    /// It has more to compute, which must not hold up the caller's task.
+    Interrupted,
+    Finished {
+        panicked: bool,
+    },
+}
+
+/// Polls a guest's future once. A panic in a host function ends only the guest.
+pub(crate) fn step<F>(task: Pin<&mut F>, cx: &mut Context<'_>) -> Step
+where
+    F: Future<Output = ()> + ?Sized,
+{
+    slice::clear_interruption();
+    match catch_unwind(AssertUnwindSafe(|| task.poll(cx))) {
+        Ok(Poll::Pending) if slice::was_interrupted() => Step::Interrupted,
+        Ok(Poll::Pending) => Step::Blocked,
+        done => Step::Finished {
+            panicked: done.is_err(),
+        },
+    }
+}
+
+/// A guest's future that its caller polls. It gets a task of its own if it must, and when this is dropped.
+pub(crate) struct Attached<'a, F: Future<Output = ()> + Send + 'static> {
+    cpu: &'a Arc<CpuAccount>,
+    inline: Option<Pin<Box<F>>>,
+    spawned: Option<JoinHandle<Continuation>>,
+    panicked: bool,
+}
+
+impl<'a, F: Future<Output = ()> + Send + 'static> Attached<'a, F> {
+    pub(crate) fn new(cpu: &'a Arc<CpuAccount>, task: Pin<Box<F>>) -> Self {
+        Self {
+            cpu,
+            inline: Some(task),
+            spawned: None,
+            panicked: false,
+        }
+    }
+
+    /// Lets the guest make progress. Returns whether it still runs in the caller's task, and so will wake `cx`.
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(task) = &mut self.inline else {
+            return false;
+        };
+        match may_run_inline(self.cpu).then(|| step(task.as_mut(), cx)) {
+            Some(Step::Blocked) => return true,
+            Some(Step::Finished { panicked }) => (self.inline, self.panicked) = (None, panicked),
+            Some(Step::Interrupted) | None => self.detach(),
+        }
+        false
+    }
+
+    /// The new task polls the guest at once, and so registers its own waker.
+    fn detach(&mut self) {
+        if let Some(task) = self.inline.take() {
+            self.spawned = Some(spawn_boxed(Arc::clone(self.cpu), task));
+        }
+    }
+
+    /// Waits for the guest's end. Returns whether it panicked, or the threads are gone.
+    pub(crate) async fn panicked(mut self) -> bool {
+        self.detach();
+        while let Some(task) = self.spawned.take() {
+            match task.await {
+                Ok(Continuation(next)) => self.spawned = next,
+                Err(_) => return true,
+            }
+        }
+        self.panicked
+    }
+}
+
+impl<F: Future<Output = ()> + Send + 'static> Drop for Attached<'_, F> {
+    fn drop(&mut self) {
+        self.detach();
+    }
+}
+
+fn spawn_boxed<F>(cpu: Arc<CpuAccount>, task: Pin<Box<F>>) -> JoinHandle<Continuation>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let has_low_priority = cpu.has_low_priority();
+    let threads = cpu.lanes.handle(has_low_priority).clone();
+    threads.spawn(Migrating {
+        cpu,
+        task: Some(task),
+        has_low_priority,
+    })
+}
+
+struct Migrating<F> {
+    cpu: Arc<CpuAccount>,
+    /// `None` once the task has moved to the other set of threads.
+    task: Option<Pin<Box<F>>>,
+    has_low_priority: bool,
+}
+
+impl<F> Future for Migrating<F>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    type Output = Continuation;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Continuation> {
+        if self.cpu.has_low_priority() != self.has_low_priority
+            && let Some(task) = self.task.take()
+        {
+            // The other set polls it immediately, so no wake-up is lost.
+            let next = spawn_boxed(Arc::clone(&self.cpu), task);
+            return Poll::Ready(Continuation(Some(next)));
+        }
+        match &mut self.task {
+            Some(task) => task.as_mut().poll(cx).map(|()| Continuation(None)),
+            None => Poll::Ready(Continuation(None)),
+        }
+    }
+}
