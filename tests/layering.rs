@@ -59,7 +59,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-spin",
-        &["fuzz-support"],
+        &["euston-interfaces", "fuzz-support"],
         "Spin's formats are shared by nodes, controllers and the CLI",
     ),
     (

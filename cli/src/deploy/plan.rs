@@ -166,7 +166,7 @@ impl Plan {
 
 fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
     let workload = match guest {
-        Guest::Spin(app) if app.http.is_empty() => Workload::Worker,
+        Guest::Spin(app) if !app.trigger_types().contains(&euston_spin::HTTP) => Workload::Worker,
         Guest::Spin(_) | Guest::HttpHandler => Workload::Http(args.port.unwrap_or(80)),
         Guest::Command => args.port.map_or(Workload::Job, Workload::Tcp),
     };
@@ -178,9 +178,9 @@ fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
         args.sandbox_requests.is_none() || matches!(workload, Workload::Http(_)),
         "--sandbox-requests requires a guest that handles HTTP requests"
     );
-    let subscribes = matches!(guest, Guest::Spin(app) if !app.redis.is_empty());
+    let needs_pod = matches!(guest, Guest::Spin(app) if app.needs_pod());
     ensure!(
-        args.scale_to_zero.is_none() || (matches!(workload, Workload::Http(_)) && !subscribes),
+        args.scale_to_zero.is_none() || (matches!(workload, Workload::Http(_)) && !needs_pod),
         "--scale-to-zero requires a guest that handles only HTTP requests"
     );
     Ok(workload)

@@ -1,8 +1,8 @@
 //! Checks whether guests can run on a node, without compiling them.
 
 use bytes::Bytes;
-use euston_images::{Contents, ImageRequirements, world};
-use euston_sandbox::{Entries, ImageInfo};
+use euston_images::{Capabilities, Contents, ImageRequirements, world};
+use euston_sandbox::ImageInfo;
 use euston_spin::{App, Component, Content};
 use serde::Serialize;
 
@@ -70,6 +70,8 @@ pub(super) struct SpinReport {
     pub(super) name: String,
     pub(super) routes: Vec<Route>,
     pub(super) components: Vec<ComponentReport>,
+    #[serde(skip)]
+    pub(super) trigger_capabilities: Capabilities,
 }
 
 #[derive(Debug, Serialize)]
@@ -113,6 +115,7 @@ impl SpinReport {
             name: app.name.clone(),
             routes: routes.collect(),
             components: app.components.iter().map(check).collect(),
+            trigger_capabilities: app.trigger_capabilities(),
         }
     }
 
@@ -133,21 +136,13 @@ impl ComponentReport {
         let id = component.id.as_str();
         let redis = app.redis.iter().filter(|trigger| trigger.component == id);
         let redis_channels: Vec<_> = redis.map(|trigger| trigger.channel.clone()).collect();
-        let has_route = app.http.iter().any(|t| t.handler.component() == Some(id));
-        let handles_redis = |info: &ImageInfo| {
-            info.exports
-                .iter()
-                .any(|name| name.contains("/inbound-redis"))
-        };
         let verdict = match wasm.as_deref().map(Verdict::of_wasm) {
             Err(error) => Verdict::failed(error),
-            Ok((_, Some(info))) if has_route && !Entries::of(&info).http => Verdict::failed(
-                "it has an HTTP trigger but exports no wasi:http handler; rebuild it with a current Spin SDK",
-            ),
-            Ok((_, Some(info))) if !redis_channels.is_empty() && !handles_redis(&info) => {
-                Verdict::failed("it has a Redis trigger but does not export inbound-redis")
+            Ok((verdict, Some(info))) => {
+                let checked = app.check_exports(id, &info.exports);
+                checked.map_or_else(Verdict::failed, |()| verdict)
             }
-            Ok((verdict, _)) => verdict,
+            Ok((verdict, None)) => verdict,
         };
         let wasm = wasm.unwrap_or_default();
         Self {

@@ -76,13 +76,10 @@ impl Guest {
     }
 
     pub(super) fn of_spin(verdict: Verdict, spin: SpinReport) -> Self {
-        let mut capabilities = Capabilities::NONE;
+        let mut capabilities = spin.trigger_capabilities;
         for component in &spin.components {
             if let Some(binary) = &component.binary {
                 capabilities |= binary.contents.capabilities();
-            }
-            if !component.redis_channels.is_empty() {
-                capabilities |= Capabilities::DATABASES;
             }
         }
         Self {

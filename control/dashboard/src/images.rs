@@ -83,9 +83,7 @@ fn describe(bundle: &Bundle) -> Result<Value, Box<dyn Error>> {
                 add(Contents::read(&spin.read_wasm(source)?)?);
             }
         }
-        if !spin.app().redis.is_empty() {
-            capabilities |= Capabilities::DATABASES;
-        }
+        capabilities |= spin.app().trigger_capabilities();
     } else {
         add(Contents::read(&std::fs::read(bundle.default_program()?)?)?);
     }

@@ -5,6 +5,7 @@ use crate::error::HandleError;
 use crate::http::body::Body;
 use crate::http::gate::Origin;
 use crate::http::serve;
+use crate::image::handlers::Message;
 use crate::message;
 use std::sync::Arc;
 
@@ -46,11 +47,19 @@ impl Component {
         serve::handle(&self.0, request, Origin::Internal).await
     }
 
-    /// Runs its Redis handler in a fresh sandbox, within the limits of a request.
+    /// Runs its handler for the message in a fresh sandbox, within the limits of a request.
     ///
     /// # Errors
     /// As [`Container::handle`]; [`HandleError::BadResponse`] if the handler returns an error. The caller logs it.
+    pub async fn deliver(&self, message: Message) -> Result<(), HandleError> {
+        message::handle(&self.0, message).await
+    }
+
+    /// Delivers a [`Message::Redis`].
+    ///
+    /// # Errors
+    /// As [`Component::deliver`].
     pub async fn handle_message(&self, payload: Vec<u8>) -> Result<(), HandleError> {
-        message::handle(&self.0, payload).await
+        self.deliver(Message::Redis(payload)).await
     }
 }

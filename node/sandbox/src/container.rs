@@ -214,7 +214,7 @@ fn check_entry(image: &Image, entry: Entry) -> Result<(), StartError> {
     Err(StartError::NoSuchEntry {
         wanted,
         offered: match image.handles_messages() {
-            true => "a Redis handler, which runs as part of a Spin application",
+            true => "a message handler, which runs as part of a Spin application",
             false => offered.describe(),
         },
     })

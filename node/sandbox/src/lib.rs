@@ -61,6 +61,7 @@ pub use host::{databases, sockets};
 pub use image::check::{check, unsupported_imports};
 pub use image::compiler::{Compiler, compile_for_parent};
 pub use image::compose::{Dependency, Inherit, compose};
+pub use image::handlers::Message;
 pub use image::inspect::{ImageInfo, ImageKind, inspect};
 pub use image::shared::{CodeKey, CodeRequest, CodeSource, CodeStore, StoredCode};
 pub use image::{Entries, Image};

@@ -1,4 +1,4 @@
-//! Running the handlers of Spin's Redis trigger.
+//! Runs a component's handler for one message of any trigger type.
 
 use crate::admission::Ticket;
 use crate::container::Shared;
@@ -8,11 +8,12 @@ use crate::error::HandleError;
 use crate::http::gate::Origin;
 use crate::http::serve::{deadline, refused};
 use crate::image::Linked;
+use crate::image::handlers::Message;
 use crate::state::Limited;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-pub(crate) async fn handle(shared: &Arc<Shared>, payload: Vec<u8>) -> Result<(), HandleError> {
+pub(crate) async fn handle(shared: &Arc<Shared>, message: Message) -> Result<(), HandleError> {
     let token = shared.guests.token();
     if shared.closing.load(Ordering::SeqCst) {
         return Err(HandleError::Stopped);
@@ -27,7 +28,7 @@ pub(crate) async fn handle(shared: &Arc<Shared>, payload: Vec<u8>) -> Result<(),
     let shared = Arc::clone(shared);
     drop(task::spawn(Arc::clone(&shared.cpu), async move {
         let _held = (permits, token);
-        let guest = Metered::new(run(&shared, ticket, payload), Arc::clone(&shared.cpu));
+        let guest = Metered::new(run(&shared, ticket, message), Arc::clone(&shared.cpu));
         let _ = sender.send(tokio::select! {
             biased;
             () = shared.kill.cancelled() => Err(HandleError::Stopped),
@@ -38,20 +39,17 @@ pub(crate) async fn handle(shared: &Arc<Shared>, payload: Vec<u8>) -> Result<(),
     result.await.unwrap_or(Err(HandleError::Stopped))
 }
 
-async fn run(shared: &Shared, ticket: Option<Ticket>, payload: Vec<u8>) -> Result<(), HandleError> {
-    let Linked::Component {
-        redis: Some(handler),
-        ..
-    } = shared.linked()
-    else {
-        return Err(HandleError::BadRequest(
-            "the component exports no Redis handler".to_owned(),
-        ));
+async fn run(shared: &Shared, ticket: Option<Ticket>, message: Message) -> Result<(), HandleError> {
+    let no_handler =
+        || HandleError::BadRequest("the component exports no handler for this message".to_owned());
+    let Linked::Component { handlers, .. } = shared.linked() else {
+        return Err(no_handler());
     };
     let store = shared.template.component_store(&shared.host.engine).await;
     let mut store = store.map_err(|error| HandleError::Unprepared(error.to_string()))?;
     store.data_mut().limits().admit(ticket);
-    match handler.call(&mut store, payload).await {
+    let outcome = handlers.call(&mut store, message).await;
+    match outcome.ok_or_else(no_handler)? {
         Ok(result) => result
             .map_err(|error| HandleError::BadResponse(format!("the handler returned {error}"))),
         Err(error) => Err(refused(&error, store.data_mut().limits())),

@@ -2,11 +2,13 @@
 //!
 //! [`TABLE`] is the only list of them. The sandbox links each row and admits an image by it, `euston image inspect`
 //! describes a guest with it, and the agent decides by it which backends a container gets.
-//! [`policy`] groups the rows into the capabilities that a namespace can allow.
+//! [`policy`] groups the rows into the capabilities that a namespace can allow. [`Export`] names the guests' entry points.
 
+mod export;
 pub mod policy;
 mod table;
 
+pub use export::Export;
 pub use table::{TABLE, capability};
 
 /// The release candidate of WASI 0.3 that has the same signatures as the release. Spin 4.0 targets it.

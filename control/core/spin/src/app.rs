@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::content::Content;
+use crate::triggers::{HttpTrigger, RedisTrigger};
 
-/// A Spin application that this host can run.
+/// A Spin application that this host can run. [`App::triggers`] lists the triggers of all types.
 #[derive(Debug, Clone, PartialEq)]
 pub struct App {
     /// The application's name; may be empty.
@@ -37,60 +36,6 @@ pub struct Variable {
     /// Whether the value is sensitive.
     #[serde(default)]
     pub secret: bool,
-}
-
-/// Maps a route to a handler.
-#[derive(Debug, Clone, PartialEq)]
-pub struct HttpTrigger {
-    /// The trigger's ID.
-    pub id: String,
-    /// The route pattern, or `None` for a private endpoint, which is reachable only as `ID.spin.internal`.
-    pub route: Option<String>,
-    /// What produces the response.
-    pub handler: Handler,
-}
-
-/// The target of a route.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Handler {
-    /// The component with this ID.
-    Component(String),
-    /// A response that the host sends itself.
-    Static(StaticResponse),
-}
-
-impl Handler {
-    /// The component's ID, unless the response is static.
-    pub fn component(&self) -> Option<&str> {
-        match self {
-            Self::Component(id) => Some(id),
-            Self::Static(_) => None,
-        }
-    }
-}
-
-/// A fixed HTTP response.
-#[derive(Debug, Clone, PartialEq)]
-pub struct StaticResponse {
-    /// The status code.
-    pub status: StatusCode,
-    /// The headers.
-    pub headers: HeaderMap,
-    /// The body.
-    pub body: Bytes,
-}
-
-/// Invokes a component for each message on a Redis channel.
-#[derive(Debug, Clone, PartialEq)]
-pub struct RedisTrigger {
-    /// The trigger's ID.
-    pub id: String,
-    /// The component's ID.
-    pub component: String,
-    /// The server's URL, as a template. The application's default is already applied.
-    pub address: String,
-    /// The channel, as a template.
-    pub channel: String,
 }
 
 /// A Wasm binary with its configuration and permissions.
@@ -155,6 +100,23 @@ impl Default for Inherit {
 }
 
 impl App {
+    /// An application without triggers and components.
+    pub(crate) fn new(
+        name: String,
+        version: String,
+        variables: BTreeMap<String, Variable>,
+    ) -> Self {
+        Self {
+            name,
+            version,
+            variables,
+            base: "/".to_owned(),
+            http: Vec::new(),
+            redis: Vec::new(),
+            components: Vec::new(),
+        }
+    }
+
     /// The component with this ID.
     pub fn component(&self, id: &str) -> Option<&Component> {
         self.components.iter().find(|component| component.id == id)
@@ -183,15 +145,14 @@ impl App {
 
     /// IDs of the components that triggers refer to.
     pub(crate) fn triggered(&self) -> BTreeSet<String> {
-        let http = self.http.iter().filter_map(|t| t.handler.component());
-        let redis = self.redis.iter().map(|t| t.component.as_str());
-        http.chain(redis).map(str::to_owned).collect()
+        let ids = self.triggers().into_iter().filter_map(|t| t.component());
+        ids.map(str::to_owned).collect()
     }
 
     /// Every string in which variables are expanded.
     pub(crate) fn templates(&self) -> impl Iterator<Item = &String> {
         (self.components.iter())
             .flat_map(|c| c.config.values().chain(&c.allowed_outbound_hosts))
-            .chain(self.redis.iter().flat_map(|t| [&t.address, &t.channel]))
+            .chain(self.triggers().into_iter().flat_map(|t| t.templates()))
     }
 }

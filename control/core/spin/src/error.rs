@@ -7,6 +7,12 @@ use std::fmt::Display;
 #[error("{0}")]
 pub struct Error(pub(crate) String);
 
+impl Error {
+    pub(crate) fn from_display(error: impl Display) -> Self {
+        Self(error.to_string())
+    }
+}
+
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 /// Returns a formatted [`Error`].

@@ -2,7 +2,8 @@
 //!
 //! An [`App`] comes from the locked application in an image ([`App::from_json`]) or from a `spin.toml`
 //! ([`Project::load`], the only I/O in this crate). A host derives a [`Router`], the [`Variables`] and each component's
-//! [`AllowedHosts`] from it, and locates its stores through a [`RuntimeConfig`].
+//! [`AllowedHosts`] from it, and locates its stores through a [`RuntimeConfig`]. Each [`Trigger`] states what it
+//! requires in its [`TriggerType`].
 
 mod app;
 mod content;
@@ -17,13 +18,11 @@ mod router;
 mod runtime_config;
 #[cfg(test)]
 mod testing;
+mod triggers;
 mod validate;
 mod variables;
 
-pub use app::{
-    App, Component, Dependency, File, Handler, HttpTrigger, Inherit, RedisTrigger, StaticResponse,
-    Variable,
-};
+pub use app::{App, Component, Dependency, File, Inherit, Variable};
 pub use content::Content;
 pub use error::Error;
 pub use hosts::{AllowedHosts, chained_component, is_self_host};
@@ -31,6 +30,9 @@ pub use project::{Download, MANIFEST_FILE, Project};
 pub use router::{Match, Router, WELL_KNOWN_PREFIX};
 pub use runtime_config::{
     KeyValueStore, RUNTIME_CONFIG_PATH, RuntimeConfig, STATE_DIR, bucket_name,
+};
+pub use triggers::{
+    COMMAND, HTTP, Handler, HttpTrigger, REDIS, RedisTrigger, StaticResponse, Trigger, TriggerType,
 };
 pub use variables::{Variables, check_variable_name, variable_env_name};
 

@@ -8,8 +8,9 @@ use std::net::SocketAddr;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::app::{App, Handler};
+use crate::app::App;
 use crate::error::{Context, Result, fail};
+use crate::triggers::Handler;
 
 /// The host serves paths with this prefix itself: `health` and `info`.
 pub const WELL_KNOWN_PREFIX: &str = "/.well-known/spin/";
@@ -240,8 +241,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::app::HttpTrigger;
     use crate::testing::{app, assert_fails, seeded};
+    use crate::triggers::HttpTrigger;
 
     /// Each route leads to a component that is named after its index.
     fn router(base: &str, routes: &[&str]) -> Result<Router> {

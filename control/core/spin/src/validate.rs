@@ -16,7 +16,7 @@ impl App {
     /// Checks the application and drops the components that no trigger invokes: those exist only to be built as
     /// dependencies.
     pub(crate) fn validated(mut self) -> Result<Self> {
-        let triggers = self.http.len() + self.redis.len();
+        let triggers = self.triggers().len();
         if triggers == 0 {
             fail!("the application has no triggers");
         }
@@ -36,9 +36,9 @@ impl App {
         if let Some(id) = triggered.iter().find(|id| !ids.contains(id)) {
             fail!("a trigger refers to component {id:?}, which is not defined");
         }
-        for trigger in &self.redis {
-            for template in [&trigger.address, &trigger.channel] {
-                check_template(&self, template).at(format_args!("trigger {:?}", trigger.id))?;
+        for trigger in self.triggers() {
+            for template in trigger.templates() {
+                check_template(&self, template).at(format_args!("trigger {:?}", trigger.id()))?;
             }
         }
         Router::new(&self)?;
@@ -73,8 +73,7 @@ impl App {
             }
         }
         app.components.retain(|c| ids.contains(c.id.as_str()));
-        app.redis.retain(|t| ids.contains(t.component.as_str()));
-        (app.http).retain(|t| t.handler.component().is_some_and(|id| ids.contains(id)));
+        app.retain_triggers(&|t| t.component().is_some_and(|id| ids.contains(id)));
         Ok(app)
     }
 }

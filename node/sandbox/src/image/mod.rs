@@ -8,8 +8,8 @@ pub(crate) mod compiler;
 pub(crate) mod compose;
 pub(crate) mod cost;
 pub(crate) mod failure_cache;
+pub(crate) mod handlers;
 pub(crate) mod inspect;
-mod redis_handler;
 pub(crate) mod shared;
 
 use crate::error::{ImageError, wasmtime_chain};
@@ -18,8 +18,8 @@ use crate::image::code_cache::Code;
 use crate::image::inspect::{ImageInfo, ImageKind};
 use crate::limits::MEMORIES_MAX;
 use crate::state::{Guest, ModuleGuest};
-use euston_interfaces::WASI_P3_CANDIDATE;
-use redis_handler::RedisHandler;
+use euston_interfaces::{Export, WASI_P3_CANDIDATE};
+use handlers::Handlers;
 use std::fmt;
 use wasmtime::{InstancePre, component};
 use wasmtime_wasi::{p2, p3};
@@ -50,8 +50,8 @@ impl Entries {
     pub fn of(info: &ImageInfo) -> Self {
         match info.kind {
             ImageKind::Component => Self {
-                http: exports(info, Wasi::P2, HTTP_P2) || exports(info, Wasi::P3, HTTP_P3),
-                command: exports(info, Wasi::P2, COMMAND) || exports(info, Wasi::P3, COMMAND),
+                http: Export::HTTP.is_in(&info.exports),
+                command: Export::COMMAND.is_in(&info.exports),
             },
             ImageKind::Module => Self {
                 http: false,
@@ -70,26 +70,13 @@ impl Entries {
     }
 }
 
-/// A version of WASI for components.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wasi {
-    P2,
-    P3,
-}
-
-fn exports(info: &ImageInfo, wasi: Wasi, interface: &str) -> bool {
+/// Whether the component exports the interface in a version of WASI 0.3.
+fn exports_p3(info: &ImageInfo, interface: &str) -> bool {
     info.exports.iter().any(|export| {
         let (name, version) = euston_interfaces::split(export);
-        let is_patch_of = |minor| {
-            version
-                .strip_prefix(minor)
-                .is_some_and(|patch: &str| patch.parse::<u32>().is_ok())
-        };
-        name == interface
-            && match wasi {
-                Wasi::P2 => is_patch_of("0.2."),
-                Wasi::P3 => is_patch_of("0.3.") || version == WASI_P3_CANDIDATE,
-            }
+        let patch = version.strip_prefix("0.3.");
+        let is_release = patch.is_some_and(|patch| patch.parse::<u32>().is_ok());
+        name == interface && (is_release || version == WASI_P3_CANDIDATE)
     })
 }
 
@@ -108,7 +95,7 @@ pub(crate) enum Linked {
     Component {
         http: Option<Http>,
         command: Option<Command>,
-        redis: Option<RedisHandler>,
+        handlers: Handlers,
     },
     Module(InstancePre<ModuleGuest>),
 }
@@ -127,7 +114,7 @@ pub(crate) enum Command {
 
 impl Http {
     fn link(info: &ImageInfo, pre: component::InstancePre<Guest>) -> wasmtime::Result<Self> {
-        if exports(info, Wasi::P3, HTTP_P3) {
+        if exports_p3(info, HTTP_P3) {
             http_p3::bindings::ServicePre::new(pre).map(Self::P3)
         } else {
             http_p2::bindings::ProxyPre::new(pre).map(Self::P2)
@@ -137,7 +124,7 @@ impl Http {
 
 impl Command {
     fn link(info: &ImageInfo, pre: component::InstancePre<Guest>) -> wasmtime::Result<Self> {
-        if exports(info, Wasi::P3, COMMAND) {
+        if exports_p3(info, COMMAND) {
             p3::bindings::CommandPre::new(pre).map(Self::P3)
         } else {
             p2::bindings::CommandPre::new(pre).map(Self::P2)
@@ -165,7 +152,7 @@ impl Image {
             code: Linked::Component {
                 http: None,
                 command: None,
-                redis: None,
+                handlers: Handlers::default(),
             },
         }
     }
@@ -173,7 +160,7 @@ impl Image {
     /// Checks what can be checked before compiling: that there is something to run.
     pub(crate) fn check_entries(info: &ImageInfo) -> Result<Entries, ImageError> {
         let entries = Entries::of(info);
-        if entries.http || entries.command || RedisHandler::is_exported(info) {
+        if entries.http || entries.command || Handlers::is_exported(info) {
             return Ok(entries);
         }
         let exports = match info.exports.as_slice() {
@@ -214,10 +201,7 @@ impl Image {
                 // Unknown only where a component takes modules from outside, which ours cannot.
                 let required = component.resources_required();
                 let pre = linkers.resolve(&component).map_err(incompatible)?;
-                let redis = RedisHandler::is_exported(&info)
-                    .then(|| RedisHandler::link(&info, pre.clone()))
-                    .transpose()
-                    .map_err(incompatible)?;
+                let handlers = Handlers::link(&info, &pre).map_err(incompatible)?;
                 let http = entries
                     .http
                     .then(|| Http::link(&info, pre.clone()))
@@ -232,7 +216,7 @@ impl Image {
                     Linked::Component {
                         http,
                         command,
-                        redis,
+                        handlers,
                     },
                     required,
                 )
@@ -275,9 +259,9 @@ impl Image {
         self.entries
     }
 
-    /// Whether it exports a handler for Spin's Redis trigger. Its container is started with [`Entry::Http`](crate::Entry::Http).
+    /// Whether it exports a handler for a [`Message`](crate::Message). Its container is started with [`Entry::Http`](crate::Entry::Http).
     pub fn handles_messages(&self) -> bool {
-        RedisHandler::is_exported(&self.info)
+        Handlers::is_exported(&self.info)
     }
 
     /// The BLAKE3 hash of the binary, in hexadecimal: the name that this node caches it under.

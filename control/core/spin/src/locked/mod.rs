@@ -4,7 +4,6 @@
 
 #[cfg(test)]
 mod tests;
-pub(crate) mod triggers;
 mod write;
 
 use std::collections::BTreeMap;
@@ -13,11 +12,11 @@ use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use self::triggers::Triggers;
 use crate::app::{App, Component, Dependency, File, Inherit, Variable};
 use crate::content::{Content, digest_of, guest_path, parse_digest};
 use crate::error::{Context, Result, fail};
 use crate::hosts::from_http_hosts;
+use crate::triggers::TriggerParser;
 
 #[derive(Deserialize)]
 struct LockedApp {
@@ -130,7 +129,8 @@ impl App {
                 .entry(kind)
                 .or_insert(metadata.trigger.into());
         }
-        let mut triggers = Triggers::new(&metadata.triggers)?;
+        let mut app = Self::new(metadata.name, metadata.version, locked.variables);
+        let mut triggers = TriggerParser::new(&mut app, &metadata.triggers)?;
         for trigger in locked.triggers {
             check_no_middleware(&trigger.trigger_dependencies)?;
             triggers.add(&trigger.id, &trigger.trigger_type, trigger.trigger_config)?;
@@ -139,15 +139,7 @@ impl App {
             let place = format!("component {:?}", component.id);
             component.convert().at(place)
         });
-        let app = Self {
-            name: metadata.name,
-            version: metadata.version,
-            variables: locked.variables,
-            base: triggers.base,
-            http: triggers.http,
-            redis: triggers.redis,
-            components: components.collect::<Result<_>>()?,
-        };
+        app.components = components.collect::<Result<_>>()?;
         app.validated()
     }
 }

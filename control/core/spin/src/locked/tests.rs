@@ -1,8 +1,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::app::Handler;
 use crate::testing::{app, assert_fails, locked};
+use crate::triggers::Handler;
 
 #[test]
 fn a_locked_application_is_parsed_and_round_trips() {

@@ -3,17 +3,15 @@
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use serde_json::{Value, json};
 
-use crate::app::{App, Component, Handler, HttpTrigger};
+use crate::app::{App, Component};
 use crate::content::Content;
 
 impl App {
     /// The locked application. The output is deterministic.
     pub fn to_json(&self) -> Vec<u8> {
-        let redis = self.redis.iter().map(|t| {
-            let config =
-                json!({"component": t.component, "address": t.address, "channel": t.channel});
-            json!({"id": t.id, "trigger_type": "redis", "trigger_config": config})
-        });
+        let triggers = self.triggers().into_iter().map(
+            |t| json!({"id": t.id(), "trigger_type": t.kind().name, "trigger_config": t.config()}),
+        );
         let mut metadata = json!({"name": self.name, "version": self.version, "triggers": {}});
         if self.base != "/" {
             metadata["triggers"]["http"] = json!({"base": self.base});
@@ -22,29 +20,11 @@ impl App {
             "spin_lock_version": 0,
             "metadata": metadata,
             "variables": self.variables,
-            "triggers": self.http.iter().map(http_trigger).chain(redis).collect::<Value>(),
+            "triggers": triggers.collect::<Value>(),
             "components": self.components.iter().map(component).collect::<Value>(),
         });
         locked.to_string().into_bytes()
     }
-}
-
-fn http_trigger(trigger: &HttpTrigger) -> Value {
-    let text = |bytes| json!(String::from_utf8_lossy(bytes));
-    let mut config = match &trigger.handler {
-        Handler::Component(id) => json!({"component": id}),
-        Handler::Static(response) => {
-            let headers = (response.headers.iter())
-                .map(|(name, value)| (name.as_str(), text(value.as_bytes())));
-            json!({"static_response": {
-                "status_code": response.status.as_u16(),
-                "headers": headers.collect::<Value>(),
-                "body": text(&response.body),
-            }})
-        }
-    };
-    config["route"] = (trigger.route.as_deref()).map_or(json!({"private": true}), Value::from);
-    json!({"id": trigger.id, "trigger_type": "http", "trigger_config": config})
 }
 
 fn component(component: &Component) -> Value {

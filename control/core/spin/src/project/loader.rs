@@ -14,8 +14,8 @@ use crate::content::{Content, digest_of, parse_digest};
 use crate::error::{Context, Result, fail};
 use crate::hosts::from_http_hosts;
 use crate::locked::check_no_middleware;
-use crate::locked::triggers::Triggers;
 use crate::router::WELL_KNOWN_PREFIX;
+use crate::triggers::TriggerParser;
 
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 /// A project is held in memory.
@@ -28,16 +28,12 @@ pub(super) fn load(mut directory: Directory, name: &str) -> Result<Project> {
     let text = String::from_utf8(directory.read(name, MANIFEST_BYTES_MAX)?)
         .at("the manifest must be UTF-8")?;
     let mut manifest = Manifest::parse(&text)?;
-    let triggers = triggers(&mut manifest)?;
-    let mut app = App {
-        name: manifest.application.name,
-        version: manifest.application.version,
-        variables: variables(manifest.variables)?,
-        base: triggers.base,
-        http: triggers.http,
-        redis: triggers.redis,
-        components: Vec::new(),
-    };
+    let mut app = App::new(
+        std::mem::take(&mut manifest.application.name),
+        std::mem::take(&mut manifest.application.version),
+        variables(std::mem::take(&mut manifest.variables))?,
+    );
+    add_triggers(&mut app, &mut manifest)?;
     let mut loader = Loader {
         directory,
         components: &manifest.component,
@@ -88,9 +84,9 @@ fn variables(declared: BTreeMap<String, manifest::Variable>) -> Result<BTreeMap<
     Ok(variables)
 }
 
-/// Takes the triggers, and moves their inline components to the manifest's table of components.
-fn triggers(manifest: &mut Manifest) -> Result<Triggers> {
-    let mut triggers = Triggers::new(&manifest.application.trigger)?;
+/// Moves the triggers to the application, and their inline components to the manifest's table of components.
+fn add_triggers(app: &mut App, manifest: &mut Manifest) -> Result<()> {
+    let mut triggers = TriggerParser::new(app, &manifest.application.trigger)?;
     for (kind, list) in std::mem::take(&mut manifest.trigger) {
         for (number, mut config) in (1..).zip(list) {
             let id = take(&mut config, "id")?.unwrap_or(format!("{kind}-trigger{number}"));
@@ -107,7 +103,7 @@ fn triggers(manifest: &mut Manifest) -> Result<Triggers> {
             triggers.add(&id, &kind, config.into())?;
         }
     }
-    Ok(triggers)
+    Ok(())
 }
 
 fn route_warnings(app: &App) -> Vec<String> {

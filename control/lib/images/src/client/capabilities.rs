@@ -46,10 +46,7 @@ impl Found {
     }
 
     async fn of_application(&self, app: &App) -> Result<Capabilities, ImageError> {
-        let mut all = match app.redis.is_empty() {
-            true => Capabilities::NONE,
-            false => Capabilities::DATABASES,
-        };
+        let mut all = app.trigger_capabilities();
         let mut binaries = HashMap::new();
         for component in &app.components {
             let dependencies = component.dependencies.values();

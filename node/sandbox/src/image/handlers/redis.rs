@@ -1,6 +1,6 @@
 //! The exports that Spin's Redis trigger calls.
 
-use super::inspect::ImageInfo;
+use crate::image::inspect::ImageInfo;
 use crate::state::Guest;
 use std::future::poll_fn;
 use wasmtime::Store;
@@ -14,21 +14,14 @@ mod concurrent {
     wasmtime::component::bindgen!({ path: "wit/redis-trigger.wit", world: "concurrent" });
 }
 
-const BLOCKING: &str = "fermyon:spin/inbound-redis";
 const CONCURRENT: &str = "spin:redis/inbound-redis@3.";
 
-pub(crate) enum RedisHandler {
+pub(super) enum RedisHandler {
     Blocking(blocking::BlockingPre<Guest>),
     Concurrent(concurrent::ConcurrentPre<Guest>),
 }
 
 impl RedisHandler {
-    pub(super) fn is_exported(info: &ImageInfo) -> bool {
-        info.exports
-            .iter()
-            .any(|name| name == BLOCKING || name.starts_with(CONCURRENT))
-    }
-
     pub(super) fn link(info: &ImageInfo, pre: InstancePre<Guest>) -> wasmtime::Result<Self> {
         if info.exports.iter().any(|name| name.starts_with(CONCURRENT)) {
             concurrent::ConcurrentPre::new(pre).map(Self::Concurrent)
@@ -38,7 +31,7 @@ impl RedisHandler {
     }
 
     /// Instantiates the component and passes it one message. The inner error is the handler's own.
-    pub(crate) async fn call(
+    pub(super) async fn call(
         &self,
         store: &mut Store<Guest>,
         payload: Vec<u8>,

@@ -1,0 +1,54 @@
+//! The bindings of the exports that handle messages. This is the only part of the sandbox that knows trigger types.
+
+mod redis;
+
+use crate::image::inspect::ImageInfo;
+use crate::state::Guest;
+use euston_interfaces::Export;
+use redis::RedisHandler;
+use wasmtime::Store;
+use wasmtime::component::InstancePre;
+
+/// The exports that [`Handlers`] binds.
+const EXPORTS: &[Export] = &[Export::REDIS];
+
+/// An event for a component, other than an HTTP request.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Message {
+    /// The payload of a message on a Redis channel.
+    Redis(Vec<u8>),
+}
+
+/// The message handlers of a component.
+#[derive(Default)]
+pub(crate) struct Handlers {
+    redis: Option<RedisHandler>,
+}
+
+impl Handlers {
+    /// Whether the binary exports any.
+    pub(super) fn is_exported(info: &ImageInfo) -> bool {
+        EXPORTS.iter().any(|export| export.is_in(&info.exports))
+    }
+
+    pub(super) fn link(info: &ImageInfo, pre: &InstancePre<Guest>) -> wasmtime::Result<Self> {
+        let exported = |export: Export| export.is_in(&info.exports).then(|| pre.clone());
+        let redis = exported(Export::REDIS).map(|pre| RedisHandler::link(info, pre));
+        Ok(Self {
+            redis: redis.transpose()?,
+        })
+    }
+
+    /// Instantiates the component and passes it the message. `None` if it has no handler for it. The inner error is the
+    /// handler's own.
+    pub(crate) async fn call(
+        &self,
+        store: &mut Store<Guest>,
+        message: Message,
+    ) -> Option<wasmtime::Result<Result<(), String>>> {
+        Some(match message {
+            Message::Redis(payload) => self.redis.as_ref()?.call(store, payload).await,
+        })
+    }
+}
