@@ -250,7 +250,19 @@ const ALLOWED: &[Rule] = &[
             "euston-telemetry",
             "euston-tls",
         ],
-        "the pod network is independent of the sandbox; the agent connects the two",
+        "the pod network is independent of the sandbox; the runtime connects the two",
+    ),
+    (
+        "euston-runtime",
+        &[
+            "euston-api",
+            "euston-interfaces",
+            "euston-network",
+            "euston-sandbox",
+            "euston-spin",
+            "euston-telemetry",
+        ],
+        "the runtime runs one container as it is told, and knows no informer, image store or pod lifecycle",
     ),
     (
         "euston-agent",
@@ -269,7 +281,7 @@ const ALLOWED: &[Rule] = &[
             "euston-network",
             "euston-platform",
             "euston-telemetry",
-            "euston-spin",
+            "euston-runtime",
         ],
         "the agent is an API client, independent of the store and the API server",
     ),
@@ -396,6 +408,12 @@ const WITHIN: &[(&str, &str, &[&str], &str)] = &[
         "euston_kinds::",
         &["usage", "subresources"],
         "verbs, codecs and discovery are generic over kinds",
+    ),
+    (
+        "node/agent/src",
+        "ContainerSpec",
+        &[],
+        "only the runtime configures sandboxes, so that it alone grants their backends",
     ),
     (
         "cli/src",

@@ -107,3 +107,55 @@ fn the_api_server_imports_only_lower_layers() {
         ],
     );
 }
+
+#[test]
+fn the_agent_imports_only_lower_layers() {
+    check(
+        "node/agent/src",
+        &[
+            &[
+                "server",
+                "checkpoint",
+                "pressure",
+                "shutdown",
+                "hollow",
+                "compat",
+            ],
+            &["manager"],
+            &["worker"],
+            &["launch", "hooks"],
+            &["network", "standby"],
+            &["node", "streams", "informers"],
+            &["images"],
+            &["volumes"],
+            &["env"],
+            &["configs"],
+            &["heartbeat", "allocations"],
+            &["config", "addresses", "clock"],
+            &["eviction", "metrics", "logs", "capabilities"],
+            &[
+                "pod",
+                "health",
+                "status_writer",
+                "checkpoint_queue",
+                "layout",
+            ],
+        ],
+    );
+}
+
+#[test]
+fn the_runtime_imports_only_lower_layers() {
+    check(
+        "node/runtime/src",
+        &[
+            &["start"],
+            &["application"],
+            &["listener", "spin", "standalone"],
+            &["plan"],
+            &["triggers", "config"],
+            &["backends", "host", "image"],
+            &["capabilities", "annotations", "fencing", "disk", "error"],
+        ],
+    );
+}

@@ -2,4 +2,4 @@
 //! variants, so those are re-exports, which Rust cannot deprecate.
 
 #[doc(hidden)]
-pub use crate::ListenPort as PortWish;
+pub use euston_network::ListenPort as PortWish;

@@ -1,6 +1,6 @@
 //! The agent's configuration and startup errors.
 
-use crate::pressure::threshold::EvictionThresholds;
+use crate::eviction::threshold::EvictionThresholds;
 use euston_network::ListenPort;
 use euston_platform::resources;
 use k8s_openapi::api::core::v1::Taint;

@@ -1,6 +1,6 @@
 //! The agent's copies of the objects that its pods and routes depend on. The checkpoint saves and restores all of them.
 
-use crate::node::Node;
+use crate::config::AgentConfig;
 use crate::pod::bound::BoundPod;
 use crate::volumes::local_path;
 use euston_client::{Api, Informer, Selection, without_managed_fields};
@@ -23,17 +23,21 @@ pub(crate) struct Informers {
 }
 
 impl Informers {
-    /// Follows pods until the node shuts down, and the rest until `stop`.
-    pub(crate) fn start(node: &Node, stop: &CancellationToken) -> Self {
-        let client = || without_managed_fields(&node.config.client);
-        let mine = Selection::fields(format!("spec.nodeName={}", node.config.node_name));
+    /// Follows pods until `shutdown`, and the rest until `stop`.
+    pub(crate) fn start(
+        config: &AgentConfig,
+        shutdown: &CancellationToken,
+        stop: &CancellationToken,
+    ) -> Self {
+        let client = || without_managed_fields(&config.client);
+        let mine = Selection::fields(format!("spec.nodeName={}", config.node_name));
         let (by_claim, claims_of) = local_path::pod_index();
         Self {
             pods: Informer::builder(Api::all(client()))
                 .decode_with(BoundPod::decode)
                 .select(mine)
                 .index(by_claim, claims_of)
-                .start(node.shutdown.clone()),
+                .start(shutdown.clone()),
             nodes: Informer::start(client(), Selection::all(), stop.clone()),
             services: Informer::start(client(), Selection::all(), stop.clone()),
             slices: Informer::start(client(), Selection::all(), stop.clone()),

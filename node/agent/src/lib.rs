@@ -1,43 +1,44 @@
 //! The kubelet: runs the pods that are bound to this node.
 //!
-//! | Area | Module | Responsibility |
-//! | --- | --- | --- |
-//! | Pod lifecycle | [`pod`] | Desired state, observed state, next action and status, as pure functions |
-//! | | [`manager`], [`worker`] | One task per pod, which performs those actions |
-//! | | [`hooks`] | Probes and lifecycle hooks |
-//! | | [`status_writer`] | Writes pod statuses to the API server |
-//! | Containers | [`setup`] | Assembles a container's configuration from the modules below |
-//! | | [`env`] | Environment variables, the downward API, `/etc/hosts` |
-//! | | [`configs`] | ConfigMaps and Secrets |
-//! | | [`volumes`], [`disk`] | Volumes and their contents; the threads for file I/O |
-//! | | [`images`] | Pulls, stores and compiles images |
-//! | | [`host`] | Connects a sandbox's host interfaces to the cluster |
-//! | | [`capabilities`] | Enforces the capability policies of namespaces |
-//! | | [`spin`] | Spin applications |
-//! | | [`logs`] | Container logs |
-//! | Node | [`node`] | Shared state, the Node object and its lease, allocations, shutdown |
-//! | | [`network`] | Network configuration, transport between nodes, scaling from zero |
-//! | | [`heartbeat`] | Heartbeats and fencing |
-//! | | [`pressure`] | Node-pressure eviction |
-//! | | [`informers`], [`checkpoint`] | Cached API objects, saved to disk for a start without the control plane |
-//! | Node API | [`server`] | Routes, authorization and logs |
-//! | | [`remote`] | exec, attach, port-forward, copy and proxy |
-//! | | [`metrics`] | `/metrics`, `/metrics/resource`, `/stats/summary` and `/stats/traffic` |
-//! | Load tests | [`hollow`] | Simulated nodes |
+//! It decides what runs and when, and prepares images, files and environments. `euston_runtime` runs the containers. A
+//! module imports only those in lower rows, and [`Agent::start`] gives each task the handles that it needs.
+//!
+//! | Modules | Responsibility |
+//! | --- | --- |
+//! | [`server`], [`checkpoint`], [`pressure`], [`shutdown`], [`hollow`] | The node's API; state on disk for a start without the control plane; node-pressure eviction; the graceful stop; simulated nodes |
+//! | [`manager`] | Runs a worker for each pod |
+//! | [`worker`] | One task per pod, which performs the actions that [`pod`] plans |
+//! | [`launch`], [`hooks`] | Prepares and starts containers and warm standbys; probes and lifecycle hooks |
+//! | [`network`], [`standby`] | Network configuration and the transport between nodes; which pods can have a warm standby |
+//! | [`node`], [`streams`], [`informers`] | The Node object and its lease; standard streams; cached API objects |
+//! | [`images`] | Pulls, stores and compiles images |
+//! | [`volumes`] | Volumes and their contents |
+//! | [`mod@env`] | Environment variables, the downward API, `/etc/hosts` |
+//! | [`configs`] | ConfigMaps and Secrets |
+//! | [`heartbeat`], [`allocations`] | Heartbeats and fencing; the resource requests of pods |
+//! | [`config`], [`addresses`], [`clock`] | The agent's settings; pod addresses; time |
+//! | [`eviction`], [`metrics`], [`logs`], [`capabilities`] | Eviction decisions; metric formats; container logs; the policies of namespaces |
+//! | [`pod`], [`health`], [`status_writer`], [`checkpoint_queue`], [`layout`] | The pod lifecycle as pure functions; node conditions; pod statuses; pending checkpoint records; paths |
 
+mod addresses;
+mod allocations;
 mod capabilities;
 mod checkpoint;
+mod checkpoint_queue;
+mod clock;
 mod compat;
 mod config;
 mod configs;
-mod disk;
 mod env;
+mod eviction;
+mod health;
 mod heartbeat;
 mod hollow;
 mod hooks;
-mod host;
 mod images;
 mod informers;
+mod launch;
+mod layout;
 mod logs;
 mod manager;
 mod metrics;
@@ -45,53 +46,63 @@ mod network;
 mod node;
 mod pod;
 mod pressure;
-mod remote;
 mod server;
-mod setup;
-mod spin;
+mod shutdown;
+mod standby;
 mod status_writer;
+mod streams;
 mod volumes;
 mod worker;
 
 pub use compat::*;
 pub use config::{AgentConfig, AgentError, Capacity, Heartbeat};
 pub use euston_network::ListenPort;
+pub use euston_runtime::compose_spin_component;
+pub use eviction::threshold::{BadThreshold, EvictionThresholds};
 pub use hollow::{HollowConfig, HollowNodes, TAINT as HOLLOW_TAINT};
-pub use images::compose_spin_component;
-pub use pressure::threshold::{BadThreshold, EvictionThresholds};
 
-use crate::checkpoint::Checkpoint;
-use crate::configs::{Configs, Known};
+use crate::addresses::PodAddresses;
+use crate::allocations::Allocations;
+use crate::checkpoint::Checkpointer;
+use crate::checkpoint_queue::CheckpointQueue;
+use crate::clock::Clock;
+use crate::configs::{Configs, LastKnown};
+use crate::env::downward::NodeFields;
 use crate::env::service_links::ServiceLinks;
-use crate::host::keyvalue;
+use crate::health::Health;
+use crate::heartbeat::HeartbeatClient;
+use crate::heartbeat::beat::HeartbeatTask;
 use crate::images::{Images, SharedCode};
 use crate::informers::Informers;
+use crate::launch::Launcher;
 use crate::logs::writer::LogDisk;
 use crate::manager::Manager;
-use crate::metrics::Counters;
 use crate::metrics::machine::Machine;
+use crate::metrics::{Counters, NodeMetrics};
+use crate::network::sync::services::NodeSync;
 use crate::network::sync::{self, NetworkSync};
 use crate::network::transport::Transport;
-use crate::network::warm_standby;
-use crate::node::Node;
-use crate::node::allocations::Allocations;
+use crate::node::LocalNode;
 use crate::node::exclusive::Exclusivity;
-use crate::node::shutdown;
+use crate::pressure::PressureMonitor;
+use crate::standby::logs::StandbyLogs;
 use crate::status_writer::StatusWriter;
-use crate::volumes::populate;
-use crate::volumes::populate::VolumeManager;
+use crate::volumes::populate::{self, VolumeManager, VolumeSources};
+use crate::worker::WorkerContext;
 use euston_client::EventRecorder;
 use euston_images::Puller;
 use euston_network::{
     Dns, EgressClient, NodePorts, NodePortsConfig, OutsideConfig, PodNet, PodNetConfig,
     ServiceTable,
 };
+use euston_runtime::ContainerRuntime;
+use euston_runtime::disk::on_disk;
 use euston_sandbox::{Runtime, RuntimeConfig};
 use euston_tls::{ClientAuth, HttpsClient, ServeLimits};
 use futures::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
@@ -101,11 +112,12 @@ use tokio_util::sync::CancellationToken;
 /// Concurrent connections to all node ports together. A low limit on open files allows fewer.
 const NODE_PORT_CONNECTIONS_MAX: usize = 16_384;
 /// Listener events that wait to be logged; more are dropped.
-const LISTENER_NEWS_MAX: usize = 64;
+const PORT_EVENTS_MAX: usize = 64;
 
 /// A running agent.
 pub struct Agent {
-    node: Arc<Node>,
+    node: Arc<LocalNode>,
+    workers: Arc<WorkerContext>,
     manager: Manager,
     node_ports: NodePorts,
     network_sync: NetworkSync,
@@ -139,14 +151,14 @@ impl Agent {
         std::fs::create_dir_all(config.data_dir.join("pods")).map_err(data_dir)?;
         // Before any pod mounts a volume. A failure leaves the affected volume missing, which its pods report.
         let directories = volumes::local_path::Directories::new(&config.data_dir);
-        if let Ok(Err(error)) = disk::on_disk(move || directories.recover()).await {
+        if let Ok(Err(error)) = on_disk(move || directories.recover()).await {
             tracing::warn!(%error, "cannot clean up after interrupted volume transfers");
         }
         let mut runtime = match &config.runtime {
             Some(runtime) => runtime.clone(),
             None => Runtime::new(RuntimeConfig::new(config.data_dir.join("code")))?,
         };
-        let heartbeat = heartbeat::HeartbeatClient::default();
+        let heartbeat = Arc::new(HeartbeatClient::default());
         if config.shared_code {
             runtime =
                 runtime.with_code_source(Arc::new(SharedCode::new(&config, heartbeat.offline())));
@@ -207,7 +219,7 @@ impl Agent {
                 dns.push(opened.await.map_err(AgentError::Dns)?);
             }
         }
-        let (listener_news, heard) = mpsc::channel(LISTENER_NEWS_MAX);
+        let (port_events, port_reports) = mpsc::channel(PORT_EVENTS_MAX);
         let node_ports = NodePortsConfig {
             addresses,
             connections_max: NODE_PORT_CONNECTIONS_MAX,
@@ -215,90 +227,90 @@ impl Agent {
         };
         let node_ports = {
             let _there = beside_guests.enter();
-            NodePorts::start(node_ports, net.clone(), listener_news)
+            NodePorts::start(node_ports, net.clone(), port_events)
         };
         let capacity = config
             .capacity
             .unwrap_or_else(|| Capacity::of_machine(&config.data_dir));
-        let client = config.client.clone();
-        let checkpoint = Arc::new(Checkpoint::default());
-        let known = Known::new(config.checkpoint.then(|| checkpoint.clone()));
-        let node = Arc::new(Node {
+        let config = AgentConfig {
+            port: address.port(),
+            ..config
+        };
+        let (config, shutdown) = (Arc::new(config), CancellationToken::new());
+        let health = watch::Sender::<Health>::default();
+        let node = Arc::new(LocalNode {
             capacity,
             host_ip: config.address.to_string(),
-            runtime,
-            net,
-            images,
-            configs: Configs::new(client.clone(), known, heartbeat.offline()),
-            volume_manager: VolumeManager::default(),
-            capabilities: Arc::default(),
-            links: ServiceLinks::default(),
-            key_value: keyvalue::Calls::new(client.clone()),
-            disk: LogDisk::start().map_err(data_dir)?,
-            standby_logs: warm_standby::StandbyLogs::default(),
-            events: EventRecorder::new(client.clone(), "kubelet", Some(config.node_name.clone())),
-            statuses: StatusWriter::new(client.clone()),
-            starts: Semaphore::new(Node::STARTS_MAX),
-            allocations: Allocations::new(&capacity),
-            addresses: watch::Sender::new(None),
-            health: watch::Sender::default(),
-            exclusivity: Exclusivity::new(&config),
-            shutdown: CancellationToken::new(),
-            began: Instant::now(),
-            heartbeat,
-            checkpoint,
-            machine: Machine::new(),
-            counters: Counters::new()?,
             gateway: euston_api::ingress::write_ports(http, https),
-            config: AgentConfig {
-                port: address.port(),
-                ..config
-            },
+            command_slots: runtime.plan().command_slots,
+            images,
+            heartbeat,
+            addresses: Arc::new(PodAddresses::new(net.clone(), health.clone())),
+            health,
+            table: net.table().clone(),
+            exclusivity: Exclusivity::new(&config),
+            shutdown: shutdown.clone(),
+            config: config.clone(),
+        });
+        let workers = Arc::new(worker_context(&node, &net, &runtime)?);
+        let metrics = Arc::new(NodeMetrics {
+            machine: Machine::new(),
+            counters: workers.counters.clone(),
+            sandboxes: runtime.clone(),
+            net: net.clone(),
         });
 
         let feeds = CancellationToken::new();
         let mut tasks = JoinSet::new();
-        let informers = Informers::start(&node, &feeds);
-        sync::services::start(&node, transport.clone(), &informers);
-        tasks.spawn(sync::endpoints::follow(&node, transport, &informers));
-        network_sync.follow(&node, &mut tasks, &informers);
+        let informers = Informers::start(&config, &shutdown, &feeds);
+        follow_network(&node, &net, transport, &informers, &mut tasks);
+        network_sync.follow(&net, &workers.launcher.configs, &mut tasks, &informers);
         for dns in dns {
             tasks.spawn(dns.serve(feeds.clone()));
         }
-        tasks.spawn(sync::services::report_listeners(node.clone(), heard));
-        let pods = informers.pods.clone();
-        sync::follow_pods(&node, &pods);
-        tasks.spawn(volumes::local_path::keep(node.clone(), pods.clone()));
-        let changes = pods.subscribe();
-        let images_dir = node.config.data_dir.join("images");
-        let budget = node.config.image_disk_bytes;
-        let budget = budget.unwrap_or_else(|| images::collect::default_budget(&images_dir));
-        tasks.spawn(node.images.clone().keep_tidy(
-            pods.clone(),
-            images_dir,
-            budget,
-            node.shutdown.clone(),
+        tasks.spawn(sync::services::report_listeners(
+            port_reports,
+            shutdown.clone(),
         ));
-        tasks.spawn(node.images.clone().compile_ahead(node.shutdown.clone()));
-        let manager = Manager::new(node.clone(), pods.clone());
-        node.capabilities
-            .follow(&informers.namespaces, manager.namespace_waker());
-        tasks.spawn(node::keep_registered(node.clone(), pods));
-        tasks.spawn(heartbeat::beat::keep(node.clone(), feeds.clone()));
-        tasks.spawn(checkpoint::run(node.clone(), informers, manager.clone()));
-        tasks.spawn(populate::run(node.clone()));
-        let (gated, run_pods) = (node.clone(), manager.clone().run(changes));
-        tasks.spawn(async move {
-            // An offline node cannot find out, and runs from its checkpoint.
-            let offline = gated.heartbeat.offline();
-            let sole = offline.unless(gated.exclusivity.sole());
-            if gated.shutdown.run_until_cancelled(sole).await.is_some() {
-                run_pods.await;
-            }
-        });
-        tasks.spawn(metrics::keep(node.clone(), manager.clone()));
-        tasks.spawn(pressure::watch(node.clone(), manager.clone()));
-        let router = server::router(node.clone(), manager.clone());
+        spawn_storage(&node, &workers, &informers, &mut tasks);
+        let manager = spawn_pods(&node, &workers, &informers, &mut tasks);
+        tasks.spawn(node::keep_registered(node.clone(), informers.pods.clone()));
+        let heartbeats = HeartbeatTask {
+            config: config.clone(),
+            heartbeat: node.heartbeat.clone(),
+            health: node.health.clone(),
+            table: net.table().clone(),
+        };
+        tasks.spawn(heartbeat::beat::keep(heartbeats, feeds.clone()));
+        tasks.spawn(checkpoint::run(Arc::new(Checkpointer {
+            config: config.clone(),
+            queue: workers.checkpoint.clone(),
+            informers,
+            configs: workers.launcher.configs.clone(),
+            table: net.table().clone(),
+            manager: manager.clone(),
+            launcher: workers.launcher.clone(),
+            offline: node.heartbeat.offline(),
+            shutdown: shutdown.clone(),
+        })));
+        let sampled = manager.clone();
+        tasks.spawn(metrics::sample(
+            metrics.clone(),
+            move || sampled.mark(),
+            shutdown.clone(),
+        ));
+        let monitor = PressureMonitor {
+            config: config.clone(),
+            capacity,
+            sandboxes: runtime,
+            images: node.images.clone(),
+            health: node.health.clone(),
+            events: workers.events.clone(),
+            clock: workers.clock,
+            shutdown: shutdown.clone(),
+        };
+        tasks.spawn(pressure::run(monitor, manager.clone()));
+        let router = server::router(config, net, manager.clone(), metrics, shutdown);
         let stop_serving = feeds.clone();
         let serve = async move {
             let served =
@@ -310,6 +322,7 @@ impl Agent {
         tasks.spawn_on(serve, &beside_guests);
         Ok(Self {
             node,
+            workers,
             manager,
             node_ports,
             network_sync,
@@ -346,11 +359,16 @@ impl Agent {
         // The checkpoint must show the pods as they will be after the next start: ready, unless they are to terminate.
         let save = async {
             if self.node.config.shutdown_grace.is_zero() {
-                self.node.checkpoint.close().await;
+                self.workers.checkpoint.close().await;
             }
         };
-        tokio::join!(save, shutdown::announce(&self.node));
-        Box::pin(shutdown::withdraw(&self.node, &self.manager)).await;
+        tokio::join!(save, node::announce_stop(&self.node));
+        Box::pin(shutdown::withdraw(
+            &self.workers.net,
+            &self.node.heartbeat,
+            &self.manager,
+        ))
+        .await;
     }
 
     /// Marks the node not Ready. With [`AgentConfig::shutdown_grace`], terminates the pods
@@ -358,9 +376,9 @@ impl Agent {
     /// run again when the agent restarts. Whatever still runs after the grace period and `timeout`
     /// is dropped.
     pub async fn shutdown(mut self, timeout: Duration) {
-        shutdown::announce(&self.node).await;
-        shutdown::end_pods(&self.node, &self.manager).await;
-        self.node.checkpoint.close().await;
+        node::announce_stop(&self.node).await;
+        shutdown::end_pods(&self.node.config, &self.workers.statuses, &self.manager).await;
+        self.workers.checkpoint.close().await;
         let orderly = async {
             self.node.shutdown.cancel();
             self.manager.tasks.close();
@@ -378,4 +396,150 @@ impl Agent {
         }
         self.feeds.cancel();
     }
+}
+
+/// Creates what pod workers share, and what their containers are prepared from.
+fn worker_context(
+    node: &LocalNode,
+    net: &Arc<PodNet>,
+    sandboxes: &Runtime,
+) -> Result<WorkerContext, AgentError> {
+    let (config, clock) = (&node.config, Clock::start());
+    let client = || config.client.clone();
+    let events = EventRecorder::new(client(), "kubelet", Some(config.node_name.clone()));
+    let checkpoint = Arc::new(CheckpointQueue::default());
+    let last_known = LastKnown::new(config.checkpoint.then(|| checkpoint.clone()));
+    let configs = Arc::new(Configs::new(client(), last_known, node.heartbeat.offline()));
+    let fields = NodeFields {
+        host_ip: node.host_ip.clone(),
+        allocatable: (node.capacity.cpu_millis, node.capacity.memory_bytes),
+    };
+    let sources = VolumeSources {
+        config: config.clone(),
+        configs: configs.clone(),
+        fields: fields.clone(),
+        offline: node.heartbeat.offline(),
+        clock,
+    };
+    let volumes = Arc::new(VolumeManager::new(
+        sources,
+        events.clone(),
+        node.shutdown.clone(),
+    ));
+    let launcher = Launcher {
+        config: config.clone(),
+        runtime: ContainerRuntime::new(sandboxes.clone(), net.clone(), client()),
+        capabilities: Arc::default(),
+        images: node.images.clone(),
+        configs,
+        volumes: volumes.clone(),
+        fields,
+        links: ServiceLinks::default(),
+        net: net.clone(),
+        addresses: node.addresses.clone(),
+        heartbeat: node.heartbeat.clone(),
+        log_disk: LogDisk::start().map_err(|source| AgentError::DataDir {
+            path: config.data_dir.clone(),
+            source,
+        })?,
+        standby_logs: StandbyLogs::default(),
+        events: events.clone(),
+        starts: Semaphore::new(launch::STARTS_MAX),
+    };
+    Ok(WorkerContext {
+        config: config.clone(),
+        launcher: Arc::new(launcher),
+        net: net.clone(),
+        addresses: node.addresses.clone(),
+        volumes,
+        heartbeat: node.heartbeat.clone(),
+        allocations: Allocations::new(&node.capacity),
+        statuses: StatusWriter::new(client()),
+        events,
+        checkpoint,
+        counters: Arc::new(Counters::new()?),
+        clock,
+        shutdown: node.shutdown.clone(),
+    })
+}
+
+/// Applies Services, nodes, endpoints and the labels of local pods to the pod network.
+fn follow_network(
+    node: &LocalNode,
+    net: &Arc<PodNet>,
+    transport: Arc<Transport>,
+    informers: &Informers,
+    tasks: &mut JoinSet<()>,
+) {
+    sync::services::follow_services(net.table().clone(), informers);
+    let nodes = NodeSync {
+        config: node.config.clone(),
+        net: net.clone(),
+        transport: transport.clone(),
+        addresses: node.addresses.clone(),
+        heartbeat: node.heartbeat.clone(),
+        health: node.health.clone(),
+    };
+    sync::services::follow_nodes(nodes, informers);
+    tasks.spawn(sync::endpoints::follow(
+        node.config.node_name.clone(),
+        net.clone(),
+        node.heartbeat.offline(),
+        transport,
+        informers,
+        node.shutdown.clone(),
+    ));
+    sync::follow_pods(net.clone(), &informers.pods);
+}
+
+/// Starts the tasks that maintain volumes and images.
+fn spawn_storage(
+    node: &LocalNode,
+    workers: &WorkerContext,
+    informers: &Informers,
+    tasks: &mut JoinSet<()>,
+) {
+    let (pods, shutdown) = (|| informers.pods.clone(), || node.shutdown.clone());
+    tasks.spawn(volumes::local_path::keep(
+        node.config.clone(),
+        pods(),
+        shutdown(),
+    ));
+    tasks.spawn(populate::run(workers.volumes.clone()));
+    let images_dir = node.config.data_dir.join("images");
+    let budget = node.config.image_disk_bytes;
+    let budget = budget.unwrap_or_else(|| images::collect::default_budget(&images_dir));
+    tasks.spawn(
+        node.images
+            .clone()
+            .keep_tidy(pods(), images_dir, budget, shutdown()),
+    );
+    tasks.spawn(node.images.clone().compile_ahead(shutdown()));
+}
+
+/// Runs the node's pods, once no other agent is found to run as this node.
+fn spawn_pods(
+    node: &Arc<LocalNode>,
+    workers: &Arc<WorkerContext>,
+    informers: &Informers,
+    tasks: &mut JoinSet<()>,
+) -> Manager {
+    let changes = informers.pods.subscribe();
+    let manager = Manager::new(
+        workers.clone(),
+        node.health.subscribe(),
+        informers.pods.clone(),
+    );
+    let policies = workers.launcher.capabilities.clone();
+    capabilities::follow(policies, &informers.namespaces, manager.namespace_waker());
+    let (node, run_pods) = (node.clone(), manager.clone().run(changes));
+    tasks.spawn(async move {
+        // An offline node cannot find out, and runs from its checkpoint.
+        let offline = node.heartbeat.offline();
+        let sole = offline.unless(node.exclusivity.sole());
+        if node.shutdown.run_until_cancelled(sole).await.is_some() {
+            run_pods.await;
+        }
+    });
+    manager
 }

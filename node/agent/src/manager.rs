@@ -1,15 +1,15 @@
 //! Runs a worker for every pod that is bound to this node.
 
+use crate::eviction::plan::refusal;
+use crate::health::Health;
 use crate::logs::writer::LogWriter;
 use crate::metrics::PodMetrics;
-use crate::node::Node;
 use crate::pod::bound::BoundPod;
 use crate::pod::state::EndCause;
-use crate::pressure::plan::refusal;
-use crate::remote::live::Live;
 use crate::status_writer::PodId;
+use crate::streams::live::LiveContainer;
 use crate::volumes::orphans;
-use crate::worker::{self, Input, Shown};
+use crate::worker::{self, Input, WorkerContext, WorkerStatus};
 use ahash::{AHashMap, AHashSet};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -24,14 +24,15 @@ use tokio_util::task::TaskTracker;
 
 struct Handle {
     input: watch::Sender<Input>,
-    shown: watch::Receiver<Shown>,
+    published: watch::Receiver<WorkerStatus>,
     key: ObjectKey,
 }
 
 /// The workers of a node. Cloning shares them.
 #[derive(Clone)]
 pub(crate) struct Manager {
-    node: Arc<Node>,
+    context: Arc<WorkerContext>,
+    health: watch::Receiver<Health>,
     pods: Informer<BoundPod>,
     workers: Arc<Mutex<AHashMap<Arc<str>, Handle>>>,
     /// The uid of the current pod with each name.
@@ -40,7 +41,7 @@ pub(crate) struct Manager {
 }
 
 /// Where the log of a container is.
-pub(crate) struct LogPlace {
+pub(crate) struct LogLocation {
     pub(crate) dir: std::path::PathBuf,
     pub(crate) restart: i32,
     pub(crate) live: Option<Arc<LogWriter>>,
@@ -48,42 +49,42 @@ pub(crate) struct LogPlace {
 
 /// Why a pod's log, container or address is unavailable.
 #[derive(Debug)]
-pub(crate) struct Missing {
+pub(crate) struct LookupError {
     /// The pod or container does not exist on this node.
-    pub(crate) nothing_there: bool,
+    pub(crate) is_not_found: bool,
     /// The message.
     pub(crate) why: String,
 }
 
-impl Missing {
-    fn not_there(why: String) -> Self {
+impl LookupError {
+    fn not_found(why: String) -> Self {
         Self {
-            nothing_there: true,
+            is_not_found: true,
             why,
         }
     }
 
-    fn not_now(why: String) -> Self {
+    fn unavailable(why: String) -> Self {
         Self {
-            nothing_there: false,
+            is_not_found: false,
             why,
         }
     }
 
     fn pod(namespace: &str, name: &str) -> Self {
-        Self::not_there(format!("the pod {namespace}/{name} is not on this node"))
+        Self::not_found(format!("the pod {namespace}/{name} is not on this node"))
     }
 
     fn container(namespace: &str, name: &str, container: &str) -> Self {
-        Self::not_there(format!(
+        Self::not_found(format!(
             "the pod {namespace}/{name} has no container {container:?}"
         ))
     }
 }
 
-impl IntoResponse for Missing {
+impl IntoResponse for LookupError {
     fn into_response(self) -> Response {
-        let status = match self.nothing_there {
+        let status = match self.is_not_found {
             true => StatusCode::NOT_FOUND,
             false => StatusCode::BAD_REQUEST,
         };
@@ -92,9 +93,14 @@ impl IntoResponse for Missing {
 }
 
 impl Manager {
-    pub(crate) fn new(node: Arc<Node>, pods: Informer<BoundPod>) -> Self {
+    pub(crate) fn new(
+        context: Arc<WorkerContext>,
+        health: watch::Receiver<Health>,
+        pods: Informer<BoundPod>,
+    ) -> Self {
         Self {
-            node,
+            context,
+            health,
             pods,
             workers: Arc::default(),
             names: Arc::default(),
@@ -125,8 +131,8 @@ impl Manager {
             return;
         }
         // Listed before any worker adds to them.
-        let dirs = orphans::list(&self.node).await;
-        let removal = orphans::remove(self.node.clone(), self.pods.clone(), dirs);
+        let dirs = orphans::list(&self.context.config.data_dir).await;
+        let removal = orphans::remove(self.context.shutdown.clone(), self.pods.clone(), dirs);
         if self.pods.is_synced() {
             removal.await;
         } else {
@@ -134,19 +140,19 @@ impl Manager {
         }
         while let Some(batch) = changes.next().await {
             match batch {
-                ChangeBatch::Keys(keys) => keys.iter().for_each(|key| self.look_at(key)),
+                ChangeBatch::Keys(keys) => keys.iter().for_each(|key| self.sync_pod(key)),
                 ChangeBatch::Relist => {
                     let known: Vec<_> = self.names.lock().keys().cloned().collect();
                     let listed = self.pods.list();
                     let listed = listed.iter().map(|pod| ObjectKey::of(&pod.metadata));
                     let all: AHashSet<_> = known.into_iter().chain(listed).collect();
-                    all.iter().for_each(|key| self.look_at(key));
+                    all.iter().for_each(|key| self.sync_pod(key));
                 }
             }
         }
     }
 
-    fn look_at(&self, key: &ObjectKey) {
+    fn sync_pod(&self, key: &ObjectKey) {
         let pod = self.pods.get_key(key);
         let uid: Option<Arc<str>> = pod
             .as_ref()
@@ -180,9 +186,9 @@ impl Manager {
         if pod.has_ended() {
             // It terminated under an earlier agent, so only its deletion remains.
             if pod.metadata.deletion_timestamp.is_some() {
-                let node = self.node.clone();
+                let context = self.context.clone();
                 self.tasks
-                    .spawn(async move { worker::delete(&node, &id).await });
+                    .spawn(async move { worker::delete(&context, &id).await });
             }
             return;
         }
@@ -190,8 +196,8 @@ impl Manager {
     }
 
     /// Why this node rejects a new pod, if it does.
-    fn objection(&self, pod: &BoundPod) -> Option<EndCause> {
-        let health = *self.node.health.borrow();
+    fn rejection(&self, pod: &BoundPod) -> Option<EndCause> {
+        let health = *self.health.borrow();
         if (health.memory_pressure || health.disk_pressure)
             && let Some(why) = refusal(&pod.whole(), health)
         {
@@ -230,15 +236,15 @@ impl Manager {
     }
 
     fn start(&self, id: PodId, key: ObjectKey, pod: Arc<BoundPod>) {
-        let objection = self.objection(&pod);
-        let told = match &objection {
+        let rejection = self.rejection(&pod);
+        let event = match &rejection {
             Some(EndCause::Evicted(why)) => Some(("Evicted", why)),
             Some(EndCause::Rejected(reason, why)) => Some((*reason, why)),
             _ => None,
         };
-        if let Some((reason, why)) = told {
+        if let Some((reason, why)) = event {
             let (about, why) = (reference(&*pod), why.clone());
-            self.node
+            self.context
                 .events
                 .event(&about, EventType::Warning, reason, why);
         }
@@ -246,16 +252,21 @@ impl Manager {
             pod,
             gone: false,
             node_stopping: false,
-            told: objection.map(|why| (why, Duration::ZERO)),
+            termination: rejection.map(|why| (why, Duration::ZERO)),
         });
-        let (show, shown) = watch::channel(Shown::default());
+        let (publish, published) = watch::channel(WorkerStatus::default());
         let uid = id.uid.clone();
-        self.workers
-            .lock()
-            .insert(uid.clone(), Handle { input, shown, key });
-        let (node, workers) = (self.node.clone(), self.workers.clone());
+        self.workers.lock().insert(
+            uid.clone(),
+            Handle {
+                input,
+                published,
+                key,
+            },
+        );
+        let (context, workers) = (self.context.clone(), self.workers.clone());
         self.tasks.spawn(async move {
-            worker::run(node, id, inputs, show).await;
+            worker::run(context, id, inputs, publish).await;
             workers.lock().remove(&uid);
         });
     }
@@ -270,20 +281,20 @@ impl Manager {
         name: &str,
         container: &str,
         previous: bool,
-    ) -> Result<LogPlace, Missing> {
+    ) -> Result<LogLocation, LookupError> {
         let pod = self
             .pods
             .get(namespace, name)
-            .ok_or_else(|| Missing::pod(namespace, name))?;
+            .ok_or_else(|| LookupError::pod(namespace, name))?;
         let uid = pod.metadata.uid.clone().unwrap_or_default();
-        let dir =
-            crate::logs::pod_dir(&self.node.config.data_dir, namespace, name, &uid).join(container);
-        let shown = self.workers.lock().get(&*uid).map(|handle| {
+        let dir = crate::layout::pod_dir(&self.context.config.data_dir, namespace, name, &uid)
+            .join(container);
+        let published = self.workers.lock().get(&*uid).map(|handle| {
             debug_assert_eq!(&*handle.key.name, name);
-            handle.shown.borrow().clone()
+            handle.published.borrow().clone()
         });
-        let (restart, live, waits_for) = match shown {
-            Some(shown) => shown
+        let (restart, live, waits_for) = match published {
+            Some(published) => published
                 .logs
                 .into_iter()
                 .find(|log| log.container == container)
@@ -300,26 +311,26 @@ impl Manager {
                     .map(|status| (status.restart_count, None, None))
             }),
         }
-        .ok_or_else(|| Missing::container(namespace, name, container))?;
+        .ok_or_else(|| LookupError::container(namespace, name, container))?;
         if let (Some(reason), false) = (waits_for, previous) {
             let why = match reason {
                 "ErrImagePull" => "image can't be pulled",
                 "ImagePullBackOff" => "trying and failing to pull image",
                 reason => reason,
             };
-            return Err(Missing::not_now(format!(
+            return Err(LookupError::unavailable(format!(
                 "container {container:?} in pod {name:?} is waiting to start: {why}"
             )));
         }
         if !previous {
-            return Ok(LogPlace { dir, restart, live });
+            return Ok(LogLocation { dir, restart, live });
         }
         if restart == 0 {
-            return Err(Missing::not_now(format!(
+            return Err(LookupError::unavailable(format!(
                 "previous terminated container {container:?} in pod {name:?} not found"
             )));
         }
-        Ok(LogPlace {
+        Ok(LogLocation {
             dir,
             restart: restart - 1,
             live: None,
@@ -327,37 +338,37 @@ impl Manager {
     }
 
     /// The pods that have not ended, and what runs of them.
-    pub(crate) fn running(&self) -> Vec<(Arc<BoundPod>, Shown)> {
+    pub(crate) fn running(&self) -> Vec<(Arc<BoundPod>, WorkerStatus)> {
         let workers = self.workers.lock();
-        let shown = workers.values().map(|handle| {
+        let published = workers.values().map(|handle| {
             (
                 handle.input.borrow().pod.clone(),
-                handle.shown.borrow().clone(),
+                handle.published.borrow().clone(),
             )
         });
-        shown.filter(|(_, shown)| !shown.over).collect()
+        published.filter(|(_, published)| !published.over).collect()
     }
 
     /// Terminates a pod permanently, and waits for that. It stays in the API with its final status.
     pub(crate) async fn end(&self, uid: &str, cause: EndCause, grace: Duration) {
-        let shown = self.workers.lock().get(uid).map(|handle| {
+        let published = self.workers.lock().get(uid).map(|handle| {
             handle
                 .input
-                .send_modify(|input| input.told = Some((cause, grace)));
-            handle.shown.clone()
+                .send_modify(|input| input.termination = Some((cause, grace)));
+            handle.published.clone()
         });
         // A worker that is gone has ended its pod.
-        if let Some(mut shown) = shown {
-            let _ = shown.wait_for(|shown| shown.over).await;
+        if let Some(mut published) = published {
+            let _ = published.wait_for(|published| published.over).await;
         }
     }
 
     /// Has the pods that Services send requests to report that they are not ready. Returns the addresses of all pods.
     pub(crate) fn withdraw(&self) -> Vec<IpAddr> {
-        let table = self.node.net.table();
+        let table = self.context.net.table();
         let workers = self.workers.lock();
         let withdraw = |handle: &Handle| {
-            let ip = handle.shown.borrow().ip?;
+            let ip = handle.published.borrow().ip?;
             if table.takes_requests(ip) {
                 handle.input.send_modify(|input| input.node_stopping = true);
             }
@@ -371,19 +382,19 @@ impl Manager {
         self.workers
             .lock()
             .get(uid)?
-            .shown
+            .published
             .borrow()
             .progress
             .clone()
     }
 
-    fn shown(&self, namespace: &str, name: &str) -> Result<Shown, Missing> {
+    fn published(&self, namespace: &str, name: &str) -> Result<WorkerStatus, LookupError> {
         let pod = self.pods.get(namespace, name);
         let uid = pod.and_then(|pod| pod.metadata.uid.clone());
         let workers = self.workers.lock();
         uid.and_then(|uid| workers.get(&*uid))
-            .map(|handle| handle.shown.borrow().clone())
-            .ok_or_else(|| Missing::pod(namespace, name))
+            .map(|handle| handle.published.borrow().clone())
+            .ok_or_else(|| LookupError::pod(namespace, name))
     }
 
     /// What the pods of this node use, those included in which nothing runs now.
@@ -391,14 +402,15 @@ impl Manager {
         let workers = self.workers.lock();
         let metrics = workers.values().map(|handle| {
             let pod = handle.input.borrow().pod.clone();
-            let shown = handle.shown.borrow();
-            let usage = |(name, live): &(String, Live)| (name.clone(), live.container.usage());
+            let published = handle.published.borrow();
+            let usage =
+                |(name, live): &(String, LiveContainer)| (name.clone(), live.application.usage());
             PodMetrics {
                 namespace: handle.key.namespace.to_string(),
                 name: handle.key.name.to_string(),
                 uid: pod.metadata.uid.clone().unwrap_or_default(),
-                started: shown.started,
-                containers: shown.live.iter().map(usage).collect(),
+                started: published.started,
+                containers: published.live.iter().map(usage).collect(),
             }
         });
         metrics.collect()
@@ -407,8 +419,8 @@ impl Manager {
     /// Advances every container's window of recent usage.
     pub(crate) fn mark(&self) {
         for handle in self.workers.lock().values() {
-            for (_, live) in &handle.shown.borrow().live {
-                live.container.mark();
+            for (_, live) in &handle.published.borrow().live {
+                live.application.mark();
             }
         }
     }
@@ -422,18 +434,18 @@ impl Manager {
         namespace: &str,
         name: &str,
         container: &str,
-    ) -> Result<Live, Missing> {
-        let shown = self.shown(namespace, name)?;
-        if !shown.logs.iter().any(|log| log.container == container) {
-            return Err(Missing::container(namespace, name, container));
+    ) -> Result<LiveContainer, LookupError> {
+        let published = self.published(namespace, name)?;
+        if !published.logs.iter().any(|log| log.container == container) {
+            return Err(LookupError::container(namespace, name, container));
         }
-        shown
+        published
             .live
             .into_iter()
             .find(|(known, _)| known == container)
             .map(|(_, live)| live)
             .ok_or_else(|| {
-                Missing::not_now(format!(
+                LookupError::unavailable(format!(
                     "container {container:?} of pod {namespace}/{name} is not running"
                 ))
             })
@@ -443,9 +455,9 @@ impl Manager {
     ///
     /// # Errors
     /// Why it has none.
-    pub(crate) fn address(&self, namespace: &str, name: &str) -> Result<IpAddr, Missing> {
-        self.shown(namespace, name)?.ip.ok_or_else(|| {
-            Missing::not_now(format!("the pod {namespace}/{name} has no address now"))
+    pub(crate) fn address(&self, namespace: &str, name: &str) -> Result<IpAddr, LookupError> {
+        self.published(namespace, name)?.ip.ok_or_else(|| {
+            LookupError::unavailable(format!("the pod {namespace}/{name} has no address now"))
         })
     }
 }

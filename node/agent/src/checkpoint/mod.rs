@@ -10,32 +10,26 @@ mod file;
 mod records;
 mod restore;
 
-pub(crate) use records::Kind;
-
+use crate::checkpoint_queue::{CheckpointQueue, Pending};
+use crate::config::AgentConfig;
+use crate::configs::Configs;
+use crate::heartbeat::Offline;
 use crate::informers::Informers;
+use crate::launch::Launcher;
 use crate::manager::Manager;
-use crate::node::Node;
-use ahash::{AHashMap, AHashSet};
-use euston_client::ObjectKey;
-use euston_network::SetKey;
+use euston_network::ServiceTable;
 use file::Log;
-use k8s_openapi::api::core::v1::{Pod, PodStatus};
-use parking_lot::Mutex;
 use records::Sources;
 use std::io;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// In the node's data directory.
 const FILE: &str = "checkpoint";
-/// Changed objects that wait for the next write, a few MB. With more, the whole checkpoint is rewritten.
-const PENDING_MAX: usize = 65_536;
 /// Changes within this time share a write.
 const GATHER: Duration = Duration::from_millis(100);
 /// The pause after a write is ten times its duration, within these bounds.
@@ -43,81 +37,34 @@ const PAUSE_MIN: Duration = Duration::from_millis(300);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How often ConfigMaps and Secrets that are no longer used are dropped.
 const PRUNE_EVERY: Duration = Duration::from_secs(10);
-/// How long a stop waits for the last write.
-const CLOSE_MAX: Duration = Duration::from_secs(3);
 
-/// What has changed since the last write.
-#[derive(Default)]
-struct Pending {
-    keys: AHashSet<(Kind, ObjectKey)>,
-    overflowed: bool,
-}
-
-/// The handle through which the agent's parts report changes.
-#[derive(Default)]
-pub(crate) struct Checkpoint {
-    pending: Mutex<Pending>,
-    wake: Notify,
-    /// The pod of each warm standby, in JSON, by ReplicaSet. The standby owns it.
-    standbys: Mutex<AHashMap<ObjectKey, Weak<[u8]>>>,
-    closing: CancellationToken,
-    closed: CancellationToken,
-}
-
-impl Checkpoint {
-    /// An object was created, changed or deleted.
-    pub(crate) fn changed(&self, kind: Kind, key: ObjectKey) {
-        let mut pending = self.pending.lock();
-        if pending.keys.len() < PENDING_MAX {
-            pending.keys.insert((kind, key));
-        } else {
-            pending.overflowed = true;
-        }
-        self.wake.notify_one();
-    }
-
-    /// Saves the pod of a warm standby for as long as the result is held.
-    pub(crate) fn save_standby(&self, set: &SetKey, mut pod: Pod, ip: IpAddr) -> Arc<[u8]> {
-        pod.status = Some(PodStatus {
-            pod_ip: Some(ip.to_string()),
-            ..PodStatus::default()
-        });
-        // A type of the API is always JSON.
-        let saved: Arc<[u8]> = euston_json::to_vec(&pod).unwrap_or_default().into();
-        let key = ObjectKey::new(&set.0, &set.1);
-        let mut standbys = self.standbys.lock();
-        if standbys.len() == standbys.capacity() {
-            standbys.retain(|_, pod| pod.strong_count() > 0);
-        }
-        standbys.insert(key.clone(), Arc::downgrade(&saved));
-        drop(standbys);
-        self.changed(Kind::Standby, key);
-        saved
-    }
-
-    /// Writes what is pending, and nothing after that.
-    pub(crate) async fn close(&self) {
-        self.closing.cancel();
-        if timeout(CLOSE_MAX, self.closed.cancelled()).await.is_err() {
-            tracing::warn!("the last changes were not written to the checkpoint in time");
-        }
-    }
+/// What the checkpoint is written from and restored into.
+pub(crate) struct Checkpointer {
+    pub(crate) config: Arc<AgentConfig>,
+    pub(crate) queue: Arc<CheckpointQueue>,
+    pub(crate) informers: Informers,
+    pub(crate) configs: Arc<Configs>,
+    pub(crate) table: Arc<ServiceTable>,
+    pub(crate) manager: Manager,
+    /// Starts the restored warm standbys.
+    pub(crate) launcher: Arc<Launcher>,
+    pub(crate) offline: Offline,
+    pub(crate) shutdown: CancellationToken,
 }
 
 /// Restores the checkpoint if the node starts offline, then keeps it current until it is closed.
-pub(crate) async fn run(node: Arc<Node>, informers: Informers, manager: Manager) {
-    let checkpoint = node.checkpoint.clone();
+pub(crate) async fn run(task: Arc<Checkpointer>) {
+    let (checkpoint, informers) = (&task.queue, &task.informers);
     let _closed = checkpoint.closed.clone().drop_guard();
-    if !node.config.checkpoint {
+    if !task.config.checkpoint {
         return;
     }
-    let path = node.config.data_dir.join(FILE);
+    let path = task.config.data_dir.join(FILE);
     let start = async {
         let body = read(&path).await;
-        let offline = node.heartbeat.offline();
         if let Some(body) = body
-            && offline.unless(informers.populated()).await.is_none()
-            && let Err(error) = restore::restore(&node, &informers, body).await
+            && task.offline.unless(informers.populated()).await.is_none()
+            && let Err(error) = restore::restore(&task, body).await
         {
             report_unusable(&path, &error);
         }
@@ -130,8 +77,8 @@ pub(crate) async fn run(node: Arc<Node>, informers: Informers, manager: Manager)
         .await
         == Some(true)
     {
-        let sources = Sources::follow(node, informers, manager);
-        keep_current(&checkpoint, Arc::new(sources), path).await;
+        let sources = Sources::follow(&task);
+        keep_current(checkpoint, Arc::new(sources), path).await;
     }
 }
 
@@ -151,7 +98,7 @@ fn report_unusable(path: &Path, error: &io::Error) {
     );
 }
 
-async fn keep_current(checkpoint: &Checkpoint, sources: Arc<Sources>, path: PathBuf) {
+async fn keep_current(checkpoint: &CheckpointQueue, sources: Arc<Sources>, path: PathBuf) {
     let (mut log, mut failing, mut pruned) = (None, false, Instant::now());
     loop {
         let is_last = checkpoint.closing.is_cancelled();

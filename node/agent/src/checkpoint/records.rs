@@ -1,17 +1,18 @@
 //! What the checkpoint holds, and where each record comes from.
 
+use super::Checkpointer;
 use super::file::Record;
-use crate::configs::{ConfigKey, ConfigKind};
+use crate::checkpoint_queue::{CheckpointQueue, Kind};
+use crate::configs::{ConfigKey, ConfigKind, Configs, ROOT_CA};
 use crate::informers::Informers;
 use crate::manager::Manager;
-use crate::node::Node;
 use crate::pod::bound::BoundPod;
 use crate::pod::recover::essentials;
-use crate::setup::ROOT_CA;
 use crate::{env, volumes};
 use ahash::AHashSet;
 use euston_api::labels::SERVICE_NAME;
 use euston_client::{Informer, ObjectKey};
+use euston_network::ServiceTable;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Node as ApiNode, NodeCondition, NodeStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -22,60 +23,14 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// The type of a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Kind {
-    Pod,
-    Node,
-    Service,
-    EndpointSlice,
-    Namespace,
-    NetworkPolicy,
-    IngressClass,
-    Ingress,
-    ConfigMap,
-    Secret,
-    /// The pod of a warm standby, by ReplicaSet.
-    Standby,
-    /// The address, node and ports of the last pod of a Service that is scaled to zero.
-    LastEndpoint,
-}
-
-impl Kind {
-    /// As the file spells it.
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Pod => "Pod",
-            Self::Node => "Node",
-            Self::Service => "Service",
-            Self::EndpointSlice => "EndpointSlice",
-            Self::Namespace => "Namespace",
-            Self::NetworkPolicy => "NetworkPolicy",
-            Self::IngressClass => "IngressClass",
-            Self::Ingress => "Ingress",
-            Self::ConfigMap => "ConfigMap",
-            Self::Secret => "Secret",
-            Self::Standby => "Standby",
-            Self::LastEndpoint => "LastEndpoint",
-        }
-    }
-}
-
-impl From<ConfigKind> for Kind {
-    fn from(kind: ConfigKind) -> Self {
-        match kind {
-            ConfigKind::ConfigMap => Self::ConfigMap,
-            ConfigKind::Secret => Self::Secret,
-        }
-    }
-}
-
 /// The entries of a ConfigMap or Secret; `None` for one that is known not to exist.
 pub(super) type Entries = Option<BTreeMap<String, ByteString>>;
 
 /// The agent's state, as records.
 pub(super) struct Sources {
-    node: Arc<Node>,
+    queue: Arc<CheckpointQueue>,
+    configs: Arc<Configs>,
+    table: Arc<ServiceTable>,
     informers: Informers,
     manager: Manager,
 }
@@ -95,11 +50,13 @@ fn keys<K: Object>(kind: Kind, informer: &Informer<K>) -> Vec<(Kind, ObjectKey)>
 
 impl Sources {
     /// Reports the informers' changes to the checkpoint from now on.
-    pub(super) fn follow(node: Arc<Node>, informers: Informers, manager: Manager) -> Self {
+    pub(super) fn follow(task: &Checkpointer) -> Self {
         let sources = Self {
-            node,
-            informers,
-            manager,
+            queue: task.queue.clone(),
+            configs: task.configs.clone(),
+            table: task.table.clone(),
+            informers: task.informers.clone(),
+            manager: task.manager.clone(),
         };
         let all = &sources.informers;
         // A pod's worker reports the changes of its status.
@@ -123,12 +80,12 @@ impl Sources {
         sources.track(Kind::NetworkPolicy, &all.policies, |_, _| false);
         sources.track(Kind::IngressClass, &all.classes, |_, _| false);
         sources.track(Kind::Ingress, &all.ingresses, |_, _| false);
-        let (checkpoint, net) = (sources.node.checkpoint.clone(), sources.node.net.clone());
+        let (checkpoint, table) = (sources.queue.clone(), sources.table.clone());
         all.slices.on_change(move |delta| {
             let service = delta.latest().and_then(|slice| {
                 let meta = &slice.metadata;
                 let name = meta.labels.as_ref()?.get(SERVICE_NAME)?;
-                net.table().by_name(meta.namespace.as_deref()?, name)
+                table.by_name(meta.namespace.as_deref()?, name)
             });
             if let Some(service) = service.filter(|service| service.def.scales) {
                 let key = ObjectKey::new(&service.def.namespace, &service.def.name);
@@ -139,7 +96,7 @@ impl Sources {
     }
 
     fn track<K: Object>(&self, kind: Kind, informer: &Informer<K>, same: fn(&K, &K) -> bool) {
-        let checkpoint = self.node.checkpoint.clone();
+        let checkpoint = self.queue.clone();
         informer.on_change(move |delta| {
             let unchanged = delta
                 .old
@@ -154,10 +111,10 @@ impl Sources {
     /// Every key that may have a record.
     pub(super) fn keys(&self) -> Vec<(Kind, ObjectKey)> {
         let all = &self.informers;
-        let configs = self.node.configs.known.keys().into_iter();
+        let configs = self.configs.known.keys().into_iter();
         let configs =
             configs.map(|key| (key.kind.into(), ObjectKey::new(&key.namespace, &key.name)));
-        let standbys = self.node.checkpoint.standbys.lock();
+        let standbys = self.queue.standbys.lock();
         let standbys = standbys.keys().map(|key| (Kind::Standby, key.clone()));
         [
             keys(Kind::Pod, &all.pods),
@@ -198,15 +155,11 @@ impl Sources {
             Kind::ConfigMap => self.config(ConfigKind::ConfigMap, key),
             Kind::Secret => self.config(ConfigKind::Secret, key),
             Kind::Standby => {
-                let pod = self.node.checkpoint.standbys.lock().get(key)?.upgrade()?;
+                let pod = self.queue.standbys.lock().get(key)?.upgrade()?;
                 Some(pod.to_vec())
             }
             Kind::LastEndpoint => {
-                let last = self
-                    .node
-                    .net
-                    .table()
-                    .last_endpoint(&key.namespace, &key.name)?;
+                let last = self.table.last_endpoint(&key.namespace, &key.name)?;
                 json(&(last.ip, last.node, last.ports))
             }
         }
@@ -233,7 +186,7 @@ impl Sources {
 
     fn config(&self, kind: ConfigKind, key: &ObjectKey) -> Option<Vec<u8>> {
         let key = ConfigKey::new(kind, &key.namespace, &key.name);
-        let entries: Entries = self.node.configs.known.get(&key)?.map(|data| {
+        let entries: Entries = self.configs.known.get(&key)?.map(|data| {
             let entries = data.iter();
             entries
                 .map(|(name, bytes)| (name.clone(), ByteString(bytes.to_vec())))
@@ -244,7 +197,7 @@ impl Sources {
 
     /// Drops the ConfigMaps and Secrets that no pod, warm standby or Ingress uses.
     pub(super) fn prune_configs(&self) {
-        let configs = &self.node.configs;
+        let configs = &self.configs;
         let known = configs.known.keys().into_iter();
         // A warm standby in the checkpoint uses no other object.
         let is_needed = |key: &ConfigKey| &*key.name == ROOT_CA || configs.is_watched(key);

@@ -1,12 +1,11 @@
 //! Brings back the routes, pods and warm standbys of a checkpoint. The first list from a server replaces them.
 
+use super::Checkpointer;
 use super::file::{self, Latest};
-use super::records::{Entries, Kind};
+use super::records::Entries;
+use crate::checkpoint_queue::Kind;
 use crate::configs::{ConfigData, ConfigKey, ConfigKind};
-use crate::informers::Informers;
-use crate::node::Node;
 use crate::pod::bound::BoundPod;
-use crate::worker::restore_standby;
 use ahash::AHashSet;
 use euston_client::ObjectKey;
 use euston_heartbeat::FencingDelay;
@@ -27,18 +26,14 @@ const ADDRESSES_TAKEN: Duration = Duration::from_secs(2);
 type Standby = (Arc<BoundPod>, Option<IpAddr>);
 
 /// Restores everything, or nothing if a record cannot be decoded.
-pub(super) async fn restore(
-    node: &Arc<Node>,
-    informers: &Informers,
-    body: Vec<u8>,
-) -> io::Result<()> {
-    let (applying, informers) = (node.clone(), informers.clone());
+pub(super) async fn restore(task: &Arc<Checkpointer>, body: Vec<u8>) -> io::Result<()> {
+    let applying = task.clone();
     // The informers' handlers spawn tasks, which a blocking thread of the runtime may do.
-    let applied = tokio::task::spawn_blocking(move || apply(&applying, &informers, &body));
+    let applied = tokio::task::spawn_blocking(move || apply(&applying, &body));
     let standbys = applied.await.map_err(io::Error::other)??;
-    let node = node.clone();
-    let shutdown = node.shutdown.clone();
-    tokio::spawn(shutdown.run_until_cancelled_owned(start_standbys(node, standbys)));
+    let task = task.clone();
+    let shutdown = task.shutdown.clone();
+    tokio::spawn(shutdown.run_until_cancelled_owned(start_standbys(task, standbys)));
     Ok(())
 }
 
@@ -66,7 +61,7 @@ fn address(pod: &BoundPod) -> Option<IpAddr> {
     pod.status()?.pod_ip?.parse().ok()
 }
 
-fn apply(node: &Node, informers: &Informers, body: &[u8]) -> io::Result<Vec<Standby>> {
+fn apply(task: &Checkpointer, body: &[u8]) -> io::Result<Vec<Standby>> {
     let latest = &file::latest(body)?;
     let nodes = objects(latest, Kind::Node)?;
     let namespaces = objects(latest, Kind::Namespace)?;
@@ -90,10 +85,10 @@ fn apply(node: &Node, informers: &Informers, body: &[u8]) -> io::Result<Vec<Stan
                 Arc::new(ConfigData::of(entries))
             });
             let key = ConfigKey::new(kind, &key.namespace, &key.name);
-            node.configs.known.restore(key, data);
+            task.configs.known.restore(key, data);
         }
     }
-    let table = node.net.table();
+    let (informers, table) = (&task.informers, &task.table);
     informers.nodes.restore(nodes);
     informers.namespaces.restore(namespaces);
     informers.policies.restore(policies);
@@ -130,16 +125,17 @@ fn apply(node: &Node, informers: &Informers, body: &[u8]) -> io::Result<Vec<Stan
     Ok(wanted.map(standby).collect())
 }
 
-async fn start_standbys(node: Arc<Node>, mut standbys: Vec<Standby>) {
+async fn start_standbys(task: Arc<Checkpointer>, mut standbys: Vec<Standby>) {
     let addresses_taken = tokio::time::Instant::now() + ADDRESSES_TAKEN;
     standbys.sort_by_key(|(_, before)| before.is_none());
-    let node = &node;
+    let task = &task;
     let start = |(pod, before): Standby| async move {
         if before.is_none() {
             tokio::time::sleep_until(addresses_taken).await;
         }
         let name = ObjectKey::of(&pod.metadata);
-        if let Err(error) = Box::pin(restore_standby(node, pod, before)).await {
+        if let Err(error) = Box::pin(task.launcher.restore_standby(pod, before, &task.queue)).await
+        {
             tracing::warn!(pod = %name, %error, "cannot restore a warm standby");
         }
     };

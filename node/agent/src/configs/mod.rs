@@ -1,9 +1,9 @@
 //! ConfigMaps and Secrets: fetched when a container needs them, watched only for pods that mount
 //! them. While the node is offline, the last known version is used.
 
-mod known;
+mod last_known;
 
-pub(crate) use known::Known;
+pub(crate) use last_known::LastKnown;
 
 use crate::heartbeat::Offline;
 use bytes::Bytes;
@@ -26,7 +26,10 @@ const REMEMBER: Duration = Duration::from_secs(10);
 /// A first list takes at most this long before the mount is tried again later.
 const SYNC_MAX: Duration = Duration::from_secs(10);
 
-/// Which of the two.
+/// The ConfigMap with the cluster's CA, which a controller makes in every namespace.
+pub(crate) const ROOT_CA: &str = "kube-root-ca.crt";
+
+/// The two kinds of object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum ConfigKind {
     ConfigMap,
@@ -118,12 +121,12 @@ pub(crate) struct Configs {
     watched: Mutex<HashMap<ConfigKey, Weak<Watched>>>,
     /// Something that is watched has changed.
     pub(crate) changed: Arc<Notify>,
-    pub(crate) known: Arc<Known>,
+    pub(crate) known: Arc<LastKnown>,
     offline: Offline,
 }
 
 impl Configs {
-    pub(crate) fn new(client: kube::Client, known: Known, offline: Offline) -> Self {
+    pub(crate) fn new(client: kube::Client, known: LastKnown, offline: Offline) -> Self {
         Self {
             known: Arc::new(known),
             offline,
@@ -254,7 +257,7 @@ pub(crate) struct Watched {
     source: Source,
     /// Counts its changes.
     pub(crate) version: Arc<AtomicU64>,
-    known: Arc<Known>,
+    known: Arc<LastKnown>,
     offline: Offline,
     _stop: DropGuard,
 }

@@ -21,6 +21,20 @@ pub(crate) struct Fields<'a> {
     node: (i64, i64),
 }
 
+/// The node's part of [`Fields`].
+#[derive(Clone)]
+pub(crate) struct NodeFields {
+    pub(crate) host_ip: String,
+    /// Millicores and bytes of memory.
+    pub(crate) allocatable: (i64, i64),
+}
+
+impl NodeFields {
+    pub(crate) fn of_pod<'a>(&'a self, pod: &'a core::Pod, ip: Option<IpAddr>) -> Fields<'a> {
+        Fields::new(pod, ip, &self.host_ip, self.allocatable)
+    }
+}
+
 impl<'a> Fields<'a> {
     pub(crate) fn new(
         pod: &'a core::Pod,

@@ -1,10 +1,10 @@
 //! Variables from files that an init container has written into an `emptyDir` volume (KEP-3721,
 //! <https://kubernetes.io/docs/tasks/inject-data-application/define-environment-variable-via-file/>).
 
-use crate::disk::on_disk;
-use crate::volumes;
+use crate::layout::volume_dir;
 use cap_std::ambient_authority;
 use cap_std::fs::Dir;
+use euston_runtime::disk::on_disk;
 use k8s_openapi::api::core::v1::{Container, FileKeySelector};
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read};
@@ -56,7 +56,7 @@ fn read_all(pod_dir: &Path, wanted: Vec<(String, String)>) -> Result<EnvFiles, S
         if files.0.contains_key(&place) {
             continue;
         }
-        let text = read_text(&volumes::dir(pod_dir, volume), path);
+        let text = read_text(&volume_dir(pod_dir, volume), path);
         if let Some(text) = text.map_err(|error| fail(error.to_string()))? {
             let variables = parse(&text).map_err(fail)?;
             files.0.insert(place, variables);
@@ -178,7 +178,7 @@ mod tests {
     #[tokio::test]
     async fn files_are_read_where_they_are_and_nowhere_else() {
         let pod = tempfile::tempdir().unwrap();
-        let volume = volumes::dir(pod.path(), "v");
+        let volume = volume_dir(pod.path(), "v");
         std::fs::create_dir_all(&volume).unwrap();
         std::fs::write(pod.path().join("secret"), "K='no'").unwrap();
         std::fs::write(volume.join("good"), "K='yes'").unwrap();

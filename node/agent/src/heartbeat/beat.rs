@@ -1,10 +1,12 @@
 //! Sends the heartbeats: over a persistent stream to one server, and as requests to the others when that one is slow.
 
-use crate::config::Heartbeat;
-use crate::node::Node;
+use super::HeartbeatClient;
+use crate::config::{AgentConfig, Heartbeat};
+use crate::health::Health;
 use bytes::Bytes;
 use euston_client::SERVER_NAME;
 use euston_heartbeat::{BEAT_PATH, BootInstant, EVERY, HeartbeatResponse, HeartbeatStream, Hedger};
+use euston_network::ServiceTable;
 use euston_tls::HttpsClient;
 use http::Request;
 use http_body_util::{BodyExt, Empty, Limited};
@@ -14,6 +16,7 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -28,7 +31,7 @@ const STREAM_RETRY: Duration = Duration::from_secs(2);
 /// For one attempt.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest response to a heartbeat.
-const ANSWER_BYTES_MAX: usize = 1024;
+const RESPONSE_BYTES_MAX: usize = 1024;
 
 /// A dedicated heartbeat thread, shared by all agents of this process, so that brief load on other
 /// threads does not look like a lost node. `None` if the thread cannot be started.
@@ -49,12 +52,20 @@ fn thread() -> Option<&'static Handle> {
     THREAD.get_or_init(begin).as_ref()
 }
 
+/// What the heartbeat task reads and updates.
+pub(crate) struct HeartbeatTask {
+    pub(crate) config: Arc<AgentConfig>,
+    pub(crate) heartbeat: Arc<HeartbeatClient>,
+    pub(crate) health: watch::Sender<Health>,
+    pub(crate) table: Arc<ServiceTable>,
+}
+
 /// Sends heartbeats until `stop`, which must come after the pods have drained: fenced pods need the lease for that.
-pub(crate) async fn keep(node: Arc<Node>, stop: CancellationToken) {
-    let Some(heartbeat) = node.config.heartbeat.clone() else {
+pub(crate) async fn keep(task: HeartbeatTask, stop: CancellationToken) {
+    let Some(heartbeat) = task.config.heartbeat.clone() else {
         return;
     };
-    let work = stop.run_until_cancelled_owned(async move { run(&node, heartbeat).await });
+    let work = stop.run_until_cancelled_owned(async move { run(&task, heartbeat).await });
     let Some(thread) = thread() else {
         tracing::warn!("cannot start a dedicated heartbeat thread; heartbeats may be delayed");
         work.await;
@@ -65,7 +76,7 @@ pub(crate) async fn keep(node: Arc<Node>, stop: CancellationToken) {
     }
 }
 
-async fn run(node: &Node, mut heartbeat: Heartbeat) {
+async fn run(task: &HeartbeatTask, mut heartbeat: Heartbeat) {
     let mut hedger = Hedger::default();
     let mut connections = Connections::default();
     loop {
@@ -76,36 +87,36 @@ async fn run(node: &Node, mut heartbeat: Heartbeat) {
         let began = Instant::now();
         let offline_at = began + OFFLINE_AFTER + 2 * hedger.latency();
         let grant = {
-            let send = |server: &str| connections.send(node, &heartbeat, server, began);
+            let send = |server: &str| connections.send(task, &heartbeat, server, began);
             let mut beat = pin!(hedger.beat(&*heartbeat.servers, BootInstant::now, send));
             match timeout_at(offline_at, &mut beat).await {
                 Ok(grant) => grant,
                 Err(_) => {
-                    set_offline(node, true);
+                    set_offline(task, true);
                     beat.await
                 }
             }
         };
-        if node
+        if task
             .heartbeat
             .renew(grant.sent, grant.lease, hedger.latency())
         {
             tracing::debug!(server = %grant.server, "connected to the control plane");
             // The servers may have set the node's status to Unknown, so write it again.
-            node.health.send_modify(|_| {});
+            task.health.send_modify(|_| {});
         }
-        set_offline(node, false);
+        set_offline(task, false);
         connections.open_stream(&grant.server);
         connections.idle_until(began + EVERY).await;
     }
 }
 
-fn set_offline(node: &Node, offline: bool) {
-    let state = &node.heartbeat.offline;
+fn set_offline(task: &HeartbeatTask, offline: bool) {
+    let state = &task.heartbeat.offline;
     if !state.send_if_modified(|was| std::mem::replace(was, offline) != offline) {
         return;
     }
-    node.net.table().set_offline(offline);
+    task.table.set_offline(offline);
     match offline {
         true => tracing::warn!(
             "the control plane is unavailable; pods keep running, except those that it could replace under the same name"
@@ -130,7 +141,7 @@ impl Connections {
     /// One request for the heartbeat that was due at `due`.
     fn send(
         &mut self,
-        node: &Node,
+        task: &HeartbeatTask,
         heartbeat: &Heartbeat,
         server: &str,
         due: Instant,
@@ -139,25 +150,25 @@ impl Connections {
         let stream = slot.lock().take_if(|(to, _)| to == server);
         let is_stale = |made: Instant| made.max(due).elapsed() >= RECONNECT_AFTER;
         if self.client.as_ref().is_none_or(|(_, made)| is_stale(*made)) {
-            self.connect(node, heartbeat);
+            self.connect(task, heartbeat);
         }
         let client = self.client.as_ref().map(|(client, _)| client.clone());
         let server = server.to_owned();
         async move {
-            if let Some((to, mut line)) = stream
-                && let Ok(lease) = line.beat().await
+            if let Some((to, mut stream)) = stream
+                && let Ok(lease) = stream.beat().await
             {
-                *slot.lock() = Some((to, line));
+                *slot.lock() = Some((to, stream));
                 return lease;
             }
             request(&client?, server).await
         }
     }
 
-    fn connect(&mut self, node: &Node, heartbeat: &Heartbeat) {
+    fn connect(&mut self, task: &HeartbeatTask, heartbeat: &Heartbeat) {
         // As for the API, so that a load balancer's address need not be in the servers' certificates.
         let identity = heartbeat.identity.borrow();
-        match HttpsClient::of_server(&node.config.ca_pem, SERVER_NAME, Some(&identity)) {
+        match HttpsClient::of_server(&task.config.ca_pem, SERVER_NAME, Some(&identity)) {
             Ok(client) => self.client = Some((client, Instant::now())),
             Err(error) => {
                 tracing::error!(%error, "cannot send heartbeats with the node's certificate");
@@ -180,7 +191,7 @@ impl Connections {
         let (client, server, slot) = (client.clone(), server.to_owned(), self.stream.clone());
         let task = tokio::spawn(async move {
             match timeout(STREAM_TIMEOUT, HeartbeatStream::open(&client, &server)).await {
-                Ok(Ok(line)) => *slot.lock() = Some((server, line)),
+                Ok(Ok(stream)) => *slot.lock() = Some((server, stream)),
                 Ok(Err(error)) => tracing::debug!(%error, "cannot open a heartbeat stream"),
                 Err(_) => tracing::debug!(%server, "opening a heartbeat stream timed out"),
             }
@@ -192,11 +203,11 @@ impl Connections {
     /// immediately.
     async fn idle_until(&mut self, next: Instant) {
         let stream = self.stream.lock().take();
-        let Some((to, mut line)) = stream else {
+        let Some((to, mut stream)) = stream else {
             return sleep_until(next).await;
         };
-        if timeout_at(next, line.broken()).await.is_err() {
-            self.stream.lock().get_or_insert((to, line));
+        if timeout_at(next, stream.broken()).await.is_err() {
+            self.stream.lock().get_or_insert((to, stream));
         }
     }
 }
@@ -204,10 +215,10 @@ impl Connections {
 async fn request(client: &HttpsClient, server: String) -> Option<Duration> {
     let body = Empty::<Bytes>::new().map_err(|never| match never {});
     let request = Request::post(format!("{server}{BEAT_PATH}")).body(body.boxed_unsync());
-    let answer = match client.send(request.ok()?).await {
-        Ok(answer) if answer.status().is_success() => answer,
-        Ok(answer) => {
-            tracing::debug!(%server, status = %answer.status(), "a heartbeat was refused");
+    let response = match client.send(request.ok()?).await {
+        Ok(response) if response.status().is_success() => response,
+        Ok(response) => {
+            tracing::debug!(%server, status = %response.status(), "a heartbeat was refused");
             return None;
         }
         Err(error) => {
@@ -215,7 +226,7 @@ async fn request(client: &HttpsClient, server: String) -> Option<Duration> {
             return None;
         }
     };
-    let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
+    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
     let body = body.collect().await.ok()?.to_bytes();
     let granted: HeartbeatResponse = serde_json::from_slice(&body).ok()?;
     Some(Duration::from_millis(granted.lease_millis))

@@ -2,12 +2,12 @@
 //! has expired. `euston_heartbeat` explains why they then never run twice.
 //!
 //! - [`beat`] sends the heartbeats;
-//! - this file keeps a [`PodPass`] for each fenced pod, and has it confirmed by the API before the pod runs;
+//! - this file keeps a [`FencingPermit`] for each fenced pod, and has it confirmed by the API before the pod runs;
 //! - [`Offline`] tells the rest of the agent when to fall back on what it last knew.
 
 pub(crate) mod beat;
 
-use crate::node::Node;
+use crate::config::AgentConfig;
 use crate::pod::bound::BoundPod;
 use crate::status_writer::PodId;
 use ahash::AHashMap;
@@ -34,48 +34,29 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(20);
 const CONFIRM_AGAIN: Duration = Duration::from_millis(100);
 /// The pause after a write found the pod removed.
 const GONE_PAUSE: Duration = Duration::from_secs(2);
-/// How often a suspended guest's request checks whether it may proceed.
-const HELD_PAUSE: Duration = Duration::from_millis(10);
-
-/// How often a request in flight checks whether its pod is suspended.
-const SUSPENSION_POLL: Duration = Duration::from_millis(500);
+/// Other nodes may learn a little later than this one that a pod gets no more requests.
+const WITHDRAW_MARGIN: Duration = Duration::from_millis(250);
 
 /// Whether one pod may run now.
 #[derive(Debug)]
-pub(crate) struct PodPass {
+pub(crate) struct FencingPermit {
     /// The node's lease, extended by the pod's fencing delay.
-    tenure: Arc<FencingLease>,
-    pass: RunPermit,
+    fencing_lease: Arc<FencingLease>,
+    permit: RunPermit,
     /// Its fencing delay is unlimited.
     exempt: AtomicBool,
     /// The lease has begun again, so the pod must be confirmed.
     begun: Notify,
 }
 
-impl Permission for PodPass {
+impl Permission for FencingPermit {
     fn is_given(&self) -> bool {
-        self.exempt.load(Ordering::SeqCst) || self.pass.holds(BootInstant::now())
-    }
-}
-
-impl PodPass {
-    /// Waits until the pod may run. Guards its guests' external effects.
-    pub(crate) async fn given(&self) {
-        while !self.is_given() {
-            tokio::time::sleep(HELD_PAUSE).await;
-        }
-    }
-
-    /// Completes once the pod has been suspended for `duration` without a break.
-    pub(crate) async fn suspended_for(&self, duration: Duration) {
-        while tokio::time::timeout(duration, self.given()).await.is_ok() {
-            tokio::time::sleep(SUSPENSION_POLL).await;
-        }
+        self.exempt.load(Ordering::SeqCst) || self.permit.holds(BootInstant::now())
     }
 }
 
 struct Fenced {
-    pass: Arc<PodPass>,
+    permit: Arc<FencingPermit>,
     delay: FencingDelay,
     _confirming: AbortOnDropHandle<()>,
 }
@@ -84,12 +65,12 @@ impl Fenced {
     fn renew(&self, (sent, lease): (BootInstant, Duration)) {
         if let Some(delay) = self.delay.limit()
             && self
-                .pass
-                .tenure
+                .permit
+                .fencing_lease
                 .renew(sent, lease + delay, BootInstant::now())
                 == Renewed::Begins
         {
-            self.pass.begun.notify_one();
+            self.permit.begun.notify_one();
         }
     }
 }
@@ -177,14 +158,23 @@ impl HeartbeatClient {
         self.leases.lock().latency
     }
 
-    /// The pass of a fenced pod; `None` for others, and where there are no heartbeats.
-    pub(crate) fn pass(&self, uid: &str) -> Option<Arc<PodPass>> {
-        self.leases.lock().pods.get(uid).map(|pod| pod.pass.clone())
+    /// How long a pod keeps serving after it has left this node's service table.
+    pub(crate) fn withdraw_margin(&self) -> Duration {
+        WITHDRAW_MARGIN + self.latency()
+    }
+
+    /// The permit of a fenced pod; `None` for others, and where there are no heartbeats.
+    pub(crate) fn permit(&self, uid: &str) -> Option<Arc<FencingPermit>> {
+        self.leases
+            .lock()
+            .pods
+            .get(uid)
+            .map(|pod| pod.permit.clone())
     }
 
     /// Whether a pod is suspended.
-    pub(crate) fn holds_still(&self, uid: &str) -> bool {
-        self.pass(uid).is_some_and(|pass| !pass.is_given())
+    pub(crate) fn is_suspended(&self, uid: &str) -> bool {
+        self.permit(uid).is_some_and(|permit| !permit.is_given())
     }
 
     /// Forgets a pod that has terminated.
@@ -193,41 +183,46 @@ impl HeartbeatClient {
     }
 }
 
-/// Handles a new version of a pod. A fenced pod gets a pass with its recorded fencing delay.
-pub(crate) fn follow(node: &Node, id: &PodId, pod: &BoundPod) {
-    if node.config.heartbeat.is_none() || !pod.requires_fencing() {
+/// Handles a new version of a pod. A fenced pod gets a permit with its recorded fencing delay.
+pub(crate) fn follow(
+    heartbeat: &HeartbeatClient,
+    config: &AgentConfig,
+    id: &PodId,
+    pod: &BoundPod,
+) {
+    if config.heartbeat.is_none() || !pod.requires_fencing() {
         return;
     }
-    let leases = &mut *node.heartbeat.leases.lock();
+    let leases = &mut *heartbeat.leases.lock();
     let fenced = leases.pods.entry(id.uid.clone()).or_insert_with(|| {
-        let tenure = Arc::new(FencingLease::default());
-        let pass = Arc::new(PodPass {
-            pass: RunPermit::new(tenure.clone()),
-            tenure,
+        let fencing_lease = Arc::new(FencingLease::default());
+        let permit = Arc::new(FencingPermit {
+            permit: RunPermit::new(fencing_lease.clone()),
+            fencing_lease,
             exempt: AtomicBool::new(false),
             begun: Notify::new(),
         });
-        let confirm = keep_confirmed(node.config.client.clone(), id.clone(), pass.clone());
+        let confirm = keep_confirmed(config.client.clone(), id.clone(), permit.clone());
         Fenced {
-            pass,
+            permit,
             delay: FencingDelay::Seconds(0),
             _confirming: AbortOnDropHandle::new(tokio::spawn(confirm)),
         }
     });
     fenced.delay = pod.fencing_delay();
     let exempt = fenced.delay == FencingDelay::Unlimited;
-    fenced.pass.exempt.store(exempt, Ordering::SeqCst);
+    fenced.permit.exempt.store(exempt, Ordering::SeqCst);
     if let Some(last) = leases.last {
         fenced.renew(last);
     }
 }
 
 /// Confirms the pod with a write whenever a new lease begins.
-async fn keep_confirmed(client: kube::Client, id: PodId, pass: Arc<PodPass>) {
+async fn keep_confirmed(client: kube::Client, id: PodId, permit: Arc<FencingPermit>) {
     let (namespace, name) = (&*id.namespace, &*id.name);
     loop {
-        let Some(episode) = pass.pass.wants(BootInstant::now()) else {
-            pass.begun.notified().await;
+        let Some(episode) = permit.permit.wants(BootInstant::now()) else {
+            permit.begun.notified().await;
             continue;
         };
         // The time makes every confirmation change the pod, so that a concurrent removal fails.
@@ -240,7 +235,7 @@ async fn keep_confirmed(client: kube::Client, id: PodId, pass: Arc<PodPass>) {
         }));
         let write = patch_status::<Pod>(&client, namespace, name, &patch);
         match Box::pin(tokio::time::timeout(CONFIRM_TIMEOUT, write)).await {
-            Ok(Ok(())) => pass.pass.confirm(episode),
+            Ok(Ok(())) => permit.permit.confirm(episode),
             // The pod was removed or replaced. Its worker sees that too, and stops the pod and this
             // task.
             Ok(Err(error)) if errors::is_not_found(&error) || errors::is_conflict(&error) => {

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::node::health::Times;
+use crate::health::Times;
 use pods::Addresses;
 use seen::SeenPod;
 

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{RANGE_BITS, Shared, TAINT, range_of};
 use crate::config::Capacity;
-use crate::node::health::Health;
+use crate::health::Health;
 use crate::node::{
     Description, LEASE_EVERY, LEASE_NAMESPACE, LEASE_SECONDS, REQUEST_TIMEOUT, RETRY, STATUS_EVERY,
     architecture, describe, renew_time,

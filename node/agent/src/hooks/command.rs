@@ -1,8 +1,7 @@
 //! Exec probes and hooks: a program of the image runs with the container's files, environment,
 //! network and limits.
 
-use super::{Asked, Bad};
-use crate::remote::exec;
+use super::{ProbeError, Target};
 use euston_sandbox::{Exec, Input, Output, StdStream};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -13,42 +12,41 @@ const OUTPUT_BYTES_MAX: usize = 10 << 10;
 
 /// Runs the command. Exit code 0 is success.
 pub(super) async fn run(
-    asked: Asked<'_>,
+    target: Target<'_>,
     command: &[String],
     timeout: Duration,
-) -> Result<(), Bad> {
-    match exit_code(asked, command, timeout).await? {
+) -> Result<(), ProbeError> {
+    match exit_code(target, command, timeout).await? {
         (0, _) => Ok(()),
-        (code, output) if output.trim().is_empty() => Err(Bad::Failed(format!(
+        (code, output) if output.trim().is_empty() => Err(ProbeError::Failed(format!(
             "command {:?} exited with code {code}",
             command.join(" ")
         ))),
-        (_, output) => Err(Bad::Failed(output)),
+        (_, output) => Err(ProbeError::Failed(output)),
     }
 }
 
 /// Runs the command, and returns its exit code and the start of its output. It is killed at the
 /// timeout.
 pub(super) async fn exit_code(
-    asked: Asked<'_>,
+    target: Target<'_>,
     command: &[String],
     timeout: Duration,
-) -> Result<(i32, String), Bad> {
+) -> Result<(i32, String), ProbeError> {
     let head = Arc::new(Head::default());
     let exec = Exec {
         args: command.to_vec(),
         input: Input::default(),
         output: head.clone(),
     };
-    let started =
-        tokio::time::timeout(timeout, exec::start(asked.container, asked.programs, exec)).await;
+    let started = tokio::time::timeout(timeout, target.container.exec(exec)).await;
     let started = started.unwrap_or_else(|_| Err("the program is still being compiled".into()));
-    let running = started.map_err(Bad::Errored)?;
+    let running = started.map_err(ProbeError::Errored)?;
     let ended = async {
         tokio::select! {
             biased;
             exit = running.wait() => Some(exit),
-            _ = asked.container.wait() => None,
+            _ = target.container.application.wait() => None,
         }
     };
     // A command that is still running is killed when its last handle is dropped.
@@ -57,8 +55,8 @@ pub(super) async fn exit_code(
             let text = String::from_utf8_lossy(&head.0.lock()).into_owned();
             Ok((exit.code, text))
         }
-        Ok(None) => Err(Bad::Errored("the container has terminated".into())),
-        Err(_) => Err(Bad::Failed(format!(
+        Ok(None) => Err(ProbeError::Errored("the container has terminated".into())),
+        Err(_) => Err(ProbeError::Failed(format!(
             "command timed out: {:?} timed out after {timeout:?}",
             command.join(" ")
         ))),

@@ -5,7 +5,7 @@
 use super::store::{BUNDLE, FILES};
 use super::unpacked::Program;
 use super::{Images, Shared};
-use crate::disk::on_disk;
+use euston_runtime::disk::on_disk;
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,10 +4,10 @@
 
 use super::Images;
 use super::store::{Stored, files_of, image_of, seconds};
-use crate::disk::on_disk;
 use crate::pod::bound::BoundPod;
 use crate::volumes;
 use euston_client::Informer;
+use euston_runtime::disk::on_disk;
 use k8s_openapi::api::core::v1::ContainerImage;
 use std::collections::HashSet;
 use std::path::Path;

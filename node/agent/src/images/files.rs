@@ -3,12 +3,12 @@
 use super::pull::{download, image_id};
 use super::secrets::PullSecrets;
 use super::store::files_of;
-use super::{For, Images, NoImage};
-use crate::disk::on_disk;
-use crate::pod::desire::PullPolicy;
+use super::{Images, NoImage, PodEvents};
+use crate::pod::desired::PullPolicy;
 use crate::pod::state::HoldReason;
 use crate::volumes::tree;
 use euston_images::Reference;
+use euston_runtime::disk::on_disk;
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -19,7 +19,7 @@ impl Images {
         name: &str,
         policy: PullPolicy,
         secrets: &PullSecrets,
-        pod: For<'_>,
+        pod: PodEvents<'_>,
     ) -> Result<PathBuf, NoImage> {
         let reference = name.parse::<Reference>().map_err(|error| NoImage {
             why: HoldReason::InvalidImageName,
@@ -46,7 +46,7 @@ impl Images {
                 ),
             });
         }
-        pod.tell("Pulling", format!("Pulling image {name:?}"));
+        pod.record("Pulling", format!("Pulling image {name:?}"));
         let began = Instant::now();
         let pulled = Box::pin(shared.pull_files(name, &reference, secrets)).await;
         let (content, bytes) = pulled.map_err(|mut failed| {
@@ -56,7 +56,7 @@ impl Images {
         let took = began.elapsed().as_millis();
         let message =
             format!("Successfully pulled image {name:?} in {took} ms. Image size: {bytes} bytes.");
-        pod.tell("Pulled", message);
+        pod.record("Pulled", message);
         Ok(shared.store.path(&content))
     }
 }

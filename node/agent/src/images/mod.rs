@@ -11,9 +11,9 @@
 mod ahead;
 pub(crate) mod collect;
 mod files;
+mod prepared;
 mod pull;
 mod pull_limiter;
-mod ready;
 mod room;
 pub(crate) mod secrets;
 mod shared_code;
@@ -23,13 +23,11 @@ mod store;
 mod tests;
 mod unpacked;
 
-pub(crate) use ready::{Launch, Programs, Ready};
+pub(crate) use prepared::{ImageCommand, PreparedImage, Programs};
 pub(crate) use shared_code::SharedCode;
-pub use spin::compose_spin_component;
-pub(crate) use spin::{SpinComponent, SpinImage};
 pub(crate) use unpacked::Unpacked;
 
-use crate::pod::desire::PullPolicy;
+use crate::pod::desired::PullPolicy;
 use crate::pod::state::HoldReason;
 use euston_client::{EventRecorder, EventType};
 use euston_images::{Puller, Reference};
@@ -85,15 +83,18 @@ pub(crate) enum Loaded {
 
 /// The pod that needs an image, and receives the events about it.
 #[derive(Clone, Copy)]
-pub(crate) struct For<'a> {
-    pub(crate) events: &'a EventRecorder,
+pub(crate) struct PodEvents<'a> {
+    pub(crate) recorder: &'a EventRecorder,
     pub(crate) about: &'a ObjectReference,
 }
 
-impl For<'_> {
-    pub(crate) fn tell(&self, reason: &str, message: String) {
-        self.events
-            .event(self.about, EventType::Normal, reason, message);
+impl PodEvents<'_> {
+    pub(crate) fn record(&self, reason: &str, message: String) {
+        self.record_as(EventType::Normal, reason, message);
+    }
+
+    pub(crate) fn record_as(&self, kind: EventType, reason: &str, message: String) {
+        self.recorder.event(self.about, kind, reason, message);
     }
 }
 
@@ -188,7 +189,7 @@ impl Images {
         policy: PullPolicy,
         since: Instant,
         secrets: &PullSecrets,
-        pod: For<'_>,
+        pod: PodEvents<'_>,
     ) -> Result<Present, NoImage> {
         let reference = name.parse::<Reference>().map_err(|error| NoImage {
             why: HoldReason::InvalidImageName,
@@ -235,13 +236,13 @@ impl Images {
                 message: format!("the image {name:?} {why}, and its pull policy is Never"),
             });
         }
-        pod.tell("Pulling", format!("Pulling image {name:?}"));
+        pod.record("Pulling", format!("Pulling image {name:?}"));
         // A separate task, so that other pods still get the image if this one is deleted.
         let (shared, secrets, pulled) = (shared.clone(), secrets.clone(), name.to_owned());
-        let (events, about) = (pod.events.clone(), pod.about.clone());
+        let (events, about) = (pod.recorder.clone(), pod.about.clone());
         let pull = async move {
-            let pod = For {
-                events: &events,
+            let pod = PodEvents {
+                recorder: &events,
                 about: &about,
             };
             shared
@@ -310,7 +311,7 @@ impl Shared {
         reference: Reference,
         keys: Vec<String>,
         secrets: PullSecrets,
-        pod: For<'_>,
+        pod: PodEvents<'_>,
     ) -> Result<Present, NoImage> {
         slot.asked = Some(Instant::now());
         slot.failed = None;

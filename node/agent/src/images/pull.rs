@@ -1,7 +1,7 @@
 //! Downloads an image into the store, unless the store already has what its name points to.
 
 use super::store::{Access, bundle_of};
-use super::{For, LONG_BYTES, Loaded, NoImage, PULL_TIMEOUT, Present, Shared};
+use super::{LONG_BYTES, Loaded, NoImage, PULL_TIMEOUT, PodEvents, Present, Shared};
 use bytes::Bytes;
 use euston_images::{Credential, Digest, Found, ImageError, Keyring, Reference};
 use std::sync::Arc;
@@ -57,7 +57,12 @@ impl Shared {
 
     /// Replaces a legacy entry, which has only the program, with the complete image of the same
     /// digest. If the registry cannot provide that, the entry stays in use.
-    pub(super) async fn upgrade(self: &Arc<Self>, name: &str, keyring: &Keyring, pod: For<'_>) {
+    pub(super) async fn upgrade(
+        self: &Arc<Self>,
+        name: &str,
+        keyring: &Keyring,
+        pod: PodEvents<'_>,
+    ) {
         let Some(Ok(pinned)) = self.store.find(name).map(|(id, _)| id.parse()) else {
             return;
         };
@@ -78,7 +83,7 @@ impl Shared {
         name: &str,
         reference: &Reference,
         keyring: &Keyring,
-        pod: For<'_>,
+        pod: PodEvents<'_>,
     ) -> Result<Present, NoImage> {
         let began = Instant::now();
         let current = self.recheck(name, reference, keyring).await;
@@ -114,7 +119,7 @@ impl Shared {
         id: &str,
         found: &Found,
         host: Option<&str>,
-        pod: For<'_>,
+        pod: PodEvents<'_>,
     ) -> Result<(String, Loaded, Instant), NoImage> {
         if let Some(content) = self.store.content_of(id)
             && let Some(loaded) = self.load(&content).await
@@ -130,7 +135,7 @@ impl Shared {
         if size >= LONG_BYTES {
             let message =
                 format!("Compiling image {name:?} of {size} bytes, unless a server has its code");
-            pod.tell("Compiling", message);
+            pod.record("Compiling", message);
         }
         let _room = self.room.take(size).await;
         let wasm = tokio::fs::read(file.path()).await;

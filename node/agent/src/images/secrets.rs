@@ -1,12 +1,11 @@
 //! A pod's credentials for private registries: its `imagePullSecrets`. If it names none, admission
 //! has added its service account's.
 
-use crate::configs::{ConfigData, ConfigKey, ConfigKind};
-use crate::node::Node;
+use super::PodEvents;
+use crate::configs::{ConfigData, ConfigKey, ConfigKind, Configs};
 use crate::pod::bound::BoundPod;
 use euston_client::EventType;
 use euston_images::Keyring;
-use k8s_openapi::api::core::v1::ObjectReference;
 use std::time::{Duration, Instant};
 
 /// A healthy API server responds in milliseconds.
@@ -53,11 +52,11 @@ impl PullSecrets {
 
 /// Reads the Secrets that a pod names for pulling an image. A name without a registry needs none.
 pub(crate) async fn of_pod(
-    node: &Node,
+    configs: &Configs,
     pod: &BoundPod,
     image: &str,
     since: Instant,
-    about: &ObjectReference,
+    events: PodEvents<'_>,
 ) -> PullSecrets {
     let mut secrets = PullSecrets::default();
     let elsewhere = image
@@ -73,7 +72,7 @@ pub(crate) async fn of_pod(
     for secret in named.filter(|secret| !secret.name.is_empty()) {
         let name = &secret.name;
         let key = ConfigKey::new(ConfigKind::Secret, namespace, name);
-        let read = tokio::time::timeout(READ_TIMEOUT, node.configs.get(&key, since)).await;
+        let read = tokio::time::timeout(READ_TIMEOUT, configs.get(&key, since)).await;
         let why = match read {
             Ok(Ok(found)) => {
                 secrets.add(name, found.as_deref());
@@ -92,8 +91,7 @@ pub(crate) async fn of_pod(
             secrets.problems.join("; ")
         );
         let reason = "FailedToRetrieveImagePullSecret";
-        node.events
-            .event(about, EventType::Warning, reason, message);
+        events.record_as(EventType::Warning, reason, message);
     }
     secrets
 }

@@ -8,12 +8,12 @@
 //! ```
 //! Files that the index does not know are removed when it is opened.
 
-use crate::disk::on_disk;
 use crate::volumes::tree;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use euston_images::{Credential, Digest};
+use euston_runtime::disk::on_disk;
 use parking_lot::Mutex;
 use rand::RngCore;
 use serde::{Deserialize, Serialize};

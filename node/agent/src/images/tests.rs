@@ -110,8 +110,8 @@ impl Fixture {
     }
 
     async fn ensure(&self, images: &Images, policy: PullPolicy) -> Loaded {
-        let pod = For {
-            events: &EventRecorder::new(self.client.clone(), "test", None),
+        let pod = PodEvents {
+            recorder: &EventRecorder::new(self.client.clone(), "test", None),
             about: &ObjectReference::default(),
         };
         let secrets = PullSecrets::default();

@@ -1,11 +1,11 @@
 //! An image with files, execution parameters or several programs. Each program is compiled when a
 //! container first needs it.
 
-use super::spin::SpinImage;
-use super::{For, LONG_BYTES, Shared};
-use crate::disk::on_disk;
+use super::{LONG_BYTES, PodEvents, Shared};
 use bytes::Bytes;
 use euston_images::Bundle;
+use euston_runtime::disk::on_disk;
+use euston_runtime::{ApplicationImage, compose_spin_component};
 use euston_sandbox::Image;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -49,7 +49,7 @@ impl Program {
                 .map_err(|e| e.to_string()),
             Self::Component(index) => {
                 let spin = bundle.spin().ok_or("it is not a Spin application")?;
-                super::spin::compose_spin_component(&spin.app().components[*index], |source| {
+                compose_spin_component(&spin.app().components[*index], |source| {
                     spin.read_wasm(source)
                 })
             }
@@ -65,7 +65,7 @@ pub(crate) struct Unpacked {
     images: Weak<Shared>,
     programs: Mutex<HashMap<Program, Arc<OnceCell<Arc<Image>>>>>,
     /// Weak, because the application's directories refer to this image.
-    pub(super) spin: Mutex<Weak<SpinImage>>,
+    pub(super) spin: Mutex<Weak<ApplicationImage>>,
 }
 
 impl Shared {
@@ -110,7 +110,7 @@ impl Unpacked {
     pub(crate) async fn program(
         self: &Arc<Self>,
         file: PathBuf,
-        pod: Option<For<'_>>,
+        pod: Option<PodEvents<'_>>,
     ) -> Result<Arc<Image>, String> {
         self.prepare(Program::File(file), pod).await
     }
@@ -118,7 +118,7 @@ impl Unpacked {
     pub(super) async fn prepare(
         self: &Arc<Self>,
         program: Program,
-        pod: Option<For<'_>>,
+        pod: Option<PodEvents<'_>>,
     ) -> Result<Arc<Image>, String> {
         let cell = self
             .programs
@@ -131,7 +131,7 @@ impl Unpacked {
         }
         let size = program.bytes(&self.bundle);
         if let Some(pod) = pod.filter(|_| size >= LONG_BYTES) {
-            pod.tell(
+            pod.record(
                 "Compiling",
                 format!("Compiling a program of {size} bytes, unless a server has its code"),
             );

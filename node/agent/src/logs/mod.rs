@@ -14,13 +14,6 @@ use std::path::{Path, PathBuf};
 pub(crate) const FILE_BYTES_MAX: u64 = 10 * 1024 * 1024;
 pub(crate) const OLDER_PARTS: u32 = 4;
 
-/// The directory of a pod's files.
-pub(crate) fn pod_dir(data_dir: &Path, namespace: &str, name: &str, uid: &str) -> PathBuf {
-    data_dir
-        .join("pods")
-        .join(format!("{namespace}_{name}_{uid}"))
-}
-
 /// The parts of a log, oldest first; `0` is the file that is written.
 pub(crate) fn part(dir: &Path, restart: i32, age: u32) -> PathBuf {
     match age {

@@ -3,8 +3,8 @@
 use super::format::{self, Line, Stream};
 use super::writer::Log;
 use super::{OLDER_PARTS, part};
-use crate::disk::on_disk;
 use bytes::Bytes;
+use euston_runtime::disk::on_disk;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::VecDeque;
 use std::fs::File;

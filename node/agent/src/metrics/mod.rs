@@ -1,34 +1,28 @@
 //! Resource usage of pods and the node, in the kubelet's formats.
 //!
-//! - [`resource`] serves `/metrics/resource`, [`summary`] `/stats/summary` (for `kubectl top`), and [`own`] `/metrics`.
-//! - [`traffic`] serves `/stats/traffic` and the workload metrics of `/metrics`.
+//! - [`resource`] formats `/metrics/resource`, [`summary`] `/stats/summary` (for `kubectl top`), and [`own`] `/metrics`.
+//! - [`traffic`] formats `/stats/traffic` and the workload metrics of `/metrics`.
 //! - [`machine`] samples the machine, and [`text`] writes the Prometheus text format.
 //!
 //! Sandboxes keep their own counters. A sample every few seconds makes current usage an average over the last seconds,
 //! not over the pod's lifetime.
 
 pub(crate) mod machine;
-mod own;
-mod resource;
-mod summary;
-mod text;
-mod traffic;
+pub(crate) mod own;
+pub(crate) mod resource;
+pub(crate) mod summary;
+pub(crate) mod text;
+pub(crate) mod traffic;
 
 pub(crate) use own::Counters;
 
-use crate::manager::Manager;
-use crate::node::Node;
-use crate::server::{Api, MASTERS, refusal};
-use axum::Router;
-use axum::extract::{Extension, Query, State};
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use euston_sandbox::Usage;
-use euston_tls::PeerIdentity;
+use euston_network::PodNet;
+use euston_sandbox::{Runtime, Usage};
 use k8s_openapi::jiff::Timestamp;
-use serde::Deserialize;
+use machine::Machine;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
 
 /// The interval between marks; recent usage covers one to two intervals. Marking 10,000 pods takes
 /// a few milliseconds.
@@ -44,103 +38,31 @@ pub(crate) struct PodMetrics {
     pub(crate) containers: Vec<(String, Usage)>,
 }
 
-/// Sets the marks until shutdown.
-pub(crate) async fn keep(node: std::sync::Arc<Node>, manager: Manager) {
+/// The sources of the node's own metrics.
+pub(crate) struct NodeMetrics {
+    pub(crate) machine: Machine,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) sandboxes: Runtime,
+    pub(crate) net: Arc<PodNet>,
+}
+
+/// Advances the windows of recent usage until `shutdown`. `mark_pods` does so for the containers.
+pub(crate) async fn sample(
+    node: Arc<NodeMetrics>,
+    mark_pods: impl Fn(),
+    shutdown: CancellationToken,
+) {
     let mut ticks = tokio::time::interval(MARK_EVERY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     ticks.tick().await;
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
-            () = node.shutdown.cancelled() => return,
+            () = shutdown.cancelled() => return,
         }
         node.machine.mark();
-        manager.mark();
+        mark_pods();
         node.net.traffic().mark(Instant::now());
-    }
-}
-
-pub(crate) fn routes() -> Router<Api> {
-    Router::new()
-        .route("/metrics", get(metrics))
-        .route("/metrics/resource", get(resources))
-        .route("/stats/summary", get(stats))
-        .route("/stats/traffic", get(recent_traffic))
-}
-
-type Peer = Option<Extension<PeerIdentity>>;
-
-async fn metrics(State(api): State<Api>, peer: Peer) -> Response {
-    match refusal(peer.as_ref(), MASTERS) {
-        Some(refusal) => refusal,
-        None => {
-            let own = own::text(&api.node, &api.manager.metrics());
-            in_text(own.map(|text| text + &crate::server::certificates::metrics(&api.node.config)))
-        }
-    }
-}
-
-async fn resources(State(api): State<Api>, peer: Peer) -> Response {
-    match refusal(peer.as_ref(), MASTERS) {
-        Some(refusal) => refusal,
-        None => in_text(resource::text(
-            &api.node.machine.read(),
-            &api.manager.metrics(),
-            Timestamp::now(),
-        )),
-    }
-}
-
-/// The query of the kubelet's endpoint of the same name. Only CPU and memory are reported in any
-/// case.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct StatsParams {
-    /// Euston's extension: only the pods of this namespace.
-    namespace: Option<String>,
-}
-
-async fn stats(State(api): State<Api>, peer: Peer, Query(params): Query<StatsParams>) -> Response {
-    if let Some(refusal) = refusal(peer.as_ref(), MASTERS) {
-        return refusal;
-    }
-    let mut pods = api.manager.metrics();
-    if let Some(namespace) = &params.namespace {
-        pods.retain(|pod| pod.namespace == *namespace);
-    }
-    let node = &api.node;
-    let summary = summary::Summary::new(
-        &node.config.node_name,
-        &node.machine.read(),
-        &pods,
-        Timestamp::now(),
-    );
-    match serde_json::to_vec(&summary) {
-        Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
-    }
-}
-
-async fn recent_traffic(
-    State(api): State<Api>,
-    peer: Peer,
-    Query(params): Query<StatsParams>,
-) -> Response {
-    if let Some(refusal) = refusal(peer.as_ref(), MASTERS) {
-        return refusal;
-    }
-    let json = traffic::json(&api.node.net.recent_traffic(), params.namespace.as_deref());
-    (
-        [(header::CONTENT_TYPE, "application/json")],
-        json.to_string(),
-    )
-        .into_response()
-}
-
-fn in_text(text: Result<String, prometheus::Error>) -> Response {
-    match text {
-        Ok(text) => ([(header::CONTENT_TYPE, text::CONTENT_TYPE)], text).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }
 

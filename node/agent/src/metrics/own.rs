@@ -1,8 +1,7 @@
 //! `/metrics`: the agent and its sandboxes. Names are the kubelet's and Prometheus' where they have one.
 
-use super::PodMetrics;
 use super::text::{Sample, Text};
-use crate::node::Node;
+use super::{NodeMetrics, PodMetrics};
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts};
 use std::time::Duration;
@@ -35,7 +34,7 @@ impl Counters {
     }
 }
 
-pub(super) fn text(node: &Node, pods: &[PodMetrics]) -> prometheus::Result<String> {
+pub(crate) fn text(node: &NodeMetrics, pods: &[PodMetrics]) -> prometheus::Result<String> {
     let one = |value: f64| [Sample::new(&[], value)];
     let mut text = Text::default();
     let process = euston_platform::process::Usage::read();
@@ -82,7 +81,7 @@ pub(super) fn text(node: &Node, pods: &[PodMetrics]) -> prometheus::Result<Strin
     )?;
     text.families(&node.counters.pod_starts.collect())?;
 
-    let (usage, plan) = (node.runtime.usage(), node.runtime.plan());
+    let (usage, plan) = (node.sandboxes.usage(), node.sandboxes.plan());
     text.counter(
         "euston_http_requests_total",
         "Requests to HTTP containers of this node, by how they ended",
@@ -119,7 +118,7 @@ pub(super) fn text(node: &Node, pods: &[PodMetrics]) -> prometheus::Result<Strin
     let code = [
         ("cache", usage.code_loaded),
         ("compiler", usage.code_compiled),
-        ("server", node.runtime.code_fetched()),
+        ("server", node.sandboxes.code_fetched()),
     ];
     text.counter(
         "euston_image_code_total",

@@ -7,7 +7,7 @@ use super::{PodMetrics, since};
 use euston_sandbox::Usage;
 use k8s_openapi::jiff::Timestamp;
 
-pub(super) fn text(
+pub(crate) fn text(
     machine: &MachineMetrics,
     pods: &[PodMetrics],
     now: Timestamp,

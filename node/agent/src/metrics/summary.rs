@@ -9,7 +9,7 @@ use serde::Serialize;
 use std::time::Duration;
 
 #[derive(Serialize)]
-pub(super) struct Summary<'a> {
+pub(crate) struct Summary<'a> {
     node: NodeStats<'a>,
     pods: Vec<PodStats<'a>>,
 }
@@ -96,7 +96,7 @@ fn nanos(time: Duration) -> u64 {
 }
 
 impl<'a> Summary<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         node_name: &'a str,
         machine: &MachineMetrics,
         pods: &'a [PodMetrics],

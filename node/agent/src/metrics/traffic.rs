@@ -89,7 +89,7 @@ pub(super) fn write(text: &mut Text, totals: &Snapshot) -> prometheus::Result<()
 }
 
 /// With a `namespace`, only its workloads and the calls from or to them.
-pub(super) fn json(recent: &Snapshot, namespace: Option<&str>) -> Value {
+pub(crate) fn json(recent: &Snapshot, namespace: Option<&str>) -> Value {
     let is_wanted = |workload: &Workload| namespace.is_none_or(|one| one == workload.parts()[0]);
     let workloads = recent.workloads.iter().filter(|(one, _)| is_wanted(one));
     let workloads = workloads.map(|(workload, counts)| {

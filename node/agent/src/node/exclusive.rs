@@ -3,7 +3,7 @@
 //! The Node's status has the address of the agent that wrote it last. An agent that finds another address there replaces
 //! it only if that agent is gone: it does not complete a TLS handshake as this node, and does not renew the Lease.
 
-use super::{LEASE_EVERY, LEASE_NAMESPACE, Node, retry};
+use super::{LEASE_EVERY, LEASE_NAMESPACE, LocalNode, retry};
 use crate::config::AgentConfig;
 use euston_heartbeat::agent_address;
 use euston_tls::Trust;
@@ -71,7 +71,7 @@ impl Exclusivity {
 }
 
 /// Completes if this agent may write its Node. Otherwise reports the duplicate, and never completes.
-pub(super) async fn confirm(node: &Node) {
+pub(super) async fn confirm(node: &LocalNode) {
     if !node.config.exclusive {
         return;
     }
@@ -91,7 +91,7 @@ pub(crate) fn other_address(config: &AgentConfig, stored: &ApiNode) -> Option<So
     (!is_listed || recorded.port() != config.port).then_some(recorded)
 }
 
-async fn running_elsewhere(node: &Node) -> Option<SocketAddr> {
+async fn running_elsewhere(node: &LocalNode) -> Option<SocketAddr> {
     let (name, client) = (&node.config.node_name, &node.config.client);
     let nodes: Api<ApiNode> = Api::all(client.clone());
     let read_node = || retry("read the node", || nodes.get_opt(name));

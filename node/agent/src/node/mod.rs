@@ -1,40 +1,22 @@
-//! State that the pods of a node share, and the Node object and its lease.
+//! This agent's Node object and its lease.
 //!
-//! [`health`] has the node's conditions, [`allocations`] its pods' resource requests, [`extended`] its extended resources,
-//! [`exclusive`] the check for a second agent with its identity, and [`shutdown`] the graceful stop.
+//! [`extended`] has the node's extended resources, and [`exclusive`] the check for a second agent with its identity.
 
-pub(crate) mod allocations;
 pub(crate) mod exclusive;
 pub(crate) mod extended;
-pub(crate) mod health;
-pub(crate) mod shutdown;
 
-use crate::capabilities::CapabilityPolicies;
-use crate::checkpoint::Checkpoint;
+use crate::addresses::PodAddresses;
 use crate::config::{AgentConfig, Capacity};
-use crate::configs::Configs;
-use crate::env::service_links::ServiceLinks;
+use crate::health::{Health, Times};
 use crate::heartbeat::HeartbeatClient;
-use crate::host::keyvalue;
 use crate::images::Images;
-use crate::logs::writer::LogDisk;
-use crate::metrics::Counters;
-use crate::metrics::machine::Machine;
-use crate::network::warm_standby::StandbyLogs;
-use crate::node::allocations::Allocations;
 use crate::node::exclusive::Exclusivity;
-use crate::node::health::{Health, Times};
-use crate::pod::Now;
 use crate::pod::bound::BoundPod;
-use crate::pod::desire::PullPolicy;
-use crate::status_writer::StatusWriter;
-use crate::volumes::populate::VolumeManager;
 use euston_api::ingress::GATEWAY_PORTS;
-use euston_client::{Api, EventRecorder, Informer, errors, revision_of};
+use euston_client::{Api, Informer, ObjectKey, errors, revision_of};
 use euston_heartbeat::HEARTBEAT_ANNOTATION;
-use euston_network::{IpPool, PodNet};
+use euston_network::ServiceTable;
 use euston_platform::machine;
-use euston_sandbox::Runtime;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node as ApiNode;
 use k8s_openapi::jiff::Timestamp;
@@ -44,8 +26,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::sync::{Semaphore, watch};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 /// The version that a node reports: the Kubernetes API's and Euston's.
@@ -68,157 +51,45 @@ const PROVIDED_NODE_IP: &str = "alpha.kubernetes.io/provided-node-ip";
 pub(crate) const RETRY: Duration = Duration::from_millis(500);
 /// The timeout of a request to the API server.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Containers that are being started at one time. Starting is mostly waiting for the image; this
-/// bounds what a burst of thousands of pods holds in memory, and nothing waits long for its turn.
-const STARTS_MAX: usize = 256;
 
 /// More revisions than a cluster writes between two renewals of a lease, and far fewer than a recovery skips.
 const REVISIONS_PER_RENEWAL_MAX: u64 = 1_000_000;
 
-/// Other nodes may learn a little later than this one that a pod gets no more requests.
-const WITHDRAW_MARGIN: Duration = Duration::from_millis(250);
+/// How long a start waits for the pods that the last stop withdrew, before it reports the node Ready.
+const RESUME_MAX: Duration = Duration::from_secs(10);
+/// For the announcement of a stop, which may have to wait for an election. Three times the heartbeat latency is added.
+const ANNOUNCE_MAX: Duration = Duration::from_secs(5);
 
-/// The shared parts of an agent.
-pub(crate) struct Node {
-    pub(crate) config: AgentConfig,
+/// What this agent's Node object and its lease are made from.
+pub(crate) struct LocalNode {
+    pub(crate) config: Arc<AgentConfig>,
     pub(crate) capacity: Capacity,
     pub(crate) host_ip: String,
-    pub(crate) runtime: Runtime,
-    pub(crate) net: Arc<PodNet>,
+    /// The ports of its gateway, as the annotation spells them.
+    pub(crate) gateway: String,
+    /// Sandboxes that commands may hold.
+    pub(crate) command_slots: u32,
     pub(crate) images: Images,
-    pub(crate) configs: Configs,
-    pub(crate) volume_manager: VolumeManager,
-    pub(crate) capabilities: Arc<CapabilityPolicies>,
-    pub(crate) links: ServiceLinks,
-    pub(crate) key_value: Arc<keyvalue::Calls>,
-    pub(crate) disk: LogDisk,
-    pub(crate) standby_logs: StandbyLogs,
-    pub(crate) events: EventRecorder,
-    pub(crate) statuses: StatusWriter,
-    pub(crate) starts: Semaphore,
-    pub(crate) allocations: Allocations,
-    /// The addresses for pods; `None` until the node has its range.
-    pub(crate) addresses: watch::Sender<Option<Arc<Mutex<IpPool>>>>,
     pub(crate) health: watch::Sender<Health>,
+    pub(crate) heartbeat: Arc<HeartbeatClient>,
+    pub(crate) addresses: Arc<PodAddresses>,
+    pub(crate) table: Arc<ServiceTable>,
     pub(crate) exclusivity: Exclusivity,
     pub(crate) shutdown: CancellationToken,
-    pub(crate) began: Instant,
-    pub(crate) heartbeat: HeartbeatClient,
-    pub(crate) checkpoint: Arc<Checkpoint>,
-    pub(crate) machine: Machine,
-    pub(crate) counters: Counters,
-    /// The ports of its gateway, as the Node object tells them.
-    pub(crate) gateway: String,
-}
-
-impl Node {
-    pub(crate) const STARTS_MAX: usize = STARTS_MAX;
-
-    pub(crate) fn now(&self) -> Now {
-        Now {
-            mono: self.began.elapsed(),
-            wall: Timestamp::now(),
-        }
-    }
-
-    /// How long a pod keeps serving after it has left this node's service table.
-    pub(crate) fn withdraw_margin(&self) -> Duration {
-        WITHDRAW_MARGIN + self.heartbeat.latency()
-    }
-
-    /// The policy to pull by. While the node is offline, an image on disk is better than no container.
-    pub(crate) fn pull_policy(&self, wanted: PullPolicy) -> PullPolicy {
-        match wanted {
-            PullPolicy::Always if self.heartbeat.offline().now() => PullPolicy::IfNotPresent,
-            wanted => wanted,
-        }
-    }
-
-    /// An address for a pod: the one it had, if that is still free. Waits for the node's range.
-    pub(crate) async fn address(&self, before: Option<IpAddr>) -> Result<IpAddr, String> {
-        // The sender is in `self`.
-        let _ = self
-            .health
-            .subscribe()
-            .wait_for(|health| health.has_range)
-            .await;
-        let mut addresses = self.addresses.subscribe();
-        let pool = addresses
-            .wait_for(Option::is_some)
-            .await
-            .ok()
-            .and_then(|pool| pool.clone())
-            .ok_or("the agent is shutting down")?;
-        let take = || {
-            let mut pool = pool.lock();
-            match before {
-                Some(ip) if pool.reserve(ip) => Ok(ip),
-                _ => pool.allocate(),
-            }
-        };
-        let taken = take().or_else(|_| {
-            // Pods have priority over the addresses of warm standbys.
-            self.net.table().stand_ins().clear();
-            take()
-        });
-        taken.map_err(|error| error.to_string())
-    }
-
-    pub(crate) fn release_address(&self, ip: IpAddr) {
-        self.net.policies().leave(ip);
-        self.net.table().close_host_ports(ip);
-        if let Some(pool) = self.addresses.borrow().as_ref() {
-            pool.lock().release(ip);
-        }
-    }
-
-    /// Takes the node's range from its object. It changes when the Node is created again, as after a restore of a backup
-    /// that lacks it; the former range may then belong to another node.
-    pub(crate) fn take_range(&self, node: &ApiNode) {
-        let Some(range) = node.spec.as_ref().and_then(|spec| spec.pod_cidr.as_deref()) else {
-            return self.set_has_range(false);
-        };
-        match range.parse() {
-            Ok(range) => {
-                let mut former = None;
-                self.addresses.send_if_modified(|pool| {
-                    let new = pool
-                        .as_ref()
-                        .is_none_or(|pool| pool.lock().range() != range);
-                    if new {
-                        former = pool.replace(Arc::new(Mutex::new(IpPool::new(range))));
-                    }
-                    new
-                });
-                if former.is_some() {
-                    tracing::warn!(%range, "the node's podCIDR has changed");
-                    self.net.table().stand_ins().clear();
-                }
-                self.set_has_range(true);
-            }
-            Err(error) => tracing::error!(%error, "the node's podCIDR cannot be used"),
-        }
-    }
-
-    /// Without a range the node is not Ready, and new pods wait for an address.
-    fn set_has_range(&self, has: bool) {
-        self.health
-            .send_if_modified(|health| std::mem::replace(&mut health.has_range, has) != has);
-    }
 }
 
 /// Keeps the Node object and its lease until shutdown.
-pub(crate) async fn keep_registered(node: Arc<Node>, pods: Informer<BoundPod>) {
+pub(crate) async fn keep_registered(node: Arc<LocalNode>, pods: Informer<BoundPod>) {
     let api: Api<ApiNode> = Api::all(node.config.client.clone());
     let work = async {
         let times = Mutex::new(Times::default());
         exclusive::confirm(&node).await;
         let registered = retry("register the node", || register(&node, &api, &times));
-        tokio::join!(registered, shutdown::resumed(&pods));
+        tokio::join!(registered, resumed(&pods));
         if node.config.heartbeat.is_some() {
             // A node that is Ready before the leader has received its heartbeat would be marked
             // lost.
-            let _ = tokio::time::timeout(REQUEST_TIMEOUT, node.heartbeat.heard()).await;
+            let _ = timeout(REQUEST_TIMEOUT, node.heartbeat.heard()).await;
         }
         // Ready means that pods can run, and they need addresses.
         let mut images = node.images.changes();
@@ -246,8 +117,50 @@ pub(crate) async fn keep_registered(node: Arc<Node>, pods: Informer<BoundPod>) {
     }
 }
 
+/// Waits until the pods that the last stop withdrew are ready again. A rolling restart proceeds when the node is Ready, and
+/// must not stop the next replica before this one serves.
+async fn resumed(pods: &Informer<BoundPod>) {
+    if !pods.synced().await {
+        return;
+    }
+    let mut changes = pods.subscribe();
+    let withdrawn = pods.list().into_iter().filter(|pod| pod.is_withdrawn());
+    let mut waiting: Vec<_> = withdrawn.map(|pod| ObjectKey::of(&pod.metadata)).collect();
+    let is_pending = |pod: Arc<BoundPod>| {
+        !pod.is_ready() && !pod.has_ended() && pod.metadata.deletion_timestamp.is_none()
+    };
+    let ready = async {
+        while let Some(key) = waiting.last() {
+            if !pods.get_key(key).is_some_and(is_pending) {
+                waiting.pop();
+            } else if changes.next().await.is_none() {
+                return;
+            }
+        }
+    };
+    // A pod that is slow to become ready must not keep the node from taking others.
+    let _ = timeout(RESUME_MAX, ready).await;
+}
+
+/// Tells the API that the node stops, so that it gets no new pods and keeps those that it has. Does nothing the second
+/// time.
+pub(crate) async fn announce_stop(node: &LocalNode) {
+    let first = |health: &mut Health| !std::mem::replace(&mut health.stopping, true);
+    // The Node may be another agent's.
+    if !node.health.send_if_modified(first) || !node.exclusivity.is_sole() {
+        return;
+    }
+    let write = timeout(
+        ANNOUNCE_MAX + 3 * node.heartbeat.latency(),
+        write_stopping(node),
+    );
+    if node.heartbeat.offline().unless(Box::pin(write)).await != Some(Ok(())) {
+        tracing::warn!("cannot announce the shutdown; the servers will treat the node as lost");
+    }
+}
+
 /// Writes that the node is not Ready because it stops; retries until that succeeds.
-pub(crate) async fn say_stopping(node: &Node) {
+async fn write_stopping(node: &LocalNode) {
     let api: Api<ApiNode> = Api::all(node.config.client.clone());
     let mut health = *node.health.borrow();
     health.stopping = true;
@@ -271,7 +184,7 @@ where
 {
     let mut quiet = false;
     loop {
-        let error = match tokio::time::timeout(REQUEST_TIMEOUT, attempt()).await {
+        let error = match timeout(REQUEST_TIMEOUT, attempt()).await {
             Ok(Ok(value)) => return value,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no response within {REQUEST_TIMEOUT:?}"),
@@ -285,7 +198,7 @@ where
 }
 
 async fn register(
-    node: &Node,
+    node: &LocalNode,
     api: &Api<ApiNode>,
     times: &Mutex<Times>,
 ) -> Result<(), kube::Error> {
@@ -327,13 +240,13 @@ async fn register(
     *times.lock() = Times::of(&stored);
     // Later ranges come from the informer alone, which delivers them in order.
     if !node.health.borrow().has_range {
-        node.take_range(&stored);
+        node.addresses.take_range(&stored);
     }
     Ok(())
 }
 
 async fn write_status(
-    node: &Node,
+    node: &LocalNode,
     api: &Api<ApiNode>,
     health: Health,
     times: &Mutex<Times>,
@@ -384,14 +297,14 @@ pub(crate) fn architecture() -> &'static str {
     }
 }
 
-fn status(node: &Node, health: Health, times: &mut Times) -> Value {
+fn status(node: &LocalNode, health: Health, times: &mut Times) -> Value {
     describe(&Description {
         name: &node.config.node_name,
         host_ip: &node.host_ip,
         more: &node.config.addresses()[1..],
         port: node.config.port,
         capacity: &node.capacity,
-        commands: node.runtime.plan().command_slots,
+        commands: node.command_slots,
         conditions: health.conditions(times, Timestamp::now()),
         images: json!(node.images.shown()),
     })
@@ -455,7 +368,7 @@ pub(crate) fn renew_time() -> String {
 }
 
 /// Renews the node's lease; other tools read from it that the node lives.
-async fn renew_lease(node: &Node) {
+async fn renew_lease(node: &LocalNode) {
     let api: Api<Lease> = Api::namespaced(node.config.client.clone(), LEASE_NAMESPACE);
     let name = &node.config.node_name;
     let mut previous = None;
@@ -467,7 +380,7 @@ async fn renew_lease(node: &Node) {
             let renewed = api.patch(name, &PatchParams::default(), &patch).await;
             // Heartbeats still succeed when the store is full, so only a write shows it.
             let full = matches!(&renewed, Err(kube::Error::Api(status)) if status.code == http::StatusCode::INSUFFICIENT_STORAGE);
-            node.net.table().set_read_only(full);
+            node.table.set_read_only(full);
             match renewed {
                 Err(error) if errors::is_not_found(&error) => {
                     let lease = euston_json::from_value(&json!({"metadata": {"name": name}, "spec": spec}))

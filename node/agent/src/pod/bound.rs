@@ -6,7 +6,7 @@
 //! worker takes it over. [`BoundPod::whole`] reassembles a `Pod`.
 
 use crate::pod::conditions::{NODE_STOPPING, READY, is_always_ours};
-use crate::pod::desire::DesiredState;
+use crate::pod::desired::DesiredState;
 use ahash::{AHashMap, RandomState};
 use euston_heartbeat::{FencingDelay, requires_fencing};
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodSpec, PodStatus};
@@ -235,7 +235,7 @@ impl Resource for BoundPod {
 
 /// The interned shared parts of this process's pods, held weakly.
 #[derive(Default)]
-struct Known {
+struct Interner {
     /// By a hash of their JSON.
     all: AHashMap<u64, Weak<Common>>,
     /// The number of entries after dead ones were last removed.
@@ -244,9 +244,9 @@ struct Known {
 
 /// Interns `pod`: equal values share one allocation.
 fn common(pod: Pod) -> Arc<Common> {
-    static KNOWN: LazyLock<Mutex<Known>> = LazyLock::new(Mutex::default);
+    static INTERNER: LazyLock<Mutex<Interner>> = LazyLock::new(Mutex::default);
     let hash = json_hash(&pod);
-    let known = &mut *KNOWN.lock();
+    let known = &mut *INTERNER.lock();
     let found = known.all.get(&hash).and_then(Weak::upgrade);
     if let Some(found) = found.filter(|found| found.pod == pod) {
         return found;

@@ -1,7 +1,7 @@
 //! The pod conditions that the node reports.
 
 use super::Now;
-use super::desire::{ContainerDesire, DesiredState, Role};
+use super::desired::{DesiredContainer, DesiredState, Role};
 use super::state::{ContainerView, EndCause, Observed, Resize, Setup};
 use super::status::{SHUTDOWN_MESSAGE, Surroundings, incomplete, is_ready};
 use k8s_openapi::api::core::v1 as core;
@@ -40,13 +40,13 @@ pub(crate) fn is_always_ours(type_: &str) -> bool {
 
 /// A compact record of a reported condition, enough to keep its transition time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct ReportedCondition {
     type_: &'static str,
     is: bool,
     since: Option<Timestamp>,
 }
 
-impl Told {
+impl ReportedCondition {
     /// `None` for a type that this node never writes.
     pub(crate) fn of(condition: &core::PodCondition) -> Option<Self> {
         let mut types = ALWAYS.into_iter().chain(AT_TIMES);
@@ -58,7 +58,7 @@ impl Told {
     }
 
     /// Whether the condition has this type and is true.
-    pub(crate) fn says(self, type_: &str) -> bool {
+    pub(crate) fn is_true(self, type_: &str) -> bool {
         self.is && self.type_ == type_
     }
 
@@ -174,7 +174,7 @@ type Condition = (bool, Option<&'static str>, Option<String>);
 
 /// The condition for a resize that some container has not applied yet, if any.
 fn resizing(desire: &DesiredState, observed: &Observed) -> Option<Condition> {
-    let of = |(desired, view): (&ContainerDesire, &ContainerView)| {
+    let of = |(desired, view): (&DesiredContainer, &ContainerView)| {
         let begun = view.begun.as_ref()?;
         let run = view.running()?;
         if begun.resources.wanted == desired.resources.wanted {

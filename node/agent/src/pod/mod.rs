@@ -1,12 +1,11 @@
-//! A pod's lifecycle as pure functions: the desired state ([`desire`]), the observed state
+//! A pod's lifecycle as pure functions: the desired state ([`desired`]), the observed state
 //! ([`state`]), the next actions ([`plan`]), and the status for the API ([`status`]). Nothing here
 //! reads a clock, sends a request or starts a task.
 
-pub(crate) mod annotations;
 pub(crate) mod backoff;
 pub(crate) mod bound;
 pub(crate) mod conditions;
-pub(crate) mod desire;
+pub(crate) mod desired;
 pub(crate) mod handlers;
 pub(crate) mod plan;
 pub(crate) mod probe;
@@ -16,6 +15,7 @@ pub(crate) mod restart;
 pub(crate) mod state;
 pub(crate) mod status;
 
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;
 
@@ -26,6 +26,15 @@ pub(crate) struct Now {
     pub(crate) mono: Duration,
     /// For timestamps in the API.
     pub(crate) wall: Timestamp,
+}
+
+pub(crate) fn spec_of(pod: &Pod) -> &PodSpec {
+    static NONE: std::sync::LazyLock<PodSpec> = std::sync::LazyLock::new(PodSpec::default);
+    pod.spec.as_ref().unwrap_or(&NONE)
+}
+
+pub(crate) fn namespace(pod: &Pod) -> &str {
+    pod.metadata.namespace.as_deref().unwrap_or_default()
 }
 
 #[cfg(test)]

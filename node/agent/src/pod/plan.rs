@@ -1,7 +1,7 @@
 //! What to do next for a pod.
 
 use super::Now;
-use super::desire::{ContainerDesire, DesiredState, Role};
+use super::desired::{DesiredContainer, DesiredState, Role};
 use super::probe::ProbeKind;
 use super::restart::Next;
 use super::state::{
@@ -104,7 +104,7 @@ pub(crate) fn outcome(desire: &DesiredState, observed: &Observed) -> Outcome {
 }
 
 /// A container's termination, if it will not be restarted.
-fn over<'a>(desired: &ContainerDesire, view: &'a ContainerView) -> Option<&'a Terminated> {
+fn over<'a>(desired: &DesiredContainer, view: &'a ContainerView) -> Option<&'a Terminated> {
     match &view.stage {
         Stage::Exited(ended) if !view.again && !desired.again(ended.exit_code) => Some(ended),
         _ => None,
@@ -287,7 +287,7 @@ fn change_image(desire: &DesiredState, view: &mut ContainerView, index: usize, p
 
 /// The next stage of a container that must restart: a back-off, or an immediate start.
 fn back_off(
-    desired: &ContainerDesire,
+    desired: &DesiredContainer,
     view: &mut ContainerView,
     ended: Terminated,
     now: Now,
@@ -315,7 +315,7 @@ fn back_off(
 /// Handles a container rule that restarts all containers of the pod (KEP-5532). Returns whether
 /// such a restart is in progress.
 fn begin_anew(desire: &DesiredState, observed: &mut Observed, now: Now, plan: &mut Plan) -> bool {
-    let asks = |desired: &ContainerDesire, view: &ContainerView| {
+    let asks = |desired: &DesiredContainer, view: &ContainerView| {
         matches!(&view.stage, Stage::Exited(ended)
             if !view.again && desired.restart.after(ended.exit_code) == Next::AllAgain)
     };
@@ -326,7 +326,7 @@ fn begin_anew(desire: &DesiredState, observed: &mut Observed, now: Now, plan: &m
     if !observed.anew {
         return false;
     }
-    let others = |desired: &ContainerDesire| desired.role != Role::Ephemeral;
+    let others = |desired: &DesiredContainer| desired.role != Role::Ephemeral;
     let mut at_rest = true;
     for (index, (desired, view)) in all().zip(&mut observed.containers).enumerate() {
         if !others(desired) {
@@ -362,7 +362,7 @@ fn begin_anew(desire: &DesiredState, observed: &mut Observed, now: Now, plan: &m
     false
 }
 
-fn start(desired: &ContainerDesire, view: &mut ContainerView, index: usize, plan: &mut Plan) {
+fn start(desired: &DesiredContainer, view: &mut ContainerView, index: usize, plan: &mut Plan) {
     plan.actions.push(Action::Start {
         index,
         attempt: view.attempt(),

@@ -1,7 +1,7 @@
 //! Recovers a pod's state from its status after the agent has restarted.
 
 use super::Now;
-use super::desire::{DesiredState, Role};
+use super::desired::{DesiredState, Role};
 use super::state::{ContainerView, Observed, Stage, Terminated};
 use k8s_openapi::api::core::v1 as core;
 use std::time::Duration;

@@ -26,6 +26,15 @@ impl Resources {
         }
     }
 
+    /// As the runtime takes them.
+    pub(crate) fn for_runtime(&self) -> euston_runtime::Resources {
+        euston_runtime::Resources {
+            memory_limit_bytes: self.memory_limit(),
+            cpu_request_millis: self.cpu_request(),
+            cpu_limit_millis: self.cpu_limit(),
+        }
+    }
+
     /// Bytes of memory that it may hold.
     pub(crate) fn memory_limit(&self) -> Option<u64> {
         let milli = milli(self.wanted.limits.as_ref(), "memory").filter(|milli| *milli > 0)?;

@@ -2,7 +2,7 @@
 
 use super::Now;
 use super::backoff::Backoff;
-use super::desire::{ContainerDesire, DesiredState};
+use super::desired::{DesiredContainer, DesiredState};
 use super::probe::{ProbeKind, ProbeRun, ProbeSpec};
 use super::resources::Resources;
 use k8s_openapi::jiff::Timestamp;
@@ -105,7 +105,7 @@ pub(crate) enum Resize {
 }
 
 impl Run {
-    fn new(desire: &ContainerDesire, now: Now) -> Self {
+    fn new(desire: &DesiredContainer, now: Now) -> Self {
         let begin = |spec: &Option<ProbeSpec>| {
             spec.as_ref()
                 .map(|spec| ProbeRun::begin(spec, now.mono, now.mono))

@@ -3,7 +3,7 @@
 
 use super::Now;
 use super::conditions::conditions;
-use super::desire::{ContainerDesire, DesiredState, Role};
+use super::desired::{DesiredContainer, DesiredState, Role};
 use super::plan::{Outcome, outcome};
 use super::state::{ContainerView, EndCause, Observed, Setup, Stage, Terminated};
 use k8s_openapi::api::core::v1 as core;
@@ -130,7 +130,7 @@ fn initialized(desire: &DesiredState, observed: &Observed) -> bool {
 pub(super) fn incomplete<'a>(
     desire: &'a DesiredState,
     observed: &'a Observed,
-) -> impl Iterator<Item = &'a ContainerDesire> {
+) -> impl Iterator<Item = &'a DesiredContainer> {
     desire
         .containers
         .iter()
@@ -150,7 +150,7 @@ pub(super) fn is_ready(view: &ContainerView) -> bool {
 /// The reason in a waiting container's state.
 pub(crate) fn waits_for(
     desire: &DesiredState,
-    desired: &ContainerDesire,
+    desired: &DesiredContainer,
     observed: &Observed,
     view: &ContainerView,
     now: Now,
@@ -168,7 +168,7 @@ pub(crate) fn waits_for(
 
 fn container(
     desire: &DesiredState,
-    desired: &ContainerDesire,
+    desired: &DesiredContainer,
     observed: &Observed,
     view: &ContainerView,
     now: Now,

@@ -9,7 +9,7 @@ use euston_tls::{PeerIdentity, Renewable, Trust, expiry_metrics};
 use serde_json::json;
 
 use super::{Api, MASTERS, refusal};
-use crate::AgentConfig;
+use crate::config::AgentConfig;
 
 type Peer = Option<Extension<PeerIdentity>>;
 
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Router<Api> {
 }
 
 /// The expiry metric of the node's certificate and of the CAs.
-pub(crate) fn metrics(config: &AgentConfig) -> String {
+pub(super) fn metrics(config: &AgentConfig) -> String {
     let own = Renewable::find(&config.identity);
     let own = own.map_or_else(|| config.identity.clone(), |own| own.current());
     expiry_metrics(
@@ -44,7 +44,7 @@ fn report(api: &Api, peer: &Peer, force: Option<bool>) -> Response {
     if let Some(refusal) = refusal(peer.as_ref(), MASTERS) {
         return refusal;
     }
-    let Some(own) = Renewable::find(&api.node.config.identity) else {
+    let Some(own) = Renewable::find(&api.config.identity) else {
         let why = "this node's certificate is fixed\n";
         return (StatusCode::NOT_IMPLEMENTED, why).into_response();
     };

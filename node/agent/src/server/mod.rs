@@ -1,15 +1,17 @@
 //! The node's own API: container logs and streams for the API server, requests from pods of other
 //! nodes.
 
-pub(crate) mod certificates;
+mod certificates;
+mod demand;
+mod metrics;
+mod remote;
+mod volumes;
 
+use crate::config::AgentConfig;
 use crate::logs::format::Stream;
 use crate::logs::reader::{self, Query as LogQuery};
 use crate::manager::Manager;
-use crate::metrics;
-use crate::network::demand;
-use crate::node::Node;
-use crate::remote::{self, Sessions};
+use crate::metrics::NodeMetrics;
 use axum::Router;
 use axum::body::Body as AxumBody;
 use axum::extract::{Extension, Path, Query, Request, State};
@@ -18,13 +20,14 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use euston_network::sockets::{LINK_PATH, LINK_PROTOCOL};
-use euston_network::tunnel;
+use euston_network::{PodNet, tunnel};
 use euston_tls::PeerIdentity;
 use futures::StreamExt;
 use http_body_util::BodyExt;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use remote::Sessions;
 use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,19 +36,30 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 /// The group that may read logs and reach into pods: the API server and administrators.
-pub(crate) const MASTERS: &str = "system:masters";
+const MASTERS: &str = "system:masters";
 /// The group that may send requests to pods: other agents.
 const NODES: &str = "system:nodes";
 
-#[derive(Clone)]
-pub(crate) struct Api {
-    pub(crate) node: Arc<Node>,
-    pub(crate) manager: Manager,
-    pub(crate) sessions: Sessions,
+/// The state of the handlers. One reference count, because each tunnelled request clones it.
+type Api = Arc<ApiState>;
+
+struct ApiState {
+    config: Arc<AgentConfig>,
+    net: Arc<PodNet>,
+    manager: Manager,
+    metrics: Arc<NodeMetrics>,
+    sessions: Sessions,
+    shutdown: CancellationToken,
 }
 
 /// To be served on the guests' threads. Only requests for pods stay there; the other handlers run on the caller's runtime.
-pub(crate) fn router(node: Arc<Node>, manager: Manager) -> Router {
+pub(crate) fn router(
+    config: Arc<AgentConfig>,
+    net: Arc<PodNet>,
+    manager: Manager,
+    metrics: Arc<NodeMetrics>,
+    shutdown: CancellationToken,
+) -> Router {
     Router::new()
         .route("/healthz", get(|| async { "ok" }))
         .route("/containerLogs/{namespace}/{pod}/{container}", get(logs))
@@ -54,14 +68,17 @@ pub(crate) fn router(node: Arc<Node>, manager: Manager) -> Router {
         .merge(metrics::routes())
         .merge(demand::routes())
         .merge(certificates::routes())
-        .merge(crate::volumes::local_path::routes())
+        .merge(volumes::routes())
         .route_layer(from_fn_with_state(Handle::current(), run_on))
         .route(tunnel::PATH, post(tunnel_in))
-        .with_state(Api {
-            node,
+        .with_state(Arc::new(ApiState {
+            config,
+            net,
             manager,
+            metrics,
             sessions: Sessions::default(),
-        })
+            shutdown,
+        }))
 }
 
 async fn run_on(State(runtime): State<Handle>, request: Request, next: Next) -> Response {
@@ -72,7 +89,7 @@ async fn run_on(State(runtime): State<Handle>, request: Request, next: Next) -> 
 }
 
 /// The error response for a caller outside `group`.
-pub(crate) fn refusal(peer: Option<&Extension<PeerIdentity>>, group: &str) -> Option<Response> {
+fn refusal(peer: Option<&Extension<PeerIdentity>>, group: &str) -> Option<Response> {
     match peer {
         Some(Extension(peer)) if peer.organizations.iter().any(|o| o == group) => None,
         Some(Extension(peer)) => {
@@ -113,13 +130,14 @@ async fn logs(
     if let Some(refusal) = refusal(peer.as_ref(), MASTERS) {
         return refusal;
     }
-    let place = match api
-        .manager
-        .log(&namespace, &pod, &container, flag(params.previous.as_ref()))
-    {
-        Ok(place) => place,
-        Err(missing) => return missing.into_response(),
-    };
+    let location =
+        match api
+            .manager
+            .log(&namespace, &pod, &container, flag(params.previous.as_ref()))
+        {
+            Ok(location) => location,
+            Err(missing) => return missing.into_response(),
+        };
     let since = params.since_time.or_else(|| {
         let seconds = SignedDuration::from_secs(params.since_seconds?);
         Timestamp::now().checked_sub(seconds).ok()
@@ -136,12 +154,12 @@ async fn logs(
             _ => None,
         },
     };
-    let live = place.live.map(|writer| writer.log().clone());
-    let blocks = reader::stream(place.dir, place.restart, live, query);
+    let live = location.live.map(|writer| writer.log().clone());
+    let blocks = reader::stream(location.dir, location.restart, live, query);
     let stream = futures::stream::unfold(blocks, |mut blocks| async move {
         blocks.recv().await.map(|block| (block, blocks))
     });
-    let ended = end_with(stream, api.node.shutdown.clone());
+    let ended = end_with(stream, api.shutdown.clone());
     Response::builder()
         .header("content-type", "text/plain; charset=utf-8")
         .body(AxumBody::from_stream(ended))
@@ -165,7 +183,7 @@ async fn tunnel_in(
         return refusal;
     }
     let wire = request.map(|body| body.map_err(Into::into).boxed_unsync());
-    let response = tunnel::serve(wire, |to, request| api.node.net.deliver(to, request)).await;
+    let response = tunnel::serve(wire, |to, request| api.net.deliver(to, request)).await;
     response.map(AxumBody::new)
 }
 
@@ -191,7 +209,7 @@ async fn link_in(
         let why = format!("this needs HTTP/1.1 and an upgrade to {LINK_PROTOCOL}\n");
         return (StatusCode::UPGRADE_REQUIRED, why).into_response();
     };
-    let (net, shutdown) = (api.node.net.clone(), api.node.shutdown.clone());
+    let (net, shutdown) = (api.net.clone(), api.shutdown.clone());
     tokio::spawn(shutdown.run_until_cancelled_owned(async move {
         match tokio::time::timeout(LINK_WAIT, upgrade).await {
             Ok(Ok(upgraded)) => net.serve_link(Box::new(TokioIo::new(upgraded))).await,

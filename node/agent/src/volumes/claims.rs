@@ -1,9 +1,10 @@
 //! Resolves a pod's PersistentVolumeClaims to directories on this node. Messages match the
 //! kubelet's.
 
-use super::dir;
 use super::local_path::{self, Directories};
-use crate::node::Node;
+use crate::clock::Clock;
+use crate::config::AgentConfig;
+use crate::layout::volume_dir;
 use euston_api::local_path::Directory;
 use euston_api::owners;
 use euston_api::volumes::{
@@ -26,7 +27,8 @@ pub(crate) type Claimed = HashMap<String, PathBuf>;
 /// # Errors
 /// A message for the pod's event.
 pub(crate) async fn find(
-    node: &Node,
+    config: &AgentConfig,
+    clock: Clock,
     pod: &Pod,
     spec: &PodSpec,
     pod_dir: &Path,
@@ -34,11 +36,11 @@ pub(crate) async fn find(
     let name = pod.metadata.name.as_deref().unwrap_or_default();
     let mut claimed = Claimed::new();
     for claim in pod_claims(name, spec) {
-        let linked = fs::read_link(dir(pod_dir, &claim.volume)).ok();
-        let linked = linked.map(|target| Directories::new(&node.config.data_dir).relocate(target));
+        let linked = fs::read_link(volume_dir(pod_dir, &claim.volume)).ok();
+        let linked = linked.map(|target| Directories::new(&config.data_dir).relocate(target));
         let path = match linked.filter(|path| path.exists()) {
             Some(path) => path,
-            None => look_up(node, pod, &claim).await.map_err(|why| {
+            None => look_up(config, clock, pod, &claim).await.map_err(|why| {
                 let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
                 format!(
                     "the volume {:?} cannot be set up: error processing PVC {namespace}/{}: {why}",
@@ -51,9 +53,14 @@ pub(crate) async fn find(
     Ok(claimed)
 }
 
-async fn look_up(node: &Node, pod: &Pod, wanted: &PodClaim) -> Result<PathBuf, String> {
+async fn look_up(
+    config: &AgentConfig,
+    clock: Clock,
+    pod: &Pod,
+    wanted: &PodClaim,
+) -> Result<PathBuf, String> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let client = &node.config.client;
+    let client = &config.client;
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
     let read = |error: kube::Error| format!("failed to fetch PVC from API server: {error}");
     let claim = claims.get(&wanted.claim).await.map_err(read)?;
@@ -76,16 +83,23 @@ async fn look_up(node: &Node, pod: &Pod, wanted: &PodClaim) -> Result<PathBuf, S
     if !is_for(&volume, &claim) {
         return Err(format!("the PV {name} belongs to another claim"));
     }
-    let path = place(node, name, &volume)?;
+    let path = path_of(config, name, &volume)?;
     if let Some(directory) = Directory::of(&volume) {
-        local_path::prepare(node, &volume, &directory.handle, wanted.ephemeral).await?;
+        local_path::prepare(
+            config,
+            clock.now(),
+            &volume,
+            &directory.handle,
+            wanted.ephemeral,
+        )
+        .await?;
     }
     Ok(path)
 }
 
 /// Where a volume lies on this node.
-fn place(node: &Node, name: &str, volume: &PersistentVolume) -> Result<PathBuf, String> {
-    let me = &node.config.node_name;
+fn path_of(config: &AgentConfig, name: &str, volume: &PersistentVolume) -> Result<PathBuf, String> {
+    let me = &config.node_name;
     let spec = volume.spec.clone().unwrap_or_default();
     if spec.volume_mode.as_deref() == Some("Block") {
         return Err("Wasm containers have no block devices, only file systems".to_owned());
@@ -96,7 +110,7 @@ fn place(node: &Node, name: &str, volume: &PersistentVolume) -> Result<PathBuf, 
         // A pod bound without the scheduler could otherwise get an empty volume on the wrong node.
         return match local_path_node(volume) {
             Some(there) if there == me => {
-                let path = Directories::new(&node.config.data_dir).path(&csi.volume_handle);
+                let path = Directories::new(&config.data_dir).path(&csi.volume_handle);
                 path.map_err(|error| error.to_string())
             }
             other => Err(format!(
@@ -112,7 +126,7 @@ fn place(node: &Node, name: &str, volume: &PersistentVolume) -> Result<PathBuf, 
         })
     });
     match host {
-        Some(_) if !node.config.allow_host_path => Err(format!(
+        Some(_) if !config.allow_host_path => Err(format!(
             "the PV {name} is a host path, and host paths are disabled on this node; enable them with --allow-host-path"
         )),
         Some(host) => host_path(&host),

@@ -3,12 +3,12 @@
 //! The root is a directory beside the container's logs and is removed when the container terminates. It is created when a
 //! sandbox first needs it, so that idle servers use no disk.
 
-use super::Seen;
+use super::ContainerMounts;
 use super::image_files::{self, ImageFiles};
-use crate::disk::on_disk;
 use crate::env::hosts::{self, Hosts};
 use cap_std::ambient_authority;
 use cap_std::fs::Dir;
+use euston_runtime::disk::on_disk;
 use euston_sandbox::{HostDir, Mount};
 use k8s_openapi::api::core::v1::Container;
 use parking_lot::Mutex;
@@ -138,7 +138,7 @@ pub(crate) fn root(
     container_dir: &Path,
     attempt: i32,
     container: &Container,
-    seen: &mut Seen,
+    seen: &mut ContainerMounts,
     base: Base,
 ) -> Option<Mount> {
     let security = container.security_context.as_ref();
@@ -220,9 +220,9 @@ mod tests {
         let check = |security: Value, mounts: &[Mount], expect: bool| {
             let container = json!({"name": "c", "securityContext": security});
             let container = serde_json::from_value(container).unwrap();
-            let mut seen = Seen {
+            let mut seen = ContainerMounts {
                 mounts: mounts.to_vec(),
-                ..Seen::default()
+                ..ContainerMounts::default()
             };
             let base = Base {
                 hosts: hosts.clone(),
@@ -259,7 +259,7 @@ mod tests {
             dir.path(),
             4,
             &Container::default(),
-            &mut Seen::default(),
+            &mut ContainerMounts::default(),
             base,
         );
         let out = make_now(&outside.unwrap()).await.unwrap_err();
@@ -283,7 +283,7 @@ mod tests {
                 read_only,
             }
         };
-        let mut seen = Seen {
+        let mut seen = ContainerMounts {
             mounts: vec![
                 files("/var/data", "data", false),
                 files("/../out", "out", true),
@@ -293,7 +293,7 @@ mod tests {
                 files("/etc", "hosts", true),
                 files("/srv/app", "shared", false),
             ],
-            ..Seen::default()
+            ..ContainerMounts::default()
         };
         let container = serde_json::from_value(json!({"name": "c"})).unwrap();
         let root = root(dir.path(), 0, &container, &mut seen, Base::default()).unwrap();
@@ -333,14 +333,14 @@ mod tests {
             let container =
                 json!({"name": "c", "securityContext": {"readOnlyRootFilesystem": read_only}});
             let container = serde_json::from_value(container).unwrap();
-            let mut seen = Seen {
+            let mut seen = ContainerMounts {
                 mounts: vec![Mount {
                     host: (&volume).into(),
                     guest: "/".into(),
                     read_only: true,
                 }],
                 live_files: vec!["/".into()],
-                ..Seen::default()
+                ..ContainerMounts::default()
             };
             let base = Base {
                 image: Some(ImageFiles::new(image.clone(), ())),

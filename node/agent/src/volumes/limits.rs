@@ -2,9 +2,10 @@
 //! write: the pod is evicted when it has passed a limit, as with the kubelet
 //! (<https://kubernetes.io/docs/concepts/storage/ephemeral-storage/>).
 
-use super::{dir, image_files, tree};
-use crate::disk::on_disk;
+use super::{image_files, tree};
+use crate::layout::volume_dir;
 use euston_api::quantity::{Format, Quantity};
+use euston_runtime::disk::on_disk;
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -49,7 +50,7 @@ impl Limit {
 
     fn place(&self, pod_dir: &Path) -> PathBuf {
         match &self.part {
-            Part::Volume(name) => dir(pod_dir, name),
+            Part::Volume(name) => volume_dir(pod_dir, name),
             Part::Container(name) => pod_dir.join(name),
             Part::Pod => pod_dir.to_owned(),
         }
@@ -299,7 +300,7 @@ mod tests {
     async fn a_volume_that_is_too_full_is_named() {
         let root = tempfile::tempdir().unwrap();
         let spec = spec(&[None], json!({"sizeLimit": "64Ki"}));
-        let place = dir(root.path(), "v");
+        let place = volume_dir(root.path(), "v");
         std::fs::create_dir_all(&place).unwrap();
         assert_eq!(over(root.path(), &limits(&spec)[0]), None);
         std::fs::write(place.join("f"), vec![1; 100_000]).unwrap();

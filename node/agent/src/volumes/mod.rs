@@ -9,7 +9,7 @@
 //! - [`claims`] resolves a PersistentVolumeClaim, and [`local_path`] manages this node's local
 //!   volumes.
 //! - [`mounts`] is a container's view of the volumes, and [`layer`] its root directory.
-//!   [`successor`] keeps both for a warm standby.
+//!   [`standby`] keeps both for a warm standby.
 //! - [`limits`] evicts pods that store too much, and [`orphans`] removes the directories of deleted
 //!   pods.
 
@@ -23,13 +23,14 @@ mod memory;
 mod mounts;
 pub(crate) mod orphans;
 pub(crate) mod populate;
-mod successor;
+mod standby;
 pub(crate) mod tokens;
 pub(crate) mod tree;
 
 use crate::configs::{ConfigKey, ConfigKind};
 use crate::env::Sources;
 use crate::env::downward::{Fields, resource};
+use crate::layout::{VOLUMES, volume_dir};
 use crate::volumes::tokens::Tokens;
 use bytes::Bytes;
 use claims::Claimed;
@@ -42,11 +43,9 @@ use std::os::unix::fs::symlink;
 use std::path::{Component, Path, PathBuf};
 
 pub(crate) use memory::sweep as sweep_memory;
-pub(crate) use mounts::{Seen, expanded, mounts};
-pub(crate) use successor::{StandbyDir, again};
+pub(crate) use mounts::{ContainerMounts, expanded, mounts};
+pub(crate) use standby::{StandbyDir, again};
 
-/// Where a pod's volumes lie in its directory; no container can have this name.
-const VOLUMES: &str = "volumes~";
 /// The default file mode.
 const MODE_DEFAULT: i32 = 0o644;
 
@@ -293,19 +292,14 @@ fn inner_path(path: &str) -> Result<String, String> {
     }
 }
 
-/// The directory of a volume.
-pub(crate) fn dir(pod_dir: &Path, volume: &str) -> PathBuf {
-    pod_dir.join(VOLUMES).join(volume)
-}
-
 /// A file of a volume, as it is now.
 pub(crate) fn file(pod_dir: &Path, volume: &str, path: &str) -> PathBuf {
-    dir(pod_dir, volume).join(DATA).join(path)
+    volume_dir(pod_dir, volume).join(DATA).join(path)
 }
 
 /// Creates or updates a volume's directory. Called again when its files change.
 pub(crate) fn write(pod_dir: &Path, volume: &str, content: &Content) -> io::Result<()> {
-    let dir = dir(pod_dir, volume);
+    let dir = volume_dir(pod_dir, volume);
     match content {
         Content::Empty => fs::create_dir_all(&dir),
         Content::Memory => match memory::place(pod_dir, volume)? {

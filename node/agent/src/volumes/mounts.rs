@@ -8,8 +8,8 @@
 //! the container has its own root, such files are placed there (`super::layer`), beside other
 //! files.
 
-use super::dir;
 use crate::env::{self, Env};
+use crate::layout::volume_dir;
 use cap_std::ambient_authority;
 use cap_std::fs::Dir;
 use euston_sandbox::{HostDir, Mount};
@@ -87,7 +87,7 @@ pub(crate) fn expanded<'a>(
 
 /// What a container sees of its pod's volumes.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct ContainerMounts {
     pub(crate) mounts: Vec<Mount>,
     /// Directories that hold only single files, which can also be placed in the container's root.
     /// Their read-only files are private copies.
@@ -117,8 +117,8 @@ pub(crate) fn mounts(
     pod_dir: &Path,
     spec: &core::PodSpec,
     container: &core::Container,
-) -> Result<Seen, String> {
-    let mut seen = Seen::default();
+) -> Result<ContainerMounts, String> {
+    let mut seen = ContainerMounts::default();
     let mut singles = Vec::new();
     for mount in container.volume_mounts.iter().flatten() {
         let mut volumes = spec.volumes.iter().flatten();
@@ -126,15 +126,15 @@ pub(crate) fn mounts(
             .find(|volume| volume.name == mount.name)
             .ok_or_else(|| format!("no volume of the pod is named {:?}", mount.name))?;
         match mount_one(pod_dir, volume, mount)? {
-            Shown::Dir(mount) => seen.mounts.push(mount),
-            Shown::File(file) => singles.push(file),
+            Mounted::Dir(mount) => seen.mounts.push(mount),
+            Mounted::File(file) => singles.push(file),
         }
     }
     add_files(pod_dir, singles, &mut seen)?;
     Ok(seen)
 }
 
-enum Shown {
+enum Mounted {
     Dir(Mount),
     File(Single),
 }
@@ -173,10 +173,10 @@ fn mount_one(
     pod_dir: &Path,
     volume: &core::Volume,
     mount: &core::VolumeMount,
-) -> Result<Shown, String> {
+) -> Result<Mounted, String> {
     let read_only = mount.read_only == Some(true) || never_written(volume);
     let guest = format!("/{}", mount.mount_path.trim_matches('/'));
-    let host = dir(pod_dir, &volume.name);
+    let host = volume_dir(pod_dir, &volume.name);
     let sub = mount.sub_path.as_deref().filter(|sub| !sub.is_empty());
     let fail = |what: &str, error: &dyn std::fmt::Display| {
         format!("cannot {what} the volume {:?}: {error}", volume.name)
@@ -185,7 +185,7 @@ fn mount_one(
     let whole = !host.is_file();
     let sub = sub.map(part_of_volume).transpose()?.unwrap_or_default();
     if whole && sub.as_os_str().is_empty() {
-        return Ok(Shown::Dir(Mount {
+        return Ok(Mounted::Dir(Mount {
             host: host.into(),
             guest,
             read_only,
@@ -211,7 +211,7 @@ fn mount_one(
     if root.is_dir(&path) && !is_generated(volume) {
         let opened = root.open_dir(&path).map_err(|e| part(&e))?;
         let path = euston_platform::files::directory_path(&opened).map_err(|e| part(&e))?;
-        return Ok(Shown::Dir(Mount {
+        return Ok(Mounted::Dir(Mount {
             host: HostDir::kept(path, opened),
             guest,
             read_only,
@@ -224,7 +224,7 @@ fn mount_one(
         let to = Dir::open_ambient_dir(&private.0, ambient_authority()).map_err(|e| part(&e))?;
         let from = root.open_dir(&path).map_err(|e| part(&e))?;
         copy_dir(&from, &to).map_err(|e| part(&e))?;
-        return Ok(Shown::Dir(Mount {
+        return Ok(Mounted::Dir(Mount {
             host: HostDir::kept(private.0.clone(), private),
             guest,
             read_only: true,
@@ -232,7 +232,7 @@ fn mount_one(
     }
     let path = root.canonicalize(&path).map_err(|e| part(&e))?;
     let (parent, name) = guest.rsplit_once('/').unwrap_or(("", &guest));
-    Ok(Shown::File(Single {
+    Ok(Mounted::File(Single {
         parent: if parent.is_empty() { "/" } else { parent }.to_owned(),
         name: name.to_owned(),
         volume: volume.name.clone(),
@@ -259,7 +259,11 @@ fn copy_dir(from: &Dir, to: &Dir) -> io::Result<()> {
 }
 
 /// One private directory for all files that are shown in one place.
-fn add_files(pod_dir: &Path, singles: Vec<Single>, seen: &mut Seen) -> Result<(), String> {
+fn add_files(
+    pod_dir: &Path,
+    singles: Vec<Single>,
+    seen: &mut ContainerMounts,
+) -> Result<(), String> {
     let mut places: Vec<(String, Vec<Single>)> = Vec::new();
     for file in singles {
         if seen.mounts.iter().any(|mount| mount.guest == file.parent) {
@@ -337,7 +341,7 @@ mod tests {
                     json!({"name": "config", "configMap": {"name": "c"}}),
                 ],
             };
-            let work = dir(&pod.dir(), "work");
+            let work = volume_dir(&pod.dir(), "work");
             fs::create_dir_all(work.join("sub/deep")).unwrap();
             fs::write(work.join("sub/file"), "old").unwrap();
             let file = |text: &'static str| super::super::files::File {
@@ -346,7 +350,7 @@ mod tests {
             };
             let files = [("app.conf", "a"), ("tls/key", "k")]
                 .map(|(path, text)| (path.to_owned(), file(text)));
-            super::super::files::write(&dir(&pod.dir(), "config"), &files.into()).unwrap();
+            super::super::files::write(&volume_dir(&pod.dir(), "config"), &files.into()).unwrap();
             pod
         }
 
@@ -374,7 +378,7 @@ mod tests {
     #[test]
     fn no_path_and_no_link_leads_out_of_a_volume() {
         let pod = Pod::new();
-        let work = dir(&pod.dir(), "work");
+        let work = volume_dir(&pod.dir(), "work");
         // What a guest can make, by itself or by kubectl cp.
         symlink("../../..", work.join("up")).unwrap();
         symlink(pod.root.path(), work.join("away")).unwrap();
@@ -409,7 +413,7 @@ mod tests {
     #[test]
     fn what_is_mounted_stays_when_something_else_takes_its_name() {
         let pod = Pod::new();
-        let work = dir(&pod.dir(), "work");
+        let work = volume_dir(&pod.dir(), "work");
         let mount = pod.one("work", "sub").unwrap();
         fs::rename(work.join("sub"), work.join("moved")).unwrap();
         symlink(pod.root.path(), work.join("sub")).unwrap();
@@ -424,7 +428,7 @@ mod tests {
     #[test]
     fn a_single_file_is_the_volumes_own() {
         let pod = Pod::new();
-        let work = dir(&pod.dir(), "work");
+        let work = volume_dir(&pod.dir(), "work");
         let mount = pod.one("work", "sub/file").unwrap();
         assert_eq!((mount.guest.as_str(), mount.read_only), ("/m", false));
         fs::write(mount.host.path().join("f"), "new").unwrap();
@@ -453,13 +457,13 @@ mod tests {
         );
         // Beside one that may be written, a read-only file is a copy.
         let written = json!({"name": "work", "mountPath": "/m/rw", "subPath": "other/file"});
-        fs::create_dir(dir(&pod.dir(), "work").join("other")).unwrap();
-        fs::write(dir(&pod.dir(), "work").join("other/file"), "").unwrap();
+        fs::create_dir(volume_dir(&pod.dir(), "work").join("other")).unwrap();
+        fs::write(volume_dir(&pod.dir(), "work").join("other/file"), "").unwrap();
         let mounts = pod.mounts(json!([read_only, written])).unwrap();
         assert!(!mounts[0].read_only);
         fs::write(mounts[0].host.path().join("ro"), "changed").unwrap();
         assert_eq!(
-            fs::read_to_string(dir(&pod.dir(), "work").join("sub/file")).unwrap(),
+            fs::read_to_string(volume_dir(&pod.dir(), "work").join("sub/file")).unwrap(),
             "old"
         );
         let whole = json!({"name": "work", "mountPath": "/m"});
@@ -477,7 +481,7 @@ mod tests {
             pod.one("config", "tls").unwrap(),
             pod.one("config", "app.conf").unwrap(),
         );
-        super::super::files::write(&dir(&pod.dir(), "config"), &Default::default()).unwrap();
+        super::super::files::write(&volume_dir(&pod.dir(), "config"), &Default::default()).unwrap();
         assert_eq!(
             fs::read_to_string(key.host.path().join("key")).unwrap(),
             "k"

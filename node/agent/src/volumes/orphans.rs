@@ -1,17 +1,16 @@
 //! Removes the directories of pods that were deleted while the agent was not running.
 
-use crate::node::Node;
 use crate::pod::bound::BoundPod;
 use crate::volumes;
 use ahash::AHashSet;
 use euston_client::Informer;
 use std::io;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use tokio_util::sync::CancellationToken;
 
 /// The directories that an earlier agent has left.
-pub(crate) async fn list(node: &Node) -> Vec<PathBuf> {
-    let dir = node.config.data_dir.join("pods");
+pub(crate) async fn list(data_dir: &Path) -> Vec<PathBuf> {
+    let dir = data_dir.join("pods");
     let listed = in_thread(move || {
         volumes::sweep_memory(&dir)?;
         let entries = std::fs::read_dir(&dir)?;
@@ -22,8 +21,12 @@ pub(crate) async fn list(node: &Node) -> Vec<PathBuf> {
 
 /// Removes those of `dirs` whose pods are not bound to this node. Waits for a server's list of pods: the checkpoint may
 /// lack the latest ones.
-pub(crate) async fn remove(node: Arc<Node>, pods: Informer<BoundPod>, dirs: Vec<PathBuf>) {
-    if node.shutdown.run_until_cancelled(pods.synced()).await != Some(true) {
+pub(crate) async fn remove(
+    shutdown: CancellationToken,
+    pods: Informer<BoundPod>,
+    dirs: Vec<PathBuf>,
+) {
+    if shutdown.run_until_cancelled(pods.synced()).await != Some(true) {
         return;
     }
     let pods = pods.list();

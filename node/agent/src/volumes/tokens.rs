@@ -2,10 +2,10 @@
 //!
 //! No state is kept in memory: a token contains its issue and renewal times, and its file outlives the agent.
 
-use crate::disk::on_disk;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use euston_runtime::disk::on_disk;
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{Pod, PodSpec, ServiceAccount, Volume};
 use kube::Api;

@@ -1,14 +1,12 @@
 //! Performs a pod's planned actions. Slow ones become operations that end in an event.
 
-use super::news::Done;
-use super::standby;
-use super::start::start_container;
-use super::{LOG_CLOSE, Slot, Worker};
-use crate::hooks::{self, Asked, Bad};
+use super::results::OperationResult;
+use super::{Slot, Worker};
+use crate::hooks::{self, ProbeError, Target};
+use crate::launch::{self, ContainerStart, GrantedStandby};
 use crate::pod::plan::{Action, StopReason};
 use crate::pod::probe::ProbeKind;
 use crate::pod::state::{ContainerView, LifecycleEvent, Run};
-use crate::setup;
 use euston_client::EventType;
 use std::time::{Duration, Instant};
 
@@ -20,17 +18,19 @@ impl Worker {
     pub(super) fn act(&mut self, action: Action) {
         match action {
             Action::SetUp => {
-                let (node, pod, dir, before) = (
-                    self.node.clone(),
+                let (context, pod, dir, before) = (
+                    self.context.clone(),
                     self.pod.clone(),
                     self.dir.clone(),
                     self.before.take(),
                 );
                 self.op(async move {
-                    Done::News(match setup::set_up(&node, &pod, &dir, before).await {
-                        Ok(ip) => LifecycleEvent::SetUp { ip },
-                        Err(message) => LifecycleEvent::SetupFailed { message },
-                    })
+                    OperationResult::Event(
+                        match launch::set_up(&context.launcher, &pod, &dir, before).await {
+                            Ok(ip) => LifecycleEvent::SetUp { ip },
+                            Err(message) => LifecycleEvent::SetupFailed { message },
+                        },
+                    )
                 });
             }
             Action::Start { index, attempt } => self.start(index, attempt),
@@ -40,48 +40,49 @@ impl Worker {
             Action::Stop { index, grace, why } => self.stop(index, grace, why),
             Action::Kill { index } => {
                 if let Some(running) = &self.slots[index].running {
-                    running.live.container.kill();
+                    running.live.application.kill();
                 }
             }
             Action::Withdraw { at_most } => {
-                let standby = self.leave_stand_in();
-                let (node, ip) = (self.node.clone(), self.observed.ip);
+                let standby = self.leave_standby();
+                let (context, ip) = (self.context.clone(), self.observed.ip);
                 if let Some(ip) = ip {
-                    node.net.table().close_host_ports(ip);
+                    context.net.table().close_host_ports(ip);
                 }
                 self.op(async move {
-                    let starting = standby.map(|standby| Box::pin(standby.start(&node)));
+                    let starting =
+                        standby.map(|standby| Box::pin(standby.start(&context.launcher)));
                     let withdrawing = async {
                         if let Some(ip) = ip
-                            && node.net.table().takes_requests(ip)
+                            && context.net.table().takes_requests(ip)
                         {
                             let began = Instant::now();
-                            node.net.table().withdrawn(ip, at_most).await;
+                            context.net.table().withdrawn(ip, at_most).await;
                             let left = at_most.saturating_sub(began.elapsed());
-                            tokio::time::sleep(node.withdraw_margin().min(left)).await;
+                            tokio::time::sleep(context.heartbeat.withdraw_margin().min(left)).await;
                         }
                     };
                     tokio::join!(futures::future::OptionFuture::from(starting), withdrawing);
-                    Done::News(LifecycleEvent::Withdrawn)
+                    OperationResult::Event(LifecycleEvent::Withdrawn)
                 });
             }
             Action::Release => {
                 for slot in &mut self.slots {
-                    slot.turn += 1;
+                    slot.generation += 1;
                 }
                 match (self.address.take(), self.observed.ip) {
                     // A warm standby may keep the address.
                     (Some(shared), _) => drop(shared),
-                    (None, Some(ip)) => self.node.release_address(ip),
+                    (None, Some(ip)) => self.context.addresses.release(ip),
                     (None, None) => {}
                 }
-                self.op(async { Done::News(LifecycleEvent::Released) });
+                self.op(async { OperationResult::Event(LifecycleEvent::Released) });
             }
         }
     }
 
     /// Leaves a warm standby, if a Service has a use for one. Returns it if it still has to be started.
-    fn leave_stand_in(&mut self) -> Option<standby::Granted> {
+    fn leave_standby(&mut self) -> Option<GrantedStandby> {
         let [
             Slot {
                 running: Some(running),
@@ -96,19 +97,20 @@ impl Worker {
             .and_then(ContainerView::running)
             .is_some_and(Run::ready);
         let ip = self.observed.ip.filter(|_| is_ready)?;
-        let granted = standby::Granted::plan(&self.node, &self.pod, running, ip);
+        let launcher = &self.context.launcher;
+        let granted = launcher.plan_granted_standby(&self.pod, running, ip);
         self.address = match &granted {
             Some(granted) => Some(granted.address.clone()),
-            None => standby::keep(&self.node, &self.pod, running, ip),
+            None => launcher.keep_standby(&self.pod, running, ip, &self.context.checkpoint),
         };
         granted
     }
 
     fn start(&mut self, index: usize, attempt: i32) {
-        self.slots[index].turn += 1;
-        let turn = self.slots[index].turn;
-        let (node, uid, pod, desire, dir) = (
-            self.node.clone(),
+        self.slots[index].generation += 1;
+        let generation = self.slots[index].generation;
+        let (context, uid, pod, desire, dir) = (
+            self.context.clone(),
             self.id.uid.clone(),
             self.pod.clone(),
             self.desire.clone(),
@@ -116,19 +118,25 @@ impl Worker {
         );
         let Some(ip) = self.observed.ip else { return };
         self.op(async move {
-            let desired = &desire.containers[index];
-            let started = start_container(&node, &uid, &pod, desired, &dir, ip, attempt).await;
-            match started {
-                Ok((running, image_id)) => Done::Started {
+            let start = ContainerStart {
+                uid: &uid,
+                pod: &pod,
+                desired: &desire.containers[index],
+                dir: &dir,
+                ip,
+                attempt,
+            };
+            match context.launcher.start_container(start).await {
+                Ok((running, image_id)) => OperationResult::Started {
                     index,
-                    turn,
+                    generation,
                     attempt,
                     running: Box::new(running),
                     image_id,
                 },
-                Err((why, message)) => Done::StartFailed {
+                Err((why, message)) => OperationResult::StartFailed {
                     index,
-                    turn,
+                    generation,
                     why,
                     message,
                 },
@@ -139,14 +147,13 @@ impl Worker {
     /// Cancels a start. If there is a container already, its postStart hook has not finished.
     fn abort(&mut self, index: usize) {
         let slot = &mut self.slots[index];
-        slot.turn += 1;
-        slot.begins = None;
+        slot.generation += 1;
+        slot.pending_start = None;
         if let Some(running) = slot.running.take() {
-            self.unlisten(&running);
-            running.live.container.kill();
+            let closed = running.discard();
             self.op(async move {
-                running.log.close(LOG_CLOSE).await;
-                Done::Nothing
+                closed.await;
+                OperationResult::Nothing
             });
         }
     }
@@ -157,34 +164,34 @@ impl Worker {
         let (Some(probe), Some(running)) = (probe, &slot.running) else {
             return;
         };
-        let (node, ip, about) = (self.node.clone(), self.observed.ip, self.about());
-        let programs = running.live.programs.clone();
-        let (container, turn) = (running.live.container.clone(), slot.turn);
-        if node.heartbeat.holds_still(&self.id.uid) {
+        let (context, ip, about) = (self.context.clone(), self.observed.ip, self.about());
+        let (container, generation) = (running.live.clone(), slot.generation);
+        if context.heartbeat.is_suspended(&self.id.uid) {
             // A suspended container cannot respond, which is not a failure.
             let ok = None;
             return self.op(async move {
-                Done::Probed {
+                OperationResult::Probed {
                     index,
-                    turn,
+                    generation,
                     kind,
                     ok,
                 }
             });
         }
         self.op(async move {
-            let asked = Asked {
-                net: &node.net,
+            let target = Target {
+                net: &context.net,
                 ip,
                 container: &container,
-                programs: programs.as_deref(),
             };
-            let outcome = hooks::check(asked, &probe.check, probe.timeout).await;
+            let outcome = hooks::check(target, &probe.check, probe.timeout).await;
             let name = kind.name();
             let (ok, message) = match outcome {
                 Ok(()) => (Some(true), None),
-                Err(Bad::Failed(why)) => (Some(false), Some(format!("{name} probe failed: {why}"))),
-                Err(Bad::Errored(why)) => {
+                Err(ProbeError::Failed(why)) => {
+                    (Some(false), Some(format!("{name} probe failed: {why}")))
+                }
+                Err(ProbeError::Errored(why)) => {
                     let message =
                         format!("{name} probe errored and resulted in unknown state: {why}");
                     (None, Some(message))
@@ -192,14 +199,15 @@ impl Worker {
             };
             // Do not report a container that exited during the probe.
             if let Some(message) = message
-                && container.exit().is_none()
+                && container.application.exit().is_none()
             {
-                node.events
+                context
+                    .events
                     .event(&about, EventType::Warning, "Unhealthy", message);
             }
-            Done::Probed {
+            OperationResult::Probed {
                 index,
-                turn,
+                generation,
                 kind,
                 ok,
             }
@@ -211,25 +219,19 @@ impl Worker {
         let Some(running) = &self.slots[index].running else {
             return;
         };
-        let container = &running.live.container;
-        let outcome = container
-            .resize(
-                resources.memory_limit(),
-                resources.cpu_request(),
-                resources.cpu_limit(),
-            )
-            .map_err(|error| error.to_string());
+        let outcome = running.live.application.resize(resources.for_runtime());
+        let outcome = outcome.map_err(|error| error.to_string());
         if outcome.is_ok() {
             let name = &self.desire.containers[index].name;
             let message = format!("Container {name} has its new resources");
             self.event(EventType::Normal, "ResizeCompleted", message);
         }
-        let news = LifecycleEvent::Resized {
+        let event = LifecycleEvent::Resized {
             index,
             resources,
             outcome,
         };
-        self.op(async { Done::News(news) });
+        self.op(async { OperationResult::Event(event) });
     }
 
     fn stop(&mut self, index: usize, grace: Duration, why: StopReason) {
@@ -256,41 +258,41 @@ impl Worker {
                 format!("Stopping container {name}")
             }
         };
-        let programs = running.live.programs.clone();
-        let (container, listener) = (running.live.container.clone(), running.listener.clone());
+        let container = running.live.clone();
         self.event(EventType::Normal, "Killing", message);
         let hook = desired.handlers.pre_stop.clone();
-        let (node, ip, about) = (self.node.clone(), self.observed.ip, self.about());
+        let (context, ip, about) = (self.context.clone(), self.observed.ip, self.about());
         self.op(async move {
+            let application = &container.application;
             if grace.is_zero() {
-                container.kill();
-                return Done::Nothing;
+                application.kill();
+                return OperationResult::Nothing;
             }
             let began = Instant::now();
             let mut least = Duration::ZERO;
             if let Some(hook) = hook {
-                let asked = Asked {
-                    net: &node.net,
+                let target = Target {
+                    net: &context.net,
                     ip,
                     container: &container,
-                    programs: programs.as_deref(),
                 };
-                if let Err(why) = hooks::run(asked, &hook, grace).await {
+                if let Err(why) = hooks::run(target, &hook, grace).await {
                     let message = format!("PreStopHook failed: {why}");
-                    node.events
+                    context
+                        .events
                         .event(&about, EventType::Warning, "FailedPreStopHook", message);
                 }
                 least = AFTER_HOOK;
             }
             let left = || grace.saturating_sub(began.elapsed()).max(least);
-            if let Some((_, listener)) = &listener {
-                listener.drain(left()).await;
+            if application.listener().is_some() {
+                application.drain(left()).await;
             } else if let (StopReason::PodEnds, Some(ip)) = (why, ip) {
-                node.net.quiet(ip, left()).await;
+                context.net.quiet(ip, left()).await;
             }
             // The operation that waits for the container reports its exit.
-            container.stop(left()).await;
-            Done::Nothing
+            application.stop(left()).await;
+            OperationResult::Nothing
         });
     }
 }

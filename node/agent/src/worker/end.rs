@@ -1,19 +1,20 @@
 //! Ends a pod's worker, after the pod's deletion or at agent shutdown.
 
-use super::{LOG_CLOSE, Worker};
-use crate::disk::on_disk;
-use crate::node::Node;
-use crate::node::shutdown::DRAIN_MAX;
+use super::{Worker, WorkerContext};
+use crate::launch::LOG_CLOSE;
 use crate::pod::bound::BoundPod;
 use crate::pod::status::phase;
 use crate::status_writer::PodId;
 use crate::volumes;
 use euston_api::owners::controller_of;
 use euston_client::Api;
+use euston_runtime::disk::on_disk;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Preconditions};
 use std::time::{Duration, Instant};
 
+/// At shutdown, for requests in flight and for connections to become idle.
+pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(10);
 /// The last status has this long to arrive before the pod is deleted all the same.
 const LAST_STATUS: Duration = Duration::from_secs(10);
 /// A deleted pod whose name will be reused stays in the API for at least this long.
@@ -26,17 +27,20 @@ const TERMINATION_MIN: Duration = Duration::from_millis(500);
 impl Worker {
     /// Finishes a deleted pod that has terminated: reports its last status and removes it from the
     /// API.
-    pub(super) async fn bury(&mut self, gone: bool) {
+    pub(super) async fn finalize(&mut self, gone: bool) {
         if !gone {
-            self.report(self.node.now());
-            self.node.statuses.settled(&self.id.uid, LAST_STATUS).await;
+            self.report(self.context.clock.now());
+            self.context
+                .statuses
+                .settled(&self.id.uid, LAST_STATUS)
+                .await;
             if let Some(ending) = &self.observed.ending
                 && name_returns(&self.pod)
             {
-                let since = self.node.now().mono.saturating_sub(ending.since);
+                let since = self.context.clock.now().mono.saturating_sub(ending.since);
                 tokio::time::sleep(TERMINATION_MIN.saturating_sub(since)).await;
             }
-            delete(&self.node, &self.id).await;
+            delete(&self.context, &self.id).await;
         }
         // Most HTTP containers create no directory.
         if std::fs::symlink_metadata(&self.dir).is_ok() {
@@ -55,10 +59,7 @@ impl Worker {
             .iter_mut()
             .filter_map(|slot| slot.running.take())
             .map(|running| async move {
-                if let Some((_, listener)) = &running.listener {
-                    listener.drain(left()).await;
-                }
-                let _ = tokio::time::timeout(left(), running.live.container.stop(left())).await;
+                let _ = tokio::time::timeout(left(), running.live.application.stop(left())).await;
                 running.log.close(LOG_CLOSE).await;
             });
         futures::future::join_all(stops).await;
@@ -82,8 +83,8 @@ fn name_returns(pod: &BoundPod) -> bool {
 }
 
 /// Deletes a pod from the API without a grace period, if its UID still matches.
-pub(crate) async fn delete(node: &Node, id: &PodId) {
-    let api: Api<Pod> = Api::namespaced(node.config.client.clone(), &id.namespace);
+pub(crate) async fn delete(context: &WorkerContext, id: &PodId) {
+    let api: Api<Pod> = Api::namespaced(context.config.client.clone(), &id.namespace);
     let params = DeleteParams {
         grace_period_seconds: Some(0),
         preconditions: Some(Preconditions {
@@ -93,7 +94,7 @@ pub(crate) async fn delete(node: &Node, id: &PodId) {
         ..DeleteParams::default()
     };
     let mut wait = Duration::from_millis(200);
-    while !node.shutdown.is_cancelled() {
+    while !context.shutdown.is_cancelled() {
         match tokio::time::timeout(LAST_STATUS, api.delete(&id.name, &params)).await {
             Ok(Ok(_)) => return,
             Ok(Err(error))

@@ -1,55 +1,54 @@
 //! One task per pod: it applies events, lets [`plan`] decide, performs the actions, and reports.
 //!
-//! - [`spec`] handles new versions of the pod's spec; [`act`] performs actions; [`news`] turns
+//! - [`spec`] handles new versions of the pod's spec; [`act`] performs actions; [`results`] turns
 //!   their results into events.
-//! - [`start`] and [`launch`] start a container; [`termination_message`] reads its termination message;
-//!   [`confine`] applies the capability policy.
-//! - [`report`] publishes the pod's state; [`end`] cleans up; [`standby`] keeps a pod's server
-//!   after the pod.
+//! - [`confine`] stops containers when the capability policy changes.
+//! - [`report`] publishes the pod's state; [`end`] cleans up.
 
 mod act;
 mod confine;
 mod end;
-mod launch;
-mod news;
-mod program;
 mod report;
+mod results;
 mod spec;
-mod standby;
-mod start;
-mod termination_message;
 
-pub(crate) use end::delete;
-pub(crate) use standby::restore_standby;
+pub(crate) use end::{DRAIN_MAX, delete};
 
-use crate::heartbeat;
-use crate::logs::{self, writer::LogWriter};
-use crate::network::warm_standby::Address;
-use crate::node::Node;
+use crate::addresses::{PodAddresses, SharedAddress};
+use crate::allocations::Allocations;
+use crate::checkpoint_queue::CheckpointQueue;
+use crate::clock::Clock;
+use crate::config::AgentConfig;
+use crate::heartbeat::{self, HeartbeatClient};
+use crate::launch::{Launcher, Running};
+use crate::logs::writer::LogWriter;
+use crate::metrics::Counters;
 use crate::pod::bound::BoundPod;
-use crate::pod::conditions::Told;
-use crate::pod::desire::DesiredState;
+use crate::pod::conditions::ReportedCondition;
+use crate::pod::desired::DesiredState;
 use crate::pod::plan::plan;
 use crate::pod::recover::recover;
 use crate::pod::resources::Requests;
 use crate::pod::state::{EndCause, Ending, LifecycleEvent, Observed};
 use crate::pod::status::DEADLINE_MESSAGE;
-use crate::remote::live::Live;
-use crate::status_writer::PodId;
-use euston_client::{EventType, reference};
+use crate::status_writer::{PodId, StatusWriter};
+use crate::streams::live::LiveContainer;
+use crate::volumes::populate::VolumeManager;
+use euston_client::{EventRecorder, EventType, reference};
+use euston_network::PodNet;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::jiff::Timestamp;
-use news::Done;
+use results::OperationResult;
 use spec::{Deferred, Deletion};
-use start::Running;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 /// A pod that starts within this time is reported once, as running; a slower one is reported as
 /// being created first.
@@ -57,8 +56,23 @@ const FIRST_REPORT: Duration = Duration::from_millis(100);
 /// The first report's delay for a pod that ran under an earlier agent. Its status says that it
 /// runs, and it soon does again, so most such pods need one report instead of two.
 const BACK_REPORT: Duration = Duration::from_secs(1);
-/// Output that is not on disk after this time does not keep an exit from being reported.
-const LOG_CLOSE: Duration = Duration::from_secs(2);
+
+/// What the workers of a node share.
+pub(crate) struct WorkerContext {
+    pub(crate) config: Arc<AgentConfig>,
+    pub(crate) launcher: Arc<Launcher>,
+    pub(crate) net: Arc<PodNet>,
+    pub(crate) addresses: Arc<PodAddresses>,
+    pub(crate) volumes: Arc<VolumeManager>,
+    pub(crate) heartbeat: Arc<HeartbeatClient>,
+    pub(crate) allocations: Allocations,
+    pub(crate) statuses: StatusWriter,
+    pub(crate) events: EventRecorder,
+    pub(crate) checkpoint: Arc<CheckpointQueue>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) clock: Clock,
+    pub(crate) shutdown: CancellationToken,
+}
 
 /// A worker's input.
 #[derive(Clone)]
@@ -68,18 +82,18 @@ pub(crate) struct Input {
     /// The pod is deleted from the API.
     pub(crate) gone: bool,
     /// The node terminates the pod, for this cause and with this grace period.
-    pub(crate) told: Option<(EndCause, Duration)>,
+    pub(crate) termination: Option<(EndCause, Duration)>,
     /// The node is about to stop: the pod reports that it is not ready, and keeps running.
     pub(crate) node_stopping: bool,
 }
 
 /// The state that a worker publishes.
 #[derive(Clone, Default)]
-pub(crate) struct Shown {
+pub(crate) struct WorkerStatus {
     /// Of every container.
-    pub(crate) logs: Vec<ShownLog>,
+    pub(crate) logs: Vec<LogStatus>,
     /// The containers that run.
-    pub(crate) live: Vec<(String, Live)>,
+    pub(crate) live: Vec<(String, LiveContainer)>,
     /// The pod's address, while it has one.
     pub(crate) ip: Option<IpAddr>,
     /// When this node took the pod first.
@@ -92,7 +106,7 @@ pub(crate) struct Shown {
 
 /// The log of a container.
 #[derive(Clone)]
-pub(crate) struct ShownLog {
+pub(crate) struct LogStatus {
     pub(crate) container: String,
     /// The number of its present or last start.
     pub(crate) restart: i32,
@@ -107,17 +121,17 @@ pub(crate) struct ShownLog {
 struct Slot {
     running: Option<Running>,
     /// The start event, held back while its postStart hook runs.
-    begins: Option<LifecycleEvent>,
+    pending_start: Option<LifecycleEvent>,
     /// Why the agent is stopping it, for its last state.
     fault: Option<String>,
     /// The back-off for which an event has been recorded.
     noted: Option<Duration>,
     /// Numbers the container's starts, so that late results of a cancelled one are recognized.
-    turn: u32,
+    generation: u32,
 }
 
 struct Worker {
-    node: Arc<Node>,
+    context: Arc<WorkerContext>,
     id: PodId,
     pod: Arc<BoundPod>,
     desire: Arc<DesiredState>,
@@ -128,36 +142,36 @@ struct Worker {
     observed: Observed,
     before: Option<IpAddr>,
     /// The pod's address, if a warm standby may keep it.
-    address: Option<Arc<Address>>,
+    address: Option<Arc<SharedAddress>>,
     slots: Vec<Slot>,
-    ops: FuturesUnordered<BoxFuture<'static, Done>>,
+    ops: FuturesUnordered<BoxFuture<'static, OperationResult>>,
     /// A hash of the status that was reported last.
     reported: Option<u64>,
     /// Its conditions; before the first report, those that an earlier agent wrote.
-    conditions: Box<[Told]>,
+    conditions: Box<[ReportedCondition]>,
     hold_report: Option<Duration>,
     node_stopping: bool,
-    shown: watch::Sender<Shown>,
+    published: watch::Sender<WorkerStatus>,
 }
 
 /// Runs a pod until it is gone from the API, or the agent shuts down.
 pub(crate) async fn run(
-    node: Arc<Node>,
+    context: Arc<WorkerContext>,
     id: PodId,
     mut input: watch::Receiver<Input>,
-    shown: watch::Sender<Shown>,
+    published: watch::Sender<WorkerStatus>,
 ) {
     let pod = input.borrow_and_update().pod.clone();
-    let mut worker = Worker::new(node, id, pod, shown);
-    worker.show();
-    let shutdown = worker.node.shutdown.clone();
+    let mut worker = Worker::new(context, id, pod, published);
+    worker.publish();
+    let shutdown = worker.context.shutdown.clone();
     loop {
         let latest = input.borrow_and_update().clone();
-        let now = worker.node.now();
+        let now = worker.context.clock.now();
         if latest.gone {
             worker.observed.end(EndCause::Deleted, Duration::ZERO, now);
         }
-        if let Some((cause, grace)) = latest.told {
+        if let Some((cause, grace)) = latest.termination {
             worker.observed.end(cause, grace, now);
         }
         worker.node_stopping = latest.node_stopping;
@@ -167,21 +181,21 @@ pub(crate) async fn run(
         if worker.observed.released {
             // Only now, because waiters assume that the final status has been submitted.
             worker
-                .shown
-                .send_if_modified(|shown| !std::mem::replace(&mut shown.over, true));
+                .published
+                .send_if_modified(|published| !std::mem::replace(&mut published.over, true));
             let deleted = worker.pod.metadata.deletion_timestamp.is_some();
             if latest.gone || deleted {
-                Box::pin(worker.bury(latest.gone)).await;
+                Box::pin(worker.finalize(latest.gone)).await;
                 return;
             }
         }
-        let sleep = wake.map(|at| at.saturating_sub(worker.node.now().mono));
+        let sleep = wake.map(|at| at.saturating_sub(worker.context.clock.now().mono));
         tokio::select! {
             biased;
             // Rare paths are boxed to keep the task small: there are ten thousand, mostly idle.
             () = shutdown.cancelled() => return Box::pin(worker.leave()).await,
             changed = input.changed() => if changed.is_err() { return Box::pin(worker.leave()).await },
-            Some(done) = worker.ops.next(), if !worker.ops.is_empty() => Box::pin(worker.take(done)).await,
+            Some(result) = worker.ops.next(), if !worker.ops.is_empty() => Box::pin(worker.take_result(result)).await,
             () = tokio::time::sleep(sleep.unwrap_or_default()), if sleep.is_some() => {}
         }
     }
@@ -190,10 +204,15 @@ pub(crate) async fn run(
 impl Worker {
     /// Creates the worker for a new pod, or recovers one from an earlier agent. Separate from
     /// [`run`], whose future would keep these temporaries for the pod's lifetime.
-    fn new(node: Arc<Node>, id: PodId, pod: Arc<BoundPod>, shown: watch::Sender<Shown>) -> Self {
-        node.allocations.enter(&id.uid, Requests::of(pod.spec()));
+    fn new(
+        context: Arc<WorkerContext>,
+        id: PodId,
+        pod: Arc<BoundPod>,
+        published: watch::Sender<WorkerStatus>,
+    ) -> Self {
+        context.allocations.enter(&id.uid, Requests::of(pod.spec()));
         let desire = pod.desire();
-        let now = node.now();
+        let now = context.clock.now();
         let old = pod.take_status();
         let old = old.as_ref();
         let known = old.is_some_and(|old| {
@@ -201,16 +220,16 @@ impl Worker {
         });
         let conditions = old.and_then(|old| old.conditions.as_ref());
         let before = old.and_then(|old| old.pod_ip.as_deref());
-        heartbeat::follow(&node, &id, &pod);
+        heartbeat::follow(&context.heartbeat, &context.config, &id, &pod);
         let worker = Self {
             node_stopping: false,
-            dir: logs::pod_dir(&node.config.data_dir, &id.namespace, &id.name, &id.uid),
+            dir: crate::layout::pod_dir(&context.config.data_dir, &id.namespace, &id.name, &id.uid),
             before: before.and_then(|ip| ip.parse().ok()),
             address: None,
             conditions: conditions
                 .into_iter()
                 .flatten()
-                .filter_map(Told::of)
+                .filter_map(ReportedCondition::of)
                 .collect(),
             hold_report: Some(now.mono + if known { BACK_REPORT } else { FIRST_REPORT }),
             slots: desire.containers.iter().map(|_| Slot::default()).collect(),
@@ -222,11 +241,11 @@ impl Worker {
                 Some(old) if known => recover(&desire, old, now),
                 _ => Observed::new(&desire, now),
             },
-            node,
+            context,
             id,
             pod,
             desire,
-            shown,
+            published,
         };
         if let Some(old) = old {
             worker.save(old);
@@ -236,8 +255,8 @@ impl Worker {
 
     /// Plans and acts. Returns when to plan again.
     fn step(&mut self, gone: bool) -> Option<Duration> {
-        let now = self.node.now();
-        let asks_again = self.ask_again(now);
+        let now = self.context.clock.now();
+        let resize_retry = self.retry_resize(now);
         let desire = self.desire.clone();
         let was_ending = self.observed.ending.is_some();
         let plan = plan(&desire, &mut self.observed, now);
@@ -250,7 +269,10 @@ impl Worker {
         }
         self.note_waits(now);
         let report = if gone { None } else { self.report(now) };
-        [asks_again, plan.wake, report].into_iter().flatten().min()
+        [resize_retry, plan.wake, report]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// The pod, for an event.
@@ -258,15 +280,15 @@ impl Worker {
         reference(&*self.pod)
     }
 
-    fn op(&self, op: impl Future<Output = Done> + Send + 'static) {
+    fn op(&self, op: impl Future<Output = OperationResult> + Send + 'static) {
         self.ops.push(Box::pin(op));
     }
 }
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.node.allocations.leave(&self.id.uid);
-        self.node.heartbeat.forget(&self.id.uid);
-        self.node.volume_manager.leave(&self.id.uid);
+        self.context.allocations.leave(&self.id.uid);
+        self.context.heartbeat.forget(&self.id.uid);
+        self.context.volumes.forget(&self.id.uid);
     }
 }

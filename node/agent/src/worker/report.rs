@@ -1,14 +1,14 @@
-//! What a pod's worker tells others: its status, events, and where logs are.
+//! What a pod's worker publishes: its status, events and the locations of logs.
 
-use super::{ShownLog, Worker};
-use crate::checkpoint::Kind;
-use crate::network::warm_standby;
+use super::{LogStatus, Worker};
+use crate::checkpoint_queue::Kind;
 use crate::pod::Now;
 use crate::pod::bound::json_hash;
-use crate::pod::conditions::{READY, RESIZE_IN_PROGRESS, RESIZE_PENDING, Told};
+use crate::pod::conditions::{READY, RESIZE_IN_PROGRESS, RESIZE_PENDING, ReportedCondition};
 use crate::pod::recover::essentials;
 use crate::pod::state::{HoldReason, Stage};
 use crate::pod::status::{Surroundings, status, waits_for};
+use crate::standby;
 use euston_client::{EventType, ObjectKey};
 use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// How long a node trusts its own knowledge that a pod is ready. The API normally confirms it much
 /// sooner.
-const TOLD_WITHIN: Duration = Duration::from_secs(5);
+const READY_EARLY_MAX: Duration = Duration::from_secs(5);
 
 impl Worker {
     /// Reports each wait once, when it has just begun.
@@ -47,7 +47,7 @@ impl Worker {
     /// Sends the status if it changed; returns when a status that is held back is due.
     pub(super) fn report(&mut self, now: Now) -> Option<Duration> {
         let around = Surroundings {
-            host_ip: self.node.host_ip.clone(),
+            host_ip: self.context.config.address.to_string(),
             node_stopping: self.node_stopping,
             generation: self.pod.metadata.generation,
             conditions: self.known_conditions(),
@@ -87,46 +87,48 @@ impl Worker {
             .into_iter()
             .filter(gone)
             .collect();
-        let is_ready = |told: &[Told]| told.iter().any(|told| told.says(READY));
+        let is_ready = |condition: &[ReportedCondition]| {
+            condition.iter().any(|condition| condition.is_true(READY))
+        };
         let was_ready = is_ready(&self.conditions);
-        let told = status.conditions.iter().flatten();
-        self.conditions = told.filter_map(Told::of).collect();
+        let condition = status.conditions.iter().flatten();
+        self.conditions = condition.filter_map(ReportedCondition::of).collect();
         if !was_ready && is_ready(&self.conditions) && self.observed.ending.is_none() {
             self.serve_early();
         }
         self.save(&status);
-        self.node.statuses.submit(&self.id, status, gone);
+        self.context.statuses.submit(&self.id, status, gone);
         self.reported = Some(hash);
         None
     }
 
     /// Hands a status to the checkpoint.
     pub(super) fn save(&self, status: &PodStatus) {
-        if !self.node.config.checkpoint {
+        if !self.context.config.checkpoint {
             return;
         }
         let progress = euston_json::to_vec(&essentials(status)).ok().map(Arc::from);
-        let changed = self.shown.send_if_modified(|shown| {
-            std::mem::replace(&mut shown.progress, progress) != shown.progress
+        let changed = self.published.send_if_modified(|published| {
+            std::mem::replace(&mut published.progress, progress) != published.progress
         });
         if changed {
             let key = ObjectKey::of(&self.pod.metadata);
-            self.node.checkpoint.changed(Kind::Pod, key);
+            self.context.checkpoint.changed(Kind::Pod, key);
         }
     }
 
     /// Sends the requests that this node holds for such a pod to it immediately, before the API
     /// reports it ready.
     fn serve_early(&self) {
-        let set = warm_standby::replica_set(&self.id.namespace, self.pod.shared_metadata());
+        let set = standby::replica_set(&self.id.namespace, self.pod.shared_metadata());
         let (Some(set), Some(ip)) = (set, self.observed.ip) else {
             return;
         };
-        let taken = self.node.net.table().ready_early(&set, ip);
+        let taken = self.context.net.table().ready_early(&set, ip);
         if !taken.is_empty() {
-            let net = self.node.net.clone();
+            let net = self.context.net.clone();
             tokio::spawn(async move {
-                tokio::time::sleep(TOLD_WITHIN).await;
+                tokio::time::sleep(READY_EARLY_MAX).await;
                 net.table().forget_early(&taken, ip);
             });
         }
@@ -135,7 +137,10 @@ impl Worker {
     /// The conditions as they should be in the API by now: those that were reported last, and those of
     /// others (readiness gates) as they came from there.
     fn known_conditions(&self) -> Vec<PodCondition> {
-        let ours = self.conditions.iter().map(|told| told.condition());
+        let ours = self
+            .conditions
+            .iter()
+            .map(|condition| condition.condition());
         let mut known: Vec<_> = ours.collect();
         for theirs in self.pod.others_conditions() {
             if !known.iter().any(|ours| ours.type_ == theirs.type_) {
@@ -146,20 +151,20 @@ impl Worker {
     }
 
     pub(super) fn event(&self, type_: EventType, reason: &str, message: impl Into<String>) {
-        self.node
+        self.context
             .events
             .event(&self.about(), type_, reason, message);
     }
 
-    pub(super) fn show(&self) {
-        let now = self.node.now();
+    pub(super) fn publish(&self) {
+        let now = self.context.clock.now();
         let logs = self
             .desire
             .containers
             .iter()
             .zip(&self.observed.containers)
             .zip(&self.slots)
-            .map(|((desired, view), slot)| ShownLog {
+            .map(|((desired, view), slot)| LogStatus {
                 container: desired.name.clone(),
                 restart: view.restarts,
                 live: slot.running.as_ref().map(|running| running.log.clone()),
@@ -173,9 +178,9 @@ impl Worker {
             .zip(&self.slots)
             .filter_map(|(name, slot)| Some((name.clone(), slot.running.as_ref()?.live.clone())))
             .collect();
-        self.shown.send_modify(|shown| {
-            (shown.logs, shown.live) = (logs, live);
-            (shown.ip, shown.started) = (self.observed.ip, Some(self.observed.started));
+        self.published.send_modify(|published| {
+            (published.logs, published.live) = (logs, live);
+            (published.ip, published.started) = (self.observed.ip, Some(self.observed.started));
         });
     }
 }

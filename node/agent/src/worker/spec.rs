@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a deferred resize is retried, since other pods may have left.
-const ASK_AGAIN: Duration = Duration::from_secs(5);
+const RESIZE_RETRY: Duration = Duration::from_secs(5);
 
 /// A resize that is deferred or infeasible.
 pub(super) struct Deferred {
@@ -51,7 +51,7 @@ impl Deletion {
 impl Worker {
     /// Takes the pod as the API has it now.
     pub(super) fn take_pod(&mut self, pod: Arc<BoundPod>) {
-        let now = self.node.now();
+        let now = self.context.clock.now();
         if let Some(deletion) = Deletion::of(&pod.metadata)
             && self.deletion != Some(deletion)
         {
@@ -67,12 +67,15 @@ impl Worker {
         let is_older = revision_of(&pod.metadata) < revision_of(&self.pod.metadata);
         pod.drop_status();
         if !self.pod.is_alike(&pod) {
-            self.node
-                .volume_manager
-                .update(&self.node, &self.id.uid, &pod);
+            self.context.volumes.update(&self.id.uid, &pod);
         }
         if !Arc::ptr_eq(&self.pod, &pod) {
-            heartbeat::follow(&self.node, &self.id, &pod);
+            heartbeat::follow(
+                &self.context.heartbeat,
+                &self.context.config,
+                &self.id,
+                &pod,
+            );
         }
         self.pod = pod;
         if is_older || self.is_overruled() {
@@ -88,11 +91,11 @@ impl Worker {
     /// considers it ready.
     fn is_overruled(&self) -> bool {
         let mut ours = self.conditions.iter();
-        self.pod.is_missed() && ours.any(|told| told.says("Ready"))
+        self.pod.is_missed() && ours.any(|condition| condition.is_true("Ready"))
     }
 
     /// Asks again for resources that did not fit; returns when that is due next.
-    pub(super) fn ask_again(&mut self, now: Now) -> Option<Duration> {
+    pub(super) fn retry_resize(&mut self, now: Now) -> Option<Duration> {
         let until = self.deferred.as_ref()?.until?;
         if now.mono >= until {
             self.take_spec(now);
@@ -111,7 +114,7 @@ impl Worker {
         let before = self.deferred.take();
         if resized {
             match self
-                .node
+                .context
                 .allocations
                 .resize(&self.id.uid, Requests::of(self.pod.spec()))
             {
@@ -122,22 +125,22 @@ impl Worker {
                         "Pod resize started: the node has the resources",
                     );
                 }
-                Err(refusal) => {
+                Err(rejection) => {
                     let containers = &mut Arc::make_mut(&mut desire).containers;
                     for (old, new) in known.zip(containers) {
                         new.resources = old.resources.clone();
                     }
-                    let news = before
+                    let is_new = before
                         .as_ref()
-                        .is_none_or(|before| before.reason != refusal.reason);
-                    if news {
-                        let reason = format!("Resize{}", refusal.reason);
-                        self.event(EventType::Warning, &reason, refusal.message.clone());
+                        .is_none_or(|before| before.reason != rejection.reason);
+                    if is_new {
+                        let reason = format!("Resize{}", rejection.reason);
+                        self.event(EventType::Warning, &reason, rejection.message.clone());
                     }
                     self.deferred = Some(Deferred {
-                        reason: refusal.reason,
-                        message: refusal.message,
-                        until: refusal.may_change.then(|| now.mono + ASK_AGAIN),
+                        reason: rejection.reason,
+                        message: rejection.message,
+                        until: rejection.may_change.then(|| now.mono + RESIZE_RETRY),
                     });
                 }
             }
@@ -146,7 +149,7 @@ impl Worker {
         self.slots
             .resize_with(self.observed.containers.len(), Slot::default);
         self.desire = desire;
-        self.show();
+        self.publish();
     }
 }
 

@@ -6,12 +6,13 @@
 //! endpoint uses its endpoints on nodes that were down.
 
 use super::services::is_down;
+use crate::heartbeat::Offline;
 use crate::informers::Informers;
 use crate::network::transport::Transport;
-use crate::node::Node;
 use ahash::{AHashMap, AHashSet};
 use euston_client::{Informer, ObjectKey};
 use euston_heartbeat::{ProbeResult, agent_address, knock};
+use euston_network::PodNet;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Node as ApiNode;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
@@ -19,6 +20,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 
 /// An offline node probes this many peers per [`PROBE_EVERY`], in turn. Every node does so, which bounds the load on each.
 const PROBES_AT_ONCE: usize = 32;
@@ -36,7 +38,9 @@ enum Peer {
 }
 
 struct Endpoints {
-    node: Arc<Node>,
+    node_name: String,
+    net: Arc<PodNet>,
+    offline: Offline,
     transport: Arc<Transport>,
     slices: Informer<EndpointSlice>,
     nodes: Informer<ApiNode>,
@@ -47,12 +51,17 @@ struct Endpoints {
 
 /// Applies every change of a slice. The returned task makes the corrections while the node is offline.
 pub(crate) fn follow(
-    node: &Arc<Node>,
+    node_name: String,
+    net: Arc<PodNet>,
+    offline: Offline,
     transport: Arc<Transport>,
     informers: &Informers,
+    shutdown: CancellationToken,
 ) -> impl Future<Output = ()> + use<> {
     let endpoints = Arc::new(Endpoints {
-        node: node.clone(),
+        node_name,
+        net,
+        offline,
         transport,
         slices: informers.slices.clone(),
         nodes: informers.nodes.clone(),
@@ -68,17 +77,17 @@ pub(crate) fn follow(
     });
     async move {
         let outages = endpoints.follow_outages();
-        endpoints.node.shutdown.run_until_cancelled(outages).await;
+        shutdown.run_until_cancelled(outages).await;
     }
 }
 
 impl Endpoints {
     fn apply(&self, key: &ObjectKey) {
-        let (failures, table) = (self.failures.lock(), self.node.net.table());
+        let (failures, table) = (self.failures.lock(), self.net.table());
         let Some(slice) = self.slices.get_key(key) else {
             return table.remove_slice(&key.namespace, &key.name);
         };
-        if !self.node.heartbeat.offline().now() {
+        if !self.offline.now() {
             return table.apply_slice(&slice);
         }
         let peer = |name: &str| match self.was_down(name) {
@@ -100,7 +109,7 @@ impl Endpoints {
     }
 
     async fn follow_outages(&self) {
-        let mut offline = self.node.heartbeat.offline();
+        let mut offline = self.offline.clone();
         loop {
             offline.wait().await;
             self.apply_all();
@@ -110,7 +119,7 @@ impl Endpoints {
             }
             let probed = std::mem::take(&mut *self.failures.lock());
             for name in probed.keys() {
-                self.node.net.set_lost(name, self.was_down(name));
+                self.net.set_lost(name, self.was_down(name));
             }
             self.apply_all();
         }
@@ -123,7 +132,7 @@ impl Endpoints {
             .iter()
             .flat_map(|slice| slice.endpoints.iter().flatten());
         let mut names: AHashSet<_> = endpoints.filter_map(|one| one.node_name.as_ref()).collect();
-        names.remove(&self.node.config.node_name);
+        names.remove(&self.node_name);
         names.into_iter().cloned().collect()
     }
 
@@ -166,14 +175,14 @@ impl Endpoints {
             };
             (was, *count == FAILURES)
         };
-        self.node.net.set_lost(&name, is);
+        self.net.set_lost(&name, is);
         if is && !was {
             tracing::warn!(
                 node = name,
                 "a peer is unreachable; its endpoints are not used"
             );
             self.transport.lost(&name);
-            self.node.net.cut_off(&name);
+            self.net.cut_off(&name);
         }
         was != is
     }

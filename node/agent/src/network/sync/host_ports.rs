@@ -1,15 +1,14 @@
 //! Forwards ports of the node to its pods (`hostPort`).
 
-use crate::node::Node;
-use euston_network::HostPort;
+use euston_network::{HostPort, ServiceTable};
 use k8s_openapi::api::core::v1::Pod;
 use std::net::IpAddr;
 
 /// Routes a pod's host ports to it, until its address is released.
-pub(crate) fn open(node: &Node, pod: &Pod, ip: IpAddr) {
+pub(crate) fn open(table: &ServiceTable, pod: &Pod, ip: IpAddr) {
     let created = pod.metadata.creation_timestamp.as_ref();
     let created = created.map_or(0, |time| time.0.as_second());
-    node.net.table().open_host_ports(ip, created, &wanted(pod));
+    table.open_host_ports(ip, created, &wanted(pod));
 }
 
 fn wanted(pod: &Pod) -> Vec<HostPort> {

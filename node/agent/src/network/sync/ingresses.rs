@@ -1,8 +1,8 @@
 //! The Ingresses whose class the gateway serves.
 
 use super::certificates;
+use crate::configs::Configs;
 use crate::informers::Informers;
-use crate::node::Node;
 use euston_api::ingress;
 use euston_client::{ChangeBatch, Informer, ObjectKey};
 use euston_network::{Certificates, Routes};
@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 struct Follower {
-    node: Arc<Node>,
+    configs: Arc<Configs>,
     ingresses: Informer<Ingress>,
     classes: Informer<IngressClass>,
     routes: Arc<Routes>,
@@ -22,7 +22,7 @@ struct Follower {
 
 /// Follows them until the informers stop.
 pub(super) async fn follow(
-    node: Arc<Node>,
+    configs: Arc<Configs>,
     routes: Arc<Routes>,
     certificates: Arc<Certificates>,
     informers: Informers,
@@ -34,7 +34,7 @@ pub(super) async fn follow(
     let (classes, ingresses) = (informers.classes, informers.ingresses);
     let (mut changed, mut reclassed) = (ingresses.subscribe(), classes.subscribe());
     let mut follower = Follower {
-        node,
+        configs,
         ingresses,
         classes,
         routes,
@@ -95,7 +95,7 @@ impl Follower {
         }
         if !wanted.is_empty() {
             let following = certificates::Following::begin(
-                &self.node.configs,
+                &self.configs,
                 key.clone(),
                 wanted,
                 self.certificates.clone(),

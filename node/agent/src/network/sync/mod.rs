@@ -15,8 +15,8 @@ pub(crate) mod services;
 pub(crate) use policies::{follow_pods, identity};
 
 use crate::config::{AgentConfig, AgentError};
+use crate::configs::Configs;
 use crate::informers::Informers;
-use crate::node::Node;
 use euston_network::{Certificates, Gateway, GatewayConfig, PodNet, Routes};
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -61,11 +61,17 @@ impl NetworkSync {
     }
 
     /// Begins to follow the API.
-    pub(crate) fn follow(&self, node: &Arc<Node>, tasks: &mut JoinSet<()>, informers: &Informers) {
-        tasks.spawn(policies::follow(node.clone(), informers.clone()));
+    pub(crate) fn follow(
+        &self,
+        net: &Arc<PodNet>,
+        configs: &Arc<Configs>,
+        tasks: &mut JoinSet<()>,
+        informers: &Informers,
+    ) {
+        tasks.spawn(policies::follow(net.clone(), informers.clone()));
         let (routes, certificates) = (self.routes.clone(), self.certificates.clone());
         tasks.spawn(ingresses::follow(
-            node.clone(),
+            configs.clone(),
             routes,
             certificates,
             informers.clone(),

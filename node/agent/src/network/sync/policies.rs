@@ -1,9 +1,9 @@
 //! Applies NetworkPolicies, namespace labels and the identities of local pods to the pod network.
 
 use crate::informers::Informers;
-use crate::node::Node;
 use crate::pod::bound::BoundPod;
 use euston_client::Informer;
+use euston_network::PodNet;
 use euston_network::netpolicy::{NamedPort, PodIdentity, Protocol};
 use euston_network::traffic::Workload;
 use k8s_openapi::api::core::v1::Pod;
@@ -35,8 +35,7 @@ pub(crate) fn identity(pod: &Pod, ip: IpAddr) -> PodIdentity {
 }
 
 /// Tells the network when labels of this node's pods change.
-pub(crate) fn follow_pods(node: &Arc<Node>, pods: &Informer<BoundPod>) {
-    let net = node.net.clone();
+pub(crate) fn follow_pods(net: Arc<PodNet>, pods: &Informer<BoundPod>) {
     pods.on_change(move |delta| {
         let (Some(old), Some(new)) = (delta.old, delta.new) else {
             return;
@@ -62,9 +61,9 @@ pub(crate) fn follow_pods(node: &Arc<Node>, pods: &Informer<BoundPod>) {
 
 /// Follows policies and namespaces. The handlers run on the informers' tasks and only touch tables in
 /// memory.
-pub(super) async fn follow(node: Arc<Node>, informers: Informers) {
+pub(super) async fn follow(network: Arc<PodNet>, informers: Informers) {
     let (namespaces, policies) = (informers.namespaces, informers.policies);
-    let net = node.net.clone();
+    let net = network.clone();
     namespaces.on_change(move |delta| {
         let Some(name) = delta.latest().and_then(|one| one.metadata.name.as_deref()) else {
             return;
@@ -74,7 +73,7 @@ pub(super) async fn follow(node: Arc<Node>, informers: Informers) {
             .map(|one| one.metadata.labels.clone().unwrap_or_default());
         net.policies().set_namespace(name, labels);
     });
-    let net = node.net.clone();
+    let net = network.clone();
     policies.on_change(move |delta| {
         let Some(latest) = delta.latest() else { return };
         let meta = &latest.metadata;
@@ -89,6 +88,6 @@ pub(super) async fn follow(node: Arc<Node>, informers: Informers) {
         }
     });
     if namespaces.populated().await && policies.populated().await {
-        node.net.policies().set_known(true);
+        network.policies().set_known(true);
     }
 }

@@ -1,19 +1,32 @@
 //! Applies changes of Services and nodes to the pod network.
 
+use crate::addresses::PodAddresses;
+use crate::config::AgentConfig;
+use crate::health::Health;
+use crate::heartbeat::HeartbeatClient;
 use crate::informers::Informers;
 use crate::network::transport::Transport;
-use crate::node::Node;
 use crate::node::extended::allocatable_patch;
 use euston_api::labels::TOPOLOGY_ZONE;
 use euston_heartbeat::{ProbeResult, agent_address, announced_stop, knock};
-use euston_network::NodePortEvent;
+use euston_network::{NodePortEvent, PodNet, ServiceTable};
 use k8s_openapi::api::core::v1::Node as ApiNode;
 use std::sync::Arc;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
 
-/// The handlers run on the informers' tasks and only touch tables in memory.
-pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Informers) {
-    let table = node.net.table().clone();
+/// What a change of a Node updates.
+pub(crate) struct NodeSync {
+    pub(crate) config: Arc<AgentConfig>,
+    pub(crate) net: Arc<PodNet>,
+    pub(crate) transport: Arc<Transport>,
+    pub(crate) addresses: Arc<PodAddresses>,
+    pub(crate) heartbeat: Arc<HeartbeatClient>,
+    pub(crate) health: watch::Sender<Health>,
+}
+
+/// The handler runs on the informer's task and only touches tables in memory.
+pub(crate) fn follow_services(table: Arc<ServiceTable>, informers: &Informers) {
     informers
         .services
         .on_change(move |delta| match (delta.new, delta.old) {
@@ -26,7 +39,11 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Inf
             }
             (None, None) => {}
         });
-    let me = node.clone();
+}
+
+/// The handler runs on the informer's task and only touches tables in memory.
+pub(crate) fn follow_nodes(sync: NodeSync, informers: &Informers) {
+    let transport = sync.transport.clone();
     informers.nodes.on_change(move |delta| {
         let Some(name) = delta
             .latest()
@@ -36,23 +53,23 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Inf
         };
         match delta.new {
             Some(node) => {
-                if name == me.config.node_name {
-                    me.take_range(node);
+                if name == sync.config.node_name {
+                    sync.addresses.take_range(node);
                     let labels = node.metadata.labels.as_ref();
                     let zone = labels.and_then(|labels| labels.get(TOPOLOGY_ZONE));
-                    me.net.table().set_zone(zone.map(String::as_str));
-                    if me.heartbeat.is_on() && is_given_up(node)
+                    sync.net.table().set_zone(zone.map(String::as_str));
+                    if sync.heartbeat.is_on() && is_given_up(node)
                         || allocatable_patch(node).is_some()
-                        || crate::node::exclusive::other_address(&me.config, node).is_some()
+                        || crate::node::exclusive::other_address(&sync.config, node).is_some()
                     {
                         // Makes the agent write the status again.
-                        me.health.send_modify(|_| {});
+                        sync.health.send_modify(|_| {});
                     }
                 }
-                me.net.set_lost(name, is_down(node));
+                sync.net.set_lost(name, is_down(node));
                 let range = node.spec.as_ref().and_then(|spec| spec.pod_cidr.as_deref());
                 if let Some(Ok(range)) = range.map(str::parse) {
-                    me.net.set_node(name, range);
+                    sync.net.set_node(name, range);
                 }
                 let agent = agent_address(node);
                 let before = delta.old.and_then(|old| agent_address(old));
@@ -64,7 +81,7 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Inf
                     && is_given_up(node)
                     && !delta.old.is_some_and(|old| is_given_up(old))
                 {
-                    let (transport, net) = (transport.clone(), me.net.clone());
+                    let (transport, net) = (transport.clone(), sync.net.clone());
                     let name = name.to_owned();
                     tokio::spawn(async move {
                         if knock(agent).await != ProbeResult::Opened {
@@ -75,8 +92,8 @@ pub(crate) fn start(node: &Arc<Node>, transport: Arc<Transport>, informers: &Inf
                 }
             }
             None => {
-                me.net.remove_node(name);
-                me.net.set_lost(name, false);
+                sync.net.remove_node(name);
+                sync.net.set_lost(name, false);
                 transport.set(name, None);
             }
         }
@@ -97,11 +114,14 @@ pub(super) fn is_down(node: &ApiNode) -> bool {
 }
 
 /// Reports node ports that cannot be opened.
-pub(crate) async fn report_listeners(node: Arc<Node>, mut news: mpsc::Receiver<NodePortEvent>) {
+pub(crate) async fn report_listeners(
+    mut events: mpsc::Receiver<NodePortEvent>,
+    shutdown: CancellationToken,
+) {
     loop {
         let event = tokio::select! {
-            event = news.recv() => event,
-            () = node.shutdown.cancelled() => return,
+            event = events.recv() => event,
+            () = shutdown.cancelled() => return,
         };
         match event {
             None => return,

@@ -81,12 +81,12 @@ impl Directories {
     }
 
     /// `None` if the directory does not exist.
-    pub(super) fn is_empty(&self, handle: &str) -> io::Result<Option<bool>> {
+    pub(crate) fn is_empty(&self, handle: &str) -> io::Result<Option<bool>> {
         let found = if_present(fs::read_dir(self.path(handle)?))?;
         Ok(found.map(|mut entries| entries.next().is_none()))
     }
 
-    pub(super) fn create(&self, handle: &str) -> io::Result<()> {
+    pub(crate) fn create(&self, handle: &str) -> io::Result<()> {
         fs::create_dir_all(self.path(handle)?)?;
         self.sync()
     }
@@ -97,7 +97,7 @@ impl Directories {
     }
 
     /// Removes a volume. Its name disappears atomically.
-    pub(super) fn remove(&self, handle: &str) -> io::Result<()> {
+    pub(crate) fn remove(&self, handle: &str) -> io::Result<()> {
         let (dir, removed) = (self.path(handle)?, self.removed(handle));
         // Left by an earlier attempt.
         tree::remove(&removed)?;
@@ -111,13 +111,13 @@ impl Directories {
     }
 
     /// The directory for temporary files, on the volumes' disk.
-    pub(super) fn scratch(&self) -> io::Result<PathBuf> {
+    pub(crate) fn scratch(&self) -> io::Result<PathBuf> {
         let dir = self.root.join(UPLOADS);
         fs::create_dir_all(&dir).map(|()| dir)
     }
 
     /// Creates the empty directory of an upload, and removes abandoned ones.
-    pub(super) fn begin_upload(&self, id: &str) -> io::Result<PathBuf> {
+    pub(crate) fn begin_upload(&self, id: &str) -> io::Result<PathBuf> {
         let uploads = self.scratch()?;
         for entry in entries(&uploads)? {
             let modified = entry.metadata().and_then(|found| found.modified());
@@ -129,12 +129,12 @@ impl Directories {
         fs::create_dir(&dir).map(|()| dir)
     }
 
-    pub(super) fn abort_upload(&self, id: &str) -> io::Result<()> {
+    pub(crate) fn abort_upload(&self, id: &str) -> io::Result<()> {
         tree::remove(&self.root.join(UPLOADS).join(plain(id)?))
     }
 
     /// Makes an upload the content of a volume. Without `replace`, it fails for a volume that has files.
-    pub(super) fn commit(&self, id: &str, handle: &str, replace: bool) -> io::Result<()> {
+    pub(crate) fn commit(&self, id: &str, handle: &str, replace: bool) -> io::Result<()> {
         let (upload, dir) = (self.root.join(UPLOADS).join(plain(id)?), self.path(handle)?);
         let (replaced, removed) = (self.root.join(REPLACED), self.removed(id));
         let previous = replaced.join(handle);
@@ -181,7 +181,7 @@ impl Directories {
     }
 
     /// Records the volume to create for a directory that the API loses track of.
-    pub(super) fn record(&self, handle: &str, volume: &PersistentVolume) -> io::Result<()> {
+    pub(crate) fn record(&self, handle: &str, volume: &PersistentVolume) -> io::Result<()> {
         let (records, text) = (self.root.join(RECORDS), serde_json::to_vec(volume)?);
         let path = records.join(plain(handle)?);
         if fs::read(&path).is_ok_and(|present| present == text) {
@@ -194,13 +194,13 @@ impl Directories {
         file.persist(path).map(drop).map_err(|failed| failed.error)
     }
 
-    pub(super) fn forget(&self, handle: &str) -> io::Result<()> {
+    pub(crate) fn forget(&self, handle: &str) -> io::Result<()> {
         let path = self.root.join(RECORDS).join(plain(handle)?);
         if_present(fs::remove_file(path)).map(drop)
     }
 
     /// The records whose directories exist.
-    pub(super) fn records(&self) -> io::Result<Vec<PersistentVolume>> {
+    pub(crate) fn records(&self) -> io::Result<Vec<PersistentVolume>> {
         let mut found = Vec::new();
         for entry in entries(&self.root.join(RECORDS))? {
             if self.root.join(entry.file_name()).is_dir()

@@ -1,11 +1,12 @@
 //! Creating or checking a volume's directory before a pod mounts it.
 
 use super::Directories;
-use crate::disk::on_disk;
-use crate::node::Node;
+use crate::config::AgentConfig;
+use crate::pod::Now;
 use euston_api::local_path::{CREATED, NEW, STATE, TRANSFER, Transfer};
 use euston_api::volumes::{PROVISIONED_BY, annotation};
 use euston_client::errors;
+use euston_runtime::disk::on_disk;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::api::{Patch, PatchParams};
@@ -30,18 +31,19 @@ fn is_new(volume: &PersistentVolume, started: Timestamp) -> bool {
 /// # Errors
 /// A message for the pod's event, if the data is missing or is being transferred.
 pub(crate) async fn prepare(
-    node: &Node,
+    config: &AgentConfig,
+    now: Now,
     volume: &PersistentVolume,
     handle: &str,
     ephemeral: bool,
 ) -> Result<(), String> {
-    let (name, now) = (volume.name_any(), node.now());
+    let name = volume.name_any();
     if Transfer::of(volume).is_some_and(|transfer| transfer.expires > now.wall) {
         return Err(format!("the PV {name} is being imported or moved"));
     }
     let started = now.wall.checked_sub(now.mono).unwrap_or(now.wall);
     let may_create = ephemeral || is_new(volume, started);
-    let (directories, handle) = (Directories::new(&node.config.data_dir), handle.to_owned());
+    let (directories, handle) = (Directories::new(&config.data_dir), handle.to_owned());
     let path = directories.path(&handle).map_err(|e| e.to_string())?;
     let exists = on_disk(move || match directories.is_empty(&handle)? {
         None if may_create => directories.create(&handle).map(|()| true),
@@ -55,7 +57,7 @@ pub(crate) async fn prepare(
              import`. To start empty, annotate the PV with {STATE}={NEW}"
         ));
     }
-    let marked = mark_created(&node.config.client, volume).await;
+    let marked = mark_created(&config.client, volume).await;
     marked.map_err(|error| format!("cannot update the PV {name}: {error}"))
 }
 

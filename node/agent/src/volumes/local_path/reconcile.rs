@@ -4,7 +4,7 @@
 //! has no volume for, as after a restore of an older backup, gets a retained one.
 
 use super::{Directories, is_mounted_by, mount};
-use crate::node::Node;
+use crate::config::AgentConfig;
 use crate::pod::bound::BoundPod;
 use euston_api::labels::HOSTNAME;
 use euston_api::local_path::{Directory, Transfer, retained_copy};
@@ -17,6 +17,7 @@ use serde_json::json;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio_util::sync::CancellationToken;
 
 /// The queue's key for the search for directories without a volume. No volume has this name.
 const UNKNOWN_DIRECTORIES: &str = "(unknown directories)";
@@ -71,10 +72,14 @@ fn step(volume: &PersistentVolume, me: &str) -> Step {
 }
 
 /// Runs until shutdown.
-pub(crate) async fn keep(node: Arc<Node>, pods: Informer<BoundPod>) {
-    let client = node.config.client.clone();
-    let mine = Selection::labels(format!("{HOSTNAME}={}", node.config.node_name));
-    let volumes: Informer<PersistentVolume> = Informer::start(client, mine, node.shutdown.clone());
+pub(crate) async fn keep(
+    config: Arc<AgentConfig>,
+    pods: Informer<BoundPod>,
+    shutdown: CancellationToken,
+) {
+    let client = config.client.clone();
+    let mine = Selection::labels(format!("{HOSTNAME}={}", config.node_name));
+    let volumes: Informer<PersistentVolume> = Informer::start(client, mine, shutdown.clone());
     let queue: WorkQueue<ObjectKey> = WorkQueue::default();
     volumes.on_change({
         let queue = queue.clone();
@@ -85,13 +90,12 @@ pub(crate) async fn keep(node: Arc<Node>, pods: Informer<BoundPod>) {
             _ => queue.add(ObjectKey::cluster(UNKNOWN_DIRECTORIES)),
         }
     });
-    let shutdown = node.shutdown.clone();
     if shutdown.run_until_cancelled(volumes.synced()).await != Some(true) {
         return;
     }
     queue.add(ObjectKey::cluster(UNKNOWN_DIRECTORIES));
     let reconciler = Arc::new(Reconciler {
-        node,
+        config,
         volumes,
         pods,
     });
@@ -103,7 +107,7 @@ pub(crate) async fn keep(node: Arc<Node>, pods: Informer<BoundPod>) {
 }
 
 struct Reconciler {
-    node: Arc<Node>,
+    config: Arc<AgentConfig>,
     volumes: Informer<PersistentVolume>,
     pods: Informer<BoundPod>,
 }
@@ -113,7 +117,7 @@ impl Reconciler {
         if &*key.name == UNKNOWN_DIRECTORIES {
             return self.retain_unknown().await.map(|()| Next::Done);
         }
-        let me = &self.node.config.node_name;
+        let me = &self.config.node_name;
         let Some(volume) = self.volumes.get_key(key) else {
             return Ok(Next::Done);
         };
@@ -128,14 +132,14 @@ impl Reconciler {
     }
 
     fn api(&self) -> Api<PersistentVolume> {
-        Api::all(self.node.config.client.clone())
+        Api::all(self.config.client.clone())
     }
 
     async fn on_disk<T: Send + 'static>(
         &self,
         work: impl FnOnce(Directories) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
-        let directories = Directories::new(&self.node.config.data_dir);
+        let directories = Directories::new(&self.config.data_dir);
         let done = tokio::task::spawn_blocking(move || work(directories)).await;
         done.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
     }
@@ -161,7 +165,7 @@ impl Reconciler {
         if !exists.await? {
             return Ok(());
         }
-        match mount::mark_created(&self.node.config.client, volume).await {
+        match mount::mark_created(&self.config.client, volume).await {
             Err(error) if !errors::is_not_found(&error) => Err(error.to_string()),
             _ => Ok(()),
         }
@@ -173,7 +177,7 @@ impl Reconciler {
         let known: ahash::AHashSet<String> = known.map(|one| one.handle).collect();
         for copy in self.on_disk(|all| all.records()).await? {
             let is_unknown = Directory::of(&copy).is_some_and(|one| {
-                one.node == self.node.config.node_name && !known.contains(&one.handle)
+                one.node == self.config.node_name && !known.contains(&one.handle)
             });
             if !is_unknown {
                 continue;
@@ -200,7 +204,7 @@ impl Reconciler {
         directory: Directory,
         with_data: bool,
     ) -> Result<Next, String> {
-        let data_dir = &self.node.config.data_dir;
+        let data_dir = &self.config.data_dir;
         let path = Directories::new(data_dir).path(&directory.handle);
         if let Ok(path) = path
             && self.references(&directory) <= 1

@@ -2,17 +2,15 @@
 //!
 //! One task serves all pods: a task per pod, with its subscriptions and timer, would dominate an idle pod's memory.
 
-use super::{Part, write, write_now};
+use super::{Part, VolumeSources, write, write_now};
 use crate::configs::Watched;
-use crate::disk::on_disk;
-use crate::logs;
-use crate::node::Node;
 use crate::pod::Now;
 use crate::pod::bound::BoundPod;
 use crate::volumes;
 use crate::volumes::tokens;
 use ahash::AHashMap;
-use euston_client::{EventType, reference};
+use euston_client::{EventRecorder, EventType, reference};
+use euston_runtime::disk::on_disk;
 use euston_sandbox::LazyPopulator;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -24,6 +22,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 /// The delay before writing changed files, which coalesces bursts of changes.
 const REFRESH_PAUSE: Duration = Duration::from_millis(500);
@@ -60,9 +59,9 @@ impl Source for Arc<Watched> {
 }
 
 /// A pod's uid, and one group of its volumes.
-type Which = (Arc<str>, Part);
+type VolumeKey = (Arc<str>, Part);
 
-struct Kept<S> {
+struct Tracked<S> {
     pod: Arc<BoundPod>,
     ip: IpAddr,
     sources: Box<[S]>,
@@ -77,40 +76,42 @@ struct Kept<S> {
 /// The state of volumes that a caller needs now.
 #[derive(Debug, PartialEq, Eq)]
 enum Claim {
-    There,
+    Written,
     /// The caller must write them.
-    Yours,
+    Acquired,
     /// Another task is writing them.
-    Taken,
+    InProgress,
     /// Another task's attempt failed.
     Failed(Arc<str>),
     /// Their pod has ended.
     Gone,
 }
 
-impl<S: Source> Kept<S> {
+impl<S: Source> Tracked<S> {
     fn version(&self) -> u64 {
         let versions = self.sources.iter().map(Source::version);
         versions.fold(0, u64::wrapping_add)
     }
 }
 
-struct Book<S>(AHashMap<Which, Kept<S>>);
+struct Tracker<S>(AHashMap<VolumeKey, Tracked<S>>);
 
-impl<S: Source> Book<S> {
+impl<S: Source> Tracker<S> {
     /// The volumes to write now, and when to check again.
-    fn look(&mut self, now: Instant) -> (Vec<Which>, Instant) {
+    fn take_due(&mut self, now: Instant) -> (Vec<VolumeKey>, Instant) {
         let (mut work, mut next) = (Vec::new(), now + LOOK_EVERY);
-        for (which, kept) in &mut self.0 {
-            let version = kept.version();
-            let Some(due) = &mut kept.due else { continue };
-            if version != kept.seen {
-                kept.seen = version;
+        for (key, tracked) in &mut self.0 {
+            let version = tracked.version();
+            let Some(due) = &mut tracked.due else {
+                continue;
+            };
+            if version != tracked.seen {
+                tracked.seen = version;
                 *due = (now + REFRESH_PAUSE).min(*due);
             }
             if *due <= now {
-                kept.due = None;
-                work.push(which.clone());
+                tracked.due = None;
+                work.push(key.clone());
             } else {
                 next = next.min(*due);
             }
@@ -120,28 +121,25 @@ impl<S: Source> Book<S> {
 
     /// Makes all token volumes due, because their validity depends on the clock.
     fn clock_was_set(&mut self, now: Instant) {
-        let tokens = self
-            .0
-            .iter_mut()
-            .filter(|(which, _)| which.1 == Part::Tokens);
-        for due in tokens.filter_map(|(_, kept)| kept.due.as_mut()) {
+        let tokens = self.0.iter_mut().filter(|(key, _)| key.1 == Part::Tokens);
+        for due in tokens.filter_map(|(_, tracked)| tracked.due.as_mut()) {
             *due = now;
         }
     }
 
     /// Claims volumes that are needed now. `waited` is whether the caller has waited for another
     /// task's attempt.
-    fn claim(&mut self, which: &Which, waited: bool) -> Claim {
-        let Some(kept) = self.0.get_mut(which) else {
+    fn claim(&mut self, key: &VolumeKey, waited: bool) -> Claim {
+        let Some(tracked) = self.0.get_mut(key) else {
             return Claim::Gone;
         };
-        match (&kept.missing, kept.due) {
-            (None, _) => Claim::There,
-            (Some(_), None) => Claim::Taken,
+        match (&tracked.missing, tracked.due) {
+            (None, _) => Claim::Written,
+            (Some(_), None) => Claim::InProgress,
             (Some(why), Some(_)) if waited && !why.is_empty() => Claim::Failed(why.clone()),
             (Some(_), Some(_)) => {
-                kept.due = None;
-                Claim::Yours
+                tracked.due = None;
+                Claim::Acquired
             }
         }
     }
@@ -150,57 +148,64 @@ impl<S: Source> Book<S> {
     /// changed meanwhile; `None` if the volumes are no longer tracked.
     fn written(
         &mut self,
-        which: &Which,
+        key: &VolumeKey,
         outcome: Result<(), &str>,
         again: Instant,
     ) -> Option<bool> {
-        let kept = self.0.get_mut(which)?;
-        kept.due = Some(again);
+        let tracked = self.0.get_mut(key)?;
+        tracked.due = Some(again);
         match outcome {
-            Ok(()) => kept.missing = None,
+            Ok(()) => tracked.missing = None,
             // Existing files stay valid for a while.
-            Err(why) => kept.missing = kept.missing.take().map(|_| why.into()),
+            Err(why) => tracked.missing = tracked.missing.take().map(|_| why.into()),
         }
-        Some(kept.version() != kept.seen)
+        Some(tracked.version() != tracked.seen)
     }
 }
 
 /// The volumes of a node that are kept current.
 pub(crate) struct VolumeManager {
-    book: Mutex<Book<Arc<Watched>>>,
+    pub(crate) sources: VolumeSources,
+    events: EventRecorder,
+    shutdown: CancellationToken,
+    tracker: Mutex<Tracker<Arc<Watched>>>,
     /// Notified after each write attempt.
     tried: Notify,
     /// Those that containers have started without, each once.
-    later: Mutex<Vec<Which>>,
+    later: Mutex<Vec<VolumeKey>>,
     begun: Notify,
 }
 
-impl Default for VolumeManager {
-    fn default() -> Self {
+impl VolumeManager {
+    pub(crate) fn new(
+        sources: VolumeSources,
+        events: EventRecorder,
+        shutdown: CancellationToken,
+    ) -> Self {
         Self {
-            book: Mutex::new(Book(AHashMap::new())),
+            sources,
+            events,
+            shutdown,
+            tracker: Mutex::new(Tracker(AHashMap::new())),
             tried: Notify::new(),
             later: Mutex::default(),
             begun: Notify::new(),
         }
     }
-}
 
-impl VolumeManager {
-    /// Tracks volumes that can change, unless they are already tracked. `there` is whether they
-    /// have just been written; otherwise they are written on demand ([`VolumeManager::there`]).
+    /// Tracks volumes that can change, unless they are already tracked. `written` is whether they
+    /// have just been written; otherwise they are written on demand ([`VolumeManager::ensure_written`]).
     /// Returns whether there are any.
-    pub(crate) fn keep(
+    pub(crate) fn track(
         &self,
-        node: &Node,
         uid: &Arc<str>,
         pod: &Arc<BoundPod>,
         ip: IpAddr,
         part: Part,
-        there: bool,
+        written: bool,
     ) -> bool {
-        let which = (uid.clone(), part);
-        if self.book.lock().0.contains_key(&which) {
+        let key = (uid.clone(), part);
+        if self.tracker.lock().0.contains_key(&key) {
             return true;
         }
         let generated = part.of(pod.spec()).into_iter().filter(|volume| {
@@ -215,16 +220,16 @@ impl VolumeManager {
         }
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let keys = volumes::needs(namespace, generated).into_iter();
-        let mut kept = Kept {
+        let mut tracked = Tracked {
             pod: pod.clone(),
             ip,
-            sources: keys.map(|key| node.configs.watch(&key)).collect(),
+            sources: keys.map(|key| self.sources.configs.watch(&key)).collect(),
             seen: 0,
             due: Some(Instant::now() + SECOND_LOOK.mul_f64(rand::random())),
-            missing: (!there).then(Arc::default),
+            missing: (!written).then(Arc::default),
         };
-        kept.seen = kept.version();
-        self.book.lock().0.entry(which).or_insert(kept);
+        tracked.seen = tracked.version();
+        self.tracker.lock().0.entry(key).or_insert(tracked);
         true
     }
 
@@ -233,16 +238,16 @@ impl VolumeManager {
     ///
     /// # Errors
     /// A message about what is missing.
-    pub(crate) async fn there(&self, node: &Node, which: &Which) -> Result<(), String> {
+    pub(crate) async fn ensure_written(&self, key: &VolumeKey) -> Result<(), String> {
         let mut waited = false;
         loop {
             let mut tried = pin!(self.tried.notified());
             tried.as_mut().enable();
-            let claim = self.book.lock().claim(which, waited);
+            let claim = self.tracker.lock().claim(key, waited);
             match claim {
-                Claim::There => return Ok(()),
-                Claim::Yours => return write_kept(node, which).await,
-                Claim::Taken => tried.await,
+                Claim::Written => return Ok(()),
+                Claim::Acquired => return write_tracked(self, key).await,
+                Claim::InProgress => tried.await,
                 Claim::Failed(why) => return Err(why.to_string()),
                 Claim::Gone => return Err("the pod has terminated".to_owned()),
             }
@@ -251,27 +256,27 @@ impl VolumeManager {
     }
 
     /// Handles a new version of a pod, whose fields may appear in files.
-    pub(crate) fn update(&self, node: &Node, uid: &Arc<str>, pod: &Arc<BoundPod>) {
-        let mut book = self.book.lock();
+    pub(crate) fn update(&self, uid: &Arc<str>, pod: &Arc<BoundPod>) {
+        let mut tracker = self.tracker.lock();
         for part in Part::ALL {
-            if let Some(kept) = book.0.get_mut(&(uid.clone(), part))
-                && !kept.pod.is_alike(pod)
+            if let Some(tracked) = tracker.0.get_mut(&(uid.clone(), part))
+                && !tracked.pod.is_alike(pod)
             {
-                kept.pod = pod.clone();
+                tracked.pod = pod.clone();
                 // As if one of its sources had changed.
-                kept.seen = kept.seen.wrapping_sub(1);
-                node.configs.changed.notify_one();
+                tracked.seen = tracked.seen.wrapping_sub(1);
+                self.sources.configs.changed.notify_one();
             }
         }
     }
 
     /// Forgets a pod.
-    pub(crate) fn leave(&self, uid: &Arc<str>) {
-        let mut book = self.book.lock();
+    pub(crate) fn forget(&self, uid: &Arc<str>) {
+        let mut tracker = self.tracker.lock();
         for part in Part::ALL {
-            book.0.remove(&(uid.clone(), part));
+            tracker.0.remove(&(uid.clone(), part));
         }
-        drop(book);
+        drop(tracker);
         // Wake the tasks that wait for this pod's volumes.
         self.tried.notify_waiters();
     }
@@ -284,68 +289,68 @@ fn lead(now: Now) -> i64 {
 }
 
 /// Keeps volumes current until the agent shuts down.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(manager: Arc<VolumeManager>) {
     let after_starts = async {
         loop {
-            node.volume_manager.begun.notified().await;
+            manager.begun.notified().await;
             tokio::time::sleep(AFTER_START).await;
-            let later = std::mem::take(&mut *node.volume_manager.later.lock());
-            let node = &node;
+            let later = std::mem::take(&mut *manager.later.lock());
+            let manager = &manager;
             // A failure is reported in an event, and retried when it is due or a request arrives.
-            let write = |which| async move { drop(node.volume_manager.there(node, &which).await) };
+            let write = |key| async move { drop(manager.ensure_written(&key).await) };
             let writes = futures::stream::iter(later);
             writes.for_each_concurrent(AFTER_START_AT_ONCE, write).await;
         }
     };
     let upkeep = async {
-        let mut clock = lead(node.now());
+        let mut clock = lead(manager.sources.clock.now());
         loop {
             let (work, next) = {
-                let (mut book, now) = (node.volume_manager.book.lock(), Instant::now());
-                let clock_now = lead(node.now());
+                let (mut tracker, now) = (manager.tracker.lock(), Instant::now());
+                let clock_now = lead(manager.sources.clock.now());
                 if clock_now.abs_diff(clock) > CLOCK_SET {
                     tracing::warn!(
                         seconds = clock_now - clock,
                         "the system clock changed; renewing pod tokens where needed"
                     );
                     clock = clock_now;
-                    book.clock_was_set(now);
+                    tracker.clock_was_set(now);
                 }
-                book.look(now)
+                tracker.take_due(now)
             };
             let writes = futures::stream::iter(work);
-            let node = &node;
-            let write = |which| async move { drop(write_kept(node, &which).await) };
+            let manager = &manager;
+            let write = |key| async move { drop(write_tracked(manager, &key).await) };
             writes.for_each_concurrent(AT_ONCE, write).await;
             tokio::select! {
-                () = node.configs.changed.notified() => {}
+                () = manager.sources.configs.changed.notified() => {}
                 () = tokio::time::sleep_until(next.into()) => {}
             }
         }
     };
     let work = async { tokio::join!(after_starts, upkeep) };
-    node.shutdown.run_until_cancelled(work).await;
+    manager.shutdown.run_until_cancelled(work).await;
 }
 
 /// Writes volumes for the first time, or again. An object that is gone leaves the files as they are, as the kubelet does.
-async fn write_kept(node: &Node, which: &Which) -> Result<(), String> {
-    let kept = {
-        let book = node.volume_manager.book.lock();
-        let kept = book.0.get(which);
-        kept.map(|kept| (kept.pod.clone(), kept.ip, kept.missing.is_some()))
+async fn write_tracked(manager: &VolumeManager, key: &VolumeKey) -> Result<(), String> {
+    let tracked = {
+        let tracker = manager.tracker.lock();
+        let tracked = tracker.0.get(key);
+        tracked.map(|tracked| (tracked.pod.clone(), tracked.ip, tracked.missing.is_some()))
     };
-    let Some((pod, ip, first)) = kept else {
+    let Some((pod, ip, first)) = tracked else {
         return Err("the pod has terminated".to_owned());
     };
     let pod = pod.whole();
     let text = |text: &Option<String>| text.clone().unwrap_or_default();
     let (namespace, name) = (text(&pod.metadata.namespace), text(&pod.metadata.name));
-    let dir = logs::pod_dir(&node.config.data_dir, &namespace, &name, &which.0);
+    let dir = crate::layout::pod_dir(&manager.sources.config.data_dir, &namespace, &name, &key.0);
     let write = async {
         if first {
-            return write(node, &pod, &dir, ip, which.1).await;
+            return write(&manager.sources, &pod, &dir, ip, key.1).await;
         }
-        write_now(node, &pod, &dir, Some(ip), which.1, &mut None).await
+        write_now(&manager.sources, &pod, &dir, Some(ip), key.1, &mut None).await
     };
     let written = tokio::time::timeout(WRITE_MAX, write).await;
     let late = |_| Err(format!("they were not written within {WRITE_MAX:?}"));
@@ -354,7 +359,8 @@ async fn write_kept(node: &Node, which: &Which) -> Result<(), String> {
         tracing::debug!(%name, %namespace, %error, "cannot write a pod's volumes; keeping their current contents");
         if first {
             let (about, message) = (reference(&pod), error.clone());
-            node.events
+            manager
+                .events
                 .event(&about, EventType::Warning, "FailedMount", message);
         }
     }
@@ -365,65 +371,60 @@ async fn write_kept(node: &Node, which: &Which) -> Result<(), String> {
     };
     let outcome = written.as_ref().map(|_| ()).map_err(String::as_str);
     let again = Instant::now() + due;
-    let changed = node
-        .volume_manager
-        .book
-        .lock()
-        .written(which, outcome, again);
-    node.volume_manager.tried.notify_waiters();
+    let changed = manager.tracker.lock().written(key, outcome, again);
+    manager.tried.notify_waiters();
     match changed {
-        Some(true) => node.configs.changed.notify_one(),
+        Some(true) => manager.sources.configs.changed.notify_one(),
         Some(false) => {}
         // The pod has terminated, and this write may have recreated its directory, so remove it
         // again. Nothing is removed at shutdown.
-        None if node.shutdown.is_cancelled() => {}
+        None if manager.shutdown.is_cancelled() => {}
         None => drop(on_disk(move || volumes::remove_pod(&dir)).await),
     }
     written.map(|_| ())
 }
 
 /// The token volumes of a pod whose container starts without them.
-pub(crate) struct Awaited {
-    /// Weak, because the node owns the container that holds this.
-    node: Weak<Node>,
+pub(crate) struct DeferredTokens {
+    /// Weak, because a guest must not keep the agent's state alive.
+    manager: Weak<VolumeManager>,
     uid: Arc<str>,
     /// The node's runtime. Guests wait on their own threads.
     runtime: Handle,
-    there: AtomicBool,
+    written: AtomicBool,
     /// When a wait last failed.
     missed: Mutex<Option<Instant>>,
 }
 
-impl Awaited {
+impl DeferredTokens {
     /// The volumes must already be tracked. Must be called on the node's runtime.
-    pub(crate) fn new(node: &Arc<Node>, uid: &Arc<str>) -> Self {
-        node.volume_manager
-            .later
-            .lock()
-            .push((uid.clone(), Part::Tokens));
-        node.volume_manager.begun.notify_one();
+    pub(crate) fn new(manager: &Arc<VolumeManager>, uid: &Arc<str>) -> Self {
+        manager.later.lock().push((uid.clone(), Part::Tokens));
+        manager.begun.notify_one();
         Self {
-            node: Arc::downgrade(node),
+            manager: Arc::downgrade(manager),
             uid: uid.clone(),
             runtime: Handle::current(),
-            there: AtomicBool::new(false),
+            written: AtomicBool::new(false),
             missed: Mutex::default(),
         }
     }
 }
 
-impl LazyPopulator for Awaited {
+impl LazyPopulator for DeferredTokens {
     fn fill(&self) -> Option<BoxFuture<'_, Result<(), String>>> {
         let missed = *self.missed.lock();
         let lately = missed.is_some_and(|at| at.elapsed() < tokens::RETRY);
-        if self.there.load(Ordering::Relaxed) || lately {
+        if self.written.load(Ordering::Relaxed) || lately {
             return None;
         }
-        let (node, which) = (self.node.clone(), (self.uid.clone(), Part::Tokens));
+        let (manager, key) = (self.manager.clone(), (self.uid.clone(), Part::Tokens));
         // A separate task, so that cancelling the first request does not affect other waiters.
         let written = self.runtime.spawn(async move {
-            let node = node.upgrade().ok_or("the node's agent is shutting down")?;
-            node.volume_manager.there(&node, &which).await
+            let manager = manager
+                .upgrade()
+                .ok_or("the node's agent is shutting down")?;
+            manager.ensure_written(&key).await
         });
         Some(Box::pin(async move {
             let outcome = match tokio::time::timeout(PATIENCE, written).await {
@@ -432,7 +433,7 @@ impl LazyPopulator for Awaited {
                 Err(_) => Err(format!("not written within {PATIENCE:?}")),
             };
             match &outcome {
-                Ok(()) => self.there.store(true, Ordering::Relaxed),
+                Ok(()) => self.written.store(true, Ordering::Relaxed),
                 Err(_) => *self.missed.lock() = Some(Instant::now()),
             }
             outcome
@@ -458,7 +459,7 @@ mod tests {
         let pod: BoundPod = serde_json::from_value(json!({"metadata": {}})).unwrap();
         let began = Instant::now();
         let at = |ms: u64| began + Duration::from_millis(ms);
-        let kept = Kept {
+        let tracked = Tracked {
             pod: Arc::new(pod),
             ip: [10, 0, 0, 1].into(),
             sources: [source.clone()].into(),
@@ -466,39 +467,39 @@ mod tests {
             due: Some(at(10_000)),
             missing: None,
         };
-        let which: Which = ("u1".into(), Part::Others);
-        let mut book = Book([(which.clone(), kept)].into_iter().collect());
+        let key: VolumeKey = ("u1".into(), Part::Others);
+        let mut tracker = Tracker([(key.clone(), tracked)].into_iter().collect());
         let change = || source.fetch_add(1, Ordering::Relaxed);
-        let check = |book: &mut Book<Arc<AtomicU64>>, now: u64, works: bool, next: u64| {
-            let (work, then) = book.look(at(now));
+        let check = |tracker: &mut Tracker<Arc<AtomicU64>>, now: u64, works: bool, next: u64| {
+            let (work, then) = tracker.take_due(at(now));
             assert_eq!((!work.is_empty(), then), (works, at(next)), "at {now} ms");
         };
-        check(&mut book, 0, false, 10_000);
+        check(&mut tracker, 0, false, 10_000);
         change();
-        check(&mut book, 1_000, false, 1_500);
+        check(&mut tracker, 1_000, false, 1_500);
         // Further changes in a burst do not postpone the write.
         change();
-        check(&mut book, 1_400, false, 1_500);
-        check(&mut book, 1_500, true, 61_500);
+        check(&mut tracker, 1_400, false, 1_500);
+        check(&mut tracker, 1_500, true, 61_500);
         // No concurrent writes, and a change during a write is not lost.
         change();
-        check(&mut book, 1_600, false, 61_600);
-        assert_eq!(book.written(&which, Ok(()), at(90_000)), Some(true));
-        check(&mut book, 2_000, false, 2_500);
-        check(&mut book, 2_500, true, 62_500);
-        assert_eq!(book.written(&which, Ok(()), at(90_000)), Some(false));
-        check(&mut book, 3_000, false, 63_000);
-        check(&mut book, 63_000, false, 90_000);
-        check(&mut book, 90_000, true, 150_000);
-        book.0.clear();
-        assert_eq!(book.written(&which, Ok(()), at(99_000)), None);
+        check(&mut tracker, 1_600, false, 61_600);
+        assert_eq!(tracker.written(&key, Ok(()), at(90_000)), Some(true));
+        check(&mut tracker, 2_000, false, 2_500);
+        check(&mut tracker, 2_500, true, 62_500);
+        assert_eq!(tracker.written(&key, Ok(()), at(90_000)), Some(false));
+        check(&mut tracker, 3_000, false, 63_000);
+        check(&mut tracker, 63_000, false, 90_000);
+        check(&mut tracker, 90_000, true, 150_000);
+        tracker.0.clear();
+        assert_eq!(tracker.written(&key, Ok(()), at(99_000)), None);
     }
 
     #[test]
     fn one_writes_volumes_for_all_who_wait_for_them() {
         let pod: BoundPod = serde_json::from_value(json!({"metadata": {}})).unwrap();
         let now = Instant::now();
-        let kept = Kept::<Arc<AtomicU64>> {
+        let tracked = Tracked::<Arc<AtomicU64>> {
             pod: Arc::new(pod),
             ip: [10, 0, 0, 1].into(),
             sources: Box::default(),
@@ -506,25 +507,25 @@ mod tests {
             due: Some(now),
             missing: Some(Arc::default()),
         };
-        let which: Which = ("u1".into(), Part::Tokens);
-        let mut book = Book([(which.clone(), kept)].into_iter().collect());
-        assert_eq!(book.claim(&which, false), Claim::Yours);
-        assert_eq!(book.claim(&which, false), Claim::Taken);
-        assert!(book.look(now).0.is_empty(), "somebody writes them");
-        book.written(&which, Err("no server"), now);
+        let key: VolumeKey = ("u1".into(), Part::Tokens);
+        let mut tracker = Tracker([(key.clone(), tracked)].into_iter().collect());
+        assert_eq!(tracker.claim(&key, false), Claim::Acquired);
+        assert_eq!(tracker.claim(&key, false), Claim::InProgress);
+        assert!(tracker.take_due(now).0.is_empty(), "somebody writes them");
+        tracker.written(&key, Err("no server"), now);
         // A later caller tries again.
-        assert_eq!(book.claim(&which, true), Claim::Failed("no server".into()));
-        assert_eq!(book.claim(&which, false), Claim::Yours);
-        book.written(&which, Ok(()), now);
-        assert_eq!(book.claim(&which, true), Claim::There);
+        assert_eq!(tracker.claim(&key, true), Claim::Failed("no server".into()));
+        assert_eq!(tracker.claim(&key, false), Claim::Acquired);
+        tracker.written(&key, Ok(()), now);
+        assert_eq!(tracker.claim(&key, true), Claim::Written);
         // A failed update leaves the old files usable.
-        book.written(&which, Err("no server"), now + 2 * LOOK_EVERY);
-        assert_eq!(book.claim(&which, false), Claim::There);
+        tracker.written(&key, Err("no server"), now + 2 * LOOK_EVERY);
+        assert_eq!(tracker.claim(&key, false), Claim::Written);
         // A clock change may have made the token expire.
-        assert!(book.look(now + LOOK_EVERY).0.is_empty());
-        book.clock_was_set(now);
-        assert_eq!(book.look(now).0, std::slice::from_ref(&which));
-        book.0.clear();
-        assert_eq!(book.claim(&which, false), Claim::Gone);
+        assert!(tracker.take_due(now + LOOK_EVERY).0.is_empty());
+        tracker.clock_was_set(now);
+        assert_eq!(tracker.take_due(now).0, std::slice::from_ref(&key));
+        tracker.0.clear();
+        assert_eq!(tracker.claim(&key, false), Claim::Gone);
     }
 }

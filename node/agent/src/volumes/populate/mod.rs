@@ -6,18 +6,23 @@
 
 mod manager;
 
-pub(crate) use manager::{Awaited, VolumeManager, run};
+pub(crate) use manager::{DeferredTokens, VolumeManager, run};
 
-use crate::disk::on_disk;
+use crate::clock::Clock;
+use crate::config::AgentConfig;
+use crate::configs::Configs;
 use crate::env::Sources;
-use crate::node::Node;
-use crate::setup::{fields, namespace, spec_of};
+use crate::env::downward::NodeFields;
+use crate::heartbeat::Offline;
+use crate::pod::{namespace, spec_of};
 use crate::volumes;
 use crate::volumes::tokens;
+use euston_runtime::disk::on_disk;
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, PodSpec, Volume};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long a missing object is awaited before it is reported. It may be created just after the
@@ -55,6 +60,15 @@ impl Part {
     }
 }
 
+/// What the contents of volumes come from.
+pub(crate) struct VolumeSources {
+    pub(crate) config: Arc<AgentConfig>,
+    pub(crate) configs: Arc<Configs>,
+    pub(crate) fields: NodeFields,
+    pub(crate) offline: Offline,
+    pub(crate) clock: Clock,
+}
+
 /// The pod's tokens, and how long until one is due.
 type Issued = (tokens::Tokens, Option<Duration>);
 
@@ -63,7 +77,7 @@ type Issued = (tokens::Tokens, Option<Duration>);
 /// # Errors
 /// A message about what is missing.
 pub(crate) async fn write(
-    node: &Node,
+    from: &VolumeSources,
     pod: &Pod,
     dir: &Path,
     ip: IpAddr,
@@ -73,7 +87,7 @@ pub(crate) async fn write(
     // Tokens are requested once, however often the rest is retried.
     let mut issued = None;
     loop {
-        match write_now(node, pod, dir, Some(ip), part, &mut issued).await {
+        match write_now(from, pod, dir, Some(ip), part, &mut issued).await {
             Ok(due) => return Ok(due),
             Err(_) if began.elapsed() < ARRIVAL => tokio::time::sleep(ARRIVAL_PAUSE).await,
             Err(message) => return Err(message),
@@ -99,7 +113,7 @@ async fn tokens_on_disk(
 /// Writes what is not there or has changed. Returns how long until a token is due. `issued` keeps the tokens for a
 /// caller that tries again.
 async fn write_now(
-    node: &Node,
+    from: &VolumeSources,
     pod: &Pod,
     dir: &Path,
     ip: Option<IpAddr>,
@@ -113,7 +127,7 @@ async fn write_now(
     }
     let keys = volumes::needs(namespace(pod), list.iter().copied());
     let found = try_join_all(keys.into_iter().map(|key| async move {
-        let watched = node.configs.watch(&key);
+        let watched = from.configs.watch(&key);
         Ok::<_, String>((key, watched.get().await?))
     }))
     .await?;
@@ -121,22 +135,20 @@ async fn write_now(
     let file = |want: &tokens::Wanted| volumes::file(dir, &want.volume, &want.path);
     if issued.is_none() {
         let wanted = tokens::wanted(list.iter().copied());
-        let fresh = tokens::get(&node.config.client, pod, spec, wanted.clone(), file);
-        *issued = Some(
-            match node.heartbeat.offline().unless(Box::pin(fresh)).await {
-                Some(fresh) => fresh?,
-                None => tokens_on_disk(wanted, file).await,
-            },
-        );
+        let fresh = tokens::get(&from.config.client, pod, spec, wanted.clone(), file);
+        *issued = Some(match from.offline.unless(Box::pin(fresh)).await {
+            Some(fresh) => fresh?,
+            None => tokens_on_disk(wanted, file).await,
+        });
     }
     let (tokens, due) = issued.get_or_insert_default();
     let due = *due;
     let claimed = match part {
-        Part::Others => volumes::claims::find(node, pod, spec, dir).await?,
+        Part::Others => volumes::claims::find(&from.config, from.clock, pod, spec, dir).await?,
         Part::Tokens => volumes::claims::Claimed::new(),
     };
-    let fields = fields(node, pod, ip);
-    let allow_host_path = node.config.allow_host_path;
+    let fields = from.fields.of_pod(pod, ip);
+    let allow_host_path = from.config.allow_host_path;
     let contents = list
         .iter()
         .map(|volume| {

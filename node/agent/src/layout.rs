@@ -1,0 +1,18 @@
+//! The paths of pods' files in the data directory.
+
+use std::path::{Path, PathBuf};
+
+/// The subdirectory for a pod's volumes. No container can have this name.
+pub(crate) const VOLUMES: &str = "volumes~";
+
+/// The directory of a pod's files.
+pub(crate) fn pod_dir(data_dir: &Path, namespace: &str, name: &str, uid: &str) -> PathBuf {
+    data_dir
+        .join("pods")
+        .join(format!("{namespace}_{name}_{uid}"))
+}
+
+/// The directory of a volume, or the link to it.
+pub(crate) fn volume_dir(pod_dir: &Path, volume: &str) -> PathBuf {
+    pod_dir.join(VOLUMES).join(volume)
+}

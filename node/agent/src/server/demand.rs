@@ -1,0 +1,96 @@
+//! Streams this node's request load for request-scaled Services to the autoscaler.
+//!
+//! Each line holds the changes since the previous one. It is sent immediately when a request starts to wait for a pod,
+//! and otherwise once a second. Occasional lines without changes serve as a keep-alive.
+
+use super::{Api, MASTERS, refusal};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Extension, State};
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use bytes::Bytes;
+use euston_network::{Load, ServiceTable};
+use euston_tls::PeerIdentity;
+use serde_json::json;
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+/// Between two lines that are not urgent.
+const EVERY: Duration = Duration::from_secs(1);
+/// The keep-alive interval: lines without changes are sent only this often.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+pub(super) fn routes() -> Router<Api> {
+    Router::new().route("/demand", get(stream))
+}
+
+struct LoadReporter {
+    table: Arc<ServiceTable>,
+    held: watch::Receiver<u64>,
+    /// The loads that were last sent.
+    sent: HashMap<(Arc<str>, Arc<str>), Load>,
+    /// When the next line is due, and when the next keep-alive is.
+    next: Instant,
+    silence: Instant,
+}
+
+async fn stream(State(api): State<Api>, peer: Option<Extension<PeerIdentity>>) -> Response {
+    if let Some(refusal) = refusal(peer.as_ref(), MASTERS) {
+        return refusal;
+    }
+    let table = api.net.table().clone();
+    let now = Instant::now();
+    let reporter = LoadReporter {
+        held: table.held(),
+        table,
+        sent: HashMap::new(),
+        next: now,
+        silence: now,
+    };
+    let lines = futures::stream::unfold(reporter, |mut reporter| async move {
+        let line = reporter.line().await;
+        Some((Ok::<_, Infallible>(line), reporter))
+    });
+    let lines = futures::StreamExt::take_until(lines, api.shutdown.clone().cancelled_owned());
+    let kind = [(header::CONTENT_TYPE, "application/jsonl")];
+    (kind, Body::from_stream(lines)).into_response()
+}
+
+impl LoadReporter {
+    async fn line(&mut self) -> Bytes {
+        loop {
+            tokio::select! {
+                () = sleep_until(self.next) => {}
+                // Its sender lives as long as the table.
+                _ = self.held.changed() => {}
+            }
+            let now = Instant::now();
+            self.next = now + EVERY;
+            let mut sent = HashMap::new();
+            let mut changes = Vec::new();
+            for (service, load) in self.table.loads() {
+                let key = (service.def.namespace.clone(), service.def.name.clone());
+                if self.sent.get(&key).copied().unwrap_or_default() != load {
+                    changes.push(json!({
+                        "namespace": *key.0, "name": *key.1, "active": load.active, "held": load.held,
+                        "busyMillis": u64::try_from(load.busy.as_millis()).unwrap_or(u64::MAX),
+                        "requests": load.requests,
+                    }));
+                }
+                sent.insert(key, load);
+            }
+            self.sent = sent;
+            if changes.is_empty() && now < self.silence {
+                continue;
+            }
+            self.silence = now + SILENCE_MAX;
+            return format!("{}\n", json!({"services": changes})).into();
+        }
+    }
+}

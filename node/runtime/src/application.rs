@@ -1,0 +1,199 @@
+//! The handle of a running application.
+
+use crate::capabilities::Confinement;
+use crate::config::Resources;
+use crate::error::{ExecError, StartError};
+use crate::listener::Listener;
+use euston_interfaces::policy::Capabilities;
+use euston_network::{PodNet, PortInUse};
+use euston_sandbox::{
+    Container, Exec, Exit, Image, Mount, Output, Paused, ResizeError, StartError as SandboxError,
+    Usage,
+};
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio_util::task::AbortOnDropHandle;
+
+/// A running application. Clones are the same one. It is killed when the last clone and its [`Listener`] are dropped.
+#[derive(Clone)]
+pub struct Application(pub(crate) Arc<Parts>);
+
+pub(crate) struct Parts {
+    pub(crate) container: Container,
+    pub(crate) confinement: Arc<Confinement>,
+    /// The directories that its first component sees.
+    pub(crate) mounts: Arc<[Mount]>,
+    /// `None` for a command.
+    pub(crate) listener: Option<Arc<Listener>>,
+    pub(crate) ports: Option<OpenPorts>,
+    pub(crate) _triggers: Vec<AbortOnDropHandle<()>>,
+}
+
+/// The ports of a pod that lead to a listener.
+pub(crate) struct OpenPorts {
+    net: Arc<PodNet>,
+    ip: IpAddr,
+    numbers: Vec<u16>,
+}
+
+impl OpenPorts {
+    /// Opens all ports, or none.
+    pub(crate) fn open(
+        net: &Arc<PodNet>,
+        ip: IpAddr,
+        numbers: &[u16],
+        listener: &Arc<Listener>,
+    ) -> Result<Self, PortInUse> {
+        let mut open = Self {
+            net: net.clone(),
+            ip,
+            numbers: Vec::with_capacity(numbers.len()),
+        };
+        for port in numbers {
+            let listening = net.listen(ip, *port, listener.clone());
+            listening.inspect_err(|_| open.close())?;
+            open.numbers.push(*port);
+        }
+        Ok(open)
+    }
+
+    fn close(&self) {
+        for port in &self.numbers {
+            self.net.unlisten(self.ip, *port);
+        }
+    }
+}
+
+impl Application {
+    /// Starts `program`, or else the application's own, as a command with the same files, environment, network, limits and
+    /// capabilities. It does not end with the application; it is killed when the result is dropped.
+    ///
+    /// # Errors
+    /// See [`ExecError`].
+    pub fn exec(&self, program: Option<Arc<Image>>, exec: Exec) -> Result<Container, ExecError> {
+        let started = match program {
+            Some(image) => {
+                let imported = Capabilities::of_imports(&image.info().imports);
+                let admitted = self.0.confinement.admit(imported);
+                admitted.map_err(|why| ExecError::Forbidden {
+                    command: exec.args.first().cloned().unwrap_or_default(),
+                    why,
+                })?;
+                self.0.container.exec_image(image, exec)
+            }
+            None => self.0.container.exec(exec),
+        };
+        started.map_err(|error| match error {
+            SandboxError::NoSuchEntry { .. } => ExecError::NotACommand(error),
+            error => ExecError::Sandbox(error),
+        })
+    }
+
+    /// Refuses new requests, so that senders retry elsewhere, and waits up to `at_most` until accepted ones have their
+    /// response head.
+    pub async fn drain(&self, at_most: Duration) {
+        if let Some(listener) = &self.0.listener {
+            listener.drain(at_most).await;
+        }
+    }
+
+    /// Drains, stops and waits for the exit. Requests and messages in flight are cancelled after `grace`. Wasm has no
+    /// signals, so a command ends immediately.
+    pub async fn stop(&self, grace: Duration) {
+        let began = Instant::now();
+        self.drain(grace).await;
+        let left = grace.saturating_sub(began.elapsed());
+        self.0.container.stop(left).await;
+    }
+
+    /// Ends it immediately, with code 137. Does not wait.
+    pub fn kill(&self) {
+        self.0.container.kill();
+    }
+
+    /// Ends it as Ctrl-C ends a program, with code 130. Does not wait.
+    pub fn interrupt(&self) {
+        self.0.container.interrupt();
+    }
+
+    /// Waits for its exit.
+    pub async fn wait(&self) -> Exit {
+        self.0.container.wait().await
+    }
+
+    /// Its exit, if it has ended.
+    pub fn exit(&self) -> Option<Exit> {
+        self.0.container.exit()
+    }
+
+    /// Suspends its guests until the result is dropped.
+    pub fn pause(&self) -> Paused {
+        self.0.container.pause()
+    }
+
+    /// Changes its resources.
+    ///
+    /// # Errors
+    /// If it holds more memory than the new limit. It keeps its old resources then.
+    pub fn resize(&self, resources: Resources) -> Result<(), ResizeError> {
+        self.0.container.resize(
+            resources.memory_limit_bytes,
+            resources.cpu_request_millis,
+            resources.cpu_limit_millis,
+        )
+    }
+
+    /// What it uses, now and since its start.
+    pub fn usage(&self) -> Usage {
+        self.0.container.usage()
+    }
+
+    /// Advances the window of [`Usage::recent`]. To be called at regular intervals.
+    pub fn mark(&self) {
+        self.0.container.mark();
+    }
+
+    /// Why the capability policy no longer allows it, if so. Completes the sentence "the container ...".
+    pub fn violation(&self) -> Option<String> {
+        self.0.confinement.violation()
+    }
+
+    /// Its HTTP server; `None` for a command.
+    pub fn listener(&self) -> Option<&Arc<Listener>> {
+        self.0.listener.as_ref()
+    }
+
+    /// The ports that it listens on.
+    pub fn ports(&self) -> &[u16] {
+        self.0.ports.as_ref().map_or(&[], |open| &open.numbers)
+    }
+
+    /// Frees its ports. To be called once, because another container may take them afterwards.
+    pub fn close_ports(&self) {
+        if let Some(open) = &self.0.ports {
+            open.close();
+        }
+    }
+
+    /// A warm standby with this application's settings and backends, for an image that needs no
+    /// [grant](crate::StandbyNeeds::Grant). `recreate` copies the directories that the guest sees.
+    ///
+    /// # Errors
+    /// If the application is a command or has a manifest, or a directory cannot be copied.
+    pub fn copy_as_standby(
+        &self,
+        output: Arc<dyn Output>,
+        recreate: impl FnOnce(&[Mount]) -> io::Result<Arc<[Mount]>>,
+    ) -> Result<Arc<Listener>, StartError> {
+        let Some(listener) = self.listener().filter(|one| one.is_standalone()) else {
+            let why = "only an HTTP handler without a manifest can be copied";
+            return Err(StartError::Config(why.into()));
+        };
+        let mounts = recreate(&self.0.mounts).map_err(|error| StartError::Config(error.into()))?;
+        let standby = Arc::new(listener.for_copy(self.0.container.again(output, mounts)?));
+        self.0.confinement.watch_standby(standby.clone());
+        Ok(standby)
+    }
+}

@@ -1,0 +1,16 @@
+//! Connects a sandbox's host interfaces to the cluster. `euston_sandbox` and `euston_network` do not depend on each other.
+//!
+//! | Module | Provides |
+//! | --- | --- |
+//! | [`resources`] | What the components and triggers of one container share |
+//! | [`outbound`], [`trust`] | Outgoing HTTP requests, and private CAs |
+//! | [`sockets`] | `wasi:sockets` |
+//! | [`keyvalue`] | `wasi:keyvalue` |
+//! | [`trace`] | Spans for store calls |
+
+pub(crate) mod keyvalue;
+pub(crate) mod outbound;
+pub(crate) mod resources;
+mod sockets;
+pub(crate) mod trace;
+pub(crate) mod trust;

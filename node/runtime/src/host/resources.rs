@@ -1,0 +1,119 @@
+//! What the components and triggers of one container share: its network identity, directories and connections.
+
+use crate::error::ConfigResult;
+use crate::host::keyvalue::{self, Calls};
+use crate::host::outbound::Outbound;
+use euston_interfaces::policy::Capabilities;
+use euston_interfaces::{Provider, uses};
+use euston_sandbox::databases::{DatabasePools, SqliteFile};
+use euston_sandbox::sockets::{NoSockets, Sockets};
+use euston_sandbox::{Blobstore, KeyValue, Mount, Output};
+use k8s_openapi::api::core::v1::Pod;
+use std::path::{Component, Path};
+use std::sync::{Arc, OnceLock};
+
+/// The path in the container at which `wasi:blobstore` keeps its objects.
+const BLOBSTORE_ANNOTATION: &str = "euston.dev/blobstore";
+const BLOBSTORE_DEFAULT: &str = "/blobstore";
+
+/// The innermost mount that contains a path of the container, and the path within it.
+pub(crate) fn locate<'a>(mounts: &'a [Mount], path: &'a str) -> Option<(&'a Mount, &'a Path)> {
+    let path = Path::new(path);
+    if path.components().any(|part| part == Component::ParentDir) {
+        return None;
+    }
+    let within = mounts
+        .iter()
+        .filter_map(|mount| Some((mount, path.strip_prefix(&mount.guest).ok()?)));
+    within.min_by_key(|(_, rest)| rest.components().count())
+}
+
+/// What a container's backends are made from.
+pub(crate) struct PodResources<'a> {
+    pub(crate) pod: &'a Pod,
+    pub(crate) allowed: Capabilities,
+    /// All of the container's mounts, whether or not its guests see them.
+    pub(crate) mounts: Arc<[Mount]>,
+    pub(crate) output: Arc<dyn Output>,
+    pub(crate) network: Arc<Outbound>,
+    pub(crate) key_value: &'a Arc<Calls>,
+    /// Created on first use.
+    pub(crate) buckets: OnceLock<Arc<dyn KeyValue>>,
+    pub(crate) pools: OnceLock<DatabasePools>,
+}
+
+impl PodResources<'_> {
+    /// The buckets that the pod declares.
+    pub(crate) fn buckets(&self) -> Arc<dyn KeyValue> {
+        let open = || keyvalue::of_pod(self.key_value, self.pod, self.output.clone());
+        self.buckets.get_or_init(open).clone()
+    }
+
+    /// The sockets of a client in the host, which needs `capability` instead of `sockets`.
+    pub(crate) fn client_sockets(&self, capability: Capabilities) -> Arc<dyn Sockets> {
+        match self.allowed.contains(capability) {
+            true => self.network.clone(),
+            false => Arc::new(NoSockets),
+        }
+    }
+
+    /// The container's database connections.
+    pub(crate) fn pools(&self) -> DatabasePools {
+        let create = || {
+            let sockets = self.client_sockets(Capabilities::DATABASES);
+            DatabasePools::new(sockets, self.network.trust.tls(), self.output.clone())
+        };
+        self.pools.get_or_init(create).clone()
+    }
+
+    /// The file of a SQLite database; `None` if the path is not writable.
+    pub(crate) fn sqlite(&self, path: &str) -> Option<SqliteFile> {
+        let (mount, path) = locate(&self.mounts, path).filter(|(mount, _)| !mount.read_only)?;
+        Some(SqliteFile {
+            dir: mount.host.clone(),
+            path: path.to_owned(),
+        })
+    }
+
+    /// The blob store, for a component that imports it.
+    pub(crate) fn blobstore(&self, imports: &[String]) -> ConfigResult<Option<Arc<Blobstore>>> {
+        if !uses(imports, Provider::Blobstore) {
+            return Ok(None);
+        }
+        let annotations = self.pod.metadata.annotations.as_ref();
+        let path = annotations
+            .and_then(|all| all.get(BLOBSTORE_ANNOTATION))
+            .map_or(BLOBSTORE_DEFAULT, String::as_str);
+        let (mount, within) = locate(&self.mounts, path).ok_or_else(|| {
+            format!("wasi:blobstore has no storage at {path:?}: mount a volume there, or set the annotation {BLOBSTORE_ANNOTATION} to a volume's mount path")
+        })?;
+        let store = Blobstore::new(mount.host.clone(), within, mount.read_only);
+        Ok(Some(Arc::new(store)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_belongs_to_the_innermost_mount() {
+        let mounts = ["/", "/data/db", "/data/"].map(|guest| Mount {
+            host: guest.into(),
+            guest: guest.to_owned(),
+            read_only: false,
+        });
+        for (path, expect) in [
+            ("/data/db/a.db", Some(("/data/db", "a.db"))),
+            ("/data/dbs", Some(("/data/", "dbs"))),
+            ("/data", Some(("/data/", ""))),
+            ("/.spin/a.db", Some(("/", ".spin/a.db"))),
+            ("/data/../a", None),
+            ("data", None),
+        ] {
+            let found = locate(&mounts, path)
+                .map(|(mount, rest)| (mount.guest.as_str(), rest.to_str().unwrap()));
+            assert_eq!(found, expect, "{path}");
+        }
+    }
+}

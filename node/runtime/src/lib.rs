@@ -1,0 +1,43 @@
+//! The container runtime, in the role of the CRI: it starts an application in sandboxes, runs commands in it, stops it
+//! and reports its usage. The agent decides what runs and when, and prepares images, files and environments.
+//!
+//! An [`ApplicationImage`] is one or more components with their triggers. A plain component is an application with one
+//! component and one trigger. [`ContainerRuntime::start`] turns an image into a running [`Application`].
+//!
+//! A module imports only those in lower rows.
+//!
+//! | Modules | Responsibility |
+//! | --- | --- |
+//! | `start` | The entry point, for pods and warm standbys |
+//! | `application` | The handle of a running application |
+//! | `listener`, `spin`, `standalone` | HTTP requests from the pod network; what the components get, with and without a manifest |
+//! | `plan` | The components and triggers that are about to start |
+//! | `triggers`, `config` | The running side of each trigger type; the arguments of a start |
+//! | `backends`, `host`, `image` | Which backends the allowed capabilities yield; their implementations; an application's code |
+//! | `capabilities`, `annotations`, `fencing`, [`disk`], `error` | Namespace policies; limits from annotations; suspended pods; file I/O |
+
+mod annotations;
+mod application;
+mod backends;
+mod capabilities;
+mod config;
+pub mod disk;
+mod error;
+mod fencing;
+mod host;
+mod image;
+mod listener;
+mod plan;
+mod spin;
+mod standalone;
+mod start;
+mod triggers;
+
+pub use annotations::Limits;
+pub use application::Application;
+pub use capabilities::{CapabilityPolicies, Confinement};
+pub use config::{ContainerConfig, Process, Resources, Role};
+pub use error::{ExecError, StartError};
+pub use image::{ApplicationImage, ComponentImage, StandbyNeeds, compose_spin_component};
+pub use listener::Listener;
+pub use start::ContainerRuntime;
