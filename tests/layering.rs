@@ -9,7 +9,7 @@ mod imports;
 #[path = "layering/modules.rs"]
 mod modules;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -1,31 +1,36 @@
-//! Guests of several SDKs, with new and reused instances, in Euston and in `wasmtime serve`.
+//! Guests of several SDKs, with new and reused sandboxes, in Euston and in `wasmtime serve`.
 
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::ValueEnum;
-use k8s_openapi::api::core::v1::{Pod, Service};
-use kube::Api;
-use kube::api::PostParams;
 use serde::Serialize;
-use serde_json::json;
-use tokio::time::sleep;
 
-use crate::cluster::{self, Cluster, Setting, call, free_node_port};
-use crate::load::{self, Load, WARM_UP};
-use crate::machine::cpu_ticks;
-use crate::throughput::{responds, start_wasmtime};
+use crate::cluster::Setting;
+use crate::sample::{SAMPLE_COLUMNS, Sample, Sampler, Target, in_round};
+use crate::throughput::start_wasmtime;
+use crate::two_nodes::{App, Node, REUSED, TwoNodes};
 
-const CONNECTIONS: [usize; 2] = [1, 32];
-const TICK_MICROS: f64 = 10_000.0;
+/// Resets only dirty pages, and keeps up to 16 MiB of each memory and 1 MiB of each table resident.
+const TUNED: [&str; 4] = [
+    "-Opooling-allocator=y",
+    "-Opooling-pagemap-scan=y",
+    "-Opooling-memory-keep-resident=16777216",
+    "-Opooling-table-keep-resident=1048576",
+];
 
-#[derive(Clone, Copy, Debug, Serialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Guest {
+    /// `hello`
+    #[value(alias = "hello")]
     RustP2,
+    /// `hello-p3`
+    #[value(alias = "hello-p3")]
     RustP3,
+    /// `spin-hello`
+    #[value(alias = "spin-hello")]
     Spin,
     /// Listens for `fetch` events
     Javascript,
@@ -35,15 +40,6 @@ pub(crate) enum Guest {
 }
 
 impl Guest {
-    /// The numbers of requests per instance to measure.
-    fn reuse(self) -> &'static [u32] {
-        match self {
-            // Its engine fails on a second `fetch` event, in any host.
-            Self::Javascript => &[1],
-            _ => &[1, 128],
-        }
-    }
-
     fn file(self) -> &'static str {
         match self {
             Self::RustP2 => "hello",
@@ -56,182 +52,258 @@ impl Guest {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Sandboxes {
+    /// One request per sandbox
+    New,
+    /// 128 requests per sandbox
+    Reused,
+}
+
+/// What serves the guest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum Mode {
+    /// `wasmtime serve` with its defaults and equal reuse
+    Wasmtime,
+    /// The same with a timeout. Only then does it interrupt guests, as Euston always does
+    Timeout,
+    /// `wasmtime serve` with the pagemap scan and kept memory
+    Tuned,
+    /// Euston with no other pod
+    Alone,
+    /// Euston with an idle pod on the same node that has a liveness probe each second
+    Neighbour,
+    /// The same through the port of another node
+    Remote,
+}
+
+impl Mode {
+    /// The flags of `wasmtime serve`, or `None` for Euston.
+    fn wasmtime_flags(self) -> Option<&'static [&'static str]> {
+        match self {
+            Self::Wasmtime => Some(&[]),
+            Self::Timeout => Some(&["-Wtimeout=300s"]),
+            Self::Tuned => Some(&TUNED),
+            Self::Alone | Self::Neighbour | Self::Remote => None,
+        }
+    }
+}
+
+/// The rows and columns to measure.
+#[derive(clap::Args)]
+pub(crate) struct Selection {
+    /// Guests of the part `guests`
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "rust-p2,rust-p3,spin,javascript,javascript-handler,python"
+    )]
+    guests: Vec<Guest>,
+
+    /// Sandboxes of the part `guests`
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "new,reused")]
+    sandboxes: Vec<Sandboxes>,
+
+    /// Servers of the part `guests` [default: all; without --wasmtime, those of Euston]
+    #[arg(long, value_enum, value_delimiter = ',')]
+    modes: Vec<Mode>,
+}
+
+impl Selection {
+    /// Each guest with its requests per sandbox.
+    fn workloads(&self) -> Vec<(Guest, u32)> {
+        let of_guest = |&guest: &Guest| {
+            self.sandboxes
+                .iter()
+                .filter_map(move |sandboxes| match sandboxes {
+                    Sandboxes::New => Some((guest, 1)),
+                    // Its engine fails on a second `fetch` event, in any host.
+                    Sandboxes::Reused if guest == Guest::Javascript => None,
+                    Sandboxes::Reused => Some((guest, REUSED)),
+                })
+        };
+        self.guests.iter().flat_map(of_guest).collect()
+    }
+
+    fn modes(&self, has_wasmtime: bool) -> Vec<Mode> {
+        let is_selected = |mode: &Mode| match self.modes.is_empty() {
+            true => has_wasmtime || mode.wasmtime_flags().is_none(),
+            false => self.modes.contains(mode),
+        };
+        Mode::value_variants()
+            .iter()
+            .copied()
+            .filter(is_selected)
+            .collect()
+    }
+
+    /// The most targets for each number of connections.
+    pub(crate) fn targets_max(&self) -> usize {
+        self.workloads().len() * self.modes(true).len()
+    }
+}
+
+/// Medians of the rounds. A mode that was not selected is `None`.
 #[derive(Serialize)]
 pub(crate) struct Row {
     guest: Guest,
     instance_requests: u32,
     connections: usize,
-    /// Through the node port of the pod's node, and of another node.
-    local: Sample,
-    remote: Sample,
-    /// Without a timeout, and with one. Only then does it interrupt guests, as Euston always does.
-    wasmtime: Option<[Sample; 2]>,
-}
-
-#[derive(Serialize)]
-struct Sample {
-    #[serde(flatten)]
-    load: Load,
-    /// The CPU time of the server's process, or of both nodes.
-    cpu_micros_per_request: f64,
+    /// [`Mode::Alone`]
+    local: Option<Sample>,
+    neighbour: Option<Sample>,
+    remote: Option<Sample>,
+    /// Without a timeout, and with one.
+    wasmtime: Option<[Option<Sample>; 2]>,
+    tuned: Option<Sample>,
 }
 
 pub(crate) async fn measure(
     at: &Setting<'_>,
-    guests: &[Guest],
+    selection: &Selection,
     wasmtime: Option<&Path>,
-    seconds: Duration,
+    connections: &[usize],
+    sampler: &Sampler,
 ) -> anyhow::Result<Vec<Row>> {
-    let mut cluster = Cluster::start_with(at, "guests", &["--nodes", "2"]).await?;
+    let (workloads, modes) = (selection.workloads(), selection.modes(wasmtime.is_some()));
+    ensure!(
+        !workloads.is_empty(),
+        "the guest javascript cannot be reused; javascript-handler can"
+    );
+    for (guest, _) in &workloads {
+        at.example(guest.file())?;
+    }
+    let mut nodes = TwoNodes::start(at, "guests").await?;
     let mut rows = Vec::new();
-    for &guest in guests {
-        crate::progress(&format!("requests to {guest:?}"));
-        let file = at.example(guest.file())?;
-        let image = format!("{}:bench", guest.file());
-        cluster::push(at, cluster.kubeconfig(), &file, &image).await?;
-        for &instance_requests in guest.reuse() {
-            let [local, remote] = serve(&mut cluster, &image, instance_requests).await?;
-            let mut peers = Vec::new();
-            for timeout in [None, Some("-Wtimeout=300s")] {
-                let Some(wasmtime) = wasmtime else { break };
-                let reuse = format!("--max-instance-reuse-count={instance_requests}");
-                let flags = Vec::from_iter([&*reuse].into_iter().chain(timeout));
-                peers.push(start_wasmtime(at, wasmtime, &file, &flags).await?);
-            }
-            for connections in CONNECTIONS {
-                let sample = |pid, address| Box::pin(sample(pid, address, connections, seconds));
-                let local = sample(cluster.pid()?, local).await?;
-                let mut of_peers = Vec::new();
-                for (process, address) in &peers {
-                    of_peers.push(sample(process.id()?, *address).await?);
+    for (index, (guest, instance_requests)) in workloads.into_iter().enumerate() {
+        crate::progress(&format!(
+            "requests to {guest:?}, {instance_requests} per sandbox"
+        ));
+        let mut peers = BTreeMap::new();
+        for &mode in &modes {
+            let Some(flags) = mode.wasmtime_flags() else {
+                continue;
+            };
+            let wasmtime =
+                wasmtime.context("the modes wasmtime, timeout and tuned need --wasmtime")?;
+            let reuse = format!("--max-instance-reuse-count={instance_requests}");
+            let (file, flags) = (at.example(guest.file())?, [flags, &[&*reuse]].concat());
+            peers.insert(mode, start_wasmtime(at, wasmtime, &file, &flags).await?);
+        }
+        nodes.push(guest.file()).await?;
+        let app = App {
+            name: &format!("guest-{index}"),
+            guest: guest.file(),
+            node: Node::First,
+            sandbox_requests: instance_requests,
+            path: "/",
+        };
+        let port = nodes.serve(&app).await?;
+        for &connections in connections {
+            let mut rounds: BTreeMap<Mode, Vec<Sample>> = BTreeMap::new();
+            for round in 0..sampler.rounds {
+                for &mode in in_round(&modes, round) {
+                    let (pid, address) = match peers.get(&mode) {
+                        Some((process, address)) => (process.id()?, *address),
+                        None => {
+                            nodes.set_neighbour(mode != Mode::Alone).await?;
+                            let node = match mode {
+                                Mode::Remote => Node::Second,
+                                _ => Node::First,
+                            };
+                            (nodes.pid()?, port.on(node))
+                        }
+                    };
+                    let target = Target {
+                        pid,
+                        address,
+                        path: "/",
+                        connections,
+                    };
+                    let sample = sampler.sample(target, round).await;
+                    let sample =
+                        sample.with_context(|| format!("{guest:?} in the mode {mode:?}"))?;
+                    rounds.entry(mode).or_default().push(sample);
                 }
-                let remote = sample(cluster.pid()?, remote).await?;
-                rows.push(Row {
-                    guest,
-                    instance_requests,
-                    connections,
-                    local,
-                    remote,
-                    wasmtime: of_peers.try_into().ok(),
-                });
             }
-            for (process, _) in peers {
-                process.stop().await?;
-            }
+            let median = |mode| Sample::median(rounds.get(&mode)?);
+            let row = Row {
+                guest,
+                instance_requests,
+                connections,
+                local: median(Mode::Alone),
+                neighbour: median(Mode::Neighbour),
+                remote: median(Mode::Remote),
+                wasmtime: wasmtime.map(|_| [Mode::Wasmtime, Mode::Timeout].map(median)),
+                tuned: median(Mode::Tuned),
+            };
+            crate::progress(&row.summary());
+            rows.push(row);
+        }
+        nodes.delete(app.name).await?;
+        for (process, _) in peers.into_values() {
+            process.stop().await?;
         }
     }
-    cluster.stop().await?;
+    nodes.stop().await?;
     Ok(rows)
 }
 
-/// Starts a pod on the first node. Returns its node port there and on the second.
-async fn serve(
-    cluster: &mut Cluster,
-    image: &str,
-    instance_requests: u32,
-) -> anyhow::Result<[SocketAddr; 2]> {
-    let port = free_node_port()?;
-    let name = format!("guest-{port}");
-    let labels = json!({"app": name});
-    let annotations = json!({"euston.dev/sandbox-requests": instance_requests.to_string()});
-    let container =
-        json!({"name": "main", "image": image, "resources": {"limits": {"memory": "1Gi"}}});
-    let pod: Pod = serde_json::from_value(json!({
-        "metadata": {"name": name, "labels": labels, "annotations": annotations},
-        // `wasmtime serve` gives a guest neither.
-        "spec": {"nodeName": "node-1", "containers": [container], "enableServiceLinks": false, "automountServiceAccountToken": false},
-    }))?;
-    let spec =
-        json!({"type": "NodePort", "selector": labels, "ports": [{"port": 80, "nodePort": port}]});
-    let service: Service =
-        serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec}))?;
-    let (client, params) = (&cluster.client, &PostParams::default());
-    call(
-        "creating a pod",
-        Api::default_namespaced(client.clone()).create(params, &pod),
-    )
-    .await?;
-    call(
-        "creating a Service",
-        Api::default_namespaced(client.clone()).create(params, &service),
-    )
-    .await?;
-    let addresses = [1, 2].map(|node| SocketAddr::from(([127, 0, 0, node], port)));
-    for address in addresses {
-        responds(address, || cluster.still_runs()).await?;
-    }
-    Ok(addresses)
-}
-
-async fn sample(
-    pid: u32,
-    address: SocketAddr,
-    connections: usize,
-    seconds: Duration,
-) -> anyhow::Result<Sample> {
-    let cpu = async {
-        sleep(WARM_UP).await;
-        let before = cpu_ticks(pid)?;
-        sleep(seconds).await;
-        u32::try_from(cpu_ticks(pid)? - before).context("too much CPU time")
-    };
-    let (load, ticks) =
-        futures::try_join!(load::run(address, "/", connections, seconds, None), cpu)?;
-    let cpu_micros_per_request =
-        f64::from(ticks) * TICK_MICROS / (load.requests_per_second * seconds.as_secs_f64());
-    Ok(Sample {
-        load,
-        cpu_micros_per_request,
-    })
-}
-
-/// A Markdown table.
-pub(crate) fn table(rows: &[Row]) -> Vec<String> {
-    let head = [
-        "Each cell has requests/s, p99 in ms and CPU time per request in µs.",
-        "| Guest | Reuse | Connections | Euston | `wasmtime serve` | Ratio | With a timeout | Ratio | Through another node | Of local |",
-        "| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |",
-    ];
-    let line = |row: &Row| {
-        let ratio =
-            |a: &Sample, b: &Sample| a.load.requests_per_second / b.load.requests_per_second;
-        let peers = match &row.wasmtime {
-            Some(peers) => peers
-                .each_ref()
-                .map(|peer| format!("{peer} | {:.2}", ratio(&row.local, peer)))
-                .join(" | "),
-            None => "| | |".to_owned(),
-        };
-        let Row {
-            guest,
-            instance_requests,
-            connections,
-            local,
-            remote,
-            ..
-        } = row;
-        format!(
-            "| {guest:?} | {instance_requests} | {connections} | {local} | {peers} | {remote} | {:.2} |",
-            ratio(remote, local)
-        )
-    };
-    head.map(str::to_owned)
-        .into_iter()
-        .chain(rows.iter().map(line))
-        .collect()
-}
-
-impl std::fmt::Display for Sample {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let p99 = Duration::from_micros(self.load.p99_micros).as_secs_f64() * 1e3;
-        write!(
-            f,
-            "{:.0}, {p99:.1}, {:.0}",
-            self.load.requests_per_second, self.cpu_micros_per_request
-        )?;
-        match self.load.failures {
-            0 => Ok(()),
-            failures => write!(f, " ({failures} failed)"),
+impl Row {
+    fn sample(&self, mode: Mode) -> Option<&Sample> {
+        match mode {
+            Mode::Wasmtime => self.wasmtime.as_ref()?[0].as_ref(),
+            Mode::Timeout => self.wasmtime.as_ref()?[1].as_ref(),
+            Mode::Tuned => self.tuned.as_ref(),
+            Mode::Alone => self.local.as_ref(),
+            Mode::Neighbour => self.neighbour.as_ref(),
+            Mode::Remote => self.remote.as_ref(),
         }
     }
+
+    fn key_cells(&self) -> String {
+        format!(
+            "{:?} | {} | {}",
+            self.guest, self.instance_requests, self.connections
+        )
+    }
+
+    /// Requests per second in each mode, and their ratios.
+    fn summary(&self) -> String {
+        let rate = |mode| Some(self.sample(mode)?.load.requests_per_second);
+        let rates = Mode::value_variants().iter();
+        let rates = rates.map(|&mode| Some(format!("{:.0}", rate(mode)?)));
+        let ratios = [
+            (Mode::Neighbour, Mode::Wasmtime),
+            (Mode::Neighbour, Mode::Tuned),
+            (Mode::Remote, Mode::Neighbour),
+        ];
+        let ratios = ratios.map(|(a, b)| Some(format!("{:.2}", rate(a)? / rate(b)?)));
+        let cells = Vec::from_iter(rates.chain(ratios).map(Option::unwrap_or_default));
+        format!("| {} | {} |", self.key_cells(), cells.join(" | "))
+    }
+}
+
+/// Two Markdown tables: requests per second, and the details of each sample.
+pub(crate) fn tables(rows: &[Row]) -> Vec<String> {
+    let mut lines = vec![
+        "| Guest | Reuse | Connections | Wasmtime | Timeout | Tuned | Alone | Neighbour | Remote \
+         | Neighbour / Wasmtime | Neighbour / Tuned | Remote / Neighbour |"
+            .to_owned(),
+        format!("| --- |{}", " ---: |".repeat(11)),
+    ];
+    lines.extend(rows.iter().map(Row::summary));
+    lines.extend([
+        String::new(),
+        format!("| Guest | Reuse | Connections | Mode | {SAMPLE_COLUMNS} |"),
+        format!("| --- | ---: | ---: | --- |{}", " ---: |".repeat(7)),
+    ]);
+    for row in rows {
+        lines.extend(Mode::value_variants().iter().filter_map(|&mode| {
+            let cells = row.sample(mode)?.cells();
+            Some(format!("| {} | {mode:?} | {cells} |", row.key_cells()))
+        }));
+    }
+    lines
 }

@@ -19,9 +19,9 @@ use tokio::time::{MissedTickBehavior, timeout};
 
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// A request that takes longer is a failure, and its connection is given up.
-const REQUEST_MAX: Duration = Duration::from_secs(10);
+pub(crate) const REQUEST_MAX: Duration = Duration::from_secs(10);
 /// Not measured: the server's caches and pools fill, all connections open.
-pub(crate) const WARM_UP: Duration = Duration::from_secs(1);
+const WARM_UP: Duration = Duration::from_secs(1);
 /// Connections that one slot opens before its server is taken to be broken.
 const RECONNECTS_MAX: u32 = 100;
 /// The guest answers with one line, or a megabyte.
@@ -29,9 +29,12 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// Paths where the guest reads what it is sent, and how much that is.
 const READERS: [&str; 2] = ["/upload", "/echo"];
 const SENT_BYTES: usize = 1_000_000;
+/// The path where the guest `fileserver` returns a request header, and the header that is sent to it.
+pub(crate) const HEADER_PATH: &str = "/?header=x-echo";
+pub(crate) const HEADER: (&str, &str) = ("x-echo", "200");
 
 /// The result for one number of connections.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(crate) struct Load {
     pub(crate) path: &'static str,
     pub(crate) connections: usize,
@@ -54,7 +57,19 @@ pub(crate) async fn run(
     seconds: Duration,
     pace: Option<Duration>,
 ) -> anyhow::Result<Load> {
-    let begin = Instant::now() + WARM_UP;
+    run_after(WARM_UP, address, path, connections, seconds, pace).await
+}
+
+/// The same with another warm-up.
+pub(crate) async fn run_after(
+    warm_up: Duration,
+    address: SocketAddr,
+    path: &'static str,
+    connections: usize,
+    seconds: Duration,
+    pace: Option<Duration>,
+) -> anyhow::Result<Load> {
+    let begin = Instant::now() + warm_up;
     let end = begin + seconds;
     let cpu = async {
         tokio::time::sleep_until(begin.into()).await;
@@ -91,9 +106,9 @@ pub(crate) async fn run(
 }
 
 /// One request on a connection of its own.
-pub(crate) async fn get_once(address: SocketAddr) -> anyhow::Result<Bytes> {
+pub(crate) async fn get_once(address: SocketAddr, path: &str) -> anyhow::Result<Bytes> {
     let mut connection = Connection::open(address).await?;
-    connection.get(&address.to_string(), "/").await
+    connection.get(&address.to_string(), path).await
 }
 
 /// How long single requests took.
@@ -229,11 +244,14 @@ impl Connection {
         } else {
             Method::POST
         };
-        let request = Request::builder()
+        let mut request = Request::builder()
             .method(method)
             .uri(path)
-            .header(http::header::HOST, host)
-            .body(Full::new(body))?;
+            .header(http::header::HOST, host);
+        if path == HEADER_PATH {
+            request = request.header(HEADER.0, HEADER.1);
+        }
+        let request = request.body(Full::new(body))?;
         let exchange = async {
             self.sender.ready().await?;
             let response = self.sender.send_request(request).await?;

@@ -54,21 +54,33 @@ pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
 
 /// The CPU time that a process has used, in hundredths of a second, the unit of Linux's /proc.
 pub(crate) fn cpu_ticks(pid: u32) -> anyhow::Result<u64> {
-    let path = format!("/proc/{pid}/stat");
-    let stat = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    used_ticks(&stat).with_context(|| format!("{path} has no CPU time"))
+    stat_sum(pid, CPU_FIELDS)
 }
 
-/// The sum of user and system time. The process name before them may contain spaces.
-fn used_ticks(stat: &str) -> Option<u64> {
+/// The minor and major page faults of a process.
+pub(crate) fn page_faults(pid: u32) -> anyhow::Result<u64> {
+    stat_sum(pid, FAULT_FIELDS)
+}
+
+/// User and system time, by their numbers in proc_pid_stat(5).
+const CPU_FIELDS: [usize; 2] = [14, 15];
+const FAULT_FIELDS: [usize; 2] = [10, 12];
+
+fn stat_sum(pid: u32, numbers: [usize; 2]) -> anyhow::Result<u64> {
+    let path = format!("/proc/{pid}/stat");
+    let stat = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
+    sum_of_fields(&stat, numbers).with_context(|| format!("{path} has no fields {numbers:?}"))
+}
+
+/// Field 2 is the process name in parentheses, which may contain spaces.
+fn sum_of_fields(stat: &str, numbers: [usize; 2]) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_whitespace().skip(11);
-    let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-    user.checked_add(system)
+    let value = |number: usize| rest.split_whitespace().nth(number - 3)?.parse::<u64>().ok();
+    value(numbers[0])?.checked_add(value(numbers[1])?)
 }
 
 /// The first `name: value` of the files of /proc.
-fn field(text: &str, name: &str) -> Option<String> {
+pub(crate) fn field(text: &str, name: &str) -> Option<String> {
     text.lines().find_map(|line| {
         let (found, value) = line.split_once(':')?;
         (found.trim() == name).then(|| value.trim().to_owned())
@@ -124,10 +136,11 @@ mod tests {
     }
 
     #[test]
-    fn the_time_that_a_process_used_is_found() {
-        let stat = "7 (a ) b) S 1 7 7 0 -1 4194560 100 0 0 0 31 11 0 0 20 0 9 0 5 1 1";
-        assert_eq!(used_ticks(stat), Some(42));
-        assert_eq!(used_ticks("7 (a) S 1"), None);
+    fn the_time_and_the_page_faults_of_a_process_are_found() {
+        let stat = "7 (a ) b) S 1 7 7 0 -1 4194560 100 9 5 9 31 11 0 0 20 0 9 0 5 1 1";
+        assert_eq!(sum_of_fields(stat, CPU_FIELDS), Some(42));
+        assert_eq!(sum_of_fields(stat, FAULT_FIELDS), Some(105));
+        assert_eq!(sum_of_fields("7 (a) S 1", CPU_FIELDS), None);
     }
 
     #[test]

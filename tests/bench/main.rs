@@ -5,14 +5,16 @@
 //! cargo run -p euston-tests --features bench --bin bench
 //! ```
 //!
-//! The load generator runs on one thread of this process, on the same machine as what it measures:
-//! the figures compare, and are no limits.
+//! The load generator runs on one thread, on the same machine as what it measures, so the figures are
+//! for comparison and are not upper bounds.
 
 mod apart;
+mod call_costs;
 mod calls;
 mod cloud;
 mod cluster;
 mod code;
+mod counters;
 mod density;
 mod guests;
 mod hostile;
@@ -21,12 +23,15 @@ mod machine;
 mod metrics;
 mod neighbours;
 mod report;
+mod sample;
 mod sandbox;
 mod scale;
 mod startup;
 mod throughput;
 mod tunnel;
+mod two_nodes;
 mod updates;
+mod wrk;
 mod zero;
 
 use std::path::{Path, PathBuf};
@@ -34,12 +39,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use clap::builder::RangedU64ValueParser;
 use clap::{Parser, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 
+use call_costs::Call;
 use report::Report;
+use sample::Sampler;
 
-/// Everything together, whatever hangs: each part has a shorter bound of its own.
+/// The timeout of a run, in addition to the planned load of `guests` and `calls`. Each part has a shorter one of its own.
 const RUN_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// Benchmarks of Euston
@@ -86,14 +94,29 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 0)]
     idle_seconds: u64,
 
-    /// Guests of the part `guests`
+    #[command(flatten)]
+    selection: guests::Selection,
+
+    /// Calls of the part `calls`
     #[arg(
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "rust-p2,rust-p3,spin,javascript,javascript-handler,python"
+        default_value = "local,remote,get,set"
     )]
-    guests: Vec<guests::Guest>,
+    calls: Vec<Call>,
+
+    /// Numbers of connections of the parts `guests` and `calls`
+    #[arg(long, value_delimiter = ',', default_value = "32", value_parser = RangedU64ValueParser::<usize>::new().range(1..=1000))]
+    connections: Vec<usize>,
+
+    /// Generate the load of the parts `guests` and `calls` with this `wrk`. A debug build of this program needs it
+    #[arg(long, value_name = "PATH")]
+    wrk: Option<PathBuf>,
+
+    /// Count system calls in the parts `guests` and `calls` with this `perf`, which needs access to tracepoints
+    #[arg(long, value_name = "PATH")]
+    perf: Option<PathBuf>,
 
     /// Replicas to scale to
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -111,9 +134,9 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=300))]
     load_seconds: u64,
 
-    /// Pairs of measurements of the part `metrics`
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100))]
-    rounds: u32,
+    /// Interleaved rounds to take the median of [default: 3 for `guests` and `calls`, 10 for `metrics`]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
+    rounds: Option<u32>,
 
     /// Seconds after which scaling is given up, and reported as far as it came
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=1200))]
@@ -122,6 +145,21 @@ pub(crate) struct Args {
     /// How to print results
     #[arg(short, long, value_enum, default_value_t = Format::Text)]
     output: Format,
+}
+
+impl Args {
+    fn rounds(&self) -> u32 {
+        self.rounds.unwrap_or(3)
+    }
+
+    fn run_max(&self) -> Duration {
+        let targets = |part, targets| usize::from(self.only.contains(&part)) * targets;
+        let targets = targets(Part::Guests, self.selection.targets_max())
+            + targets(Part::Calls, self.calls.len() * Call::TARGETS_MAX);
+        let targets = u32::try_from(targets * self.connections.len()).unwrap_or(u32::MAX);
+        let seconds = Duration::from_secs(self.load_seconds);
+        RUN_MAX + sample::load_time(seconds, self.rounds()) * targets
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -150,7 +188,7 @@ enum Part {
     Cloud,
     /// A fresh sandbox for each request
     Sandbox,
-    /// Calls between pods of one node, beside HTTP over the loopback
+    /// The cost of a call to a Service or the key-value store, and the transport beside HTTP over the loopback
     Calls,
     /// Requests with and without workload metrics
     Metrics,
@@ -168,11 +206,12 @@ enum Format {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let args = Args::parse();
+    let run_max = args.run_max();
     // Children are killed, by their ids, when the future that owns them is dropped.
     let result = tokio::select! {
-        result = tokio::time::timeout(RUN_MAX, Box::pin(run(&args))) => match result {
+        result = tokio::time::timeout(run_max, Box::pin(run(&args))) => match result {
             Ok(result) => result,
-            Err(_) => Err(anyhow::anyhow!("not finished within {RUN_MAX:?}; given up")),
+            Err(_) => Err(anyhow::anyhow!("not finished within {run_max:?}; given up")),
         },
         stopped = stop_signal() => stopped.and_then(|()| bail!("stopped by a signal")),
     };
@@ -209,16 +248,20 @@ async fn stop_signal() -> anyhow::Result<()> {
 async fn run(args: &Args) -> anyhow::Result<Report> {
     let euston = binary(args.euston.as_deref())?;
     let guest = existing(&args.guest, "build the guests with wasm-examples/build.sh")?;
-    let wasmtime = args
-        .wasmtime
-        .as_deref()
-        .map(|path| {
-            existing(
-                path,
-                "install it with `cargo install wasmtime-cli@48 --locked`",
-            )
-        })
-        .transpose()?;
+    let tool = |path: &Option<PathBuf>, otherwise| {
+        path.as_deref()
+            .map(|path| existing(path, otherwise))
+            .transpose()
+    };
+    let wasmtime = tool(
+        &args.wasmtime,
+        "install it with `cargo install wasmtime-cli@48 --locked`",
+    )?;
+    let wrk = tool(&args.wrk, "install the package wrk, and give its path")?;
+    let perf = tool(
+        &args.perf,
+        "install the package linux-perf, and give its path",
+    )?;
     let scratch = tempfile::Builder::new()
         .prefix("euston-bench-")
         .tempdir()
@@ -232,6 +275,14 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
     let wants = |part| args.only.contains(&part);
     let seconds = Duration::from_secs(args.load_seconds);
     let limit = Duration::from_secs(args.scale_seconds_max);
+    let sampler = Sampler {
+        wrk: wrk
+            .map(|wrk| wrk::Wrk::new(wrk, scratch.path()))
+            .transpose()?,
+        perf,
+        seconds,
+        rounds: args.rounds(),
+    };
     let mut report = Report::new(machine::Facts::gather(&euston, scratch.path()));
     if wants(Part::Start) {
         progress(&format!("{} starts of {}", args.starts, euston.display()));
@@ -255,13 +306,19 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
     if wants(Part::Metrics) {
         progress("requests with and without workload metrics");
         report.metrics = Some(
-            Box::pin(metrics::measure(&at, args.rounds, seconds))
+            Box::pin(metrics::measure(&at, args.rounds.unwrap_or(10), seconds))
                 .await
                 .into(),
         );
     }
     if wants(Part::Guests) {
-        let rows = guests::measure(&at, &args.guests, wasmtime.as_deref(), seconds);
+        let rows = guests::measure(
+            &at,
+            &args.selection,
+            wasmtime.as_deref(),
+            &args.connections,
+            &sampler,
+        );
         report.guests = Some(Box::pin(rows).await.into());
     }
     if wants(Part::Code) {
@@ -285,6 +342,9 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
     if wants(Part::Calls) {
         progress("calls in process and over the loopback");
         report.calls = Some(Box::pin(calls::measure(seconds)).await.into());
+        progress("calls from guests");
+        let rows = call_costs::measure(&at, &args.calls, &args.connections, &sampler);
+        report.call_costs = Some(Box::pin(rows).await.into());
     }
     if wants(Part::Sandbox) {
         progress("requests in process, a sandbox for each");

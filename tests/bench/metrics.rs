@@ -6,6 +6,7 @@ use anyhow::ensure;
 use serde::Serialize;
 
 use crate::cluster::{Cluster, Setting, call};
+use crate::sample::spread;
 use crate::{load, throughput};
 
 const CONNECTIONS: usize = 64;
@@ -60,12 +61,4 @@ impl Overhead {
             self.on.len()
         )
     }
-}
-
-/// Minimum, median and maximum of at least one value.
-fn spread(mut values: Vec<f64>) -> [f64; 3] {
-    values.sort_by(f64::total_cmp);
-    let last = values.len() - 1;
-    let median = f64::midpoint(values[last / 2], values[last.div_ceil(2)]);
-    [values[0], median, values[last]]
 }

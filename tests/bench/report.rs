@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use serde::Serialize;
 
+use crate::call_costs;
 use crate::calls::Calls;
 use crate::code::Code;
 use crate::density::Density;
@@ -66,6 +67,7 @@ pub(crate) struct Report {
     pub(crate) neighbours: Option<Outcome<Neighbours>>,
     pub(crate) zero: Option<Outcome<Zero>>,
     pub(crate) calls: Option<Outcome<Calls>>,
+    pub(crate) call_costs: Option<Outcome<Vec<call_costs::Row>>>,
     pub(crate) sandboxes: Option<Outcome<Sandboxes>>,
     pub(crate) tunnel: Option<Outcome<Tunnel>>,
     pub(crate) updates: Option<Outcome<Latency>>,
@@ -92,6 +94,7 @@ impl Report {
             neighbours: None,
             zero: None,
             calls: None,
+            call_costs: None,
             sandboxes: None,
             tunnel: None,
             updates: None,
@@ -114,6 +117,7 @@ impl Report {
             && whole(self.code.as_ref(), |_| true)
             && whole(self.zero.as_ref(), |_| true)
             && whole(self.calls.as_ref(), |_| true)
+            && whole(self.call_costs.as_ref(), |_| true)
             && whole(self.sandboxes.as_ref(), |_| true)
             && whole(self.tunnel.as_ref(), |_| true)
             && whole(self.updates.as_ref(), |_| true)
@@ -190,6 +194,13 @@ impl Report {
                 out.row("calls between pods", &line);
             });
         }
+        if let Some(rows) = &self.call_costs {
+            rows.row(&mut out, "calls from guests", |out, rows| {
+                call_costs::table(rows)
+                    .iter()
+                    .for_each(|line| out.line(line))
+            });
+        }
         if let Some(sandboxes) = &self.sandboxes {
             sandboxes.row(&mut out, "sandbox per request", |out, sandboxes| {
                 let (latency, cpu) = (&sandboxes.latency, sandboxes.cpu_micros);
@@ -202,7 +213,7 @@ impl Report {
         }
         if let Some(rows) = &self.guests {
             rows.row(&mut out, "guests", |out, rows| {
-                guests::table(rows).iter().for_each(|line| out.line(line))
+                guests::tables(rows).iter().for_each(|line| out.line(line))
             });
         }
         if let Some(code) = &self.code {

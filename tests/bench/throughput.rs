@@ -79,7 +79,7 @@ pub(crate) async fn serve(at: &Setting<'_>, cluster: &mut Cluster) -> anyhow::Re
     .await?;
 
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    responds(address, || cluster.still_runs()).await?;
+    responds(address, "/", || cluster.still_runs()).await?;
     Ok(address)
 }
 
@@ -124,7 +124,7 @@ pub(crate) async fn start_wasmtime(
         .arg(guest);
     let log = at.scratch.join(format!("wasmtime-{}.log", address.port()));
     let mut process = Process::start(command, "`wasmtime serve`", &log)?;
-    responds(address, || process.still_runs()).await?;
+    responds(address, "/", || process.still_runs()).await?;
     Ok((process, address))
 }
 
@@ -142,16 +142,17 @@ async fn under_load(address: SocketAddr, seconds: Duration) -> anyhow::Result<Ve
 /// Waits for the first successful response.
 pub(crate) async fn responds(
     address: SocketAddr,
+    path: &str,
     mut still_runs: impl FnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let started = Instant::now();
     loop {
         still_runs()?;
-        match load::get_once(address).await {
+        match load::get_once(address, path).await {
             Ok(_) => return Ok(()),
             Err(e) if started.elapsed() > ANSWER_MAX => {
                 return Err(e.context(format!(
-                    "no answer from http://{address}/ within {ANSWER_MAX:?}"
+                    "no response from http://{address}{path} within {ANSWER_MAX:?}"
                 )));
             }
             _ => sleep(POLL).await,
