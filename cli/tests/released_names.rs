@@ -25,6 +25,8 @@ fn released_types_are_the_renamed_ones() {
         euston_fields::Misfit => euston_fields::SchemaMismatch,
         euston_fields::Place => euston_fields::SchemaNode,
         euston_network::OutsideClient => euston_network::EgressClient,
+        euston_network::Place => euston_network::Location,
+        euston_network::sockets::Place => euston_network::sockets::SocketPermit,
         euston_network::PortWish => euston_network::ListenPort,
         euston_network::StandIn => euston_network::WarmStandby,
         euston_network::StandIns => euston_network::WarmStandbys,

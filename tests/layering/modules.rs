@@ -159,3 +159,29 @@ fn the_runtime_imports_only_lower_layers() {
         ],
     );
 }
+
+#[test]
+fn the_pod_network_imports_only_lower_layers() {
+    check(
+        "node/network/src",
+        &[
+            &["compat"],
+            &["dns", "gateway", "nodeport"],
+            &["podnet"],
+            &["routing"],
+            &["sockets"],
+            &["delivery", "egress"],
+            &["tunnel"],
+            &["activator", "traffic"],
+            &["outside", "server", "stream_client"],
+            &["table", "extensions"],
+            &["standby", "remote"],
+            &["handler", "socket_table", "topology"],
+            &["netpolicy", "policy"],
+            &["ipam", "message", "protocol"],
+            &[
+                "body", "caller", "cidr", "error", "hostname", "relay", "workload",
+            ],
+        ],
+    );
+}

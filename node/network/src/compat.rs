@@ -2,16 +2,18 @@
 //! variants, so those are re-exports, which Rust cannot deprecate.
 
 #[doc(hidden)]
-pub use crate::ListenPort as PortWish;
+pub use crate::gateway::ListenPort as PortWish;
+#[doc(hidden)]
+pub use crate::table::Location as Place;
 
 /// The former name of [`crate::WarmStandby`].
 #[deprecated(since = "0.2.0", note = "renamed to `WarmStandby`")]
-pub type StandIn = crate::WarmStandby;
+pub type StandIn = crate::standby::WarmStandby;
 
 /// The former name of [`crate::WarmStandbys`].
 #[deprecated(since = "0.2.0", note = "renamed to `WarmStandbys`")]
-pub type StandIns = crate::WarmStandbys;
+pub type StandIns = crate::standby::WarmStandbys;
 
 /// The former name of [`crate::EgressClient`].
 #[deprecated(since = "0.2.0", note = "renamed to `EgressClient`")]
-pub type OutsideClient = crate::EgressClient;
+pub type OutsideClient = crate::outside::EgressClient;

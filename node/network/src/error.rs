@@ -1,5 +1,6 @@
 //! Errors of sending a request. The messages are written for the guest's developer.
 
+use http::StatusCode;
 use std::time::Duration;
 
 /// A request that was sent into the pod network and brought no response.
@@ -79,4 +80,17 @@ pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
         cause = error.source();
     }
     line
+}
+
+/// The status that a client outside the cluster gets for an error.
+pub(crate) fn failure_status(error: &SendError) -> StatusCode {
+    match error {
+        SendError::Denied { .. } => StatusCode::FORBIDDEN,
+        SendError::NoEndpoints { .. }
+        | SendError::Refused { .. }
+        | SendError::Overloaded { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        SendError::Timeout { .. } => StatusCode::GATEWAY_TIMEOUT,
+        SendError::BadRequest(_) => StatusCode::BAD_REQUEST,
+        _ => StatusCode::BAD_GATEWAY,
+    }
 }

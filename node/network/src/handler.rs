@@ -1,11 +1,14 @@
-//! The pod network's two delivery traits: to a container of this node, and to another node.
+//! The HTTP handlers of this node's pods.
 
-use crate::sockets::Wire;
-use crate::{Body, SendError};
+use crate::body::Body;
+use crate::error::SendError;
+use ahash::RandomState;
+use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use http::{Request, Response};
-use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
+use parking_lot::Mutex;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 /// Why a request got no response.
 #[derive(Debug)]
@@ -38,30 +41,95 @@ pub trait HttpHandler: Send + Sync {
     }
 }
 
-/// Carries requests to pods of other nodes.
-#[async_trait]
-pub trait RemoteTransport: Send + Sync {
-    /// Sends a request to the pod at `to`, which runs on the named node, and returns when the
-    /// response's head is there. Bodies stream in both directions; dropping the future or the
-    /// response's body cancels the exchange.
-    ///
-    /// # Errors
-    /// [`Undelivered::Refused`] only when the whole request is still at hand and no guest has seen
-    /// it.
-    async fn send(
-        &self,
-        node: &str,
-        to: SocketAddr,
-        request: Request<Body>,
-    ) -> Result<Response<Body>, Undelivered>;
+/// Another container of the pod listens on the port already.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("port {port} is in use by another container of the pod")]
+pub struct PortInUse {
+    /// The port.
+    pub port: u16,
+}
 
-    /// Opens a connection to the agent of the named node, which serves it with
-    /// [`PodNet::serve_link`](crate::PodNet::serve_link). The caller applies the timeout.
+type Ports = ArcSwap<Vec<(u16, Arc<dyn HttpHandler>)>>;
+type Pods =
+    imbl::GenericHashMap<IpAddr, Arc<Ports>, RandomState, imbl::shared_ptr::DefaultSharedPtr>;
+
+/// The handlers by pod and port. Readers take no lock.
+#[derive(Default)]
+pub(crate) struct Handlers {
+    pods: ArcSwap<Pods>,
+    /// Serializes changes.
+    writer: Mutex<()>,
+}
+
+impl Handlers {
+    /// Registers a handler on a port of a pod of this node.
     ///
     /// # Errors
-    /// `HostUnreachable`, or the error of connecting.
-    async fn dial(&self, node: &str) -> io::Result<Box<dyn Wire>> {
-        let why = format!("there is no route to the node {node}");
-        Err(io::Error::new(ErrorKind::HostUnreachable, why))
+    /// When the port is taken.
+    pub(crate) fn insert(
+        &self,
+        pod: IpAddr,
+        port: u16,
+        handler: Arc<dyn HttpHandler>,
+    ) -> Result<(), PortInUse> {
+        let _writer = self.writer.lock();
+        let pods = self.pods.load();
+        let Some(ports) = pods.get(&pod) else {
+            let mut pods = Pods::clone(&pods);
+            let ports = ArcSwap::from_pointee(vec![(port, handler)]);
+            pods.insert(pod, Arc::new(ports));
+            self.pods.store(Arc::new(pods));
+            return Ok(());
+        };
+        let mut list = Vec::clone(&ports.load());
+        if list.iter().any(|(taken, _)| *taken == port) {
+            return Err(PortInUse { port });
+        }
+        list.push((port, handler));
+        ports.store(Arc::new(list));
+        Ok(())
+    }
+
+    /// Removes a port's handler. Accepted requests continue.
+    pub(crate) fn remove(&self, pod: IpAddr, port: u16) {
+        let _writer = self.writer.lock();
+        let pods = self.pods.load();
+        let Some(ports) = pods.get(&pod) else {
+            return;
+        };
+        let mut list = Vec::clone(&ports.load());
+        list.retain(|(taken, _)| *taken != port);
+        if list.is_empty() {
+            let mut pods = Pods::clone(&pods);
+            pods.remove(&pod);
+            self.pods.store(Arc::new(pods));
+        } else {
+            ports.store(Arc::new(list));
+        }
+    }
+
+    /// The HTTP component behind a port of a pod of this node.
+    pub(crate) fn get(&self, at: SocketAddr) -> Option<Arc<dyn HttpHandler>> {
+        let pods = self.pods.load();
+        let ports = pods.get(&at.ip())?.load();
+        let found = ports.iter().find(|(port, _)| *port == at.port());
+        found.map(|(_, handler)| handler.clone())
+    }
+
+    /// The pods at which requests are waiting, and how many.
+    pub(crate) fn queued_by_pod(&self) -> Vec<(IpAddr, usize)> {
+        let pods = self.pods.load();
+        let queued = pods.iter().map(|(ip, ports)| {
+            let ports = ports.load();
+            // A container may listen on several ports.
+            let distinct = ports.iter().enumerate().filter(|(at, (_, handler))| {
+                !(ports[..*at].iter()).any(|(_, other)| Arc::ptr_eq(handler, other))
+            });
+            (
+                *ip,
+                distinct.map(|(_, (_, handler))| handler.queued()).sum(),
+            )
+        });
+        queued.filter(|(_, queued)| *queued > 0).collect()
     }
 }

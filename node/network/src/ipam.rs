@@ -1,6 +1,6 @@
 //! Allocates the addresses of this node's pods.
 
-use crate::Cidr;
+use crate::cidr::Cidr;
 use std::net::IpAddr;
 
 /// Addresses of this node's range that can never be given: the network's own, one kept for the

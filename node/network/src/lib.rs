@@ -3,80 +3,84 @@
 //! Guests reach the network only through host calls, so addresses, ports, Services and names need
 //! no kernel interface and no privilege: they are tables in this process.
 //!
-//! - [`ServiceTable`] is the level-driven view of Services and EndpointSlices. One writer applies
-//!   events, each at a cost that depends only on its Service; readers take no lock.
-//! - [`names`] resolves a host name in a pod's namespace.
-//! - [`PodNet`] owns the pods of this node (address, ports, handlers) and routes a request: into a
-//!   pod of this node by a function call, to another node through [`RemoteTransport`], through a
-//!   Service to a ready endpoint, or outside under [`policy`].
-//! - [`netpolicy`] evaluates NetworkPolicies; `enforcement` enforces them on requests.
-//! - `activator` counts the requests of Services that scale with them; `waiting` holds those
-//!   requests until there is a pod.
-//! - `standby` has the warm standbys, which serve requests while a pod starts.
-//! - [`Dns`] resolves cluster names for programs outside pods.
-//! - [`NodePorts`] serves the node ports of Services on the node's own address.
-//! - [`Gateway`] serves Ingresses, on the node's own address too.
-//! - `wire` is HTTP on connections from outside, for node ports and for forwarded ports of pods.
-//! - `message` has the rules for forwarding a message, and `protocol` selects the HTTP version to a
-//!   backend.
-//! - [`sockets`] provides TCP, UDP and name lookup to guests that use sockets.
-//! - [`traffic`] counts and traces requests per workload.
-//! - [`tunnel`] is the wire form of a request that travels between two nodes.
+//! The main modules, from the highest layer to the lowest. A module uses only lower ones, which
+//! `tests/layering` checks.
+//!
+//! | Modules | Role |
+//! | --- | --- |
+//! | `nodeport`, `gateway`, `dns` | Listeners on the node's addresses: [`NodePorts`], the [`Gateway`] for Ingresses, and [`Dns`] |
+//! | `podnet` | [`PodNet`], the public interface to everything below |
+//! | `routing` | Routes an HTTP request to a pod, through a Service, or outside |
+//! | [`sockets`] | Routes TCP and UDP, and resolves names for guests |
+//! | `delivery`, `egress` | Pass a request to a pod of this node or to an external host, subject to NetworkPolicies |
+//! | [`tunnel`] | Carries requests between two nodes |
+//! | `activator` | Holds the requests of a Service that is scaled to zero |
+//! | [`traffic`] | Counts and traces requests per workload |
+//! | `server`, `stream_client`, `outside` | HTTP servers and clients; `message` has the rules for forwarding |
+//! | `table` | [`ServiceTable`]: Services and endpoints, with one writer and lock-free readers. [`names`] resolves host names in it |
+//! | `handler`, `standby`, `socket_table`, `topology` | Tables of HTTP handlers, warm standbys, sockets and nodes |
+//! | [`netpolicy`], [`policy`] | Evaluate NetworkPolicies, and the rules for external addresses |
 //!
 //! This crate does not depend on wasmtime, the cluster's TLS certificates or the API client. The
 //! agent connects those through its traits.
 
-mod accept;
 mod activator;
 mod body;
+mod caller;
 mod cidr;
 mod compat;
+mod delivery;
 mod dns;
-mod enforcement;
+mod egress;
 mod error;
+mod extensions;
 mod gateway;
 mod handler;
+mod hostname;
 mod ipam;
-mod lend;
 mod message;
-pub mod names;
 pub mod netpolicy;
 mod nodeport;
 mod outside;
 mod podnet;
 pub mod policy;
 mod protocol;
-mod route;
+mod relay;
+mod remote;
+mod routing;
+mod server;
+mod socket_table;
 pub mod sockets;
 mod standby;
+mod stream_client;
 mod table;
+mod topology;
 pub mod traffic;
-mod traffic_split;
 pub mod tunnel;
-mod waiting;
-mod wire;
+mod workload;
 
-pub use activator::{Demand, Load};
 pub use body::{Body, BoxError, empty, full, plain};
+pub use caller::{Caller, SendOptions};
 pub use cidr::{Cidr, CidrError};
 pub use compat::*;
 pub use dns::Dns;
-pub use enforcement::{sent_by, source_address};
 pub use error::SendError;
+pub use extensions::{sent_by, source_address};
 pub use gateway::{
     Backend as IngressBackend, BadCertificate, Certificates, FORCE_TLS, Gateway, GatewayConfig,
-    IngressDef, ListenPort, PortRef, Route, Routes,
+    IngressDef, ListenPort, Route, Routes,
 };
-pub use handler::{HttpHandler, RemoteTransport, Undelivered};
+pub use handler::{HttpHandler, PortInUse, Undelivered};
 pub use ipam::{IpPool, PoolExhausted};
 pub use message::restore_scheme;
 pub use nodeport::{NodePortEvent, NodePorts, NodePortsConfig};
 pub use outside::{EgressClient, OutsideConfig, PodRoots, PodTls, TlsSetupError};
-pub use podnet::{PodNet, PodNetConfig, PortInUse};
+pub use podnet::PodNet;
 pub use protocol::BackendProtocol;
-pub use route::{Caller, SendOptions};
+pub use remote::RemoteTransport;
 pub use standby::{SetKey, WarmStandby, WarmStandbys};
 pub use table::{
-    Backend, Endpoint, EndpointSet, Hints, HostPort, LastEndpoint, Place, PortDef, Scope, Service,
-    ServiceDef, ServiceTable, SliceDef, Tried,
+    Backend, Demand, Endpoint, EndpointSet, Hints, HostPort, LastEndpoint, Load, Location, PortDef,
+    PortRef, Scope, Service, ServiceDef, ServiceTable, SliceDef, Tried, names,
 };
+pub use topology::PodNetConfig;

@@ -1,6 +1,6 @@
 //! What an intermediary changes in an HTTP message (RFC 9110, 7.6; RFC 9113, 8.2). Every path uses these rules.
 
-use crate::{Body, empty, plain};
+use crate::body::{Body, empty, plain};
 use http::uri::{Authority, Parts, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http::{Version, header, request};

@@ -4,12 +4,12 @@
 //! removing an endpoint loses no connection and no request. Guests that listen on sockets get the
 //! connection itself.
 
-use crate::accept::ConnectionLimit;
-use crate::gateway::{TimeoutStream, arriving, closing};
+use crate::body::{Body, plain};
 use crate::message::normalize_response;
-use crate::sockets::carry;
+use crate::podnet::PodNet;
+use crate::server::{self, ConnectionLimit, TimeoutStream, closing, failure, with_read_timeout};
+use crate::socket_table::carry;
 use crate::table::{Service, Use};
-use crate::{Body, PodNet, SendError, plain, wire};
 use ahash::{AHashMap, AHashSet};
 use euston_platform::descriptors::{self, Class};
 use http::{HeaderValue, Request, Response, StatusCode, header};
@@ -74,7 +74,7 @@ impl NodePorts {
         events: mpsc::Sender<NodePortEvent>,
     ) -> Self {
         net.table().set_own(&config.addresses, &config.not);
-        net.outside().gates().open(&config.not);
+        net.gateway_ports().open(&config.not);
         let shutdown = CancellationToken::new();
         let supervisor = Supervisor {
             limit: ConnectionLimit::new(config.connections_max),
@@ -186,7 +186,7 @@ impl Supervisor {
         if purpose == Use::Datagrams {
             let socket = UdpSocket::bind(at).await?;
             descriptors::admit(&socket, Class::Application)?;
-            let serving = net.serve_datagrams(socket, at);
+            let serving = net.sockets().clone().serve_datagrams(socket, at);
             self.connections.spawn(async move {
                 tokio::select! {
                     () = serving => {}
@@ -254,7 +254,7 @@ async fn serve(
     let _ = stream.set_nodelay(true);
     let client = peer.ip().to_canonical();
     let from = SocketAddr::new(client, peer.port());
-    if let Some(guest) = net.behind_node_port(at, from).await {
+    if let Some(guest) = net.sockets().connect_node_port(at, from).await {
         // Close denied connections without a response: the protocol is unknown.
         let Ok((guest, _load)) = guest else {
             return;
@@ -279,9 +279,9 @@ async fn serve(
             // As at the gateway, close the connection after a chunked request, against request
             // smuggling.
             let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
-            let response = match wire::inward(request, at.port(), Some(&forwarded_for)) {
+            let response = match server::read_request(request, at.port(), Some(&forwarded_for)) {
                 Ok(request) => {
-                    let request = request.map(arriving);
+                    let request = request.map(with_read_timeout);
                     match net.send_node_port(at, client, request).await {
                         Ok(response) => normalize_response(response),
                         Err(error) => failure(&error),
@@ -292,7 +292,7 @@ async fn serve(
             Ok::<_, Infallible>(if chunked { closing(response) } else { response })
         }
     });
-    wire::serve(TimeoutStream::new(stream), service, false, close, DRAIN_MAX).await;
+    server::serve(TimeoutStream::new(stream), service, false, close, DRAIN_MAX).await;
 }
 
 /// Serves the health check that tells load balancers whether to send a Service's traffic to this
@@ -310,7 +310,7 @@ async fn serve_health(
         };
         async move { Ok::<_, Infallible>(answer) }
     });
-    wire::serve(TimeoutStream::new(stream), service, false, close, DRAIN_MAX).await;
+    server::serve(TimeoutStream::new(stream), service, false, close, DRAIN_MAX).await;
 }
 
 fn health(service: &Service) -> Response<Body> {
@@ -328,33 +328,4 @@ fn health(service: &Service) -> Response<Body> {
     let json = HeaderValue::from_static("application/json");
     response.headers_mut().insert(header::CONTENT_TYPE, json);
     response
-}
-
-/// What a client outside sees of a request that found no pod.
-pub(crate) fn failure(error: &SendError) -> Response<Body> {
-    if let SendError::Denied { .. } = error {
-        // Do not reveal the policies to external clients.
-        let why = "the cluster's network policies do not allow this";
-        return plain(StatusCode::FORBIDDEN, why);
-    }
-    let status = failure_status(error);
-    let mut response = plain(status, &error.to_string());
-    if status == StatusCode::SERVICE_UNAVAILABLE {
-        response
-            .headers_mut()
-            .insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-    }
-    response
-}
-
-pub(crate) fn failure_status(error: &SendError) -> StatusCode {
-    match error {
-        SendError::Denied { .. } => StatusCode::FORBIDDEN,
-        SendError::NoEndpoints { .. }
-        | SendError::Refused { .. }
-        | SendError::Overloaded { .. } => StatusCode::SERVICE_UNAVAILABLE,
-        SendError::Timeout { .. } => StatusCode::GATEWAY_TIMEOUT,
-        SendError::BadRequest(_) => StatusCode::BAD_REQUEST,
-        _ => StatusCode::BAD_GATEWAY,
-    }
 }

@@ -8,10 +8,13 @@ mod trust;
 
 pub use trust::{PodRoots, TlsSetupError};
 
+use crate::body::Body;
+use crate::error::SendError;
 use crate::error::chain;
 use crate::message::{RESPONSE_HEAD_BYTES_MAX, nominate_te};
-use crate::policy::Gates;
-use crate::{BackendProtocol, Body, SendError, policy};
+use crate::policy;
+use crate::policy::GatewayPorts;
+use crate::protocol::BackendProtocol;
 use bytes::Bytes;
 use endpoints::EndpointClients;
 use euston_platform::descriptors::{self, Class};
@@ -80,7 +83,7 @@ pub struct EgressClient {
     roots: Arc<NodeRoots>,
     /// For pods without CAs of their own.
     shared: PodTls,
-    gates: Gates,
+    gates: GatewayPorts,
     proxies: Proxies,
 }
 
@@ -100,13 +103,13 @@ impl EgressClient {
         Self {
             shared: PodTls::new(&roots, None),
             roots,
-            gates: Gates::default(),
+            gates: GatewayPorts::default(),
             proxies: Proxies(Arc::new(Matcher::from_env())),
         }
     }
 
     /// The ports of this node that guests may connect to.
-    pub(crate) fn gates(&self) -> &Gates {
+    pub(crate) fn gates(&self) -> &GatewayPorts {
         &self.gates
     }
 
@@ -309,7 +312,7 @@ fn pool(h2c: bool) -> Builder {
 }
 
 impl Clients {
-    fn new(tls: &ClientConfig, gates: &Gates, proxies: &Proxies) -> Self {
+    fn new(tls: &ClientConfig, gates: &GatewayPorts, proxies: &Proxies) -> Self {
         let mut policed = HttpConnector::new_with_resolver(PolicedResolver(GaiResolver::new()));
         policed.enforce_http(false);
         policed.set_nodelay(true);
@@ -375,11 +378,11 @@ impl Service<Name> for PolicedResolver {
 
 /// Rejects connections to this host, except to the gateway.
 #[derive(Clone)]
-struct Policed(HttpConnector<PolicedResolver>, Gates);
+struct Policed(HttpConnector<PolicedResolver>, GatewayPorts);
 
 impl Service<Uri> for Policed {
     type Response = TokioIo<TcpStream>;
-    type Error = crate::BoxError;
+    type Error = crate::body::BoxError;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {

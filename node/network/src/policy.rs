@@ -50,9 +50,9 @@ const GROUP: &str = "multicast and broadcast addresses are blocked";
 /// The ports of the node's gateway. Guests may connect to them, so that a pod can reach an
 /// application by its public name even if that resolves to its own node.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Gates(Arc<OnceLock<Box<[u16]>>>);
+pub(crate) struct GatewayPorts(Arc<OnceLock<Box<[u16]>>>);
 
-impl Gates {
+impl GatewayPorts {
     /// Records the ports. Only the first call has an effect.
     pub(crate) fn open(&self, ports: &[u16]) {
         // A gateway keeps its ports.

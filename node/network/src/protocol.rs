@@ -1,6 +1,6 @@
 //! Which HTTP version a request uses on the connection to its backend.
 
-use crate::Body;
+use crate::body::Body;
 use http::{Request, header};
 
 /// The HTTP version that a port declares. As an extension of a request, that of the request's destination.

@@ -8,15 +8,11 @@
 //! Like pods, standbys belong to a ReplicaSet. A Service names its ReplicaSet in
 //! [`ANSWERED_BY`](euston_api::scaling::ANSWERED_BY); a standby that no Service names is dropped.
 
-use crate::handler::{HttpHandler, Undelivered};
-use crate::netpolicy::{Peer, PodIdentity};
-use crate::podnet::PodNet;
-use crate::table::{Endpoint, Place, Service};
-use crate::{Body, body};
+use crate::handler::HttpHandler;
+use crate::netpolicy::PodIdentity;
 use ahash::AHashMap;
-use http::{Request, Response};
 use parking_lot::Mutex;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Namespace and name of a ReplicaSet.
@@ -32,15 +28,11 @@ pub struct WarmStandby {
     pub port: u16,
 }
 
-/// Marks a request for a ReplicaSet's standby, rather than for the pod at the address.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct InPlaceOf(pub(crate) SetKey);
-
 #[derive(Default)]
 struct Slot {
     /// Services that name the ReplicaSet.
     services: usize,
-    stand_in: Option<Arc<WarmStandby>>,
+    standby: Option<Arc<WarmStandby>>,
     /// The standby's address, if it needs a [grant](euston_api::standby).
     needs_grant: Option<IpAddr>,
     granted: Box<[IpAddr]>,
@@ -59,7 +51,7 @@ impl WarmStandbys {
         let before = std::mem::replace(&mut slot.granted, granted.into());
         let is_revoked = |ip| before.contains(&ip) && !granted.contains(&ip);
         let revoked = slot
-            .stand_in
+            .standby
             .take_if(|_| slot.needs_grant.is_some_and(is_revoked));
         drop(slots);
         drop(revoked);
@@ -88,22 +80,22 @@ impl WarmStandbys {
     }
 
     /// Adds or replaces a standby. Drops it if no Service names its ReplicaSet.
-    pub fn put(&self, key: &SetKey, stand_in: WarmStandby) {
-        self.insert(key, stand_in, None);
+    pub fn put(&self, key: &SetKey, standby: WarmStandby) {
+        self.insert(key, standby, None);
     }
 
     /// The same for one that serves only while the Service lists its address as granted.
-    pub fn put_granted(&self, key: &SetKey, stand_in: WarmStandby, ip: IpAddr) {
-        self.insert(key, stand_in, Some(ip));
+    pub fn put_granted(&self, key: &SetKey, standby: WarmStandby, ip: IpAddr) {
+        self.insert(key, standby, Some(ip));
     }
 
-    fn insert(&self, key: &SetKey, stand_in: WarmStandby, needs_grant: Option<IpAddr>) {
-        let new = Some(Arc::new(stand_in));
+    fn insert(&self, key: &SetKey, standby: WarmStandby, needs_grant: Option<IpAddr>) {
+        let new = Some(Arc::new(standby));
         let mut slots = self.0.lock();
         let old = match slots.get_mut(key) {
             Some(slot) => {
                 slot.needs_grant = needs_grant;
-                std::mem::replace(&mut slot.stand_in, new)
+                std::mem::replace(&mut slot.standby, new)
             }
             None => new,
         };
@@ -116,7 +108,7 @@ impl WarmStandbys {
         let mut slots = self.0.lock();
         let all: Vec<_> = slots
             .values_mut()
-            .filter_map(|slot| slot.stand_in.take())
+            .filter_map(|slot| slot.standby.take())
             .collect();
         drop(slots);
         drop(all);
@@ -126,7 +118,7 @@ impl WarmStandbys {
     pub(crate) fn queued(&self) -> Vec<(Arc<PodIdentity>, usize)> {
         let slots = self.0.lock();
         let queued = slots.values().filter_map(|slot| {
-            let standby = slot.stand_in.as_ref()?;
+            let standby = slot.standby.as_ref()?;
             let queued = standby.handler.queued();
             (queued > 0).then(|| (standby.pod.clone(), queued))
         });
@@ -134,100 +126,12 @@ impl WarmStandbys {
     }
 
     /// `last` is the address of the Service's last endpoint. A grant that does not list it is from an earlier idle period.
-    fn find(&self, key: &SetKey, last: IpAddr) -> Option<Arc<WarmStandby>> {
+    pub(crate) fn find(&self, key: &SetKey, last: IpAddr) -> Option<Arc<WarmStandby>> {
         let slots = self.0.lock();
         let slot = slots.get(key)?;
         let is_granted = |ip| slot.granted.contains(&ip) && slot.granted.contains(&last);
-        slot.stand_in
+        slot.standby
             .clone()
             .filter(|_| slot.needs_grant.is_none_or(is_granted))
-    }
-}
-
-/// The location of a standby.
-pub(crate) enum Substitute {
-    /// On this node, for requests to this port.
-    Here(Arc<WarmStandby>, u16),
-    /// Perhaps on the node that had the last pod.
-    There(SetKey, Arc<Endpoint>),
-}
-
-impl PodNet {
-    /// The standby that may serve a Service without pods.
-    pub(crate) fn substitute(&self, service: &Service, port: Option<usize>) -> Option<Substitute> {
-        let key = service.def.answered_by.clone()?;
-        let last = service.demand()?.last_at(port)?;
-        if let Some(stand_in) = self.table().stand_ins().find(&key, last.addr.ip()) {
-            return Some(Substitute::Here(stand_in, last.addr.port()));
-        }
-        let known = self.node_of(last.addr.ip());
-        let is_there = matches!(&last.place, Place::Node(node)
-            if known.as_ref() == Some(node) && !self.is_lost(node));
-        is_there.then(|| Substitute::There(key, last))
-    }
-
-    /// Sends a request to a standby.
-    ///
-    /// # Errors
-    /// [`Undelivered::Refused`] if the standby turns out to be unavailable.
-    pub(crate) async fn ask_substitute(
-        &self,
-        who: &Substitute,
-        mut request: Request<Body>,
-    ) -> Result<Response<Body>, Undelivered> {
-        let (key, last) = match who {
-            Substitute::Here(one, port) => return self.stand_in(one, *port, request).await,
-            Substitute::There(key, last) => (key, last),
-        };
-        let Place::Node(node) = &last.place else {
-            return Err(nobody(request));
-        };
-        request.extensions_mut().insert(InPlaceOf(key.clone()));
-        match self.to_remote(node, last.addr, request).await {
-            Err(Undelivered::Refused { mut request, why }) => {
-                // Remove the mark, so that a retry reaches the pod at its address.
-                request.extensions_mut().remove::<InPlaceOf>();
-                Err(Undelivered::Refused { request, why })
-            }
-            other => other,
-        }
-    }
-
-    /// The same for a request from another node.
-    pub(crate) async fn stand_in_for(
-        &self,
-        key: &SetKey,
-        to: SocketAddr,
-        request: Request<Body>,
-    ) -> Result<Response<Body>, Undelivered> {
-        match self.table().stand_ins().find(key, to.ip()) {
-            Some(stand_in) => self.stand_in(&stand_in, to.port(), request).await,
-            None => Err(nobody(request)),
-        }
-    }
-
-    async fn stand_in(
-        &self,
-        stand_in: &Arc<WarmStandby>,
-        port: u16,
-        request: Request<Body>,
-    ) -> Result<Response<Body>, Undelivered> {
-        if port != stand_in.port {
-            return Err(nobody(request));
-        }
-        let to = Peer::Pod(stand_in.pod.clone());
-        let handler = &stand_in.handler;
-        let answer = self
-            .enter(to, port, request, |request| handler.handle(request))
-            .await?;
-        // Keep the standby alive until the body ends, even if it is replaced meanwhile.
-        Ok(answer.map(|body| body::holding(body, Arc::clone(stand_in))))
-    }
-}
-
-fn nobody(request: Request<Body>) -> Undelivered {
-    Undelivered::Refused {
-        request: Box::new(request),
-        why: "there is no pod and no warm standby",
     }
 }

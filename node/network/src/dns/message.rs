@@ -3,8 +3,8 @@
 //! Every message gets a response or is ignored, as RFC 1035 and its successors specify. This module
 //! has no state and never blocks.
 
-use super::zone::{SERVER, Says};
-use crate::names::CLUSTER_DOMAIN;
+use super::zone::{RecordData, SERVER};
+use crate::table::names::CLUSTER_DOMAIN;
 use simple_dns::rdata::{A, AAAA, CNAME, NS, OPT, PTR, RData, SOA, SRV, TXT};
 use simple_dns::{
     CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, RCODE, ResourceRecord, Result, SimpleDnsError,
@@ -26,7 +26,7 @@ const EXTRAS_MAX: u16 = 4;
 /// The TTL in seconds, as in CoreDNS. It is short because endpoints change.
 const TTL: u32 = 5;
 
-static AUTHORITY: Says = Says::Authority;
+static AUTHORITY: RecordData = RecordData::Authority;
 
 /// A received message.
 pub(super) enum Message<'a> {
@@ -49,13 +49,13 @@ pub(super) struct Question<'a> {
 
 /// The content of a response.
 #[derive(Debug, Default)]
-pub(super) struct Answer {
+pub(super) struct Sections {
     /// The answer records, each with its owner name unless that is the queried name.
-    pub(super) records: Vec<(Option<String>, Says)>,
+    pub(super) records: Vec<(Option<String>, RecordData)>,
     /// The additional section: addresses of the hosts that the records name.
     pub(super) more: Vec<(String, IpAddr)>,
     /// There is no such name.
-    pub(super) nobody: bool,
+    pub(super) nxdomain: bool,
 }
 
 /// Parses a message.
@@ -111,16 +111,16 @@ fn complaint(head: &[u8; HEAD_BYTES], code: RCODE) -> Vec<u8> {
 
 impl Question<'_> {
     /// Whether the record matches the query's type. A CNAME matches every type.
-    pub(super) fn wants(&self, says: &Says) -> bool {
+    pub(super) fn wants(&self, says: &RecordData) -> bool {
         let kind = match says {
-            Says::Alias(_) => return true,
-            Says::Address(IpAddr::V4(_)) => TYPE::A,
-            Says::Address(IpAddr::V6(_)) => TYPE::AAAA,
-            Says::Port { .. } => TYPE::SRV,
-            Says::Name(_) => TYPE::PTR,
-            Says::Text(_) => TYPE::TXT,
-            Says::Authority => TYPE::SOA,
-            Says::Server => TYPE::NS,
+            RecordData::Alias(_) => return true,
+            RecordData::Address(IpAddr::V4(_)) => TYPE::A,
+            RecordData::Address(IpAddr::V6(_)) => TYPE::AAAA,
+            RecordData::Port { .. } => TYPE::SRV,
+            RecordData::Name(_) => TYPE::PTR,
+            RecordData::Text(_) => TYPE::TXT,
+            RecordData::Authority => TYPE::SOA,
+            RecordData::Server => TYPE::NS,
         };
         self.kind == QTYPE::ANY || self.kind == QTYPE::TYPE(kind)
     }
@@ -149,7 +149,7 @@ impl Question<'_> {
 
     /// Encodes a response for UDP or TCP. Records that do not fit are omitted and the response is
     /// marked as truncated, so that clients retry over TCP.
-    pub(super) fn write(&self, answer: &Answer, datagram: bool) -> Vec<u8> {
+    pub(super) fn write(&self, answer: &Sections, datagram: bool) -> Vec<u8> {
         let max = match self.packet.opt() {
             _ if !datagram => u16::MAX,
             Some(opt) => opt
@@ -177,10 +177,10 @@ impl Question<'_> {
         }
     }
 
-    fn fill<'a>(&'a self, answer: &'a Answer, records: usize, more: usize) -> Result<Packet<'a>> {
+    fn fill<'a>(&'a self, answer: &'a Sections, records: usize, more: usize) -> Result<Packet<'a>> {
         let mut packet = self.reply();
         packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
-        if answer.nobody {
+        if answer.nxdomain {
             *packet.rcode_mut() = RCODE::NameError;
         }
         if records < answer.records.len() {
@@ -249,20 +249,20 @@ fn address<'a>(ip: IpAddr) -> RData<'a> {
     }
 }
 
-fn record<'a>(name: Name<'a>, says: &'a Says) -> Result<ResourceRecord<'a>> {
+fn record<'a>(name: Name<'a>, says: &'a RecordData) -> Result<ResourceRecord<'a>> {
     let data = match says {
-        Says::Address(ip) => address(*ip),
-        Says::Alias(other) => RData::CNAME(CNAME(Name::new(other)?)),
-        Says::Port { port, host } => RData::SRV(SRV {
+        RecordData::Address(ip) => address(*ip),
+        RecordData::Alias(other) => RData::CNAME(CNAME(Name::new(other)?)),
+        RecordData::Port { port, host } => RData::SRV(SRV {
             priority: 0,
             weight: 100,
             port: *port,
             target: Name::new(host)?,
         }),
-        Says::Name(name) => RData::PTR(PTR(Name::new(name)?)),
-        Says::Text(text) => RData::TXT(TXT::new().with_string(text)?),
-        Says::Server => RData::NS(NS(Name::new(SERVER)?)),
-        Says::Authority => RData::SOA(SOA {
+        RecordData::Name(name) => RData::PTR(PTR(Name::new(name)?)),
+        RecordData::Text(text) => RData::TXT(TXT::new().with_string(text)?),
+        RecordData::Server => RData::NS(NS(Name::new(SERVER)?)),
+        RecordData::Authority => RData::SOA(SOA {
             mname: Name::new(SERVER)?,
             rname: Name::new("hostmaster.cluster.local")?,
             // There are no zone transfers, so the serial need not change.
@@ -307,11 +307,11 @@ mod tests {
         let bytes = ask("Web.Shop.svc.Cluster.Local", TYPE::A, None);
         let question = question(&bytes);
         assert_eq!(question.name, "web.shop.svc.cluster.local");
-        let ip = Says::Address([10, 96, 0, 7].into());
-        assert!(question.wants(&ip) && !question.wants(&Says::Server));
-        let answer = Answer {
+        let ip = RecordData::Address([10, 96, 0, 7].into());
+        assert!(question.wants(&ip) && !question.wants(&RecordData::Server));
+        let answer = Sections {
             records: vec![(None, ip)],
-            ..Answer::default()
+            ..Sections::default()
         };
         let bytes = question.write(&answer, true);
         let answer = Packet::parse(&bytes).unwrap();
@@ -327,19 +327,19 @@ mod tests {
     #[test]
     fn what_there_is_not_comes_with_how_long_that_holds() {
         let name = "a.svc.cluster.local";
-        for (name, nobody, zone) in [
+        for (name, nxdomain, zone) in [
             (name, true, CLUSTER_DOMAIN),
             (name, false, CLUSTER_DOMAIN),
             ("7.0.96.10.in-addr.arpa", true, "0.96.10.in-addr.arpa"),
         ] {
             let bytes = ask(name, TYPE::A, Some(4096));
-            let answer = Answer {
-                nobody,
-                ..Answer::default()
+            let answer = Sections {
+                nxdomain,
+                ..Sections::default()
             };
             let bytes = question(&bytes).write(&answer, true);
             let answer = Packet::parse(&bytes).unwrap();
-            assert_eq!(answer.rcode() == RCODE::NameError, nobody, "{name}");
+            assert_eq!(answer.rcode() == RCODE::NameError, nxdomain, "{name}");
             assert_eq!(answer.name_servers[0].name.to_string(), zone);
             assert!(answer.opt().is_some(), "the client sent one");
         }
@@ -349,7 +349,7 @@ mod tests {
     fn long_answers_are_cut_to_what_the_client_takes_and_say_so() {
         let address = |number: u16| {
             let [high, low] = number.to_be_bytes();
-            (None, Says::Address([10, 128, high, low].into()))
+            (None, RecordData::Address([10, 128, high, low].into()))
         };
         for (records, edns, datagram, cut) in [
             (20, None, true, false),
@@ -361,9 +361,9 @@ mod tests {
             (9000, None, false, true),
         ] {
             let bytes = ask("db.shop.svc.cluster.local", TYPE::A, edns);
-            let answer = Answer {
+            let answer = Sections {
                 records: (0..records).map(address).collect(),
-                ..Answer::default()
+                ..Sections::default()
             };
             let max = match (datagram, edns) {
                 (false, _) => 65_535,
@@ -385,12 +385,12 @@ mod tests {
         let host = |number: usize| format!("pod-{number}.db.shop.svc.cluster.local");
         let ports = (0..8).map(|number| {
             let (port, host) = (80, host(number));
-            (None, Says::Port { port, host })
+            (None, RecordData::Port { port, host })
         });
-        let answer = Answer {
+        let answer = Sections {
             records: ports.collect(),
             more: (0..8).map(|n| (host(n), [10, 0, 0, 1].into())).collect(),
-            nobody: false,
+            nxdomain: false,
         };
         let bytes = ask("_a._tcp.db.shop.svc.cluster.local", TYPE::SRV, None);
         let bytes = question(&bytes).write(&answer, true);
@@ -444,7 +444,7 @@ mod tests {
     #[test]
     fn no_message_breaks_the_server() {
         let plain = ask("db-0.db.shop.svc.cluster.local", TYPE::SRV, Some(1232));
-        let answer = Answer::default();
+        let answer = Sections::default();
         let hear = |bytes: &[u8]| {
             if let Message::Question(question) = read(bytes) {
                 question.write(&answer, true);

@@ -1,9 +1,11 @@
 //! Serves DNS over UDP and TCP.
 
-use super::message::{self, Answer, Message, Question};
-use super::zone::{self, Found, Says};
-use crate::PodNet;
-use crate::accept::ConnectionLimit;
+use super::message::{self, Message, Question, Sections};
+use super::zone::{self, Lookup, RecordData};
+use crate::podnet::PodNet;
+use crate::server::ConnectionLimit;
+use crate::table::ServiceTable;
+use crate::topology::Topology;
 use rand::seq::SliceRandom;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -43,7 +45,8 @@ pub struct Dns {
 
 /// The state for resolving queries.
 struct Names {
-    net: Arc<PodNet>,
+    table: Arc<ServiceTable>,
+    topology: Arc<Topology>,
     address: IpAddr,
     outside: Arc<Semaphore>,
 }
@@ -65,7 +68,8 @@ impl Dns {
             udp: Arc::new(udp),
             tcp,
             names: Arc::new(Names {
-                net,
+                table: net.table().clone(),
+                topology: net.topology().clone(),
                 address: at.ip(),
                 outside: Arc::new(Semaphore::new(OUTSIDE_MAX)),
             }),
@@ -169,22 +173,22 @@ impl Names {
             Message::Noise => return None,
         };
         let mut answer = match self.look(&question.name) {
-            Found::Known(records, more) => {
+            Lookup::Records(records, more) => {
                 let mut records: Vec<_> = records.into_iter().map(|says| (None, says)).collect();
                 records.retain(|(_, says)| question.wants(says));
                 // Shuffled, because clients use the first address.
                 records.shuffle(&mut rand::rng());
-                Answer {
+                Sections {
                     more: more.into_iter().filter(|_| !records.is_empty()).collect(),
                     records,
-                    nobody: false,
+                    nxdomain: false,
                 }
             }
-            Found::Nobody => Answer {
-                nobody: true,
-                ..Answer::default()
+            Lookup::NxDomain => Sections {
+                nxdomain: true,
+                ..Sections::default()
             },
-            Found::Elsewhere => return Some(question.refuse()),
+            Lookup::OtherZone => return Some(question.refuse()),
         };
         match self.follow(&question, &mut answer).await {
             Ok(()) => Some(question.write(&answer, datagram)),
@@ -192,15 +196,15 @@ impl Names {
         }
     }
 
-    fn look(&self, name: &str) -> Found {
-        let ours = |ip| self.net.is_service(ip) || self.net.is_pod(ip);
-        zone::look(self.net.table(), self.address, ours, name)
+    fn look(&self, name: &str) -> Lookup {
+        let ours = |ip| self.topology.is_service(ip) || self.topology.is_pod(ip);
+        zone::look(&self.table, self.address, ours, name)
     }
 
     /// Follows CNAME records, because stub resolvers do not.
-    async fn follow(&self, question: &Question<'_>, answer: &mut Answer) -> io::Result<()> {
+    async fn follow(&self, question: &Question<'_>, answer: &mut Sections) -> io::Result<()> {
         for _ in 0..ALIASES_MAX {
-            let Some((_, Says::Alias(alias))) = answer.records.last() else {
+            let Some((_, RecordData::Alias(alias))) = answer.records.last() else {
                 return Ok(());
             };
             let alias = alias.clone();
@@ -210,16 +214,16 @@ impl Names {
                 return Ok(());
             }
             let says = match self.look(&alias) {
-                Found::Known(records, _) => records,
-                Found::Nobody => {
-                    answer.nobody = true;
+                Lookup::Records(records, _) => records,
+                Lookup::NxDomain => {
+                    answer.nxdomain = true;
                     return Ok(());
                 }
-                Found::Elsewhere if question.wants_addresses() => {
+                Lookup::OtherZone if question.wants_addresses() => {
                     let found = self.outside(&alias).await?;
-                    found.into_iter().map(Says::Address).collect()
+                    found.into_iter().map(RecordData::Address).collect()
                 }
-                Found::Elsewhere => return Ok(()),
+                Lookup::OtherZone => return Ok(()),
             };
             let before = answer.records.len();
             let says = says.into_iter().filter(|says| question.wants(says));

@@ -3,7 +3,8 @@
 //! The records are those of Kubernetes' specification, version 1.1.0:
 //! <https://github.com/kubernetes/dns/blob/master/docs/specification.md>.
 
-use crate::names::{self, CLUSTER_DOMAIN, Resolved};
+use crate::hostname::to_dashed;
+use crate::table::names::{self, CLUSTER_DOMAIN, Resolved};
 use crate::table::{Endpoint, Service, ServiceTable};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -14,7 +15,7 @@ pub(super) const SERVER: &str = "ns.dns.cluster.local";
 
 /// The data of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Says {
+pub(super) enum RecordData {
     Address(IpAddr),
     /// A CNAME record.
     Alias(String),
@@ -32,26 +33,26 @@ pub(super) enum Says {
 
 /// The result of a lookup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum Lookup {
     /// The name exists. Holds its records of all types, possibly none, and the addresses of the
     /// hosts that they name.
-    Known(Vec<Says>, Vec<(String, IpAddr)>),
+    Records(Vec<RecordData>, Vec<(String, IpAddr)>),
     /// The name is in the cluster's zone and does not exist.
-    Nobody,
+    NxDomain,
     /// The name is outside the cluster's zones.
-    Elsewhere,
+    OtherZone,
 }
 
-impl Found {
+impl Lookup {
     fn nothing() -> Self {
-        Self::Known(Vec::new(), Vec::new())
+        Self::Records(Vec::new(), Vec::new())
     }
 
     /// The result for a name that exists only if it has records.
-    fn some(records: Vec<Says>, more: Vec<(String, IpAddr)>) -> Self {
+    fn some(records: Vec<RecordData>, more: Vec<(String, IpAddr)>) -> Self {
         match records.is_empty() {
-            true => Self::Nobody,
-            false => Self::Known(records, more),
+            true => Self::NxDomain,
+            false => Self::Records(records, more),
         }
     }
 }
@@ -63,39 +64,39 @@ pub(super) fn look(
     me: IpAddr,
     ours: impl Fn(IpAddr) -> bool,
     name: &str,
-) -> Found {
+) -> Lookup {
     if name == CLUSTER_DOMAIN {
-        return Found::Known(vec![Says::Authority, Says::Server], Vec::new());
+        return Lookup::Records(vec![RecordData::Authority, RecordData::Server], Vec::new());
     }
     let below = name.strip_suffix(CLUSTER_DOMAIN);
     if let Some(inner) = below.and_then(|rest| rest.strip_suffix('.')) {
         return inside(table, me, name, inner);
     }
     let Some(ip) = reversed(name) else {
-        return Found::Elsewhere;
+        return Lookup::OtherZone;
     };
     match owners(table, ip) {
         // Another server may know it: manually written endpoints can have addresses of any network.
-        names if names.is_empty() && !ours(ip) => Found::Elsewhere,
-        names => Found::some(names, Vec::new()),
+        names if names.is_empty() && !ours(ip) => Lookup::OtherZone,
+        names => Lookup::some(names, Vec::new()),
     }
 }
 
-fn inside(table: &ServiceTable, me: IpAddr, name: &str, inner: &str) -> Found {
+fn inside(table: &ServiceTable, me: IpAddr, name: &str, inner: &str) -> Lookup {
     let labels: Vec<&str> = inner.split('.').collect();
     match *labels.as_slice() {
-        ["dns-version"] => Found::Known(vec![Says::Text(VERSION)], Vec::new()),
-        ["ns", "dns"] => Found::Known(vec![Says::Address(me)], Vec::new()),
+        ["dns-version"] => Lookup::Records(vec![RecordData::Text(VERSION)], Vec::new()),
+        ["ns", "dns"] => Lookup::Records(vec![RecordData::Address(me)], Vec::new()),
         // Empty non-terminals: these names have no records, but names below them do.
-        ["dns" | "svc" | "pod"] | [_, "pod"] => Found::nothing(),
+        ["dns" | "svc" | "pod"] | [_, "pod"] => Lookup::nothing(),
         [namespace, "svc"] => match table.has_namespace(namespace) {
-            true => Found::nothing(),
-            false => Found::Nobody,
+            true => Lookup::nothing(),
+            false => Lookup::NxDomain,
         },
         [port, protocol, service, namespace, "svc"] if port.starts_with('_') => {
             match table.by_name(namespace, service) {
                 Some(service) => port_of(&service, port, protocol),
-                None => Found::Nobody,
+                None => Lookup::NxDomain,
             }
         }
         [protocol, service, namespace, "svc"] if protocol.starts_with('_') => {
@@ -105,8 +106,8 @@ fn inside(table: &ServiceTable, me: IpAddr, name: &str, inner: &str) -> Found {
                 ports.any(|port| !port.name.is_empty() && protocol == protocol_of(port.udp))
             };
             match service.is_some_and(|service| named(&service)) {
-                true => Found::nothing(),
-                false => Found::Nobody,
+                true => Lookup::nothing(),
+                false => Lookup::NxDomain,
             }
         }
         _ => {
@@ -115,10 +116,10 @@ fn inside(table: &ServiceTable, me: IpAddr, name: &str, inner: &str) -> Found {
                 && let Some(alias) = &service.def.external_name
             {
                 let alias = alias.trim_end_matches('.').to_ascii_lowercase();
-                return Found::Known(vec![Says::Alias(alias)], Vec::new());
+                return Lookup::Records(vec![RecordData::Alias(alias)], Vec::new());
             }
-            let addresses = found.addresses().into_iter().map(Says::Address);
-            Found::some(addresses.collect(), Vec::new())
+            let addresses = found.addresses().into_iter().map(RecordData::Address);
+            Lookup::some(addresses.collect(), Vec::new())
         }
     }
 }
@@ -131,33 +132,33 @@ fn protocol_of(udp: bool) -> &'static str {
 }
 
 /// `_http._tcp.web`: of a headless Service, each pod with its own port.
-fn port_of(service: &Service, port: &str, protocol: &str) -> Found {
+fn port_of(service: &Service, port: &str, protocol: &str) -> Lookup {
     let name = port.trim_start_matches('_');
     let index =
         service.def.ports.iter().position(|one| {
             !name.is_empty() && *one.name == *name && protocol == protocol_of(one.udp)
         });
     let Some(index) = index else {
-        return Found::Nobody;
+        return Lookup::NxDomain;
     };
     if service.def.headless {
         let endpoints = service.endpoints();
         let hosts = endpoints.list(Some(index)).iter();
         let hosts = hosts.map(|endpoint| (host_of(service, endpoint), endpoint.addr));
-        let records = hosts.clone().map(|(host, addr)| Says::Port {
+        let records = hosts.clone().map(|(host, addr)| RecordData::Port {
             port: addr.port(),
             host,
         });
         let more = hosts.map(|(host, addr)| (host, addr.ip()));
-        return Found::some(records.collect(), more.collect());
+        return Lookup::some(records.collect(), more.collect());
     }
     let host = name_of(service);
     let ips = service.def.cluster_ips.iter();
     let more: Vec<_> = ips.map(|ip| (host.clone(), *ip)).collect();
     let port = service.def.ports.get(index).map_or(0, |port| port.port);
     match more.is_empty() {
-        true => Found::Nobody,
-        false => Found::Known(vec![Says::Port { port, host }], more),
+        true => Lookup::NxDomain,
+        false => Lookup::Records(vec![RecordData::Port { port, host }], more),
     }
 }
 
@@ -170,14 +171,14 @@ fn host_of(service: &Service, endpoint: &Endpoint) -> String {
     let service = name_of(service);
     match &endpoint.hostname {
         Some(hostname) => format!("{hostname}.{service}"),
-        None => format!("{}.{service}", names::to_dashed(endpoint.addr.ip())),
+        None => format!("{}.{service}", to_dashed(endpoint.addr.ip())),
     }
 }
 
 /// The names of an address: of a Service, or of a pod of headless ones.
-fn owners(table: &ServiceTable, ip: IpAddr) -> Vec<Says> {
+fn owners(table: &ServiceTable, ip: IpAddr) -> Vec<RecordData> {
     if let Some(service) = table.by_cluster_ip(ip) {
-        return vec![Says::Name(name_of(&service))];
+        return vec![RecordData::Name(name_of(&service))];
     }
     let mut names = Vec::new();
     for service in table.headless_of(ip) {
@@ -186,7 +187,7 @@ fn owners(table: &ServiceTable, ip: IpAddr) -> Vec<Says> {
             .list(None)
             .iter()
             .filter(|pod| pod.addr.ip() == ip);
-        names.extend(pods.map(|pod| Says::Name(host_of(&service, pod))));
+        names.extend(pods.map(|pod| RecordData::Name(host_of(&service, pod))));
     }
     names
 }
@@ -253,20 +254,20 @@ mod tests {
         let me = [127, 0, 0, 1].into();
         let ours = |ip: IpAddr| ip.to_string().starts_with("10.");
         let (records, more) = match look(&table(), me, ours, name) {
-            Found::Known(records, more) => (records, more),
-            Found::Nobody => return "nobody".into(),
-            Found::Elsewhere => return "elsewhere".into(),
+            Lookup::Records(records, more) => (records, more),
+            Lookup::NxDomain => return "nxdomain".into(),
+            Lookup::OtherZone => return "other zone".into(),
         };
         let mut lines: Vec<String> = records
             .into_iter()
             .map(|record| match record {
-                Says::Address(ip) => format!("A {ip}"),
-                Says::Alias(name) => format!("CNAME {name}"),
-                Says::Port { port, host } => format!("SRV {port} {host}"),
-                Says::Name(name) => format!("PTR {name}"),
-                Says::Text(text) => format!("TXT {text}"),
-                Says::Authority => "SOA".into(),
-                Says::Server => "NS".into(),
+                RecordData::Address(ip) => format!("A {ip}"),
+                RecordData::Alias(name) => format!("CNAME {name}"),
+                RecordData::Port { port, host } => format!("SRV {port} {host}"),
+                RecordData::Name(name) => format!("PTR {name}"),
+                RecordData::Text(text) => format!("TXT {text}"),
+                RecordData::Authority => "SOA".into(),
+                RecordData::Server => "NS".into(),
             })
             .chain(more.into_iter().map(|(host, ip)| format!("+ {host} {ip}")))
             .collect();
@@ -282,9 +283,9 @@ mod tests {
             ("ns.dns.cluster.local", "A 127.0.0.1"),
             ("svc.cluster.local", ""),
             ("shop.svc.cluster.local", ""),
-            ("bakery.svc.cluster.local", "nobody"),
+            ("bakery.svc.cluster.local", "nxdomain"),
             ("web.shop.svc.cluster.local", "A 10.96.0.7"),
-            ("web.bakery.svc.cluster.local", "nobody"),
+            ("web.bakery.svc.cluster.local", "nxdomain"),
             (
                 "_http._tcp.web.shop.svc.cluster.local",
                 "+ web.shop.svc.cluster.local 10.96.0.7, SRV 80 web.shop.svc.cluster.local",
@@ -293,20 +294,20 @@ mod tests {
                 "_dns._udp.web.shop.svc.cluster.local",
                 "+ web.shop.svc.cluster.local 10.96.0.7, SRV 53 web.shop.svc.cluster.local",
             ),
-            ("_dns._tcp.web.shop.svc.cluster.local", "nobody"),
+            ("_dns._tcp.web.shop.svc.cluster.local", "nxdomain"),
             ("_tcp.web.shop.svc.cluster.local", ""),
-            ("_._tcp.plain.shop.svc.cluster.local", "nobody"),
-            ("_tcp.plain.shop.svc.cluster.local", "nobody"),
+            ("_._tcp.plain.shop.svc.cluster.local", "nxdomain"),
+            ("_tcp.plain.shop.svc.cluster.local", "nxdomain"),
             (
                 "db.shop.svc.cluster.local",
                 "A 10.128.0.2, A 10.128.0.3, A 192.0.2.7",
             ),
-            ("empty.shop.svc.cluster.local", "nobody"),
-            ("_http._tcp.empty.shop.svc.cluster.local", "nobody"),
+            ("empty.shop.svc.cluster.local", "nxdomain"),
+            ("_http._tcp.empty.shop.svc.cluster.local", "nxdomain"),
             ("db-0.db.shop.svc.cluster.local", "A 10.128.0.2"),
             ("10-128-0-3.db.shop.svc.cluster.local", "A 10.128.0.3"),
-            ("10-128-0-2.db.shop.svc.cluster.local", "nobody"),
-            ("db-2.db.shop.svc.cluster.local", "nobody"),
+            ("10-128-0-2.db.shop.svc.cluster.local", "nxdomain"),
+            ("db-2.db.shop.svc.cluster.local", "nxdomain"),
             (
                 "_http._tcp.db.shop.svc.cluster.local",
                 "+ 10-128-0-3.db.shop.svc.cluster.local 10.128.0.3, + db-0.db.shop.svc.cluster.local 10.128.0.2, \
@@ -316,7 +317,7 @@ mod tests {
             ("alias.shop.svc.cluster.local", "CNAME www.example.com"),
             ("10-1-2-3.shop.pod.cluster.local", "A 10.1.2.3"),
             ("shop.pod.cluster.local", ""),
-            ("a.b.c.d.e.cluster.local", "nobody"),
+            ("a.b.c.d.e.cluster.local", "nxdomain"),
             ("7.0.96.10.in-addr.arpa", "PTR web.shop.svc.cluster.local"),
             (
                 "2.0.128.10.in-addr.arpa",
@@ -326,16 +327,16 @@ mod tests {
                 "3.0.128.10.in-addr.arpa",
                 "PTR 10-128-0-3.db.shop.svc.cluster.local",
             ),
-            ("4.0.128.10.in-addr.arpa", "nobody"),
+            ("4.0.128.10.in-addr.arpa", "nxdomain"),
             (
                 "7.2.0.192.in-addr.arpa",
                 "PTR old.db.shop.svc.cluster.local",
             ),
-            ("9.9.9.9.in-addr.arpa", "elsewhere"),
-            ("0.128.10.in-addr.arpa", "elsewhere"),
-            ("example.com", "elsewhere"),
-            ("xcluster.local", "elsewhere"),
-            ("", "elsewhere"),
+            ("9.9.9.9.in-addr.arpa", "other zone"),
+            ("0.128.10.in-addr.arpa", "other zone"),
+            ("example.com", "other zone"),
+            ("xcluster.local", "other zone"),
+            ("", "other zone"),
         ] {
             assert_eq!(found(name), expect, "{name}");
         }

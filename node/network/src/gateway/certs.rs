@@ -27,14 +27,14 @@ pub enum BadCertificate {
 /// The namespace and name of the Ingress that provides a certificate.
 type Owner = (String, String);
 /// Hosts and their certificate.
-type Shown = (Vec<String>, Arc<CertifiedKey>);
+type NamedCertificate = (Vec<String>, Arc<CertifiedKey>);
 
 /// The certificates of all hosts.
 pub struct Certificates {
     /// By lower-case host; `*.example.org` matches one label. If several Ingresses name a host, the
     /// first by namespace and name wins.
     hosts: ArcSwap<HashMap<String, Arc<CertifiedKey>>>,
-    owners: Mutex<BTreeMap<Owner, Vec<Shown>>>,
+    owners: Mutex<BTreeMap<Owner, Vec<NamedCertificate>>>,
     /// For hosts without a certificate, and for clients without SNI.
     fallback: Arc<CertifiedKey>,
 }

@@ -1,16 +1,15 @@
 //! Forwards requests from clients to pods: validation, headers and protocol upgrades.
 
 use super::routes::{Backend, Route, Routes};
-use super::timeout_stream::arriving;
-use crate::enforcement::Admitted;
+use crate::body::{Body, empty, full, plain};
+use crate::extensions::Admitted;
 use crate::message::{self, ClientTls};
-use crate::nodeport::failure;
+use crate::podnet::PodNet;
+use crate::server::{boxed, closing, failure, with_read_timeout};
 use crate::table::Use;
-use crate::{Body, PodNet, empty, full, plain};
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http::{Version, header, request};
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use std::net::{IpAddr, SocketAddr};
@@ -63,18 +62,18 @@ pub(super) struct Connection {
     /// Cancelled when the gateway closes.
     pub(super) close: CancellationToken,
     /// Counts the connection against the limits while it is in use, including after an upgrade.
-    pub(super) places: Arc<dyn Send + Sync>,
+    pub(super) permits: Arc<dyn Send + Sync>,
 }
 
 impl Connection {
     /// Handles one request.
-    pub(super) async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+    pub(super) async fn handle(&self, request: Request<Incoming>) -> Response<Body> {
         // `Content-Length` together with chunked encoding can smuggle a request past a proxy in
         // front (RFC 9112, 6.1). Hyper uses the chunks and hides the length, so the connection is
         // closed after every chunked request.
         let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
-        let answer = self.pass_on(request).await;
-        if chunked { closing(answer) } else { answer }
+        let response = self.pass_on(request).await;
+        if chunked { closing(response) } else { response }
     }
 
     async fn pass_on(&self, mut request: Request<Incoming>) -> Response<Body> {
@@ -92,21 +91,21 @@ impl Connection {
         }
         if self.routes.is_loading() {
             let why = "the gateway is starting and has not loaded its routes yet";
-            let mut answer = plain(StatusCode::SERVICE_UNAVAILABLE, why);
+            let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, why);
             let retry = HeaderValue::from_static("1");
-            answer.headers_mut().insert(header::RETRY_AFTER, retry);
-            return answer;
+            response.headers_mut().insert(header::RETRY_AFTER, retry);
+            return response;
         }
         let path = head.uri.path();
         let found = self.routes.find(authority.host(), path);
         if let Some(route) = &found
             && route.force_tls
             && !self.tls
-            && let Some(answer) = self.to_tls(&authority, &head.uri)
+            && let Some(response) = self.to_tls(&authority, &head.uri)
         {
-            return answer;
+            return response;
         }
-        if let Err(why) = self.dress(&mut head, &authority) {
+        if let Err(why) = self.prepare(&mut head, &authority) {
             return closing(plain(StatusCode::BAD_REQUEST, why));
         }
         if let Some(protocol) = &upgrade {
@@ -114,16 +113,16 @@ impl Connection {
             headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
             headers.insert(header::UPGRADE, protocol.clone());
         }
-        let body = arriving(body.map_err(Into::into).boxed_unsync());
+        let body = with_read_timeout(boxed(body));
         let request = Request::from_parts(head, body);
-        let answer = match self.send(found, request).await {
-            Ok(answer) => answer,
-            Err(answer) => return answer,
+        let response = match self.send(found, request).await {
+            Ok(response) => response,
+            Err(response) => return response,
         };
-        if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return self.switch(answer, later);
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            return self.switch(response, later);
         }
-        message::normalize_response(answer)
+        message::normalize_response(response)
     }
 
     #[allow(clippy::result_large_err)] // the error is the response
@@ -178,16 +177,20 @@ impl Connection {
         };
         let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let to = format!("https://{}{port}{path}", authority.host());
-        let mut answer = Response::new(empty());
-        *answer.status_mut() = StatusCode::PERMANENT_REDIRECT;
+        let mut response = Response::new(empty());
+        *response.status_mut() = StatusCode::PERMANENT_REDIRECT;
         let to = HeaderValue::try_from(to).ok()?;
-        answer.headers_mut().insert(header::LOCATION, to);
-        Some(answer)
+        response.headers_mut().insert(header::LOCATION, to);
+        Some(response)
     }
 
     /// Prepares a request for a pod: an absolute URI, no hop-by-hop headers, and the client's
     /// identity.
-    fn dress(&self, head: &mut request::Parts, authority: &Authority) -> Result<(), &'static str> {
+    fn prepare(
+        &self,
+        head: &mut request::Parts,
+        authority: &Authority,
+    ) -> Result<(), &'static str> {
         // First, so that a client cannot remove the fields below by naming them in `Connection`.
         message::normalize_request(head, authority.clone())?;
         if self.tls {
@@ -217,18 +220,18 @@ impl Connection {
     /// longer allow it.
     fn switch(
         &self,
-        mut answer: Response<Body>,
+        mut response: Response<Body>,
         client: Option<hyper::upgrade::OnUpgrade>,
     ) -> Response<Body> {
-        let flow = answer.extensions_mut().remove::<Admitted>();
-        let server = hyper::upgrade::on(&mut answer);
+        let flow = response.extensions_mut().remove::<Admitted>();
+        let server = hyper::upgrade::on(&mut response);
         let Some(client) = client else {
             return plain(
                 StatusCode::BAD_GATEWAY,
                 "the pod switched protocols without an upgrade request",
             );
         };
-        let (close, places, net) = (self.close.clone(), self.places.clone(), self.net.clone());
+        let (close, permits, net) = (self.close.clone(), self.permits.clone(), self.net.clone());
         tokio::spawn(async move {
             let joined = async {
                 let (client, server) = tokio::try_join!(client, server)?;
@@ -248,17 +251,10 @@ impl Connection {
                 _ = revoked => {}
                 () = close.cancelled() => {}
             }
-            drop(places);
+            drop(permits);
         });
-        answer.map(|_| empty())
+        response.map(|_| empty())
     }
-}
-
-/// Makes this the last response on its connection.
-pub(crate) fn closing(mut answer: Response<Body>) -> Response<Body> {
-    let close = HeaderValue::from_static("close");
-    answer.headers_mut().insert(header::CONNECTION, close);
-    answer
 }
 
 /// The protocol that a request asks to change to.

@@ -3,10 +3,9 @@
 use super::certs::Certificates;
 use super::forward::{Client, Connection};
 use super::routes::Routes;
-use super::timeout_stream::TimeoutStream;
-use crate::PodNet;
-use crate::accept::ConnectionLimit;
 use crate::message::HEAD_BYTES_MAX;
+use crate::podnet::PodNet;
+use crate::server::{ConnectionLimit, TimeoutStream};
 use ahash::AHashMap;
 use euston_tls::ResponseBody;
 use http::Request;
@@ -59,12 +58,12 @@ impl ListenPort {
     /// Listens at all addresses, on one port.
     async fn listen(self, at: &[IpAddr], usual: u16, high: u16) -> io::Result<Vec<TcpListener>> {
         let mut listeners = Vec::new();
-        let mut wish = self;
+        let mut port = self;
         for address in at {
-            let Some(listener) = wish.bind(*address, usual, high).await? else {
+            let Some(listener) = port.bind(*address, usual, high).await? else {
                 break;
             };
-            wish = Self::Fixed(listener.local_addr()?.port());
+            port = Self::Fixed(listener.local_addr()?.port());
             listeners.push(listener);
         }
         Ok(listeners)
@@ -118,7 +117,7 @@ struct Shared {
     tls: TlsAcceptor,
     tls_port: Option<u16>,
     limit: ConnectionLimit,
-    crowd: Arc<Crowd>,
+    clients: Arc<ClientConnections>,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
@@ -160,7 +159,7 @@ impl Gateway {
             tls: TlsAcceptor::from(Arc::new(tls)),
             tls_port: gateway.https,
             limit: limit.clone(),
-            crowd: Arc::new(Crowd {
+            clients: Arc::new(ClientConnections {
                 // So that no single client can shut the others out.
                 each_max: limit.max().div_ceil(2),
                 counts: Mutex::default(),
@@ -206,10 +205,10 @@ impl Shared {
             loop {
                 let (stream, peer, permit) = self.limit.accept(&listener).await;
                 let client = peer.ip().to_canonical();
-                if let Some(place) = self.crowd.clone().enter(client) {
-                    let connection = self
-                        .clone()
-                        .connection(stream, client, tls, (permit, place));
+                if let Some(client_permit) = self.clients.clone().enter(client) {
+                    let connection =
+                        self.clone()
+                            .connection(stream, client, tls, (permit, client_permit));
                     self.tasks.spawn(connection);
                 }
             }
@@ -225,7 +224,7 @@ impl Shared {
         stream: TcpStream,
         client: IpAddr,
         tls: bool,
-        places: impl Send + Sync + 'static,
+        permits: impl Send + Sync + 'static,
     ) {
         // Responses are written whole; waiting to coalesce them only adds latency.
         let _ = stream.set_nodelay(true);
@@ -240,7 +239,7 @@ impl Shared {
             tls,
             tls_port: self.tls_port,
             close: self.stop.clone(),
-            places: Arc::new(places),
+            permits: Arc::new(permits),
         };
         if !tls {
             return serve(stream, connection).await;
@@ -274,8 +273,8 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
         let connection = connection.clone();
         async move {
             let method = request.method().clone();
-            let answer = connection.answer(request).await;
-            Ok::<_, Infallible>(ResponseBody::answer(&method, answer))
+            let response = connection.handle(request).await;
+            Ok::<_, Infallible>(ResponseBody::answer(&method, response))
         }
     });
     let io = TokioIo::new(TimeoutStream::new(io));
@@ -290,16 +289,16 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
 }
 
 /// How many connections each client has.
-struct Crowd {
+struct ClientConnections {
     each_max: usize,
     counts: Mutex<AHashMap<IpAddr, usize>>,
 }
 
 /// Counts one connection of a client; released on drop.
-struct Place(Arc<Crowd>, IpAddr);
+struct ClientPermit(Arc<ClientConnections>, IpAddr);
 
-impl Crowd {
-    fn enter(self: Arc<Self>, client: IpAddr) -> Option<Place> {
+impl ClientConnections {
+    fn enter(self: Arc<Self>, client: IpAddr) -> Option<ClientPermit> {
         let mut counts = self.counts.lock();
         let count = counts.entry(client).or_default();
         if *count >= self.each_max {
@@ -307,11 +306,11 @@ impl Crowd {
         }
         *count += 1;
         drop(counts);
-        Some(Place(self, client))
+        Some(ClientPermit(self, client))
     }
 }
 
-impl Drop for Place {
+impl Drop for ClientPermit {
     fn drop(&mut self) {
         let mut counts = self.0.counts.lock();
         if let Some(count) = counts.get_mut(&self.1) {

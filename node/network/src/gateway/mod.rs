@@ -4,7 +4,7 @@
 //! - [`routes`] matches a request to an Ingress path, without I/O.
 //! - [`certs`] selects certificates by SNI.
 //! - [`forward`] converts requests and responses between clients and pods.
-//! - [`listen`] owns the ports and connections; [`timeout_stream`] disconnects stalled clients.
+//! - [`listen`] owns the ports and connections.
 //!
 //! Rules and certificates are looked up for each request and each handshake, so a change closes no
 //! connection.
@@ -15,10 +15,7 @@ mod listen;
 mod routes;
 #[cfg(test)]
 mod tests;
-mod timeout_stream;
 
 pub use certs::{BadCertificate, Certificates};
-pub(crate) use forward::closing;
 pub use listen::{Gateway, GatewayConfig, ListenPort};
-pub use routes::{Backend, FORCE_TLS, IngressDef, PortRef, Route, Routes};
-pub(crate) use timeout_stream::{TimeoutStream, arriving};
+pub use routes::{Backend, FORCE_TLS, IngressDef, Route, Routes};

@@ -6,6 +6,7 @@
 //! path, the older one wins. Unmatched requests go to a default backend. `ImplementationSpecific`
 //! paths are treated as prefixes.
 
+use crate::table::PortRef;
 use ahash::{AHashMap, RandomState};
 use arc_swap::ArcSwap;
 use euston_api::ingress::{ACME_CHALLENGE_GROUP, ACME_CHALLENGE_KIND};
@@ -13,30 +14,11 @@ use k8s_openapi::api::networking::v1::{Ingress, IngressBackend};
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Annotation on an Ingress: `true` redirects plain HTTP requests to `https://`.
 pub const FORCE_TLS: &str = "euston.dev/force-tls";
-
-/// A port of a Service, as an Ingress names it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PortRef {
-    /// By its number.
-    Number(u16),
-    /// By its name.
-    Name(Box<str>),
-}
-
-impl fmt::Display for PortRef {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Number(number) => write!(f, "{number}"),
-            Self::Name(name) => write!(f, "{name:?}"),
-        }
-    }
-}
 
 /// Where requests go.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,7 +2,8 @@
 //! <https://kubernetes.io/docs/concepts/services-networking/ingress/#examples>, and what they leave open.
 
 use super::certs::{BadCertificate, Certificates};
-use super::routes::{Backend, PortRef, Route, Routes};
+use super::routes::{Backend, Route, Routes};
+use crate::table::PortRef;
 use k8s_openapi::api::networking::v1::Ingress;
 use serde_json::{Value, json};
 

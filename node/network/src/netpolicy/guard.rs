@@ -5,7 +5,8 @@
 //! subscribe to changes.
 
 use super::{Flow, NetPolicies};
-use crate::{Body, BoxError, SendError};
+use crate::body::{Body, BoxError};
+use crate::error::SendError;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Frame, SizeHint};
@@ -15,28 +16,21 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-fn listen(policies: &Arc<NetPolicies>, flow: &Arc<Flow>) -> BoxFuture<'static, SendError> {
-    let (policies, flow) = (policies.clone(), flow.clone());
-    Box::pin(async move { policies.revoked(&flow).await })
-}
-
 /// Runs `work` to its end, unless the flow is forbidden meanwhile.
 ///
 /// # Errors
 /// [`SendError::Denied`] then.
 pub(crate) async fn unless_revoked<T>(
-    policies: &Arc<NetPolicies>,
-    flow: &Arc<Flow>,
-    work: impl Future<Output = T>,
+    policies: &NetPolicies,
+    flow: &Flow,
+    mut work: Pin<&mut impl Future<Output = T>>,
 ) -> Result<T, SendError> {
-    let mut work = pin!(work);
-    let mut news = None;
+    let mut revoked = pin!(policies.revoked(flow));
     poll_fn(|cx| {
         if let Poll::Ready(done) = work.as_mut().poll(cx) {
             return Poll::Ready(Ok(done));
         }
-        let news = news.get_or_insert_with(|| listen(policies, flow));
-        news.as_mut().poll(cx).map(Err)
+        revoked.as_mut().poll(cx).map(Err)
     })
     .await
 }
@@ -44,14 +38,14 @@ pub(crate) async fn unless_revoked<T>(
 struct Guarded {
     body: Body,
     policies: Arc<NetPolicies>,
-    flow: Arc<Flow>,
+    flow: Flow,
     /// The version of the policies that allowed it.
     seen: u64,
-    news: Option<BoxFuture<'static, SendError>>,
+    revoked: Option<BoxFuture<'static, SendError>>,
 }
 
 /// Wraps a body so that it fails when policies no longer allow its flow.
-pub(crate) fn guarded(body: Body, policies: &Arc<NetPolicies>, flow: &Arc<Flow>) -> Body {
+pub(crate) fn guarded(body: Body, policies: &Arc<NetPolicies>, flow: Flow) -> Body {
     use http_body::Body as _;
     if body.is_end_stream() {
         return body;
@@ -61,8 +55,8 @@ pub(crate) fn guarded(body: Body, policies: &Arc<NetPolicies>, flow: &Arc<Flow>)
         // Forces a check at the first read, to catch changes since the flow was admitted.
         seen: u64::MAX,
         policies: policies.clone(),
-        flow: flow.clone(),
-        news: None,
+        flow,
+        revoked: None,
     };
     guarded.boxed_unsync()
 }
@@ -86,10 +80,14 @@ impl http_body::Body for Guarded {
         if let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) {
             return Poll::Ready(frame);
         }
-        let news = this
-            .news
-            .get_or_insert_with(|| listen(&this.policies, &this.flow));
-        news.as_mut().poll(cx).map(|error| Some(Err(error.into())))
+        let revoked = this.revoked.get_or_insert_with(|| {
+            let (policies, flow) = (this.policies.clone(), this.flow.clone());
+            Box::pin(async move { policies.revoked(&flow).await })
+        });
+        revoked
+            .as_mut()
+            .poll(cx)
+            .map(|error| Some(Err(error.into())))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The identities that policies match: a pod with its labels, or an address outside the cluster.
 
 use super::Protocol;
-use crate::traffic::Workload;
+use crate::workload::Workload;
 use ahash::RandomState;
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,7 +3,7 @@
 use super::identity::{Peer, PodIdentity};
 use super::index::{Denial, Flow, PolicyIndex};
 use super::model::{BadPolicy, Policy};
-use crate::SendError;
+use crate::error::SendError;
 use ahash::RandomState;
 use arc_swap::ArcSwap;
 use k8s_openapi::api::networking::v1::NetworkPolicy;

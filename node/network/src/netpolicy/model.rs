@@ -2,7 +2,7 @@
 
 use super::identity::{Peer, PodIdentity};
 use super::{PolicyIndex, Protocol};
-use crate::{Cidr, CidrError};
+use crate::cidr::{Cidr, CidrError};
 use euston_api::hosts::{BadHost, EGRESS_HOSTS, HostRule, read_hosts};
 use euston_api::selector::{LabelSelector, SelectorError};
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort};
@@ -18,7 +18,7 @@ enum Ports {
 
 /// The peers that a rule allows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Who {
+enum PeerSelector {
     Pods {
         /// Of the policy's own namespace, if `None`.
         namespaces: Option<LabelSelector>,
@@ -33,7 +33,7 @@ enum Who {
 /// One rule: peers and ports. An empty list allows all.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Rule {
-    who: Vec<Who>,
+    who: Vec<PeerSelector>,
     ports: Vec<Ports>,
 }
 
@@ -169,7 +169,10 @@ impl Rule {
         who: Option<Vec<NetworkPolicyPeer>>,
         ports: Option<Vec<NetworkPolicyPort>>,
     ) -> Result<Self, BadPolicy> {
-        let who = who.into_iter().flatten().map(|peer| Who::read(&peer));
+        let who = who
+            .into_iter()
+            .flatten()
+            .map(|peer| PeerSelector::read(&peer));
         let ports = ports.into_iter().flatten();
         Ok(Self {
             who: who.collect::<Result<_, _>>()?,
@@ -220,7 +223,7 @@ impl Ports {
     }
 }
 
-impl Who {
+impl PeerSelector {
     fn read(peer: &NetworkPolicyPeer) -> Result<Self, BadPolicy> {
         if let Some(block) = &peer.ip_block {
             let except = block.except.iter().flatten();

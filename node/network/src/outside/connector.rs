@@ -1,6 +1,6 @@
 //! A connector that keeps guests' connections, pooled ones included, out of the descriptor reserve.
 
-use crate::BoxError;
+use crate::body::BoxError;
 use euston_platform::descriptors::{self, Class};
 use futures::future::BoxFuture;
 use http::Uri;

@@ -4,7 +4,8 @@
 use super::connector::Tcp;
 use super::trust::rejection;
 use super::{is_h2c, plain_version, pool, redirect};
-use crate::{Body, BoxError, SendError};
+use crate::body::{Body, BoxError};
+use crate::error::SendError;
 use ahash::AHashMap;
 use futures::future::BoxFuture;
 use http::uri::{Authority, Scheme};

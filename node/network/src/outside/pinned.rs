@@ -5,8 +5,10 @@
 
 use super::proxy::{self, Proxies};
 use super::{CONNECT_TIMEOUT, EgressClient, Forbidden, Limits, exchange, plain_version, redirect};
-use crate::policy::Gates;
-use crate::{Body, SendError, policy};
+use crate::body::Body;
+use crate::error::SendError;
+use crate::policy;
+use crate::policy::GatewayPorts;
 use euston_platform::descriptors::{self, Class};
 use futures::future::BoxFuture;
 use http::{Request, Response, Uri};
@@ -61,11 +63,11 @@ impl EgressClient {
 
 /// Connects to the address that the authority carries.
 #[derive(Clone)]
-pub(super) struct Pinned(Gates, Proxies);
+pub(super) struct Pinned(GatewayPorts, Proxies);
 
 impl Service<Uri> for Pinned {
     type Response = TokioIo<TcpStream>;
-    type Error = crate::BoxError;
+    type Error = crate::body::BoxError;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
@@ -100,7 +102,7 @@ impl Service<Uri> for Pinned {
 struct ByHost;
 
 impl ResolveServerName for ByHost {
-    fn resolve(&self, uri: &Uri) -> Result<ServerName<'static>, crate::BoxError> {
+    fn resolve(&self, uri: &Uri) -> Result<ServerName<'static>, crate::body::BoxError> {
         let (host, _) = uri.host().and_then(unpin).ok_or("no address is pinned")?;
         Ok(ServerName::try_from(host.to_owned())?)
     }
@@ -110,7 +112,7 @@ impl ResolveServerName for ByHost {
 /// authority.
 pub(super) fn client(
     tls: &rustls::ClientConfig,
-    gates: &Gates,
+    gates: &GatewayPorts,
     proxies: &Proxies,
 ) -> Client<HttpsConnector<Pinned>, Body> {
     let connector = hyper_rustls::HttpsConnectorBuilder::new()

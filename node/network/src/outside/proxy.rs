@@ -5,7 +5,8 @@
 
 use super::connector::Tcp;
 use super::{CONNECT_TIMEOUT, Forbidden};
-use crate::{Body, BoxError, policy};
+use crate::body::{Body, BoxError};
+use crate::policy;
 use futures::future::BoxFuture;
 use http::uri::Scheme;
 use http::{Request, Uri, header};

@@ -1,8 +1,10 @@
 //! Name resolution for a pod's sockets.
 
-use super::ports::Kind;
-use crate::names::{self, Resolved};
-use crate::{Caller, PodNet, policy};
+use super::router::SocketRouter;
+use crate::caller::Caller;
+use crate::policy;
+use crate::socket_table::Resource;
+use crate::table::names::{self, Resolved};
 use rand::seq::SliceRandom;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -37,13 +39,14 @@ pub enum LookupError {
     },
 }
 
-impl PodNet {
+impl SocketRouter {
     /// Resolves a name to at least one address: first among Services, pods and host aliases as in
     /// Kubernetes, then with the host's resolver.
-    ///
-    /// # Errors
-    /// See [`LookupError`].
-    pub async fn lookup(&self, caller: &Caller, name: &str) -> Result<Vec<IpAddr>, LookupError> {
+    pub(crate) async fn lookup(
+        &self,
+        caller: &Caller,
+        name: &str,
+    ) -> Result<Vec<IpAddr>, LookupError> {
         if name.is_empty() || name.len() > NAME_BYTES_MAX {
             return Err(LookupError::Invalid);
         }
@@ -52,7 +55,7 @@ impl PodNet {
         }
         let mut name = name.to_owned();
         for _ in 0..ALIASES_MAX {
-            let target = names::resolve(self.table(), &caller.namespace, &name);
+            let target = names::resolve(&self.table, &caller.namespace, &name);
             let mut found = target.addresses();
             match target {
                 Resolved::Outside => return self.lookup_outside(caller, name).await,
@@ -85,23 +88,23 @@ impl PodNet {
         caller: &Caller,
         name: String,
     ) -> Result<Vec<IpAddr>, LookupError> {
-        let Ok(place) = self.sockets.enter(caller.ip).place(Kind::Lookups) else {
+        let Ok(permit) = self.sockets.enter(caller.ip).permit(Resource::Lookups) else {
             return Err(LookupError::TimedOut(name));
         };
-        let (tell, told) = oneshot::channel();
-        let asked = name.clone();
+        let (result, looked_up) = oneshot::channel();
+        let host = name.clone();
         // The lookup cannot be cancelled, so it counts against the limit until it returns.
-        self.sockets.spawn(async move {
-            let found = tokio::net::lookup_host((asked, 0)).await;
-            let _ = tell.send(found.map(Iterator::collect));
-            drop(place);
+        self.relay.spawn(async move {
+            let found = tokio::net::lookup_host((host, 0)).await;
+            let _ = result.send(found.map(Iterator::collect));
+            drop(permit);
         });
-        match tokio::time::timeout(OUTSIDE_WAIT, told).await {
+        match tokio::time::timeout(OUTSIDE_WAIT, looked_up).await {
             Ok(Ok(Ok(found))) => {
                 let found = permitted(name.clone(), found)?;
-                let (pod, policies) = (caller.ip, self.policies());
+                let (pod, policies) = (caller.ip, &self.policies);
                 if policies.index().limits_egress(&policies.peer(pod)) {
-                    self.sockets.flows.name(pod, &name, &found);
+                    self.local.flows.name(pod, &name, &found);
                 }
                 Ok(found)
             }

@@ -3,8 +3,8 @@
 //! A client keeps its endpoint while it is active, and gets its replies from the port that it sent
 //! to.
 
-use super::returns::{IDLE_MAX, Way};
-use crate::PodNet;
+use super::replies::IDLE_MAX;
+use super::router::SocketRouter;
 use crate::netpolicy::Peer;
 use crate::table::{Endpoint, Scope, Service, Tried, Use};
 use ahash::AHashMap;
@@ -23,37 +23,37 @@ const DATAGRAM_BYTES_MAX: usize = 64 << 10;
 const CLIENTS_MAX: usize = 16_384;
 /// The most clients with endpoints outside the cluster. Each needs a host socket and a datagram
 /// buffer.
-const PROGRAMS_MAX: usize = 256;
+const EXTERNAL_MAX: usize = 256;
 /// Datagrams that wait for the link to another node; then new ones are dropped.
 const WAITING_MAX: usize = 64;
 /// The pause after an error, which avoids a busy loop.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A datagram for another node: sender, source address, destination pod and payload.
-type Letter = (Peer, SocketAddr, SocketAddr, Bytes);
+type Datagram = (Peer, SocketAddr, SocketAddr, Bytes);
 
-/// What is known of a client.
+/// The state of a client.
 struct Client {
     endpoint: Arc<Endpoint>,
     last: Instant,
     /// The socket to an endpoint that is not a pod. It closes after a long time without replies.
-    program: Weak<UdpSocket>,
+    external: Weak<UdpSocket>,
 }
 
 /// A node port that is being served.
 struct Port {
-    net: Arc<PodNet>,
+    router: Arc<SocketRouter>,
     socket: Arc<UdpSocket>,
     clients: AHashMap<SocketAddr, Client>,
     /// To the tasks that send to other nodes.
-    nodes: AHashMap<Arc<str>, mpsc::Sender<Letter>>,
+    nodes: AHashMap<Arc<str>, mpsc::Sender<Datagram>>,
 }
 
-impl PodNet {
+impl SocketRouter {
     /// Serves a node port for datagrams, until the future is dropped.
     pub(crate) async fn serve_datagrams(self: Arc<Self>, socket: UdpSocket, at: SocketAddr) {
         let mut port = Port {
-            net: self,
+            router: self,
             socket: Arc::new(socket),
             clients: AHashMap::new(),
             nodes: AHashMap::new(),
@@ -67,37 +67,12 @@ impl PodNet {
             };
             let from = SocketAddr::new(from.ip().to_canonical(), from.port());
             let bytes = Bytes::copy_from_slice(&buffer[..length]);
-            if let Some((service, index)) = port.net.table().at(at, Use::Datagrams)
+            if let Some((service, index)) = port.router.table.at(at, Use::Datagrams)
                 && service.def.admits(from.ip())
             {
                 port.pass(&service, index, from, bytes).await;
             }
         }
-    }
-
-    /// Sends a pod's reply to an external client. Returns `false` if no such client has sent to the
-    /// pod.
-    pub(super) fn answer_outside(
-        &self,
-        who: &Peer,
-        (pod, client): (SocketAddr, SocketAddr),
-        bytes: &Bytes,
-    ) -> bool {
-        match self.sockets.returns.way((pod, client), Instant::now()) {
-            None => return false,
-            Some(Way::Port(socket)) => {
-                if let Some(socket) = socket.upgrade() {
-                    // Dropped if the socket's buffer is full.
-                    let _ = socket.try_send_to(bytes, client);
-                }
-            }
-            Some(Way::Link(link)) => {
-                if let Some(link) = link.upgrade() {
-                    link.send_datagram((who, pod), client, bytes.clone());
-                }
-            }
-        }
-        true
     }
 }
 
@@ -108,23 +83,25 @@ impl Port {
             return;
         };
         let to = endpoint.addr;
-        let who = Peer::Address(from.ip());
-        if !self.net.is_pod(to.ip()) {
-            if let Ok(program) = self.program(from, to).await {
-                let _ = program.send(&bytes).await;
+        let sender = Peer::Address(from.ip());
+        if !self.router.topology.is_pod(to.ip()) {
+            if let Ok(external) = self.external(from, to).await {
+                let _ = external.send(&bytes).await;
             }
             return;
         }
-        let Some(node) = self.net.node_of(to.ip()) else {
+        let Some(node) = self.router.topology.node_of(to.ip()) else {
             return;
         };
-        let way = Way::Port(Arc::downgrade(&self.socket));
-        let returns = &self.net.sockets.returns;
-        returns.note((to, from), way, Instant::now());
-        match *node == *self.net.node_name() {
-            true => self.net.take_datagram(&who, from, to, bytes),
+        let path = Arc::downgrade(&self.socket);
+        self.router
+            .local
+            .replies
+            .note((to, from), path, Instant::now());
+        match *node == *self.router.topology.node_name() {
+            true => self.router.local.take_datagram(&sender, from, to, bytes),
             // Dropped if the queue is full.
-            false => drop(self.way_to(&node).try_send((who, from, to, bytes))),
+            false => drop(self.queue_to(&node).try_send((sender, from, to, bytes))),
         }
     }
 
@@ -144,8 +121,8 @@ impl Port {
             client.last = now;
             return Some(client.endpoint.clone());
         }
-        let asks = Some(from.ip());
-        let endpoint = service.pick(Some(index), Scope::External, asks, &Tried::default())?;
+        let client_ip = Some(from.ip());
+        let endpoint = service.pick(Some(index), Scope::External, client_ip, &Tried::default())?;
         if self.clients.len() >= CLIENTS_MAX {
             self.clients.retain(|_, client| lives(client));
         }
@@ -153,7 +130,7 @@ impl Port {
             let client = Client {
                 endpoint: endpoint.clone(),
                 last: now,
-                program: Weak::new(),
+                external: Weak::new(),
             };
             self.clients.insert(from, client);
         }
@@ -161,27 +138,27 @@ impl Port {
     }
 
     /// The socket that connects a client to an endpoint that is not a pod.
-    async fn program(&mut self, from: SocketAddr, to: SocketAddr) -> io::Result<Arc<UdpSocket>> {
+    async fn external(&mut self, from: SocketAddr, to: SocketAddr) -> io::Result<Arc<UdpSocket>> {
         let full = || io::Error::from(io::ErrorKind::QuotaExceeded);
         let known = self.clients.get(&from).ok_or_else(full)?;
-        if let Some(socket) = known.program.upgrade() {
+        if let Some(socket) = known.external.upgrade() {
             return Ok(socket);
         }
-        let programs = self.clients.values();
-        let open = programs.filter(|client| client.program.strong_count() > 0);
-        if open.count() >= PROGRAMS_MAX {
+        let clients = self.clients.values();
+        let open = clients.filter(|client| client.external.strong_count() > 0);
+        if open.count() >= EXTERNAL_MAX {
             return Err(full());
         }
         let socket = super::datagrams::open(to.ip()).await?;
         socket.connect(to).await?;
         let socket = Arc::new(socket);
         if let Some(client) = self.clients.get_mut(&from) {
-            client.program = Arc::downgrade(&socket);
+            client.external = Arc::downgrade(&socket);
         }
-        let (program, port) = (socket.clone(), Arc::downgrade(&self.socket));
-        self.net.sockets.spawn(async move {
+        let (external, port) = (socket.clone(), Arc::downgrade(&self.socket));
+        self.router.relay.spawn(async move {
             let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
-            while let Ok(Ok(length)) = timeout(IDLE_MAX, program.recv(&mut buffer)).await {
+            while let Ok(Ok(length)) = timeout(IDLE_MAX, external.recv(&mut buffer)).await {
                 let Some(port) = port.upgrade() else { return };
                 let _ = port.send_to(&buffer[..length], from).await;
             }
@@ -191,15 +168,18 @@ impl Port {
 
     /// The queue to another node. Each has its own task, so that an unresponsive node blocks no
     /// other.
-    fn way_to(&mut self, node: &Arc<str>) -> &mpsc::Sender<Letter> {
-        let net = &self.net;
+    fn queue_to(&mut self, node: &Arc<str>) -> &mpsc::Sender<Datagram> {
+        let router = &self.router;
         self.nodes.entry(node.clone()).or_insert_with(|| {
-            let (sender, mut letters) = mpsc::channel::<Letter>(WAITING_MAX);
-            let (me, node) = (net.clone(), node.clone());
-            net.sockets.spawn(async move {
-                while let Some((who, from, to, bytes)) = letters.recv().await {
+            let (sender, mut datagrams) = mpsc::channel::<Datagram>(WAITING_MAX);
+            let (me, node) = (router.clone(), node.clone());
+            router.relay.spawn(async move {
+                while let Some((sender, from, to, bytes)) = datagrams.recv().await {
                     // Datagrams to an unreachable node are dropped.
-                    let _ = me.datagram_over_link(&node, (&who, from), to, bytes).await;
+                    let _ = me
+                        .links
+                        .send_datagram(&node, (&sender, from), to, bytes)
+                        .await;
                 }
             });
             sender

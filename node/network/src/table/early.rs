@@ -14,7 +14,7 @@ impl ServiceTable {
     /// Returns those Services; pass them to [`forget_early`](Self::forget_early) once the API
     /// should have listed the pod.
     pub fn ready_early(&self, set: &SetKey, ip: IpAddr) -> Vec<(Arc<str>, Arc<str>)> {
-        let asked: Vec<Key> = self.busy().lock().iter().cloned().collect();
+        let asked: Vec<Key> = self.busy.lock().iter().cloned().collect();
         let mut taking = Vec::new();
         for key in asked {
             let service = self.by_name(&key.0, &key.1);

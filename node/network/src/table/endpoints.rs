@@ -1,7 +1,7 @@
 //! Computes a Service's usable endpoints from its slices, and picks one for a request.
 
 use super::model::{Backend, ServiceDef, SliceDef};
-use crate::names;
+use crate::hostname::dashed;
 use ahash::{AHashMap, AHashSet, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// Where an endpoint is, as seen from this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Place {
+pub enum Location {
     /// A pod of this node.
     ThisNode,
     /// A pod of another node.
@@ -24,7 +24,7 @@ pub struct Endpoint {
     /// Where it listens.
     pub addr: SocketAddr,
     /// Its location relative to this node.
-    pub place: Place,
+    pub place: Location,
     /// The pod's hostname, if it has a DNS name of its own.
     pub hostname: Option<Box<str>>,
     in_flight: AtomicUsize,
@@ -189,7 +189,7 @@ impl EndpointSet {
         let near = Near::of(here, ready.filter(|backend| backend.ready));
         // The same rule for this node alone, for local traffic policies.
         let node = &*here.node;
-        let is_here = |backend: &&Backend| place(node, backend) == Place::ThisNode;
+        let is_here = |backend: &&Backend| place(node, backend) == Location::ThisNode;
         let any_ready_here = slices
             .clone()
             .flat_map(|slice| &slice.backends)
@@ -223,7 +223,7 @@ impl EndpointSet {
                             takes_requests: AtomicBool::new(false),
                         }),
                     };
-                    if endpoint.place == Place::ThisNode {
+                    if endpoint.place == Location::ThisNode {
                         port.local.push(Arc::clone(&endpoint));
                     }
                     if takes(backend) {
@@ -310,7 +310,7 @@ impl EndpointSet {
 
     /// The pods with this hostname: mostly one. One that has none is known by its address, with dashes.
     pub(crate) fn by_hostname(&self, hostname: &str) -> Vec<Arc<Endpoint>> {
-        let ip = names::dashed(hostname);
+        let ip = dashed(hostname);
         let is = |endpoint: &&Arc<Endpoint>| match &endpoint.hostname {
             Some(name) => **name == *hostname,
             None => ip == Some(endpoint.addr.ip()),
@@ -389,12 +389,12 @@ impl PortEndpoints {
     }
 }
 
-fn place(node: &str, backend: &Backend) -> Place {
+fn place(node: &str, backend: &Backend) -> Location {
     match &backend.node {
-        _ if !backend.is_pod => Place::Outside,
-        Some(name) if &**name == node => Place::ThisNode,
-        Some(name) => Place::Node(Arc::clone(name)),
-        None => Place::Outside,
+        _ if !backend.is_pod => Location::Outside,
+        Some(name) if &**name == node => Location::ThisNode,
+        Some(name) => Location::Node(Arc::clone(name)),
+        None => Location::Outside,
     }
 }
 

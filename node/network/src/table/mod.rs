@@ -4,9 +4,11 @@
 //! on the size of the cluster. Readers load two pointers and take no lock.
 
 mod affinity;
+mod demand;
 mod early;
 mod endpoints;
 mod model;
+pub mod names;
 mod outage;
 mod ports;
 #[cfg(test)]
@@ -14,16 +16,17 @@ mod sim;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use demand::{ActiveGuard, ConcurrencyPermit, HeldGuard};
+pub use demand::{Demand, Load};
 pub(crate) use endpoints::InFlight;
-pub use endpoints::{Endpoint, EndpointSet, Place, Tried};
-pub use model::{Backend, Hints, PortDef, ServiceDef, SliceDef};
+pub use endpoints::{Endpoint, EndpointSet, Location, Tried};
+pub use model::{Backend, Hints, PortDef, PortRef, ServiceDef, SliceDef};
 pub use outage::LastEndpoint;
 pub use ports::HostPort;
 pub(crate) use ports::{NodePort, Use};
 
-use crate::activator::Demand;
 use crate::standby::WarmStandbys;
-use crate::traffic::Workload;
+use crate::workload::Workload;
 use affinity::Sessions;
 use ahash::{AHashMap, AHashSet, RandomState};
 use arc_swap::ArcSwap;
@@ -122,7 +125,7 @@ impl Service {
     }
 
     /// Completes when the endpoints change, or the Service does.
-    pub(crate) fn news(&self) -> Notified<'_> {
+    pub(crate) fn notified(&self) -> Notified<'_> {
         self.changed.notified()
     }
 
@@ -235,10 +238,6 @@ impl ServiceTable {
     /// This node's warm standbys.
     pub fn stand_ins(&self) -> &WarmStandbys {
         &self.stand_ins
-    }
-
-    pub(crate) fn busy(&self) -> &Mutex<AHashSet<Key>> {
-        &self.busy
     }
 
     /// Adds or updates a Service.
@@ -463,7 +462,7 @@ impl ServiceTable {
         self.held.subscribe()
     }
 
-    pub(crate) fn tell_held(&self) {
+    pub(crate) fn notify_held(&self) {
         self.held.send_modify(|count| *count += 1);
     }
 

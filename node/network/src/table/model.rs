@@ -1,7 +1,8 @@
 //! What the table keeps of a Service and an EndpointSlice: the decoded, checked part.
 
+use crate::cidr::Cidr;
+use crate::protocol::BackendProtocol;
 use crate::standby::SetKey;
-use crate::{BackendProtocol, Cidr};
 use euston_api::scaling::{ANSWERED_BY, REQUESTS_AT_ONCE, SCALED_BY};
 use euston_api::split::{self, SPLIT};
 use euston_api::standby;
@@ -343,5 +344,23 @@ impl SliceDef {
             backends,
             is_early: false,
         })
+    }
+}
+
+/// A port of a Service, as an Ingress names it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PortRef {
+    /// By its number.
+    Number(u16),
+    /// By its name.
+    Name(Box<str>),
+}
+
+impl std::fmt::Display for PortRef {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Number(number) => write!(f, "{number}"),
+            Self::Name(name) => write!(f, "{name:?}"),
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! What Services that are scaled to zero need in order to respond while the control plane is unavailable.
 
-use super::{Backend, EndpointSet, Hints, Place, ServiceTable, SliceDef};
+use super::{Backend, EndpointSet, Hints, Location, ServiceTable, SliceDef};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -38,9 +38,9 @@ impl ServiceTable {
         let demand = service.demand()?;
         let last = demand.last_at(None)?;
         let node = match &last.place {
-            Place::ThisNode => self.here.load().node.clone(),
-            Place::Node(node) => node.clone(),
-            Place::Outside => return None,
+            Location::ThisNode => self.here.load().node.clone(),
+            Location::Node(node) => node.clone(),
+            Location::Outside => return None,
         };
         let ports = service.def.ports.iter().enumerate();
         let ports = ports.filter_map(|(index, port)| {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::names::{Resolved, resolve};
+use crate::table::names::{Resolved, resolve};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

@@ -5,12 +5,12 @@
 
 mod family;
 mod observe;
-mod workload;
 
+pub use crate::workload::Workload;
 pub use observe::Trapped;
-pub(crate) use observe::error_type;
-pub use workload::Workload;
+pub(crate) use observe::{Observer, error_type};
 
+use crate::workload::HASHER;
 use family::Family;
 use http::StatusCode;
 use parking_lot::Mutex;
@@ -18,7 +18,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use workload::HASHER;
 
 /// The upper bounds of the duration histogram, in microseconds.
 pub const DURATION_BOUNDS_MICROS: [u64; 13] = [

@@ -1,12 +1,13 @@
 //! Records metrics and spans on the request path.
 
 use super::{COLD_STARTS, Snapshot, TRAPS, Traffic, Workload};
-use crate::enforcement::Sender;
+use crate::body::Body;
+use crate::error::{SendError, failure_status};
+use crate::extensions::Sender;
+use crate::handler::{Handlers, Undelivered};
 use crate::message::ClientTls;
-use crate::netpolicy::Peer;
-use crate::nodeport::failure_status;
-use crate::table::Service;
-use crate::{Body, PodNet, SendError, Undelivered};
+use crate::netpolicy::{NetPolicies, Peer};
+use crate::table::{Service, ServiceTable};
 use euston_telemetry::{Source, Span, is_tracing};
 use http::{Request, Response, StatusCode};
 use std::net::IpAddr;
@@ -102,20 +103,30 @@ fn workload_of(service: &Service) -> Workload {
     scaled.unwrap_or_else(|| Workload::new(&service.def.namespace, "Service", &service.def.name))
 }
 
-impl PodNet {
-    /// The counters since each series began.
-    pub fn traffic_totals(&self) -> Snapshot {
-        self.with_queues(self.traffic().read(false, Instant::now()))
+/// Records a node's requests.
+pub(crate) struct Observer {
+    node: Box<str>,
+    pub(crate) traffic: Traffic,
+}
+
+impl Observer {
+    pub(crate) fn new(node: &str) -> Self {
+        Self {
+            node: node.into(),
+            traffic: Traffic::new(tokio::time::Instant::now().into_std()),
+        }
     }
 
-    /// The counts of the last one to two intervals between [marks](Traffic::mark).
-    pub fn recent_traffic(&self) -> Snapshot {
-        self.with_queues(self.traffic().read(true, Instant::now()))
-    }
-
-    /// Reads the lengths of the queues, which therefore cost nothing on the request path.
-    fn with_queues(&self, mut snapshot: Snapshot) -> Snapshot {
-        if !self.traffic().is_enabled() {
+    /// Reads the counters, and also the lengths of the queues, which therefore cost nothing on the request path.
+    pub(crate) fn snapshot(
+        &self,
+        recent: bool,
+        handlers: &Handlers,
+        policies: &NetPolicies,
+        table: &ServiceTable,
+    ) -> Snapshot {
+        let mut snapshot = self.traffic.read(recent, Instant::now());
+        if !self.traffic.is_enabled() {
             return snapshot;
         }
         let mut add = |workload: Option<Workload>, queued: usize| {
@@ -127,20 +138,20 @@ impl PodNet {
                 all.entry(workload).or_default().queued += queued as u64;
             }
         };
-        for (ip, queued) in self.queued_by_pod() {
-            add(self.policies().peer(ip).workload().cloned(), queued);
+        for (ip, queued) in handlers.queued_by_pod() {
+            add(policies.peer(ip).workload().cloned(), queued);
         }
-        for (pod, queued) in self.table().stand_ins().queued() {
+        for (pod, queued) in table.stand_ins().queued() {
             add(pod.workload().cloned(), queued);
         }
-        for (service, held) in self.table().held_by_service() {
+        for (service, held) in table.held_by_service() {
             add(Some(workload_of(&service)), held);
         }
         snapshot
     }
 
     fn source(&self, peer: Option<&Peer>) -> Source {
-        let node = Source::node(self.node_name());
+        let node = Source::node(&self.node);
         match peer.zip(peer.and_then(Peer::workload)) {
             Some((Peer::Pod(pod), workload)) => {
                 let [namespace, kind, name] = workload.parts();
@@ -165,7 +176,7 @@ impl PodNet {
                 request.extensions_mut().insert(parent);
             }
         }
-        let traffic = self.traffic();
+        let traffic = &self.traffic;
         Inbound {
             traffic,
             from,
@@ -198,9 +209,8 @@ impl PodNet {
     /// Records that a request found a Service scaled to zero. The span covers the wait for a pod or the standby's response.
     pub(crate) fn cold_start(&self, service: &Service, request: &Request<Body>) -> Span {
         let is_first = service.demand().is_some_and(|one| one.begin_cold_start());
-        if is_first && self.traffic().is_enabled() {
-            self.traffic()
-                .add(&workload_of(service), &[(COLD_STARTS, 1)]);
+        if is_first && self.traffic.is_enabled() {
+            self.traffic.add(&workload_of(service), &[(COLD_STARTS, 1)]);
         }
         if !is_tracing() {
             return Span::default();
@@ -218,10 +228,10 @@ impl PodNet {
         request: &Request<Body>,
         began: Instant,
     ) {
-        if self.traffic().is_enabled() {
+        if self.traffic.is_enabled() {
             let from = request.extensions().get().map(|Sender(from)| from);
             let status = StatusCode::SERVICE_UNAVAILABLE;
-            self.traffic()
+            self.traffic
                 .count(from, &workload_of(service), status, began);
         }
     }
@@ -233,11 +243,11 @@ impl PodNet {
         host: &str,
         outcome: &Result<Response<Body>, SendError>,
     ) {
-        if let Some(from) = from.workload().filter(|_| self.traffic().is_enabled()) {
+        if let Some(from) = from.workload().filter(|_| self.traffic.is_enabled()) {
             let status = outcome
                 .as_ref()
                 .map_or_else(failure_status, Response::status);
-            self.traffic().external_call(from, host, status);
+            self.traffic.external_call(from, host, status);
         }
     }
 }

@@ -7,10 +7,10 @@ use std::net::{IpAddr, SocketAddr};
 /// Kind, connection, length.
 const HEAD_BYTES: usize = 1 + 4 + 4;
 /// The largest payload: a datagram of maximum size with its addresses.
-const BODY_BYTES_MAX: usize = (64 << 10) + 64 + WHO_BYTES_MAX;
+const BODY_BYTES_MAX: usize = (64 << 10) + 64 + SENDER_BYTES_MAX;
 /// The longest encoded sender identity: a pod with its labels. A longer one is treated as a bare
 /// address.
-const WHO_BYTES_MAX: usize = 16 << 10;
+const SENDER_BYTES_MAX: usize = 16 << 10;
 /// The most data in one frame, so that connections take turns.
 pub(super) const DATA_BYTES_MAX: usize = 16 << 10;
 
@@ -18,24 +18,24 @@ pub(super) const DATA_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Frame {
     /// A keep-alive.
-    Alive,
+    Ping,
     /// Opens a connection to a pod. With `listeners_only`, an HTTP component is reported instead of
-    /// connected: see [`Answer::Requests`].
+    /// connected: see [`OpenResult::Requests`].
     Open {
         id: u32,
         from: SocketAddr,
         to: SocketAddr,
         /// The client's identity, for policies.
-        who: String,
+        sender: String,
         listeners_only: bool,
     },
     /// The result of `Open`.
-    Answered {
+    Opened {
         id: u32,
-        answer: Answer,
+        result: OpenResult,
     },
     /// Grants flow control credit for this many more bytes.
-    Promise {
+    Credit {
         id: u32,
         bytes: u32,
     },
@@ -58,14 +58,14 @@ pub(super) enum Frame {
     Datagram {
         from: SocketAddr,
         to: SocketAddr,
-        who: String,
+        sender: String,
         bytes: Bytes,
     },
 }
 
 /// A node's response to `Open`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum OpenResult {
     Connected,
     /// An HTTP component is there, which takes requests.
     Requests,
@@ -74,7 +74,7 @@ pub(super) enum Answer {
     Denied,
 }
 
-impl Answer {
+impl OpenResult {
     const ALL: [Self; 5] = [
         Self::Connected,
         Self::Requests,
@@ -85,6 +85,7 @@ impl Answer {
 
     pub(super) fn of(error: &io::Error) -> Self {
         match error.kind() {
+            ErrorKind::Unsupported => Self::Requests,
             ErrorKind::TimedOut => Self::TimedOut,
             ErrorKind::PermissionDenied => Self::Denied,
             _ => Self::Refused,
@@ -98,26 +99,26 @@ impl Frame {
         let start = out.len();
         out.put_bytes(0, HEAD_BYTES);
         let (kind, id) = match self {
-            Self::Alive => (0, 0),
+            Self::Ping => (0, 0),
             Self::Open {
                 id,
                 from,
                 to,
-                who,
+                sender,
                 listeners_only,
             } => {
                 out.put_u8(u8::from(*listeners_only));
                 put_address(out, *from);
                 put_address(out, *to);
-                put_text(out, who);
+                put_text(out, sender);
                 (1, *id)
             }
-            Self::Answered { id, answer } => {
-                let code = Answer::ALL.iter().position(|known| known == answer);
+            Self::Opened { id, result } => {
+                let code = OpenResult::ALL.iter().position(|known| known == result);
                 out.put_u8(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(2));
                 (2, *id)
             }
-            Self::Promise { id, bytes } => {
+            Self::Credit { id, bytes } => {
                 out.put_u32(*bytes);
                 (3, *id)
             }
@@ -131,12 +132,12 @@ impl Frame {
             Self::Datagram {
                 from,
                 to,
-                who,
+                sender,
                 bytes,
             } => {
                 put_address(out, *from);
                 put_address(out, *to);
-                put_text(out, who);
+                put_text(out, sender);
                 out.put_slice(bytes);
                 (8, 0)
             }
@@ -169,21 +170,21 @@ impl Frame {
         body.advance(HEAD_BYTES);
         let mut body = body.freeze();
         Ok(Some(match kind {
-            0 => Self::Alive,
+            0 => Self::Ping,
             1 => Self::Open {
                 listeners_only: body.try_get_u8().map_err(|_| bad("it is too short"))? != 0,
                 id,
                 from: get_address(&mut body)?,
                 to: get_address(&mut body)?,
-                who: get_text(&mut body)?,
+                sender: get_text(&mut body)?,
             },
             2 => {
                 let code = body.try_get_u8().map_err(|_| bad("it is too short"))?;
-                let answer = Answer::ALL.get(usize::from(code)).copied();
-                let answer = answer.ok_or_else(|| bad("unknown response code"))?;
-                Self::Answered { id, answer }
+                let result = OpenResult::ALL.get(usize::from(code)).copied();
+                let result = result.ok_or_else(|| bad("unknown response code"))?;
+                Self::Opened { id, result }
             }
-            3 => Self::Promise {
+            3 => Self::Credit {
                 id,
                 bytes: body.try_get_u32().map_err(|_| bad("it is too short"))?,
             },
@@ -194,7 +195,7 @@ impl Frame {
             8 => Self::Datagram {
                 from: get_address(&mut body)?,
                 to: get_address(&mut body)?,
-                who: get_text(&mut body)?,
+                sender: get_text(&mut body)?,
                 bytes: body,
             },
             _ => return Err(bad("unknown frame type")),
@@ -226,7 +227,7 @@ fn get_address(body: &mut Bytes) -> io::Result<SocketAddr> {
 }
 
 fn put_text(out: &mut BytesMut, text: &str) {
-    let text = match text.len() <= WHO_BYTES_MAX {
+    let text = match text.len() <= SENDER_BYTES_MAX {
         true => text,
         false => "",
     };
@@ -253,19 +254,19 @@ mod tests {
         let to = "[fd00::7]:80".parse().unwrap();
         let bytes = Bytes::from_static(b"abc");
         vec![
-            Frame::Alive,
+            Frame::Ping,
             Frame::Open {
                 id: 7,
                 from,
                 to,
-                who: "10.128.0.2 shop/web app=web".into(),
+                sender: "10.128.0.2 shop/web app=web".into(),
                 listeners_only: true,
             },
-            Frame::Answered {
+            Frame::Opened {
                 id: 7,
-                answer: Answer::Denied,
+                result: OpenResult::Denied,
             },
-            Frame::Promise { id: 7, bytes: 9 },
+            Frame::Credit { id: 7, bytes: 9 },
             Frame::Data {
                 id: u32::MAX,
                 bytes: bytes.clone(),
@@ -276,7 +277,7 @@ mod tests {
             Frame::Datagram {
                 from,
                 to,
-                who: String::new(),
+                sender: String::new(),
                 bytes,
             },
         ]

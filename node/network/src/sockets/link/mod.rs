@@ -2,32 +2,30 @@
 //! agents.
 //!
 //! A link is a mutual TLS connection, upgraded to [`Frame`]s. The receiver grants credit for each
-//! connection ([`Frame::Promise`]), so a guest that does not read blocks only its own. If a link
+//! connection ([`Frame::Credit`]), so a guest that does not read blocks only its own. If a link
 //! fails, its connections are reset, and the next connection opens a new link. Each node opens the
 //! links for the connections that its own pods initiate.
 
-mod carried;
+mod channel;
 mod frame;
-#[cfg(test)]
-mod sim;
 
-use super::Stream;
-use super::connect::{Behind, Client};
-use super::ports::Kind;
-use super::returns::Way;
-use crate::PodNet;
+use super::local::LocalSockets;
+use super::replies::ReplyPath;
 use crate::netpolicy::Peer;
+use crate::remote::{RemoteTransport, Wire};
+use crate::socket_table::{Client, Resource, Stream};
+use crate::topology::Topology;
 use ahash::AHashMap;
 use bytes::{Bytes, BytesMut};
-use carried::Carried;
-use frame::{Answer, Frame};
+use channel::Channel;
+use frame::{Frame, OpenResult};
 use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -40,26 +38,25 @@ pub const LINK_PROTOCOL: &str = "euston-link/1";
 /// Frames that wait to be written. With all of them full of data, 2 MiB; then connections wait their turn.
 const FRAMES_MAX: usize = 128;
 /// The keep-alive interval of an idle link.
-const ALIVE_EVERY: Duration = Duration::from_secs(5);
+const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// A link fails after this long without a frame. Other nodes learn of a lost node no sooner, and
 /// TCP much later.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// How long another node may take to connect: it may wait 10 s for a guest to accept.
 const OPEN_WAIT: Duration = Duration::from_secs(15);
 /// Connections on one link, in each direction; the next one is refused. All pods of a large node together.
-const CARRIED_MAX: usize = 65_536;
-/// A link that carries nothing for so many [`ALIVE_EVERY`] is closed: a minute.
+const CHANNELS_MAX: usize = 65_536;
+/// A link that carries nothing for so many [`PING_INTERVAL`] is closed: a minute.
 const IDLE_MAX: u32 = 12;
-
-/// A connection to another agent.
-pub trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
 /// The links that this node opened, by destination node. A node's lock is held while its link is
 /// opened, so concurrent callers wait for the first.
-#[derive(Default)]
-pub(super) struct Links(Mutex<AHashMap<Arc<str>, Slot>>);
+pub(super) struct Links {
+    by_node: Mutex<AHashMap<Arc<str>, Slot>>,
+    remote: Arc<dyn RemoteTransport>,
+    local: Arc<LocalSockets>,
+    topology: Arc<Topology>,
+}
 
 type Slot = Arc<tokio::sync::Mutex<Option<Arc<Link>>>>;
 
@@ -69,72 +66,71 @@ struct Closing<'a>(&'a Link);
 impl Drop for Closing<'_> {
     fn drop(&mut self) {
         let all = {
-            let mut table = self.0.carried.lock();
+            let mut table = self.0.channels.lock();
             table.closed = true;
             std::mem::take(&mut table.by_id)
         };
-        for (_, carried) in all {
-            carried.break_off();
+        for (_, channel) in all {
+            channel.break_off();
         }
     }
 }
 
 /// One link. The node that opened it assigns the connection IDs.
-pub(super) struct Link {
+struct Link {
+    local: Arc<LocalSockets>,
+    topology: Arc<Topology>,
     /// This node opened it, and closes it when it is idle.
     ours: bool,
     out: mpsc::Sender<Frame>,
-    carried: Mutex<Table>,
+    channels: Mutex<Table>,
     /// Cancelled when the other node is known to be lost.
     lost: CancellationToken,
 }
 
 #[derive(Default)]
 struct Table {
-    by_id: AHashMap<u32, Carried>,
+    by_id: AHashMap<u32, Channel>,
     next: u32,
     closed: bool,
 }
 
 impl Link {
-    fn new(ours: bool) -> (Arc<Self>, mpsc::Receiver<Frame>) {
+    fn new(links: &Links, ours: bool) -> (Arc<Self>, mpsc::Receiver<Frame>) {
         let (out, frames) = mpsc::channel(FRAMES_MAX);
         let link = Self {
+            local: links.local.clone(),
+            topology: links.topology.clone(),
             ours,
             out,
-            carried: Mutex::default(),
+            channels: Mutex::default(),
             lost: CancellationToken::new(),
         };
         (Arc::new(link), frames)
     }
 
     /// Reads and writes frames until the wire closes, and then resets the link's connections.
-    async fn run(
-        self: Arc<Self>,
-        net: Arc<PodNet>,
-        wire: Box<dyn Wire>,
-        frames: mpsc::Receiver<Frame>,
-    ) {
+    async fn run(self: Arc<Self>, wire: Box<dyn Wire>, frames: mpsc::Receiver<Frame>) {
         let _closing = Closing(&self);
         let (reading, writing) = tokio::io::split(wire);
         let ended = tokio::select! {
-            ended = self.read(&net, reading) => ended,
+            ended = self.read(reading) => ended,
             ended = self.write(writing, frames) => ended,
             () = self.lost.cancelled() => Err(io::Error::other("the other node is lost")),
         };
         if let Err(error) = ended {
-            let connections = self.carried.lock().by_id.len();
+            let connections = self.channels.lock().by_id.len();
             tracing::debug!(%error, connections, "a link between two nodes failed");
         }
     }
 
     fn is_open(&self) -> bool {
-        !self.carried.lock().closed
+        !self.channels.lock().closed
     }
 
     /// Closes it to new connections if it has none.
     fn retire(&self) -> bool {
-        let mut table = self.carried.lock();
+        let mut table = self.channels.lock();
         if table.by_id.is_empty() {
             table.closed = true;
         }
@@ -149,7 +145,7 @@ impl Link {
         let mut buffer = BytesMut::new();
         let mut idle = 0;
         loop {
-            match timeout(ALIVE_EVERY, frames.recv()).await {
+            match timeout(PING_INTERVAL, frames.recv()).await {
                 Ok(Some(frame)) => {
                     idle = 0;
                     frame.encode(&mut buffer);
@@ -160,7 +156,7 @@ impl Link {
                     if self.ours && idle >= IDLE_MAX && self.retire() {
                         return Ok(());
                     }
-                    Frame::Alive.encode(&mut buffer);
+                    Frame::Ping.encode(&mut buffer);
                 }
             }
             while buffer.len() < 4 * frame::DATA_BYTES_MAX
@@ -173,15 +169,11 @@ impl Link {
         }
     }
 
-    async fn read(
-        self: &Arc<Self>,
-        net: &Arc<PodNet>,
-        mut reading: ReadHalf<Box<dyn Wire>>,
-    ) -> io::Result<()> {
+    async fn read(self: &Arc<Self>, mut reading: ReadHalf<Box<dyn Wire>>) -> io::Result<()> {
         let mut buffer = BytesMut::new();
         loop {
             while let Some(frame) = Frame::decode(&mut buffer)? {
-                self.take(net, frame)?;
+                self.take(frame)?;
             }
             buffer.reserve(frame::DATA_BYTES_MAX);
             match timeout(SILENCE_MAX, reading.read_buf(&mut buffer)).await {
@@ -198,73 +190,73 @@ impl Link {
 
     /// Handles a frame without blocking. Two nodes that waited for each other to read would
     /// deadlock.
-    fn take(self: &Arc<Self>, net: &Arc<PodNet>, frame: Frame) -> io::Result<()> {
-        let mut table = self.carried.lock();
+    fn take(self: &Arc<Self>, frame: Frame) -> io::Result<()> {
+        let mut table = self.channels.lock();
         match frame {
-            Frame::Alive => {}
+            Frame::Ping => {}
             Frame::Open {
                 id,
                 from,
                 to,
-                who,
+                sender,
                 listeners_only,
             } => {
-                let (link, me) = (self.clone(), net.clone());
-                net.sockets.spawn(async move {
-                    let client = Client::elsewhere(from, peer(from, &who));
-                    link.answer(&me, id, client, to, listeners_only).await;
+                let link = self.clone();
+                self.local.relay.spawn(async move {
+                    let client = Client::remote(from, peer(from, &sender));
+                    link.accept(id, client, to, listeners_only).await;
                 });
             }
             Frame::Datagram {
                 from,
                 to,
-                who,
+                sender,
                 bytes,
             } => {
                 drop(table);
-                let who = peer(from, &who);
-                if net.answer_outside(&who, (from, to), &bytes) {
+                let sender = peer(from, &sender);
+                if self.local.replies.reply(&sender, (from, to), &bytes) {
                     return Ok(());
                 }
-                if !net.is_pod(from.ip()) {
-                    let way = Way::Link(Arc::downgrade(self));
+                if !self.topology.is_pod(from.ip()) {
+                    let path = Arc::downgrade(self);
                     let now = std::time::Instant::now();
-                    net.sockets.returns.note((to, from), way, now);
+                    self.local.replies.note((to, from), path, now);
                 }
-                net.take_datagram(&who, from, to, bytes);
+                self.local.take_datagram(&sender, from, to, bytes);
             }
-            Frame::Answered { id, answer } => {
-                if let Some(carried) = table.by_id.get_mut(&id) {
-                    carried.answered(answer);
+            Frame::Opened { id, result } => {
+                if let Some(channel) = table.by_id.get_mut(&id) {
+                    channel.opened(result);
                 }
             }
-            Frame::Promise { id, bytes } => {
-                if let Some(carried) = table.by_id.get(&id) {
-                    carried.promised(bytes);
+            Frame::Credit { id, bytes } => {
+                if let Some(channel) = table.by_id.get(&id) {
+                    channel.add_credit(bytes);
                 }
             }
             Frame::Data { id, bytes } => {
                 // Data for a connection that is already closed here is dropped.
-                if let Some(carried) = table.by_id.get(&id)
-                    && !carried.stream.outward.arrive(bytes)
+                if let Some(channel) = table.by_id.get(&id)
+                    && !channel.stream.outward.arrive(bytes)
                 {
                     let why = "another node exceeded its flow control window";
                     return Err(io::Error::new(ErrorKind::InvalidData, why));
                 }
             }
             Frame::Finish { id } => {
-                if let Some(carried) = table.by_id.get(&id) {
-                    carried.stream.finish();
+                if let Some(channel) = table.by_id.get(&id) {
+                    channel.stream.finish();
                 }
             }
             Frame::Stop { id } => {
-                if let Some(carried) = table.by_id.get(&id) {
-                    carried.stopped();
+                if let Some(channel) = table.by_id.get(&id) {
+                    channel.stopped();
                 }
             }
             Frame::Reset { id } => {
-                if let Some(carried) = table.by_id.remove(&id) {
-                    carried.break_off();
+                if let Some(channel) = table.by_id.remove(&id) {
+                    channel.break_off();
                 }
             }
         }
@@ -276,10 +268,10 @@ impl Link {
         &self,
         id: Option<u32>,
         stream: Stream,
-        answer: Option<oneshot::Sender<Answer>>,
+        result: Option<oneshot::Sender<OpenResult>>,
     ) -> io::Result<(u32, Arc<Stream>, Arc<Semaphore>)> {
-        let mut table = self.carried.lock();
-        if table.closed || table.by_id.len() >= CARRIED_MAX {
+        let mut table = self.channels.lock();
+        if table.closed || table.by_id.len() >= CHANNELS_MAX {
             let why = "the link to the other node accepts no more connections";
             return Err(io::Error::new(ErrorKind::ConnectionReset, why));
         }
@@ -290,75 +282,69 @@ impl Link {
             table.next
         });
         table.next = id.wrapping_add(1);
-        let carried = Carried::new(stream, answer);
-        let (stream, room) = (carried.stream.clone(), carried.room.clone());
-        table.by_id.insert(id, carried);
-        Ok((id, stream, room))
+        let channel = Channel::new(stream, result);
+        let (stream, credit) = (channel.stream.clone(), channel.credit.clone());
+        table.by_id.insert(id, channel);
+        Ok((id, stream, credit))
     }
 
     /// Sends a datagram, or drops it where the link is full, as a network does.
-    pub(super) fn send_datagram(
-        &self,
-        (who, from): (&Peer, SocketAddr),
-        to: SocketAddr,
-        bytes: Bytes,
-    ) {
+    fn send_datagram(&self, (sender, from): (&Peer, SocketAddr), to: SocketAddr, bytes: Bytes) {
         let _ = self.out.try_send(Frame::Datagram {
             from,
             to,
-            who: who.to_wire(),
+            sender: sender.to_wire(),
             bytes,
         });
     }
 
     fn forget(&self, id: u32) {
         // Dropped outside the lock, because that wakes other tasks.
-        let gone = self.carried.lock().by_id.remove(&id);
+        let gone = self.channels.lock().by_id.remove(&id);
         drop(gone);
     }
 
     /// Connects a client of this node to a pod of the other.
     async fn open(
         self: &Arc<Self>,
-        net: &PodNet,
         client: &Client<'_>,
         to: SocketAddr,
         listeners_only: bool,
     ) -> io::Result<Stream> {
-        let place = client.place(Kind::Carried)?;
+        let permit = client.permit(Resource::Remote)?;
         let (near, far) = client.pair(to);
-        let (tell, answered) = oneshot::channel();
-        let (id, stream, room) = self.keep(None, far, Some(tell))?;
-        let (tell, told) = oneshot::channel();
+        let (reply, opened) = oneshot::channel();
+        let (id, stream, credit) = self.keep(None, far, Some(reply))?;
+        let (reply, replied) = oneshot::channel();
         let link = self.clone();
         let open = Frame::Open {
             id,
             from: client.from,
             to,
-            who: client.who.to_wire(),
+            sender: client.sender.to_wire(),
             listeners_only,
         };
         // A separate task, so that the remote end is closed even if the caller is cancelled.
-        net.sockets.spawn(async move {
+        self.local.relay.spawn(async move {
             let sent = link.out.send(open).await;
-            let answer = match sent {
-                Ok(()) => answered.await.ok(),
+            let result = match sent {
+                Ok(()) => opened.await.ok(),
                 Err(_) => None,
             };
             // If the caller is gone, the connection closes immediately.
-            let _ = tell.send(answer);
-            if answer == Some(Answer::Connected) {
-                link.carry(id, stream, room).await;
+            let _ = reply.send(result);
+            if result == Some(OpenResult::Connected) {
+                link.carry(id, stream, credit).await;
             }
             link.forget(id);
-            drop(place);
+            drop(permit);
         });
-        let error = match timeout(OPEN_WAIT, told).await {
-            Ok(Ok(Some(Answer::Connected))) => return Ok(near),
-            Ok(Ok(Some(Answer::Requests))) => ErrorKind::Unsupported,
-            Ok(Ok(Some(Answer::Refused))) => ErrorKind::ConnectionRefused,
-            Ok(Ok(Some(Answer::Denied))) => ErrorKind::PermissionDenied,
-            Ok(Ok(Some(Answer::TimedOut))) | Err(_) => ErrorKind::TimedOut,
+        let error = match timeout(OPEN_WAIT, replied).await {
+            Ok(Ok(Some(OpenResult::Connected))) => return Ok(near),
+            Ok(Ok(Some(OpenResult::Requests))) => ErrorKind::Unsupported,
+            Ok(Ok(Some(OpenResult::Refused))) => ErrorKind::ConnectionRefused,
+            Ok(Ok(Some(OpenResult::Denied))) => ErrorKind::PermissionDenied,
+            Ok(Ok(Some(OpenResult::TimedOut))) | Err(_) => ErrorKind::TimedOut,
             Ok(Ok(None) | Err(_)) => ErrorKind::ConnectionReset,
         };
         Err(io::Error::new(
@@ -368,32 +354,27 @@ impl Link {
     }
 
     /// Connects a client of the other node to a pod of this one.
-    async fn answer(
+    async fn accept(
         self: Arc<Self>,
-        net: &Arc<PodNet>,
         id: u32,
         client: Client<'_>,
         to: SocketAddr,
         listeners_only: bool,
     ) {
-        let connected = match net.behind(to) {
-            Behind::Requests if listeners_only => Err(Answer::Requests),
-            Behind::Nobody if listeners_only => Err(Answer::Refused),
-            _ => net
-                .admit(&client, to)
-                .await
-                .map_err(|error| Answer::of(&error)),
-        };
+        let connected = self.local.connect(&client, to, listeners_only).await;
+        let connected = connected.map_err(|error| OpenResult::of(&error));
         let kept = connected.and_then(|stream| {
             self.keep(Some(id), stream, None)
-                .map_err(|_| Answer::Refused)
+                .map_err(|_| OpenResult::Refused)
         });
-        let answer = kept.as_ref().map_or_else(|no| *no, |_| Answer::Connected);
+        let result = kept
+            .as_ref()
+            .map_or_else(|no| *no, |_| OpenResult::Connected);
         // If the link has failed, so have its connections.
-        let sent = self.out.send(Frame::Answered { id, answer }).await;
-        if let Ok((id, stream, room)) = kept {
+        let sent = self.out.send(Frame::Opened { id, result }).await;
+        if let Ok((id, stream, credit)) = kept {
             if sent.is_ok() {
-                self.carry(id, stream, room).await;
+                self.carry(id, stream, credit).await;
             }
             self.forget(id);
         }
@@ -401,17 +382,17 @@ impl Link {
 
     /// Sends local data as credit allows, and grants credit to the other node, until both
     /// directions have ended.
-    async fn carry(&self, id: u32, stream: Arc<Stream>, room: Arc<Semaphore>) {
+    async fn carry(&self, id: u32, stream: Arc<Stream>, credit: Arc<Semaphore>) {
         let sending = async {
             loop {
                 poll_fn(|cx| stream.poll_readable(cx)).await;
                 let frame = match stream.read(0) {
                     Ok(Some(_)) => {
-                        let Some(allowed) = carried::take_room(&room).await else {
+                        let Some(allowed) = channel::take_credit(&credit).await else {
                             return;
                         };
                         let bytes = stream.read(allowed).ok().flatten().unwrap_or_default();
-                        room.add_permits(allowed - bytes.len());
+                        credit.add_permits(allowed - bytes.len());
                         Frame::Data { id, bytes }
                     }
                     Ok(None) => Frame::Finish { id },
@@ -426,7 +407,7 @@ impl Link {
         let receiving = async {
             while let Some(bytes) = poll_fn(|cx| stream.outward.poll_promise(cx)).await {
                 let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-                if self.out.send(Frame::Promise { id, bytes }).await.is_err() {
+                if self.out.send(Frame::Credit { id, bytes }).await.is_err() {
                     return;
                 }
             }
@@ -441,21 +422,40 @@ impl Link {
 
 /// Parses the sender identity from the other node. If it is invalid, policies see only the address,
 /// as for an external client.
-fn peer(from: SocketAddr, who: &str) -> Peer {
-    Peer::from_wire(who).unwrap_or(Peer::Address(from.ip()))
+fn peer(from: SocketAddr, sender: &str) -> Peer {
+    Peer::from_wire(sender).unwrap_or(Peer::Address(from.ip()))
 }
 
-impl PodNet {
+impl ReplyPath for Link {
+    fn reply(&self, from: (&Peer, SocketAddr), client: SocketAddr, bytes: &Bytes) {
+        self.send_datagram(from, client, bytes.clone());
+    }
+}
+
+impl Links {
+    pub(super) fn new(
+        remote: Arc<dyn RemoteTransport>,
+        local: Arc<LocalSockets>,
+        topology: Arc<Topology>,
+    ) -> Self {
+        Self {
+            by_node: Mutex::default(),
+            remote,
+            local,
+            topology,
+        }
+    }
+
     /// Serves the link that another node has opened to this one, until it ends.
-    pub async fn serve_link(self: Arc<Self>, wire: Box<dyn Wire>) {
-        let (link, frames) = Link::new(false);
-        link.run(self, wire, frames).await;
+    pub(super) async fn serve(&self, wire: Box<dyn Wire>) {
+        let (link, frames) = Link::new(self, false);
+        link.run(wire, frames).await;
     }
 
     /// Resets the connections to a node that is known to be lost, without waiting for their
     /// timeout.
-    pub fn cut_off(&self, node: &str) {
-        let slot = self.sockets.links.0.lock().get(node).cloned();
+    pub(super) fn close(&self, node: &str) {
+        let slot = self.by_node.lock().get(node).cloned();
         // A locked slot is still opening its link.
         if let Some(slot) = slot
             && let Ok(slot) = slot.try_lock()
@@ -466,50 +466,42 @@ impl PodNet {
     }
 
     /// Connects to a pod of another node. With `listeners_only`, an HTTP component there is `Unsupported`.
-    pub(super) async fn over_link(
-        self: &Arc<Self>,
+    pub(super) async fn connect(
+        &self,
         node: &Arc<str>,
         client: &Client<'_>,
         to: SocketAddr,
         listeners_only: bool,
     ) -> io::Result<Stream> {
         let link = self.link(node).await?;
-        link.open(self, client, to, listeners_only).await
+        link.open(client, to, listeners_only).await
     }
 
     /// Sends a datagram to a pod of another node, or drops it if the link is full.
-    pub(super) async fn datagram_over_link(
-        self: &Arc<Self>,
+    pub(super) async fn send_datagram(
+        &self,
         node: &Arc<str>,
-        (who, from): (&Peer, SocketAddr),
+        (sender, from): (&Peer, SocketAddr),
         to: SocketAddr,
         bytes: Bytes,
     ) -> io::Result<()> {
         let link = self.link(node).await?;
-        link.send_datagram((who, from), to, bytes);
+        link.send_datagram((sender, from), to, bytes);
         Ok(())
     }
 
-    async fn link(self: &Arc<Self>, node: &Arc<str>) -> io::Result<Arc<Link>> {
-        let slot = self
-            .sockets
-            .links
-            .0
-            .lock()
-            .entry(node.clone())
-            .or_default()
-            .clone();
+    async fn link(&self, node: &Arc<str>) -> io::Result<Arc<Link>> {
+        let slot = self.by_node.lock().entry(node.clone()).or_default().clone();
         let connecting = async {
             let mut slot = slot.lock().await;
             if let Some(link) = slot.as_ref().filter(|link| link.is_open()) {
                 return Ok(link.clone());
             }
-            let (net, name) = (self.clone(), node.clone());
-            let dialing = async move { net.dial(&name).await };
-            let wire = self.sockets.at_home(dialing).await?;
-            let (link, frames) = Link::new(true);
-            self.sockets
-                .spawn(link.clone().run(self.clone(), wire, frames));
+            let (remote, name) = (self.remote.clone(), node.clone());
+            let dialing = async move { remote.dial(&name).await };
+            let wire = self.local.relay.run(dialing).await?;
+            let (link, frames) = Link::new(self, true);
+            self.local.relay.spawn(link.clone().run(wire, frames));
             *slot = Some(link.clone());
             Ok::<_, io::Error>(link)
         };

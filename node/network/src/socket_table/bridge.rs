@@ -1,6 +1,6 @@
 //! Connections between the pod network and the host's.
 
-use super::Stream;
+use super::stream::Stream;
 use bytes::BytesMut;
 use std::future::poll_fn;
 use std::io;

@@ -1,8 +1,6 @@
 //! One end of a connection.
 
-use super::Budget;
-use super::allowed::Listed;
-use super::connect::LoadGuard;
+use super::budget::Budget;
 use super::pipe::Pipe;
 use bytes::Bytes;
 use std::io;
@@ -20,12 +18,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub struct Stream {
     local: SocketAddr,
     peer: SocketAddr,
-    pub(super) inward: Arc<Pipe>,
-    pub(super) outward: Arc<Pipe>,
-    /// Counts the connection to its endpoint.
-    load: Option<LoadGuard>,
-    /// Keeps the connection subject to policy changes while it is open.
-    listed: Option<Listed>,
+    inward: Arc<Pipe>,
+    pub(crate) outward: Arc<Pipe>,
+    /// Dropped when the connection closes.
+    guards: Vec<Box<dyn Send + Sync>>,
 }
 
 impl Stream {
@@ -41,34 +37,32 @@ impl Stream {
             peer: server.0,
             inward: to_client.clone(),
             outward: to_server.clone(),
-            load: None,
-            listed: None,
+            guards: Vec::new(),
         };
         let far = Self {
             local: server.0,
             peer: client.0,
             inward: to_server,
             outward: to_client,
-            load: None,
-            listed: None,
+            guards: Vec::new(),
         };
         (near, far)
     }
 
     /// Reports `peer`, a Service's address, as the remote address.
-    pub(crate) fn known_as(mut self, peer: SocketAddr, load: LoadGuard) -> Self {
+    pub(crate) fn with_peer(mut self, peer: SocketAddr) -> Self {
         self.peer = peer;
-        self.load = Some(load);
         self
     }
 
-    pub(super) fn listed(mut self, listed: Listed) -> Self {
-        self.listed = Some(listed);
+    /// Keeps `guard` until this end is dropped.
+    pub(crate) fn holding(mut self, guard: impl Send + Sync + 'static) -> Self {
+        self.guards.push(Box::new(guard));
         self
     }
 
     /// Both directions, so that the caller can reset them later.
-    pub(super) fn pipes(&self) -> [Weak<Pipe>; 2] {
+    pub(crate) fn pipes(&self) -> [Weak<Pipe>; 2] {
         [&self.inward, &self.outward].map(Arc::downgrade)
     }
 

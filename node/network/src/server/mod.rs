@@ -1,19 +1,23 @@
 //! Serves HTTP on incoming connections, in front of the pod network.
 
+mod accept;
+mod timeouts;
+
+pub(crate) use accept::ConnectionLimit;
+pub(crate) use timeouts::{TimeoutStream, with_read_timeout};
+
+use crate::body::{Body, empty, plain};
+use crate::error::{SendError, failure_status};
 use crate::message::{self, HEAD_BYTES_MAX};
-use crate::netpolicy::Peer;
-use crate::{Body, PodNet, Undelivered, plain};
 use euston_tls::ResponseBody;
 use http::uri::Authority;
-use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use std::convert::Infallible;
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
@@ -55,11 +59,11 @@ pub(crate) async fn serve<S>(
         .keep_alive_interval(HEADER_READ_TIMEOUT);
     let service = service_fn(move |request: Request<Incoming>| {
         let method = request.method().clone();
-        let answer = service.call(request);
+        let response = service.call(request);
         async move {
-            answer
+            response
                 .await
-                .map(|answer| ResponseBody::answer(&method, answer))
+                .map(|response| ResponseBody::answer(&method, response))
         }
     });
     let connection = builder.serve_connection(TokioIo::new(io), service);
@@ -72,50 +76,10 @@ pub(crate) async fn serve<S>(
     let _ = tokio::time::timeout(drain_max, connection).await;
 }
 
-impl PodNet {
-    /// Speaks HTTP on a connection to an HTTP component of this node, until the client closes it. Dropping the
-    /// future closes it at once.
-    pub(crate) async fn serve_handler(
-        self: Arc<Self>,
-        from: Option<Peer>,
-        to: SocketAddr,
-        io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    ) {
-        let service = service_fn(move |request: Request<Incoming>| {
-            let (net, from) = (self.clone(), from.clone());
-            async move {
-                Ok::<_, Infallible>(match inward(request, to.port(), None) {
-                    Ok(request) => net.answer_at(from, to, request).await,
-                    Err(response) => response,
-                })
-            }
-        });
-        let never = CancellationToken::new();
-        serve(io, service, true, never, Duration::ZERO).await;
-    }
-
-    async fn answer_at(
-        &self,
-        from: Option<Peer>,
-        to: SocketAddr,
-        mut request: Request<Body>,
-    ) -> Response<Body> {
-        let pod = self.policies().peer(to.ip());
-        let inbound = self.inbound(from.as_ref(), &pod, &mut request);
-        let mut outcome = self.deliver_local(to, request).await;
-        inbound.finish(&mut outcome);
-        match outcome {
-            Ok(response) => message::normalize_response(response),
-            Err(Undelivered::Refused { why, .. }) => plain(StatusCode::SERVICE_UNAVAILABLE, why),
-            Err(Undelivered::Failed(error)) => plain(StatusCode::BAD_GATEWAY, &error.to_string()),
-        }
-    }
-}
-
 /// Turns a request from a connection into the form that pods get, with its client's address if one is given. `port`
 /// replaces a missing host. The error is the response to send instead.
 #[allow(clippy::result_large_err)]
-pub(crate) fn inward(
+pub(crate) fn read_request(
     request: Request<Incoming>,
     port: u16,
     forwarded_for: Option<&HeaderValue>,
@@ -142,6 +106,37 @@ pub(crate) fn inward(
         let http = HeaderValue::from_static("http");
         headers.entry(&FORWARDED_PROTO).or_insert(http);
     }
-    let body = body.map_err(Into::into).boxed_unsync();
-    Ok(Request::from_parts(head, body))
+    Ok(Request::from_parts(head, boxed(body)))
+}
+
+/// Erases the type of a body. An empty one needs no allocation.
+pub(crate) fn boxed(body: Incoming) -> Body {
+    match body.is_end_stream() {
+        true => empty(),
+        false => body.map_err(Into::into).boxed_unsync(),
+    }
+}
+
+/// Makes this the last response on its connection.
+pub(crate) fn closing(mut response: Response<Body>) -> Response<Body> {
+    let close = HeaderValue::from_static("close");
+    response.headers_mut().insert(header::CONNECTION, close);
+    response
+}
+
+/// The response to a client outside the cluster whose request reached no pod.
+pub(crate) fn failure(error: &SendError) -> Response<Body> {
+    if let SendError::Denied { .. } = error {
+        // Do not reveal the policies to external clients.
+        let why = "the cluster's network policies do not allow this";
+        return plain(StatusCode::FORBIDDEN, why);
+    }
+    let status = failure_status(error);
+    let mut response = plain(status, &error.to_string());
+    if status == StatusCode::SERVICE_UNAVAILABLE {
+        response
+            .headers_mut()
+            .insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    response
 }

@@ -60,7 +60,7 @@ impl<T> Bindings<T> {
 }
 
 /// The source address of traffic to `to`. Traffic that leaves the pod always has the pod's address.
-pub(super) fn source(pod: IpAddr, bound: Option<IpAddr>, to: IpAddr) -> IpAddr {
+pub(crate) fn source(pod: IpAddr, bound: Option<IpAddr>, to: IpAddr) -> IpAddr {
     match (bound, to) {
         _ if to != pod && !to.is_loopback() => pod,
         (Some(bound), _) if !bound.is_unspecified() && bound.is_ipv6() == to.is_ipv6() => bound,

@@ -5,10 +5,10 @@
 //! probes and `kubectl port-forward`, which come from the node. Policy changes also apply to open
 //! connections.
 
-use super::Stream;
-use super::pipe::Pipe;
-use crate::PodNet;
+use crate::error::SendError;
 use crate::netpolicy::{Flow, NetPolicies, Peer, Protocol};
+use crate::relay::Relay;
+use crate::socket_table::{Pipe, Stream};
 use ahash::AHashMap;
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
@@ -21,26 +21,27 @@ use std::sync::{Arc, Weak};
 const NAMES_MAX: usize = 16_384;
 
 /// A node's open connections that are subject to policies.
-#[derive(Default)]
 pub(super) struct OpenFlows {
-    open: Mutex<(u64, AHashMap<u64, Asked>)>,
+    policies: Arc<NetPolicies>,
+    relay: Relay,
+    open: Mutex<(u64, AHashMap<u64, OpenFlow>)>,
     watched: AtomicBool,
     /// By pod and address: the name that the pod resolved.
     names: Mutex<AHashMap<(IpAddr, IpAddr), Arc<str>>>,
 }
 
-struct Asked {
+struct OpenFlow {
     flow: Flow,
     pipes: [Weak<Pipe>; 2],
 }
 
 /// Keeps a connection in [`OpenFlows`] until it is dropped.
-pub(super) struct Listed {
+struct Registration {
     id: u64,
     flows: Weak<OpenFlows>,
 }
 
-impl Drop for Listed {
+impl Drop for Registration {
     fn drop(&mut self) {
         if let Some(flows) = self.flows.upgrade() {
             let gone = flows.open.lock().1.remove(&self.id);
@@ -50,25 +51,35 @@ impl Drop for Listed {
 }
 
 impl OpenFlows {
-    fn list(self: &Arc<Self>, flow: Flow, pipes: [Weak<Pipe>; 2]) -> Listed {
+    pub(super) fn new(policies: Arc<NetPolicies>, relay: Relay) -> Self {
+        Self {
+            policies,
+            relay,
+            open: Mutex::default(),
+            watched: AtomicBool::new(false),
+            names: Mutex::default(),
+        }
+    }
+
+    fn register(self: &Arc<Self>, flow: Flow, pipes: [Weak<Pipe>; 2]) -> Registration {
         let mut open = self.open.lock();
         open.0 += 1;
         let id = open.0;
-        open.1.insert(id, Asked { flow, pipes });
-        Listed {
+        open.1.insert(id, OpenFlow { flow, pipes });
+        Registration {
             id,
             flows: Arc::downgrade(self),
         }
     }
 
     /// Resets the connections that are no longer allowed.
-    fn look(&self, policies: &NetPolicies) {
+    fn reset_forbidden(&self) {
         let forbidden: Vec<_> = {
             let open = self.open.lock();
-            let asked = open.1.values();
-            asked
-                .filter(|asked| policies.still(&asked.flow).is_err())
-                .map(|asked| asked.pipes.clone())
+            open.1
+                .values()
+                .filter(|entry| self.policies.still(&entry.flow).is_err())
+                .map(|entry| entry.pipes.clone())
                 .collect()
         };
         for pipe in forbidden.iter().flatten().filter_map(Weak::upgrade) {
@@ -85,46 +96,35 @@ impl OpenFlows {
         }
         names.extend(ips.iter().map(|ip| ((pod, *ip), name.clone())));
     }
-}
 
-fn flow(from: &Peer, to: Peer, port: u16, protocol: Protocol) -> Flow {
-    Flow {
-        from: from.clone(),
-        to,
-        port,
-        protocol,
-    }
-}
-
-impl PodNet {
     /// Checks a connection to a pod of this node.
     ///
     /// # Errors
     /// `PermissionDenied` with the policies that forbid it.
     pub(super) async fn may_enter(&self, from: &Peer, to: SocketAddr) -> io::Result<Flow> {
-        let pod = self.policies().peer(to.ip());
+        let pod = self.policies.peer(to.ip());
         let flow = flow(from, pod, to.port(), Protocol::Tcp);
-        self.policies().admit(&flow).await.map_err(denied)?;
+        self.policies.admit(&flow).await.map_err(denied)?;
         Ok(flow)
     }
 
     /// Checks a connection to an external host, by its address or by the name that resolved to it.
     ///
     /// # Errors
-    /// As [`PodNet::may_enter`].
+    /// As [`Self::may_enter`].
     pub(super) async fn may_leave(&self, from: &Peer, to: SocketAddr) -> io::Result<Flow> {
         let by_address = flow(from, Peer::Address(to.ip()), to.port(), Protocol::Tcp);
-        let Err(error) = self.policies().admit(&by_address).await else {
+        let Err(error) = self.policies.admit(&by_address).await else {
             return Ok(by_address);
         };
         match self.by_name(from, to, Protocol::Tcp) {
-            Some(by_name) if self.policies().admit(&by_name).await.is_ok() => Ok(by_name),
+            Some(by_name) if self.policies.admit(&by_name).await.is_ok() => Ok(by_name),
             _ => Err(denied(error)),
         }
     }
 
     fn by_name(&self, from: &Peer, to: SocketAddr, protocol: Protocol) -> Option<Flow> {
-        let names = self.sockets.flows.names.lock();
+        let names = self.names.lock();
         let name = names.get(&(from.ip()?, to.ip()))?.clone();
         Some(flow(from, Peer::Host(name), to.port(), protocol))
     }
@@ -132,7 +132,7 @@ impl PodNet {
     /// Whether a datagram may go to a pod of this node or to an external host. One that arrives
     /// before the node has loaded its policies is dropped.
     pub(super) fn may_pass(&self, from: &Peer, to: SocketAddr) -> bool {
-        let policies = self.policies();
+        let policies = &self.policies;
         let pod = policies.peer(to.ip());
         let protocol = Protocol::Udp;
         policies.allows_now(&flow(from, pod, to.port(), protocol))
@@ -145,30 +145,39 @@ impl PodNet {
     ///
     /// # Errors
     /// `PermissionDenied` if they already forbid it.
-    pub(super) fn keep_asking(&self, stream: Stream, flow: Flow) -> io::Result<Stream> {
-        let (flows, policies) = (&self.sockets.flows, self.policies());
-        if !flows.watched.load(Ordering::Acquire) {
+    pub(super) fn watch(self: &Arc<Self>, stream: Stream, flow: Flow) -> io::Result<Stream> {
+        let policies = &self.policies;
+        if !self.watched.load(Ordering::Acquire) {
             // Subscribe before setting `watched`, so that no change is missed.
             let mut changes = policies.changes();
-            if !flows.watched.swap(true, Ordering::AcqRel) {
-                let (watching, policies) = (Arc::downgrade(flows), policies.clone());
-                self.sockets.spawn(async move {
+            if !self.watched.swap(true, Ordering::AcqRel) {
+                let watching = Arc::downgrade(self);
+                self.relay.spawn(async move {
                     while changes.changed().await.is_ok() {
                         let Some(flows) = watching.upgrade() else {
                             return;
                         };
-                        flows.look(&policies);
+                        flows.reset_forbidden();
                     }
                 });
             }
         }
-        let listed = flows.list(flow.clone(), stream.pipes());
+        let registration = self.register(flow.clone(), stream.pipes());
         // Catches changes from before the connection was registered.
         policies.still(&flow).map_err(denied)?;
-        Ok(stream.listed(listed))
+        Ok(stream.holding(registration))
     }
 }
 
-fn denied(error: crate::SendError) -> io::Error {
+fn flow(from: &Peer, to: Peer, port: u16, protocol: Protocol) -> Flow {
+    Flow {
+        from: from.clone(),
+        to,
+        port,
+        protocol,
+    }
+}
+
+fn denied(error: SendError) -> io::Error {
     io::Error::new(ErrorKind::PermissionDenied, error.to_string())
 }

@@ -3,7 +3,7 @@
 //! HTTP clients consume a request even if they fail to send it. A request that another node refuses
 //! must still be retried at another endpoint, so its body is sent behind a handle.
 
-use crate::{Body, BoxError};
+use crate::body::{Body, BoxError};
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
@@ -84,7 +84,7 @@ impl http_body::Body for Lent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::full;
+    use crate::body::full;
 
     #[tokio::test]
     async fn a_body_comes_back_only_while_unread() {

@@ -1,23 +1,17 @@
-//! The ports of one pod.
+//! The ports of each pod.
 
+use super::accept_queue::AcceptQueue;
 use super::bindings::Bindings;
-use super::datagrams::Mailbox;
+use super::budget::Budget;
+use super::receive_queue::ReceiveQueue;
 use super::stream::Stream;
-use super::{Budget, Pods};
-use crate::{Body, BoxError};
-use bytes::Bytes;
-use http_body::{Body as _, Frame, SizeHint};
-use http_body_util::BodyExt;
-use parking_lot::Mutex;
-use std::collections::VecDeque;
+use ahash::AHashMap;
+use parking_lot::{Mutex, RwLock};
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 
 /// Sockets of a pod at a time, connections included; the next one is refused (`new-socket-limit`). Well
 /// above what servers of one sandbox hold, and a million of them would cost gigabytes.
@@ -29,26 +23,93 @@ const POD_OUTSIDE_MIN: usize = 8;
 /// Concurrent external lookups per pod. Each takes a thread of the host, even after its caller has
 /// left.
 const POD_LOOKUPS_MAX: usize = 16;
-/// The largest listen backlog, as Linux's default `somaxconn`. Further clients wait to connect.
-const BACKLOG_MAX: usize = 4_096;
-/// How long a client waits for room in the backlog.
-const BACKLOG_WAIT: Duration = Duration::from_secs(10);
 /// The ephemeral port range, as on Linux.
 const EPHEMERAL: std::ops::Range<u16> = 32_768..61_000;
 
+/// The ports of the pods of this node that have any.
+pub(crate) struct SocketTable {
+    ports: RwLock<AHashMap<IpAddr, Weak<PodPorts>>>,
+    /// Their host sockets for external destinations, and the limit on those.
+    outside: AtomicUsize,
+    outside_max: usize,
+}
+
+impl Default for SocketTable {
+    fn default() -> Self {
+        Self {
+            ports: RwLock::default(),
+            outside: AtomicUsize::new(0),
+            // The other descriptors are for the node itself and for guests' files.
+            outside_max: euston_platform::descriptors::limit() / 4,
+        }
+    }
+}
+
+impl SocketTable {
+    /// The ports of a pod, if it has sockets.
+    pub(crate) fn find(&self, pod: IpAddr) -> Option<Arc<PodPorts>> {
+        self.ports.read().get(&pod)?.upgrade()
+    }
+
+    /// The ports of a pod, created if it has none.
+    pub(crate) fn enter(self: &Arc<Self>, pod: IpAddr) -> Arc<PodPorts> {
+        if let Some(ports) = self.find(pod) {
+            return ports;
+        }
+        let mut pods = self.ports.write();
+        if let Some(ports) = pods.get(&pod).and_then(Weak::upgrade) {
+            return ports;
+        }
+        let ports = Arc::new(PodPorts::new(pod, self.clone()));
+        pods.insert(pod, Arc::downgrade(&ports));
+        ports
+    }
+
+    /// Removes a pod whose last socket is closed, unless it has opened another.
+    fn leave(&self, pod: IpAddr) {
+        let mut pods = self.ports.write();
+        if pods
+            .get(&pod)
+            .is_some_and(|ports| ports.strong_count() == 0)
+        {
+            pods.remove(&pod);
+        }
+    }
+
+    /// The listener on a port of a pod of this node. With `loopback`, also one that is bound only
+    /// to loopback.
+    pub(crate) fn listener(
+        &self,
+        at: SocketAddr,
+        loopback: bool,
+    ) -> Option<(Arc<AcceptQueue>, Arc<PodPorts>)> {
+        let ports = self.find(at.ip())?;
+        let addresses = [
+            at.ip(),
+            Ipv4Addr::LOCALHOST.into(),
+            Ipv6Addr::LOCALHOST.into(),
+        ];
+        let mut addresses = addresses
+            .into_iter()
+            .filter(|ip| loopback || *ip == at.ip());
+        let listener = addresses.find_map(|ip| ports.listener(SocketAddr::new(ip, at.port())))?;
+        Some((listener, ports))
+    }
+}
+
 struct Space {
     tcp: Bindings<AcceptQueue>,
-    udp: Bindings<Mailbox>,
+    udp: Bindings<ReceiveQueue>,
     next: u16,
 }
 
 /// The ports of a pod that has sockets.
 pub(crate) struct PodPorts {
-    pub(super) pod: IpAddr,
-    pub(super) budget: Arc<Budget>,
+    pub(crate) pod: IpAddr,
+    pub(crate) budget: Arc<Budget>,
     counts: [AtomicUsize; 4],
     space: Mutex<Space>,
-    pods: Arc<Pods>,
+    pods: Arc<SocketTable>,
 }
 
 impl Drop for PodPorts {
@@ -59,18 +120,18 @@ impl Drop for PodPorts {
 
 /// The resources that are limited per pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Resource {
     Sockets,
     /// Connections to other nodes, including abandoned ones that the other node has not closed yet.
-    Carried,
+    Remote,
     Outside,
     Lookups,
 }
 
-impl Kind {
+impl Resource {
     fn max(self) -> usize {
         match self {
-            Self::Sockets | Self::Carried => POD_SOCKETS_MAX,
+            Self::Sockets | Self::Remote => POD_SOCKETS_MAX,
             Self::Outside => POD_OUTSIDE_MAX,
             Self::Lookups => POD_LOOKUPS_MAX,
         }
@@ -78,58 +139,22 @@ impl Kind {
 }
 
 /// Counts one resource against a pod's limit until it is dropped.
-pub struct Place {
+pub struct SocketPermit {
     ports: Arc<PodPorts>,
-    kind: Kind,
+    kind: Resource,
 }
 
-impl Drop for Place {
+impl Drop for SocketPermit {
     fn drop(&mut self) {
         self.ports.counts[self.kind as usize].fetch_sub(1, Ordering::Relaxed);
-        if self.kind == Kind::Outside {
+        if self.kind == Resource::Outside {
             self.ports.pods.outside.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }
 
-impl Place {
-    /// Keeps the resource counted until the body is dropped.
-    pub(crate) fn until_end_of(self, body: Body) -> Body {
-        if body.is_end_stream() {
-            return body;
-        }
-        Coming { body, _place: self }.boxed_unsync()
-    }
-}
-
-/// A body that keeps its socket counted.
-struct Coming {
-    body: Body,
-    _place: Place,
-}
-
-impl http_body::Body for Coming {
-    type Data = Bytes;
-    type Error = BoxError;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
 impl PodPorts {
-    pub(super) fn new(pod: IpAddr, pods: Arc<Pods>) -> Self {
+    fn new(pod: IpAddr, pods: Arc<SocketTable>) -> Self {
         let space = Space {
             tcp: Bindings::new(),
             udp: Bindings::new(),
@@ -144,21 +169,21 @@ impl PodPorts {
         }
     }
 
-    pub(super) fn place(self: &Arc<Self>, kind: Kind) -> io::Result<Place> {
-        // Over the limit, dropping `place` undoes the increment.
+    pub(crate) fn permit(self: &Arc<Self>, kind: Resource) -> io::Result<SocketPermit> {
+        // Over the limit, dropping `permit` undoes the increment.
         let before = self.counts[kind as usize].fetch_add(1, Ordering::Relaxed);
-        let place = Place {
+        let permit = SocketPermit {
             ports: self.clone(),
             kind,
         };
         let mut max = kind.max();
-        if kind == Kind::Outside {
+        if kind == Resource::Outside {
             let others = self.pods.outside.fetch_add(1, Ordering::Relaxed);
             let left = self.pods.outside_max.saturating_sub(others);
             max = max.min(left.max(POD_OUTSIDE_MIN));
         }
         match before < max {
-            true => Ok(place),
+            true => Ok(permit),
             false => Err(io::Error::new(
                 ErrorKind::QuotaExceeded,
                 format!("{kind:?}: the pod has {before}, and its current limit is {max}"),
@@ -167,57 +192,61 @@ impl PodPorts {
     }
 
     /// Whether it has sockets besides those that are bound: connections.
-    pub(super) fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         let space = self.space.lock();
-        let sockets = self.counts[Kind::Sockets as usize].load(Ordering::Relaxed);
+        let sockets = self.counts[Resource::Sockets as usize].load(Ordering::Relaxed);
         sockets > space.tcp.len() + space.udp.len()
     }
 
     /// An ephemeral port for an outgoing connection. It is not reserved.
-    pub(super) fn any_port(&self) -> u16 {
+    pub(crate) fn any_port(&self) -> u16 {
         let mut space = self.space.lock();
         space.step()
     }
 
-    pub(super) fn bind_tcp(
+    pub(crate) fn bind_tcp(
         self: &Arc<Self>,
         at: SocketAddr,
         taken: impl Fn(u16) -> bool,
     ) -> io::Result<TcpPort> {
-        let door = Arc::new(AcceptQueue::default());
+        let listener = Arc::new(AcceptQueue::default());
         let mut space = self.space.lock();
         let local = space.choose(self.pod, at, |space, at| {
             space.tcp.is_free(at) && !taken(at.port())
         })?;
-        space.tcp.insert(local, door.clone());
+        space.tcp.insert(local, listener.clone());
         drop(space);
         Ok(TcpPort {
             ports: self.clone(),
             local,
-            door,
+            listener,
         })
     }
 
-    /// Gives a mailbox its port and keeps it there until [`PodPorts::unbind_udp`].
-    pub(super) fn bind_udp(&self, at: SocketAddr, mailbox: Arc<Mailbox>) -> io::Result<SocketAddr> {
+    /// Binds a receive queue to a port and keeps it there until [`PodPorts::unbind_udp`].
+    pub(crate) fn bind_udp(
+        &self,
+        at: SocketAddr,
+        queue: Arc<ReceiveQueue>,
+    ) -> io::Result<SocketAddr> {
         let mut space = self.space.lock();
         let local = space.choose(self.pod, at, |space, at| space.udp.is_free(at))?;
-        space.udp.insert(local, mailbox);
+        space.udp.insert(local, queue);
         Ok(local)
     }
 
-    pub(super) fn unbind_udp(&self, at: SocketAddr) {
+    pub(crate) fn unbind_udp(&self, at: SocketAddr) {
         self.space.lock().udp.remove(at);
     }
 
     /// The accept queue of the listener for this address.
-    pub(super) fn door(&self, to: SocketAddr) -> Option<Arc<AcceptQueue>> {
-        let door = self.space.lock().tcp.find(to)?;
-        door.is_open().then_some(door)
+    pub(crate) fn listener(&self, to: SocketAddr) -> Option<Arc<AcceptQueue>> {
+        let listener = self.space.lock().tcp.find(to)?;
+        listener.is_open().then_some(listener)
     }
 
     /// The receive queue of the UDP socket for this address.
-    pub(super) fn mailbox(&self, to: SocketAddr) -> Option<Arc<Mailbox>> {
+    pub(crate) fn queue(&self, to: SocketAddr) -> Option<Arc<ReceiveQueue>> {
         self.space.lock().udp.find(to)
     }
 }
@@ -267,72 +296,12 @@ impl Space {
     }
 }
 
-/// A listener's accept queue.
-#[derive(Default)]
-pub(crate) struct AcceptQueue {
-    waiting: Mutex<Waiting>,
-    /// The free backlog; set when the socket starts listening.
-    room: OnceLock<Arc<Semaphore>>,
-}
-
-#[derive(Default)]
-struct Waiting {
-    queue: VecDeque<(Stream, OwnedSemaphorePermit)>,
-    acceptor: Option<Waker>,
-    closed: bool,
-}
-
-impl AcceptQueue {
-    fn is_open(&self) -> bool {
-        self.room.get().is_some_and(|room| !room.is_closed())
-    }
-
-    /// Queues a client's connection, and returns the client's end.
-    pub(super) async fn enter(
-        &self,
-        client: (SocketAddr, &Arc<Budget>),
-        server: (SocketAddr, &Arc<Budget>),
-    ) -> io::Result<Stream> {
-        let refused = || refused(server.0);
-        let room = self.room.get().cloned().ok_or_else(refused)?;
-        let place = match tokio::time::timeout(BACKLOG_WAIT, room.acquire_owned()).await {
-            Ok(place) => place.map_err(|_| refused())?,
-            Err(_) => {
-                return Err(io::Error::new(
-                    ErrorKind::TimedOut,
-                    format!("{} is not accepting connections", server.0),
-                ));
-            }
-        };
-        let (near, far) = Stream::pair(client, server);
-        let mut waiting = self.waiting.lock();
-        if waiting.closed {
-            return Err(refused());
-        }
-        waiting.queue.push_back((far, place));
-        let acceptor = waiting.acceptor.take();
-        drop(waiting);
-        if let Some(acceptor) = acceptor {
-            acceptor.wake();
-        }
-        Ok(near)
-    }
-}
-
-/// The error for an address where nothing listens.
-pub(super) fn refused(to: SocketAddr) -> io::Error {
-    io::Error::new(
-        ErrorKind::ConnectionRefused,
-        format!("nothing is listening at {to}"),
-    )
-}
-
 /// A guest's bound TCP port, released on drop. That resets queued connections; accepted ones
 /// continue.
 pub struct TcpPort {
     ports: Arc<PodPorts>,
     local: SocketAddr,
-    door: Arc<AcceptQueue>,
+    listener: Arc<AcceptQueue>,
 }
 
 impl TcpPort {
@@ -343,40 +312,24 @@ impl TcpPort {
 
     /// Starts listening. Up to `backlog` connections may wait to be accepted.
     pub fn listen(&self, backlog: usize) {
-        let room = Semaphore::new(backlog.clamp(1, BACKLOG_MAX));
-        self.door.room.get_or_init(|| Arc::new(room));
+        self.listener.listen(backlog);
     }
 
     /// Ready when a connection waits.
     pub fn poll_acceptable(&self, cx: &Context<'_>) -> Poll<()> {
-        let mut waiting = self.door.waiting.lock();
-        if !waiting.queue.is_empty() {
-            return Poll::Ready(());
-        }
-        waiting.acceptor = Some(cx.waker().clone());
-        Poll::Pending
+        self.listener.poll_acceptable(cx)
     }
 
     /// The connection that has waited longest.
     pub fn accept(&self) -> Option<Stream> {
-        let mut waiting = self.door.waiting.lock();
-        waiting.queue.pop_front().map(|(stream, _)| stream)
+        self.listener.accept()
     }
 }
 
 impl Drop for TcpPort {
     fn drop(&mut self) {
         self.ports.space.lock().tcp.remove(self.local);
-        if let Some(room) = self.door.room.get() {
-            room.close();
-        }
-        let mut waiting = self.door.waiting.lock();
-        waiting.closed = true;
-        let left = std::mem::take(&mut waiting.queue);
-        drop(waiting);
-        for (stream, _) in left {
-            stream.reset();
-        }
+        self.listener.close();
     }
 }
 
@@ -408,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_given_to_who_asks_for_any_and_come_back() {
+    fn ephemeral_ports_are_assigned_and_released() {
         let ports = ports();
         let any = "0.0.0.0:0".parse().unwrap();
         let all: Vec<_> = EPHEMERAL
@@ -426,28 +379,28 @@ mod tests {
     fn a_pod_has_so_many_sockets_and_no_more() {
         let ports = ports();
         let mut all: Vec<_> = (0..POD_SOCKETS_MAX)
-            .map(|_| ports.place(Kind::Sockets).unwrap())
+            .map(|_| ports.permit(Resource::Sockets).unwrap())
             .collect();
-        assert!(ports.place(Kind::Sockets).is_err());
-        assert!(ports.place(Kind::Sockets).is_err());
-        assert!(ports.place(Kind::Outside).is_ok());
+        assert!(ports.permit(Resource::Sockets).is_err());
+        assert!(ports.permit(Resource::Sockets).is_err());
+        assert!(ports.permit(Resource::Outside).is_ok());
         all.pop();
-        assert!(ports.place(Kind::Sockets).is_ok());
+        assert!(ports.permit(Resource::Sockets).is_ok());
     }
 
     #[test]
     fn a_pod_has_no_more_of_the_hosts_sockets_than_are_left_for_others() {
-        let pods = Arc::new(Pods {
+        let pods = Arc::new(SocketTable {
             outside_max: 100,
-            ..Pods::default()
+            ..SocketTable::default()
         });
         let mut kept = Vec::new();
         let taken = (2..6).map(|number| {
             let ports = Arc::new(PodPorts::new([10, 128, 0, number].into(), pods.clone()));
-            let places = std::iter::from_fn(|| ports.place(Kind::Outside).ok());
-            let places: Vec<_> = places.collect();
-            let count = places.len();
-            kept.push(places);
+            let permits = std::iter::from_fn(|| ports.permit(Resource::Outside).ok());
+            let permits: Vec<_> = permits.collect();
+            let count = permits.len();
+            kept.push(permits);
             count
         });
         assert_eq!(taken.collect::<Vec<_>>(), [50, 25, 13, POD_OUTSIDE_MIN]);
@@ -462,16 +415,16 @@ mod tests {
             .bind_tcp("0.0.0.0:80".parse().unwrap(), |_| false)
             .unwrap();
         assert!(
-            ports.door(SocketAddr::new(ports.pod, 80)).is_none(),
+            ports.listener(SocketAddr::new(ports.pod, 80)).is_none(),
             "bound is not listening"
         );
         port.listen(1);
-        let door = ports.door(SocketAddr::new(ports.pod, 80)).unwrap();
+        let listener = ports.listener(SocketAddr::new(ports.pod, 80)).unwrap();
         let budget = Arc::default();
         let client = ("10.128.0.3:40000".parse().unwrap(), &budget);
         let server = ("10.128.0.2:80".parse().unwrap(), &budget);
-        let first = door.enter(client, server).await.unwrap();
-        let second = door.enter(client, server);
+        let first = listener.enter(client, server).await.unwrap();
+        let second = listener.enter(client, server);
         tokio::pin!(second);
         assert!(futures::poll!(second.as_mut()).is_pending());
         let accepted = port.accept().unwrap();
@@ -484,7 +437,7 @@ mod tests {
             "it was never accepted"
         );
         assert!(first.room().is_ok(), "and this one was");
-        let late = door.enter(client, server).await.err().unwrap();
+        let late = listener.enter(client, server).await.err().unwrap();
         assert_eq!(late.kind(), ErrorKind::ConnectionRefused);
     }
 }

@@ -1,6 +1,6 @@
 //! One direction of a connection: a bounded queue of bytes between one writer and one reader.
 
-use super::Budget;
+use super::budget::Budget;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -293,7 +293,7 @@ fn wake(waker: Option<Waker>) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::POD_BYTES_MAX;
+    use super::super::budget::POD_BYTES_MAX;
     use super::*;
 
     fn cx() -> Context<'static> {

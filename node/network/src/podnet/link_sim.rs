@@ -8,12 +8,15 @@
 //!
 //! Time is tokio's paused clock, which jumps to the next timer.
 
-use super::Wire;
+use super::PodNet;
+use crate::body::Body;
+use crate::caller::Caller;
+use crate::handler::Undelivered;
+use crate::outside::{EgressClient, OutsideConfig};
+use crate::remote::{RemoteTransport, Wire};
 use crate::sockets::{Stream, TcpPort, UdpPort};
-use crate::{
-    Body, Caller, EgressClient, OutsideConfig, PodNet, PodNetConfig, RemoteTransport, ServiceTable,
-    Undelivered,
-};
+use crate::table::ServiceTable;
+use crate::topology::PodNetConfig;
 use async_trait::async_trait;
 use http::{Request, Response};
 use parking_lot::Mutex;
@@ -340,8 +343,8 @@ async fn run(seed: u64) -> u64 {
         let mut left = Vec::new();
         for (node, net) in nets.iter().enumerate() {
             let clients = (0..=TALKS).map(|talk| client(node, talk).ip);
-            left.extend(clients.filter(|ip| net.sockets.find(*ip).is_some()));
-            let ports = net.sockets.find(server(node).ip());
+            left.extend(clients.filter(|ip| net.delivery.sockets.find(*ip).is_some()));
+            let ports = net.delivery.sockets.find(server(node).ip());
             let waits = ports.is_some_and(|ports| ports.budget.used() > 0);
             left.extend(waits.then(|| server(node).ip()));
         }

@@ -4,9 +4,10 @@
 //! Kubernetes' search list (`NS.svc.cluster.local`, `svc.cluster.local`, `cluster.local`) and
 //! `ndots:5`: cluster names come first, and other names are resolved outside.
 
-use crate::table::{Endpoint, Service, ServiceTable};
+use super::{Endpoint, Service, ServiceTable};
+use crate::hostname::dashed;
 use std::borrow::Cow;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 /// The domain of the cluster.
@@ -44,18 +45,6 @@ impl Resolved {
             Self::Outside | Self::Nothing => Vec::new(),
         }
     }
-}
-
-/// Parses an address in the form of a DNS label: `10-128-0-2` or `fd00--7`.
-pub(crate) fn dashed(label: &str) -> Option<IpAddr> {
-    let four = label.replace('-', ".").parse::<Ipv4Addr>();
-    let six = || label.replace('-', ":").parse::<Ipv6Addr>();
-    four.map(IpAddr::V4).or_else(|_| six().map(IpAddr::V6)).ok()
-}
-
-/// How [`dashed`] writes an address.
-pub(crate) fn to_dashed(ip: IpAddr) -> String {
-    ip.to_string().replace(['.', ':'], "-")
 }
 
 /// Resolves `host` as a pod of `namespace` would. Brackets of IPv6 addresses, letter case and a

@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 const NAME_BYTES_MAX: usize = 253;
 
 /// Seeded randomly, so that colliding names cannot be chosen.
-pub(super) static HASHER: LazyLock<ahash::RandomState> = LazyLock::new(ahash::RandomState::new);
+pub(crate) static HASHER: LazyLock<ahash::RandomState> = LazyLock::new(ahash::RandomState::new);
 
 /// The top-level owner of a pod, or an endpoint outside the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -16,7 +16,7 @@ pub struct Workload {
     /// `NAMESPACE/KIND/NAME`, in one allocation because every pod has a copy.
     text: Arc<str>,
     /// Identifies its series.
-    pub(super) key: u64,
+    pub(crate) key: u64,
 }
 
 impl Workload {

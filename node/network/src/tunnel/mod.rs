@@ -1,19 +1,22 @@
 //! Tunnels a request between two nodes. Its destination pod, method and URI travel in the headers
 //! of an HTTP/2 request between the agents; bodies and trailers stream unchanged.
 
-use crate::enforcement::Sender;
-use crate::error::chain;
-use crate::lend::lend;
+mod lend;
+
+use crate::body::{Body, BoxError, empty, full, plain};
+use crate::error::{SendError, chain};
+use crate::extensions::{ForStandby, Sender};
+use crate::handler::Undelivered;
 use crate::message::ClientTls;
 use crate::netpolicy::Peer;
-use crate::standby::InPlaceOf;
-use crate::{BackendProtocol, Body, BoxError, SendError, Undelivered, empty, full, plain};
+use crate::protocol::BackendProtocol;
 use bytes::Bytes;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header,
 };
 use http_body::Body as _;
 use http_body_util::BodyExt;
+use lend::{Lender, lend};
 use std::future::Future;
 use std::net::SocketAddr;
 
@@ -147,7 +150,7 @@ async fn limited_text(mut body: Body) -> String {
 enum Kept {
     /// The content and the trailers.
     Bytes(Bytes, Option<HeaderMap>),
-    Lent(crate::lend::Lender),
+    Lent(Lender),
 }
 
 impl Kept {
@@ -197,7 +200,7 @@ fn encode(to: SocketAddr, request: Request<Body>) -> Result<Request<Body>, http:
         headers.insert(&FROM, HeaderValue::try_from(from.to_wire())?);
     }
     headers.remove(&IN_PLACE_OF);
-    if let Some(InPlaceOf((namespace, name))) = head.extensions.get() {
+    if let Some(ForStandby((namespace, name))) = head.extensions.get() {
         let set = format!("{namespace}/{name}");
         headers.insert(&IN_PLACE_OF, HeaderValue::try_from(set)?);
     }
@@ -263,7 +266,7 @@ pub fn decode(wire: Request<Body>) -> Result<(SocketAddr, Request<Body>), Respon
     if let Some(set) = set {
         let set = set.to_str().ok().and_then(|set| set.split_once('/'));
         let (namespace, name) = set.ok_or_else(|| bad_request(&IN_PLACE_OF))?;
-        let set = InPlaceOf((namespace.into(), name.into()));
+        let set = ForStandby((namespace.into(), name.into()));
         request.extensions_mut().insert(set);
     }
     Ok((to, request))
@@ -368,7 +371,7 @@ mod tests {
 
     #[test]
     fn a_request_may_be_for_a_stand_in_and_no_client_says_so() {
-        for set in [None, Some(InPlaceOf(("shop".into(), "web-1".into())))] {
+        for set in [None, Some(ForStandby(("shop".into(), "web-1".into())))] {
             let mut given = request(empty());
             let forged = HeaderValue::from_static("bank/vault");
             given.headers_mut().insert(&IN_PLACE_OF, forged);
@@ -376,7 +379,7 @@ mod tests {
                 given.extensions_mut().insert(set);
             }
             let (_, got) = decode(encode(to(), given).unwrap()).unwrap();
-            assert_eq!(got.extensions().get::<InPlaceOf>().cloned(), set);
+            assert_eq!(got.extensions().get::<ForStandby>().cloned(), set);
             assert!(!got.headers().contains_key(&IN_PLACE_OF));
         }
     }

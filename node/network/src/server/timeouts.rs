@@ -1,6 +1,6 @@
 //! Disconnects clients that stop reading a response or sending a request body.
 
-use crate::{Body, BoxError};
+use crate::body::{Body, BoxError};
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
@@ -13,13 +13,13 @@ use tokio::time::{Sleep, sleep};
 
 /// How long a client may make no progress in reading or sending. Mobile networks pause for a few
 /// seconds; a longer stall only wastes memory and a connection.
-pub(super) const STALL_MAX: Duration = Duration::from_secs(60);
+const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// A timer that starts at the first wait.
 #[derive(Default)]
-struct Patience(Option<Pin<Box<Sleep>>>);
+struct StallTimer(Option<Pin<Box<Sleep>>>);
 
-impl Patience {
+impl StallTimer {
     fn progress(&mut self) {
         self.0 = None;
     }
@@ -37,17 +37,17 @@ const OPENING_BYTES: usize = 24;
 /// A connection with timeouts for its first bytes and for writes.
 pub(crate) struct TimeoutStream<T> {
     io: T,
-    patience: Patience,
+    timer: StallTimer,
     /// The timer for the first bytes, and how many are still missing.
-    opening: (Patience, usize),
+    opening: (StallTimer, usize),
 }
 
 impl<T> TimeoutStream<T> {
     pub(crate) fn new(io: T) -> Self {
         Self {
             io,
-            patience: Patience::default(),
-            opening: (Patience::default(), OPENING_BYTES),
+            timer: StallTimer::default(),
+            opening: (StallTimer::default(), OPENING_BYTES),
         }
     }
 
@@ -57,8 +57,8 @@ impl<T> TimeoutStream<T> {
         outcome: Poll<io::Result<R>>,
     ) -> Poll<io::Result<R>> {
         if outcome.is_ready() {
-            self.patience.progress();
-        } else if self.patience.is_over(cx) {
+            self.timer.progress();
+        } else if self.timer.is_over(cx) {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         outcome
@@ -73,12 +73,12 @@ impl<T: AsyncRead + Unpin> AsyncRead for TimeoutStream<T> {
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let outcome = Pin::new(&mut self.io).poll_read(cx, buf);
-        let (patience, missing) = &mut self.opening;
+        let (timer, missing) = &mut self.opening;
         if *missing > 0 {
             *missing = missing.saturating_sub(buf.filled().len() - before);
             if *missing == 0 {
-                patience.progress();
-            } else if outcome.is_pending() && patience.is_over(cx) {
+                timer.progress();
+            } else if outcome.is_pending() && timer.is_over(cx) {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
         }
@@ -120,22 +120,22 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for TimeoutStream<T> {
     }
 }
 
-struct Arriving {
+struct ReadTimeout {
     body: Body,
-    patience: Patience,
+    timer: StallTimer,
 }
 
 /// Wraps a request body so that it fails when it stalls.
-pub(crate) fn arriving(body: Body) -> Body {
+pub(crate) fn with_read_timeout(body: Body) -> Body {
     use http_body::Body as _;
     if body.is_end_stream() {
         return body;
     }
-    let patience = Patience::default();
-    Arriving { body, patience }.boxed_unsync()
+    let timer = StallTimer::default();
+    ReadTimeout { body, timer }.boxed_unsync()
 }
 
-impl http_body::Body for Arriving {
+impl http_body::Body for ReadTimeout {
     type Data = Bytes;
     type Error = BoxError;
 
@@ -144,12 +144,12 @@ impl http_body::Body for Arriving {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let outcome = Pin::new(&mut self.body).poll_frame(cx);
-        if outcome.is_pending() && self.patience.is_over(cx) {
+        if outcome.is_pending() && self.timer.is_over(cx) {
             let why = "timed out reading the request body from the client";
             return Poll::Ready(Some(Err(why.into())));
         }
         let frame = ready!(outcome);
-        self.patience.progress();
+        self.timer.progress();
         Poll::Ready(frame)
     }
 
@@ -169,13 +169,13 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[tokio::test(start_paused = true)]
-    async fn who_takes_nothing_or_ends_no_body_is_let_go() {
+    async fn a_stalled_client_is_disconnected() {
         let (client, server) = tokio::io::duplex(10);
         let written = TimeoutStream::new(server).write_all(&[0; 100]).await;
         assert_eq!(written.unwrap_err().kind(), io::ErrorKind::TimedOut);
         drop(client);
         let never = futures::stream::pending::<Result<Frame<Bytes>, BoxError>>();
-        let body = arriving(StreamBody::new(never).boxed_unsync());
+        let body = with_read_timeout(StreamBody::new(never).boxed_unsync());
         let error = body.collect().await.unwrap_err();
         assert!(error.to_string().contains("timed out reading"), "{error}");
     }

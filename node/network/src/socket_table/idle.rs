@@ -1,9 +1,7 @@
 //! Detects when a terminating pod has no more traffic in flight.
 
-use super::Budget;
-use crate::body::holding;
-use crate::{Body, PodNet, Undelivered};
-use http::Response;
+use super::budget::Budget;
+use super::ports::SocketTable;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,32 +12,25 @@ use std::time::Duration;
 const QUIET: Duration = Duration::from_millis(200);
 
 /// Counts a request until it is dropped.
-struct InFlight(Arc<Budget>);
+pub(crate) struct RequestGuard(Arc<Budget>);
 
-impl Drop for InFlight {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.0.requests.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl PodNet {
-    /// Keeps a pod from counting as idle until the body of `response` is dropped: a slow request moves no data.
-    pub(crate) async fn in_flight(
-        &self,
-        pod: IpAddr,
-        response: impl Future<Output = Result<Response<Body>, Undelivered>>,
-    ) -> Result<Response<Body>, Undelivered> {
-        let guard = self.sockets.find(pod).map(|ports| {
-            ports.budget.requests.fetch_add(1, Ordering::Relaxed);
-            InFlight(ports.budget.clone())
-        });
-        Ok(response.await?.map(|body| holding(body, guard)))
+impl SocketTable {
+    /// Keeps a pod from counting as idle until the guard is dropped: a slow request moves no data.
+    pub(crate) fn begin_request(&self, pod: IpAddr) -> Option<RequestGuard> {
+        let budget = self.find(pod)?.budget.clone();
+        budget.requests.fetch_add(1, Ordering::Relaxed);
+        Some(RequestGuard(budget))
     }
 
-    /// Waits until a pod of this node has no request in flight and nothing moves on its connections, at most this long. New
-    /// connections have gone elsewhere since its Services withdrew it. Returns at once if it has none.
-    pub async fn quiet(&self, pod: IpAddr, at_most: Duration) {
-        let Some(ports) = self.sockets.find(pod) else {
+    /// Waits up to `at_most` until a pod has no request in flight and no traffic on its connections.
+    pub(crate) async fn wait_idle(&self, pod: IpAddr, at_most: Duration) {
+        let Some(ports) = self.find(pod) else {
             return;
         };
         let wait = async {

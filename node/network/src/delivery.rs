@@ -1,0 +1,211 @@
+//! Delivers requests to the pods and warm standbys of this node, subject to NetworkPolicies.
+//!
+//! An HTTP component gets a request by a function call. A guest that listens on a socket gets it
+//! over a new connection.
+
+use crate::body::{Body, holding, plain};
+use crate::extensions::{ForStandby, sender};
+use crate::handler::{Handlers, Undelivered};
+use crate::message::{normalize_response, strip_hop_by_hop};
+use crate::netpolicy::{Flow, NetPolicies, Peer, Protocol, guarded, unless_revoked};
+use crate::protocol::BackendProtocol;
+use crate::relay::Relay;
+use crate::socket_table::{Client, SocketTable};
+use crate::standby::WarmStandby;
+use crate::table::ServiceTable;
+use crate::traffic::Observer;
+use crate::{server, stream_client};
+use http::{Request, Response, StatusCode};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_util::sync::CancellationToken;
+
+/// What listens on a port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Listener {
+    /// An HTTP component: it takes requests.
+    Http,
+    /// A guest that accepts connections.
+    Socket,
+    None,
+}
+
+/// The path of requests into this node's pods.
+pub(crate) struct Delivery {
+    pub(crate) handlers: Handlers,
+    pub(crate) sockets: Arc<SocketTable>,
+    /// Holds the warm standbys.
+    pub(crate) table: Arc<ServiceTable>,
+    pub(crate) policies: Arc<NetPolicies>,
+    pub(crate) observer: Arc<Observer>,
+    pub(crate) relay: Relay,
+}
+
+impl Delivery {
+    /// What listens on a port of a pod of this node.
+    pub(crate) fn listener(&self, at: SocketAddr) -> Listener {
+        match self.handlers.get(at) {
+            Some(_) => Listener::Http,
+            None if self.sockets.listener(at, true).is_some() => Listener::Socket,
+            None => Listener::None,
+        }
+    }
+
+    /// Delivers a request to the pod at `to`, or to the standby that the request is marked for.
+    pub(crate) async fn deliver(
+        &self,
+        to: SocketAddr,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Undelivered> {
+        if let Some(ForStandby(key)) = request.extensions().get() {
+            return match self.table.stand_ins().find(key, to.ip()) {
+                Some(standby) => Box::pin(self.to_standby(&standby, to.port(), request)).await,
+                None => Err(no_standby(request)),
+            };
+        }
+        let pod = self.policies.peer(to.ip());
+        self.admit(pod, to.port(), request, |request| {
+            self.deliver_unchecked(to, request)
+        })
+        .await
+    }
+
+    /// Delivers a request to a standby of this node.
+    pub(crate) async fn to_standby(
+        &self,
+        standby: &Arc<WarmStandby>,
+        port: u16,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Undelivered> {
+        if port != standby.port {
+            return Err(no_standby(request));
+        }
+        let to = Peer::Pod(standby.pod.clone());
+        let handler = &standby.handler;
+        let response = self
+            .admit(to, port, request, |request| handler.handle(request))
+            .await?;
+        // Keep the standby alive until the body ends, even if it is replaced meanwhile.
+        Ok(response.map(|body| holding(body, Arc::clone(standby))))
+    }
+
+    /// Passes a request to a pod of this node, for as long as policies allow its sender.
+    async fn admit<F>(
+        &self,
+        to: Peer,
+        port: u16,
+        mut request: Request<Body>,
+        handle: impl FnOnce(Request<Body>) -> F,
+    ) -> Result<Response<Body>, Undelivered>
+    where
+        F: Future<Output = Result<Response<Body>, Undelivered>>,
+    {
+        let flow = Flow {
+            from: sender(&request),
+            to,
+            port,
+            protocol: Protocol::Tcp,
+        };
+        let policies = &self.policies;
+        let admitted = policies.admit(&flow).await;
+        admitted.map_err(Undelivered::Failed)?;
+        // A pod gets only the request, so it cannot upgrade the connection.
+        strip_hop_by_hop(request.headers_mut());
+        let inbound = self
+            .observer
+            .inbound(Some(&flow.from), &flow.to, &mut request);
+        let outcome = unless_revoked(policies, &flow, pin!(handle(request))).await;
+        let mut outcome = outcome.unwrap_or_else(|error| Err(Undelivered::Failed(error)));
+        inbound.finish(&mut outcome);
+        Ok(outcome?.map(|body| guarded(body, policies, flow)))
+    }
+
+    /// Delivers a request without checking policies or counting it.
+    pub(crate) async fn deliver_unchecked(
+        &self,
+        to: SocketAddr,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Undelivered> {
+        match self.handlers.get(to) {
+            Some(handler) => handler.handle(request).await,
+            None => Box::pin(self.to_socket(to, request)).await,
+        }
+    }
+
+    async fn to_socket(
+        &self,
+        to: SocketAddr,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, Undelivered> {
+        let in_flight = self.sockets.begin_request(to.ip());
+        let client = Client::node();
+        let stream = match self.sockets.listener(to, true) {
+            Some((listener, ports)) => client.enter(&listener, to, &ports).await.ok(),
+            None => None,
+        };
+        let Some(stream) = stream else {
+            return Err(Undelivered::Refused {
+                request: Box::new(request),
+                why: "no container of a pod listens there",
+            });
+        };
+        if let Peer::Pod(pod) = self.policies.peer(to.ip()) {
+            let name = pod.tcp_port_name(to.port());
+            BackendProtocol::declare(name.and_then(BackendProtocol::from_port_name), &mut request);
+        }
+        let response = stream_client::send(&self.relay, stream, request).await;
+        let response = response.map_err(Undelivered::Failed)?;
+        Ok(response.map(|body| holding(body, in_flight)))
+    }
+
+    /// Serves HTTP on an admitted connection to an HTTP component of this node, until the client closes it. Dropping the
+    /// future closes it at once.
+    pub(crate) async fn serve_connection(
+        self: Arc<Self>,
+        from: Option<Peer>,
+        to: SocketAddr,
+        io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) {
+        let service = service_fn(move |request: Request<Incoming>| {
+            let (delivery, from) = (self.clone(), from.clone());
+            async move {
+                Ok::<_, Infallible>(match server::read_request(request, to.port(), None) {
+                    Ok(request) => delivery.respond(from, to, request).await,
+                    Err(response) => response,
+                })
+            }
+        });
+        let never = CancellationToken::new();
+        server::serve(io, service, true, never, Duration::ZERO).await;
+    }
+
+    async fn respond(
+        &self,
+        from: Option<Peer>,
+        to: SocketAddr,
+        mut request: Request<Body>,
+    ) -> Response<Body> {
+        let pod = self.policies.peer(to.ip());
+        let inbound = self.observer.inbound(from.as_ref(), &pod, &mut request);
+        let mut outcome = self.deliver_unchecked(to, request).await;
+        inbound.finish(&mut outcome);
+        match outcome {
+            Ok(response) => normalize_response(response),
+            Err(Undelivered::Refused { why, .. }) => plain(StatusCode::SERVICE_UNAVAILABLE, why),
+            Err(Undelivered::Failed(error)) => plain(StatusCode::BAD_GATEWAY, &error.to_string()),
+        }
+    }
+}
+
+fn no_standby(request: Request<Body>) -> Undelivered {
+    Undelivered::Refused {
+        request: Box::new(request),
+        why: "there is no pod and no warm standby",
+    }
+}

@@ -1,0 +1,39 @@
+//! Extensions that carry routing state with a request or response.
+//!
+//! A request is tagged with its sender when it enters the pod network. It keeps the tag across
+//! retries at other endpoints and on the way to another node.
+
+use crate::body::Body;
+use crate::netpolicy::{Flow, Peer};
+use crate::standby::SetKey;
+use http::Request;
+use std::net::{IpAddr, Ipv4Addr};
+
+/// Marks a request for a ReplicaSet's standby, rather than for the pod at the address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ForStandby(pub(crate) SetKey);
+
+/// The request extension that identifies the sender.
+#[derive(Debug, Clone)]
+pub(crate) struct Sender(pub(crate) Peer);
+
+/// On a response that switches protocols: the flow that must remain allowed.
+#[derive(Debug, Clone)]
+pub(crate) struct Admitted(pub(crate) Flow);
+
+/// Tags a request with its sender. Call it before [`PodNet::deliver`](crate::PodNet::deliver).
+pub fn sent_by(request: &mut Request<Body>, from: Peer) {
+    request.extensions_mut().insert(Sender(from));
+}
+
+/// The address of a request's client, if it is known.
+pub fn source_address(request: &Request<Body>) -> Option<IpAddr> {
+    request.extensions().get::<Sender>()?.0.ip()
+}
+
+/// The sender of a request. An unknown one matches only rules that allow every source.
+pub(crate) fn sender(request: &Request<Body>) -> Peer {
+    let unknown = || Peer::Address(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    let from = request.extensions().get::<Sender>();
+    from.map_or_else(unknown, |from| from.0.clone())
+}

@@ -1,0 +1,322 @@
+//! The public interface of a node's pod network. It connects the parts, and delegates to them.
+
+#[cfg(test)]
+mod link_sim;
+
+use crate::body::Body;
+use crate::caller::{Caller, SendOptions};
+use crate::cidr::Cidr;
+use crate::delivery::{Delivery, Listener};
+use crate::egress::Egress;
+use crate::error::SendError;
+use crate::handler::{Handlers, HttpHandler, PortInUse, Undelivered};
+use crate::netpolicy::NetPolicies;
+use crate::outside::{EgressClient, PodRoots, PodTls};
+use crate::policy::GatewayPorts;
+use crate::relay::Relay;
+use crate::remote::{RemoteTransport, Wire};
+use crate::routing::{Forwarder, Router};
+use crate::socket_table::{Resource, SocketPermit, Stream, TcpPort};
+use crate::sockets::{LookupError, SocketRouter, UdpPort};
+use crate::table::{PortRef, ServiceTable};
+use crate::topology::{PodNetConfig, Topology};
+use crate::traffic::{Observer, Snapshot, Traffic};
+use http::{Request, Response};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The pod network of one node.
+pub struct PodNet {
+    topology: Arc<Topology>,
+    observer: Arc<Observer>,
+    delivery: Arc<Delivery>,
+    egress: Arc<Egress>,
+    sockets: Arc<SocketRouter>,
+    router: Router,
+}
+
+impl PodNet {
+    /// A network without pods. Connections are relayed on the calling runtime.
+    pub fn new(
+        config: PodNetConfig,
+        table: Arc<ServiceTable>,
+        outside: EgressClient,
+        remote: Arc<dyn RemoteTransport>,
+    ) -> Self {
+        let observer = Arc::new(Observer::new(&config.node_name));
+        let topology = Arc::new(Topology::new(config));
+        let policies = Arc::<NetPolicies>::default();
+        let delivery = Arc::new(Delivery {
+            handlers: Handlers::default(),
+            sockets: Arc::default(),
+            table: table.clone(),
+            policies: policies.clone(),
+            observer: observer.clone(),
+            relay: Relay::current(),
+        });
+        let gateway_ports = outside.gates().clone();
+        let sockets = SocketRouter::new(topology.clone(), &delivery, remote.clone(), gateway_ports);
+        let sockets = Arc::new(sockets);
+        let egress = Arc::new(Egress {
+            client: outside,
+            policies,
+            observer: observer.clone(),
+        });
+        let forwarder = Forwarder {
+            topology: topology.clone(),
+            delivery: delivery.clone(),
+            remote,
+            egress: egress.clone(),
+        };
+        let router = Router::new(table, observer.clone(), forwarder, sockets.clone());
+        Self {
+            topology,
+            observer,
+            delivery,
+            egress,
+            sockets,
+            router,
+        }
+    }
+
+    pub(crate) fn topology(&self) -> &Arc<Topology> {
+        &self.topology
+    }
+
+    pub(crate) fn sockets(&self) -> &Arc<SocketRouter> {
+        &self.sockets
+    }
+
+    pub(crate) fn gateway_ports(&self) -> &GatewayPorts {
+        self.egress.client.gates()
+    }
+
+    /// The NetworkPolicies.
+    pub fn policies(&self) -> &Arc<NetPolicies> {
+        &self.delivery.policies
+    }
+
+    /// The Services that it routes to.
+    pub fn table(&self) -> &Arc<ServiceTable> {
+        &self.delivery.table
+    }
+
+    /// TLS that trusts `roots` in addition to the node's CAs. Does no I/O.
+    pub fn pod_tls(&self, roots: PodRoots) -> PodTls {
+        self.egress.client.pod_tls(roots)
+    }
+
+    /// The request counters.
+    pub fn traffic(&self) -> &Traffic {
+        &self.observer.traffic
+    }
+
+    /// The counters since each series began.
+    pub fn traffic_totals(&self) -> Snapshot {
+        self.observer.snapshot(
+            false,
+            &self.delivery.handlers,
+            self.policies(),
+            self.table(),
+        )
+    }
+
+    /// The counts of the last one to two intervals between [marks](Traffic::mark).
+    pub fn recent_traffic(&self) -> Snapshot {
+        self.observer
+            .snapshot(true, &self.delivery.handlers, self.policies(), self.table())
+    }
+
+    /// Records a node's pod address range.
+    pub fn set_node(&self, name: &str, range: Cidr) {
+        self.topology.set_node(name, range);
+    }
+
+    /// Forgets a node's range.
+    pub fn remove_node(&self, name: &str) {
+        self.topology.remove_node(name);
+    }
+
+    /// Records whether a node is lost. Its warm standbys are not used meanwhile.
+    pub fn set_lost(&self, name: &str, is_lost: bool) {
+        self.topology.set_lost(name, is_lost);
+    }
+
+    /// Registers a handler on a port of a pod of this node.
+    ///
+    /// # Errors
+    /// When the port is taken.
+    pub fn listen(
+        &self,
+        pod: IpAddr,
+        port: u16,
+        handler: Arc<dyn HttpHandler>,
+    ) -> Result<(), PortInUse> {
+        if self.delivery.listener(SocketAddr::new(pod, port)) == Listener::Socket {
+            return Err(PortInUse { port });
+        }
+        self.delivery.handlers.insert(pod, port, handler)
+    }
+
+    /// Removes a port's handler. Accepted requests continue.
+    pub fn unlisten(&self, pod: IpAddr, port: u16) {
+        self.delivery.handlers.remove(pod, port);
+    }
+
+    /// Whether anything listens on this port of a pod of this node.
+    pub fn is_listening(&self, at: SocketAddr) -> bool {
+        self.delivery.listener(at) != Listener::None
+    }
+
+    /// Sends a request from a pod of this node to the authority of its URI: the pod itself, another
+    /// pod, a Service, or an external host.
+    ///
+    /// # Errors
+    /// See [`SendError`]. A response is never an error, whatever its status.
+    pub fn send(
+        &self,
+        caller: &Caller,
+        request: Request<Body>,
+        options: SendOptions,
+    ) -> impl Future<Output = Result<Response<Body>, SendError>> {
+        self.router.send(caller, request, options)
+    }
+
+    /// Sends a request that came to a port of this node.
+    ///
+    /// # Errors
+    /// See [`SendError`].
+    pub fn send_node_port(
+        self: &Arc<Self>,
+        at: SocketAddr,
+        client: IpAddr,
+        request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<Body>, SendError>> {
+        self.router.send_node_port(at, client, request)
+    }
+
+    /// Sends a request that an Ingress routed to a port of a Service. As with other gateways, it
+    /// goes directly to the pods, so the Service's traffic policies do not apply.
+    ///
+    /// # Errors
+    /// See [`SendError`].
+    pub fn send_ingress(
+        self: &Arc<Self>,
+        backend: (&str, &str, &PortRef),
+        client: IpAddr,
+        request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<Body>, SendError>> {
+        self.router.send_ingress(backend, client, request)
+    }
+
+    /// Hands a request to a pod of this node, if policies allow its sender (see [`sent_by`](crate::sent_by)) to call it. The
+    /// exchange ends when they no longer do.
+    ///
+    /// # Errors
+    /// [`Undelivered::Refused`] when nothing listens there; [`SendError::Denied`] by policies.
+    pub fn deliver(
+        &self,
+        to: SocketAddr,
+        request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<Body>, Undelivered>> {
+        self.delivery.deliver(to, request)
+    }
+
+    /// Delivers a request to a pod of this node by a function call, without checking policies. This
+    /// is for probes and port forwarding; other callers use [`deliver`](Self::deliver).
+    ///
+    /// # Errors
+    /// [`Undelivered::Refused`] when nothing listens there.
+    pub fn deliver_local(
+        &self,
+        to: SocketAddr,
+        request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<Body>, Undelivered>> {
+        self.delivery.deliver_unchecked(to, request)
+    }
+
+    /// Counts one more socket of a pod of this node.
+    ///
+    /// # Errors
+    /// `QuotaExceeded` when it has too many.
+    pub fn socket(&self, pod: IpAddr) -> io::Result<SocketPermit> {
+        self.delivery.sockets.enter(pod).permit(Resource::Sockets)
+    }
+
+    /// Binds a socket of a pod of this node to a port, or to any if that is 0.
+    ///
+    /// # Errors
+    /// `AddrInUse`, also when an HTTP component of the pod is there; `AddrNotAvailable` for an address
+    /// that is not the pod's.
+    pub fn bind_tcp(&self, pod: IpAddr, at: SocketAddr) -> io::Result<TcpPort> {
+        let taken = |port| {
+            self.delivery
+                .handlers
+                .get(SocketAddr::new(pod, port))
+                .is_some()
+        };
+        self.delivery.sockets.enter(pod).bind_tcp(at, taken)
+    }
+
+    /// Binds a socket of a pod of this node for datagrams.
+    ///
+    /// # Errors
+    /// As [`PodNet::bind_tcp`].
+    pub fn bind_udp(self: &Arc<Self>, caller: &Caller, at: SocketAddr) -> io::Result<UdpPort> {
+        self.sockets.bind_udp(caller, at)
+    }
+
+    /// Connects from a pod of this node to itself, another pod, a Service's address or an external
+    /// host. `from` is the socket's bound address, if any.
+    ///
+    /// # Errors
+    /// `ConnectionRefused`, `TimedOut`, `HostUnreachable`, `PermissionDenied`, or the operating
+    /// system's error for an external host.
+    pub async fn connect(
+        self: &Arc<Self>,
+        caller: &Caller,
+        from: Option<SocketAddr>,
+        to: SocketAddr,
+    ) -> io::Result<Stream> {
+        self.sockets.connect(caller, from, to).await
+    }
+
+    /// Resolves a name to at least one address: first among Services, pods and host aliases as in
+    /// Kubernetes, then with the host's resolver.
+    ///
+    /// # Errors
+    /// See [`LookupError`].
+    pub async fn lookup(&self, caller: &Caller, name: &str) -> Result<Vec<IpAddr>, LookupError> {
+        self.sockets.lookup(caller, name).await
+    }
+
+    /// Relays a connection from outside the pod network, such as one of `kubectl port-forward`, to
+    /// a port of a pod of this node, until both directions end or one side disconnects.
+    pub async fn serve_port(
+        self: Arc<Self>,
+        to: SocketAddr,
+        io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) {
+        self.sockets.serve_port(to, io).await;
+    }
+
+    /// Waits until a pod of this node has no request in flight and nothing moves on its connections, at most this long. New
+    /// connections have gone elsewhere since its Services withdrew it. Returns at once if it has none.
+    pub async fn quiet(&self, pod: IpAddr, at_most: Duration) {
+        self.delivery.sockets.wait_idle(pod, at_most).await;
+    }
+
+    /// Serves the link that another node has opened to this one, until it ends.
+    pub async fn serve_link(self: Arc<Self>, wire: Box<dyn Wire>) {
+        self.sockets.serve_link(wire).await;
+    }
+
+    /// Resets the connections to a node that is known to be lost, without waiting for their
+    /// timeout.
+    pub fn cut_off(&self, node: &str) {
+        self.sockets.close_link(node);
+    }
+}

@@ -1,0 +1,34 @@
+//! The runtime that relays connections, which keeps that work off the guests' threads.
+
+use std::io;
+use tokio::runtime::Handle;
+use tokio_util::task::AbortOnDropHandle;
+
+/// A handle to the relay runtime.
+#[derive(Clone)]
+pub(crate) struct Relay(Option<Handle>);
+
+impl Relay {
+    /// The calling runtime. Without one, each task runs on the runtime that spawns it.
+    pub(crate) fn current() -> Self {
+        Self(Handle::try_current().ok())
+    }
+
+    fn handle(&self) -> Handle {
+        self.0.clone().unwrap_or_else(Handle::current)
+    }
+
+    /// Spawns a detached task, which must end with its connection.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.handle().spawn(task);
+    }
+
+    /// Runs host network I/O on the relay runtime, even if a guest's thread awaits it.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = io::Result<T>> + Send + 'static,
+    ) -> io::Result<T> {
+        let task = AbortOnDropHandle::new(self.handle().spawn(task));
+        task.await.map_err(io::Error::other)?
+    }
+}

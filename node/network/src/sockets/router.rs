@@ -1,0 +1,83 @@
+//! The state that routing of connections, datagrams and lookups shares.
+
+use super::flows::OpenFlows;
+use super::link::Links;
+use super::local::LocalSockets;
+use super::replies::ReplyPaths;
+use crate::delivery::Delivery;
+use crate::netpolicy::NetPolicies;
+use crate::policy::GatewayPorts;
+use crate::relay::Relay;
+use crate::remote::{RemoteTransport, Wire};
+use crate::socket_table::SocketTable;
+use crate::table::ServiceTable;
+use crate::topology::Topology;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// Routes the socket traffic of this node's pods.
+pub(crate) struct SocketRouter {
+    pub(super) topology: Arc<Topology>,
+    pub(super) table: Arc<ServiceTable>,
+    pub(super) policies: Arc<NetPolicies>,
+    pub(super) sockets: Arc<SocketTable>,
+    pub(super) gateway_ports: GatewayPorts,
+    pub(super) local: Arc<LocalSockets>,
+    pub(super) links: Links,
+    pub(super) relay: Relay,
+}
+
+impl SocketRouter {
+    /// Uses the tables, policies and relay runtime of `delivery`.
+    pub(crate) fn new(
+        topology: Arc<Topology>,
+        delivery: &Arc<Delivery>,
+        remote: Arc<dyn RemoteTransport>,
+        gateway_ports: GatewayPorts,
+    ) -> Self {
+        let Delivery {
+            sockets,
+            table,
+            policies,
+            relay,
+            ..
+        } = &**delivery;
+        let local = Arc::new(LocalSockets {
+            sockets: sockets.clone(),
+            delivery: delivery.clone(),
+            flows: Arc::new(OpenFlows::new(policies.clone(), relay.clone())),
+            replies: ReplyPaths::default(),
+            relay: relay.clone(),
+        });
+        Self {
+            links: Links::new(remote, local.clone(), topology.clone()),
+            topology,
+            table: table.clone(),
+            policies: policies.clone(),
+            sockets: sockets.clone(),
+            gateway_ports,
+            local,
+            relay: relay.clone(),
+        }
+    }
+
+    /// Relays a connection of the node itself to a port of a pod.
+    pub(crate) async fn serve_port(
+        &self,
+        to: SocketAddr,
+        io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) {
+        self.local.serve_port(to, io).await;
+    }
+
+    /// Serves a link that another node has opened.
+    pub(crate) async fn serve_link(&self, wire: Box<dyn Wire>) {
+        self.links.serve(wire).await;
+    }
+
+    /// Closes the link to a node.
+    pub(crate) fn close_link(&self, node: &str) {
+        self.links.close(node);
+    }
+}

@@ -1,0 +1,382 @@
+//! Request counters of the Services that scale with their requests.
+
+use super::{Endpoint, EndpointSet, Service, ServiceTable};
+use crate::workload::Workload;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+use tokio::time::Instant;
+
+/// Requests that one node holds for one Service, a few kilobytes each. Further ones get 503 and
+/// `Retry-After`.
+const HELD_MAX: usize = 5_000;
+/// How long a warm standby serves while no pod arrives, and how long after a request a pod is still
+/// requested for it.
+const STANDBY_MAX: Duration = Duration::from_secs(60);
+/// How long a Service is reported after its last request, so that every reader sees its final
+/// counts.
+const READ_FOR: Duration = Duration::from_secs(10);
+
+/// A node's request counters for a Service since the node started. Readers compute differences, so
+/// any number of them can read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Load {
+    /// Requests whose response has not ended, including held ones.
+    pub active: usize,
+    /// The active requests that wait for a pod; at least one while a warm standby or a terminating pod serves.
+    pub held: usize,
+    /// The sum of request durations: it grows by three seconds in a second with three concurrent
+    /// requests.
+    pub busy: Duration,
+    /// The total number of requests.
+    pub requests: u64,
+}
+
+/// Counts the requests for one Service.
+#[derive(Debug, Default)]
+pub struct Demand {
+    counts: Mutex<Counts>,
+    /// Notified when another request may be sent.
+    room: Notify,
+    /// Whether the Service is in the set of those that are reported.
+    is_read: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    load: Load,
+    /// When `busy` was last updated.
+    at: Option<Instant>,
+    /// Requests that hold a [`ConcurrencyPermit`].
+    in_flight: usize,
+    /// The last non-empty set of endpoints.
+    last: Option<Arc<EndpointSet>>,
+    standby_use: Option<StandbyUse>,
+    /// The workload that scales with the requests.
+    workload: Option<Workload>,
+    /// Whether a request has found no pod since the Service lost its last one.
+    is_cold: bool,
+}
+
+/// The times of the first and the latest request for a warm standby.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct StandbyUse {
+    since: Instant,
+    last: Instant,
+}
+
+impl StandbyUse {
+    fn again(before: Option<Self>, now: Instant) -> Self {
+        let since = before.filter(|before| before.is_on(now));
+        Self {
+            since: since.map_or(now, |before| before.since),
+            last: now,
+        }
+    }
+
+    /// Whether a pod is still wanted for these requests.
+    fn is_on(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.last) < STANDBY_MAX
+    }
+
+    /// Whether a pod is still expected to arrive.
+    fn expects_pod(&self) -> bool {
+        self.last.saturating_duration_since(self.since) < STANDBY_MAX
+    }
+}
+
+impl Counts {
+    fn catch_up(&mut self) -> Instant {
+        let now = Instant::now();
+        let since = self.at.replace(now).map_or(Duration::ZERO, |at| now - at);
+        let active = u32::try_from(self.load.active).unwrap_or(u32::MAX);
+        self.load.busy = self.load.busy.saturating_add(since.saturating_mul(active));
+        now
+    }
+}
+
+impl Demand {
+    /// The current load and, if the Service is idle, when its last request ended. `has_pods` is
+    /// whether it has ready endpoints.
+    fn read(&self, has_pods: bool) -> (Load, Option<Instant>) {
+        let mut counts = self.counts.lock();
+        let before = counts.at;
+        let now = counts.catch_up();
+        let over = counts
+            .standby_use
+            .is_some_and(|standby_use| has_pods || !standby_use.is_on(now));
+        if over {
+            counts.standby_use = None;
+        }
+        let mut load = counts.load;
+        if counts.standby_use.is_some() {
+            load.held = load.held.max(1);
+            load.active = load.active.max(1);
+        }
+        let is_idle = load.active == 0 && load.held == 0;
+        if is_idle && !over {
+            // Keep the time at which the last request ended.
+            counts.at = before;
+        }
+        (load, counts.at.filter(|_| is_idle))
+    }
+
+    fn begin(self: &Arc<Self>) -> ActiveGuard {
+        let mut counts = self.counts.lock();
+        counts.catch_up();
+        counts.load.active += 1;
+        counts.load.requests += 1;
+        ActiveGuard(self.clone())
+    }
+
+    /// Counts a request as waiting; `None` if too many are.
+    pub(crate) fn hold(self: &Arc<Self>) -> Option<HeldGuard> {
+        let mut counts = self.counts.lock();
+        if counts.load.held >= HELD_MAX {
+            return None;
+        }
+        counts.load.held += 1;
+        Some(HeldGuard(self.clone()))
+    }
+
+    /// Admits a request if fewer than `most` are in flight.
+    pub(crate) fn try_acquire(self: &Arc<Self>, most: usize) -> Option<ConcurrencyPermit> {
+        let mut counts = self.counts.lock();
+        if counts.in_flight >= most {
+            return None;
+        }
+        counts.in_flight += 1;
+        if counts.in_flight < most {
+            // Wake the next waiter: a new pod may have added capacity.
+            self.room.notify_one();
+        }
+        Some(ConcurrencyPermit(self.clone()))
+    }
+
+    /// Records a request that a warm standby could serve. Returns whether the standby may, and
+    /// whether this is the first such request. No pod can be created during an `outage`, so that
+    /// time does not count against the limit.
+    pub(crate) fn wake(&self, outage: bool) -> (bool, bool) {
+        let mut counts = self.counts.lock();
+        let mut standby_use = StandbyUse::again(counts.standby_use, Instant::now());
+        let first = standby_use.since == standby_use.last;
+        if outage {
+            standby_use.since = standby_use.last;
+        }
+        counts.standby_use = Some(standby_use);
+        (standby_use.expects_pod(), first)
+    }
+
+    /// Completes when another request may be sent.
+    pub(crate) fn released(&self) -> Notified<'_> {
+        self.room.notified()
+    }
+
+    /// The endpoints of the Service have changed.
+    pub(crate) fn endpoints_changed(&self, before: Arc<EndpointSet>, now: &EndpointSet) {
+        if now.is_empty() {
+            if !before.is_empty() {
+                let mut counts = self.counts.lock();
+                counts.last = Some(before);
+                counts.is_cold = false;
+            }
+        } else {
+            self.room.notify_one();
+        }
+    }
+
+    /// A request finds no pod. Returns whether it is the first since there was one.
+    pub(crate) fn begin_cold_start(&self) -> bool {
+        !std::mem::replace(&mut self.counts.lock().is_cold, true)
+    }
+
+    pub(crate) fn set_workload(&self, workload: Option<Workload>) {
+        self.counts.lock().workload = workload;
+    }
+
+    pub(crate) fn workload(&self) -> Option<Workload> {
+        self.counts.lock().workload.clone()
+    }
+
+    /// An endpoint of the port from the last non-empty set.
+    pub(crate) fn last_at(&self, port: Option<usize>) -> Option<Arc<Endpoint>> {
+        let counts = self.counts.lock();
+        counts.last.as_ref()?.any(port).cloned()
+    }
+}
+
+/// Counts an active request until it is dropped.
+pub(crate) struct ActiveGuard(Arc<Demand>);
+
+impl ActiveGuard {
+    pub(crate) fn demand(&self) -> &Arc<Demand> {
+        &self.0
+    }
+}
+
+impl Drop for ActiveGuard {
+    fn drop(&mut self) {
+        let mut counts = self.0.counts.lock();
+        counts.catch_up();
+        counts.load.active -= 1;
+    }
+}
+
+/// A request that waits for a pod.
+pub(crate) struct HeldGuard(Arc<Demand>);
+
+impl Drop for HeldGuard {
+    fn drop(&mut self) {
+        self.0.counts.lock().load.held -= 1;
+    }
+}
+
+/// A request in flight to a pod. Held until the response begins, or until it ends if pods have a
+/// concurrency limit.
+pub(crate) struct ConcurrencyPermit(Arc<Demand>);
+
+impl Drop for ConcurrencyPermit {
+    fn drop(&mut self) {
+        self.0.counts.lock().in_flight -= 1;
+        self.0.room.notify_one();
+    }
+}
+
+impl ServiceTable {
+    /// Begins to count a request; `None` if the Service does not scale with its requests.
+    pub(crate) fn begin_request(&self, service: &Service) -> Option<ActiveGuard> {
+        let demand = service.demand()?;
+        let active = demand.begin();
+        if !demand.is_read.swap(true, Ordering::SeqCst) {
+            let def = &service.def;
+            let key = (def.namespace.clone(), def.name.clone());
+            self.busy.lock().insert(key);
+        }
+        Some(active)
+    }
+
+    /// The Services for which requests are held, and how many.
+    pub(crate) fn held_by_service(&self) -> Vec<(Arc<Service>, usize)> {
+        let busy = self.busy.lock();
+        let held = busy.iter().filter_map(|(namespace, name)| {
+            let service = self.by_name(namespace, name)?;
+            let held = service.demand()?.counts.lock().load.held;
+            (held > 0).then_some((service, held))
+        });
+        held.collect()
+    }
+
+    /// The load of the Services that scale with their requests. Those without recent requests are
+    /// omitted, because their counters have not changed.
+    pub fn loads(&self) -> Vec<(Arc<Service>, Load)> {
+        let mut loads = Vec::new();
+        self.busy.lock().retain(|(namespace, name)| {
+            let Some(service) = self.by_name(namespace, name) else {
+                return false;
+            };
+            let Some(demand) = service.demand() else {
+                return false;
+            };
+            // Cleared before reading, so that a concurrent request adds the Service to the set
+            // again.
+            demand.is_read.store(false, Ordering::SeqCst);
+            let (load, idle_since) = demand.read(service.endpoints().has_ready());
+            loads.push((service.clone(), load));
+            let keep = idle_since.is_none_or(|since| since.elapsed() < READ_FOR);
+            if keep {
+                demand.is_read.store(true, Ordering::SeqCst);
+            }
+            keep
+        });
+        loads
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn time_counts_once_for_each_request() {
+        let demand = Arc::new(Demand::default());
+        let second = Duration::from_secs(1);
+        let first = demand.begin();
+        tokio::time::advance(second).await;
+        let both = demand.begin();
+        tokio::time::advance(second).await;
+        drop(first);
+        tokio::time::advance(second).await;
+        let held = demand.hold().unwrap();
+        let (load, idle) = demand.read(true);
+        assert_eq!((load.active, load.held, load.requests), (1, 1, 2));
+        assert_eq!((load.busy, idle), (4 * second, None));
+        drop((both, held));
+        let ended = Instant::now();
+        for _ in 0..2 {
+            tokio::time::advance(second).await;
+            let (load, idle) = demand.read(true);
+            assert_eq!((load.active, load.held, load.busy), (0, 0, 4 * second));
+            assert_eq!(idle, Some(ended));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pod_is_wanted_while_a_standby_serves() {
+        let demand = Arc::new(Demand::default());
+        let second = Duration::from_secs(1);
+        assert_eq!(demand.wake(false), (true, true));
+        assert_eq!(demand.read(false).0.held, 1);
+        tokio::time::advance(40 * second).await;
+        assert_eq!(demand.wake(false), (true, false));
+        tokio::time::advance(40 * second).await;
+        // After a minute without a pod, none is expected any more.
+        assert_eq!(demand.wake(false), (false, false));
+        assert_eq!(demand.read(false).0.active, 1);
+        assert_eq!(demand.read(true).0.active, 0);
+        assert_eq!(
+            demand.wake(false),
+            (true, true),
+            "it was scaled to zero again"
+        );
+        tokio::time::advance(60 * second).await;
+        assert_eq!(demand.read(false).0.held, 0, "there are no more requests");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_standby_serves_for_a_whole_outage_and_a_minute_more() {
+        let demand = Demand::default();
+        let step = Duration::from_secs(40);
+        for _ in 0..100 {
+            tokio::time::advance(step).await;
+            assert!(demand.wake(true).0);
+        }
+        for expect in [true, false] {
+            tokio::time::advance(step).await;
+            assert_eq!(demand.wake(false).0, expect);
+        }
+    }
+
+    #[test]
+    fn requests_in_flight_are_limited() {
+        let demand = Arc::new(Demand::default());
+        let first = demand.try_acquire(2).unwrap();
+        let second = demand.try_acquire(2).unwrap();
+        assert!(demand.try_acquire(2).is_none());
+        let third = demand.try_acquire(3).unwrap();
+        drop((first, second));
+        assert!(demand.try_acquire(2).is_some());
+        drop(third);
+    }
+
+    #[test]
+    fn held_requests_are_limited() {
+        let demand = Arc::new(Demand::default());
+        let held: Vec<_> = (0..HELD_MAX).map(|_| demand.hold().unwrap()).collect();
+        assert!(demand.hold().is_none());
+        drop(held);
+        assert!(demand.hold().is_some());
+    }
+}
