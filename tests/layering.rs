@@ -249,6 +249,7 @@ const ALLOWED: &[Rule] = &[
             "euston-platform",
             "euston-telemetry",
             "euston-tls",
+            "fuzz-support",
         ],
         "the pod network is independent of the sandbox; the runtime connects the two",
     ),

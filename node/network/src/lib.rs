@@ -12,8 +12,8 @@
 //! | `podnet` | [`PodNet`], the public interface to everything below |
 //! | `routing` | Routes an HTTP request to a pod, through a Service, or outside |
 //! | [`sockets`] | Routes TCP and UDP, and resolves names for guests |
-//! | `delivery`, `egress` | Pass a request to a pod of this node or to an external host, subject to NetworkPolicies |
 //! | [`tunnel`] | Carries requests between two nodes |
+//! | `delivery`, `egress` | Pass a request to a pod of this node or to an external host, subject to NetworkPolicies |
 //! | `activator` | Holds the requests of a Service that is scaled to zero |
 //! | [`traffic`] | Counts and traces requests per workload |
 //! | `server`, `stream_client`, `outside` | HTTP servers and clients; `message` has the rules for forwarding |
@@ -34,6 +34,7 @@ mod dns;
 mod egress;
 mod error;
 mod extensions;
+mod framing;
 mod gateway;
 mod handler;
 mod hostname;

@@ -110,7 +110,7 @@ const NODE: &[(&str, &str, Open)] = &[
     ("GET POST", "/proxy/default/victim/80/path", Administrator),
     ("GET", "/stats/summary", Administrator),
     ("GET", "/stats/traffic", Administrator),
-    ("POST", "/tunnel/http", Node),
+    ("GET POST", "/tunnel/http", Node),
     ("GET", "/tunnel/link", Node),
     ("GET DELETE", "/volumes/victim/victim", Administrator),
     ("GET", "/volumes/victim/victim/files", Administrator),

@@ -21,12 +21,15 @@ use crate::sockets::{LookupError, SocketRouter, UdpPort};
 use crate::table::{PortRef, ServiceTable};
 use crate::topology::{PodNetConfig, Topology};
 use crate::traffic::{Observer, Snapshot, Traffic};
+use crate::tunnel;
+use futures::future::BoxFuture;
 use http::{Request, Response};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_util::sync::CancellationToken;
 
 /// The pod network of one node.
 pub struct PodNet {
@@ -307,6 +310,17 @@ impl PodNet {
     /// connections have gone elsewhere since its Services withdrew it. Returns at once if it has none.
     pub async fn quiet(&self, pod: IpAddr, at_most: Duration) {
         self.delivery.sockets.wait_idle(pod, at_most).await;
+    }
+
+    /// Serves the requests of another node's [`Tunnel`](tunnel::Tunnel) until its connection ends. After `shutdown`, it
+    /// completes the accepted requests and refuses others. Guests run on the runtime that polls the future.
+    pub fn serve_tunnel(
+        &self,
+        wire: Box<dyn Wire>,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        // Boxed, so that the request path is compiled in this crate and with its optimisation level.
+        Box::pin(tunnel::serve_link(self.delivery.clone(), wire, shutdown))
     }
 
     /// Serves the link that another node has opened to this one, until it ends.

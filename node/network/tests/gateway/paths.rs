@@ -262,7 +262,12 @@ async fn http_is_the_same_on_every_path() {
         Server::H2cByServicePort,
         Server::H2cByContainerPort,
     ];
-    let locations = [Location::SameNode, Location::OtherNode, Location::External];
+    let locations = [
+        Location::SameNode,
+        Location::OtherNode,
+        Location::OlderNode,
+        Location::External,
+    ];
     let backends = servers
         .into_iter()
         .flat_map(|kind| locations.map(|at| (kind, at)));

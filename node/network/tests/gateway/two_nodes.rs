@@ -2,7 +2,8 @@
 
 use async_trait::async_trait;
 use euston_network::netpolicy::{NamedPort, PodIdentity, Protocol};
-use euston_network::tunnel::{self, WireError};
+use euston_network::sockets::Wire;
+use euston_network::tunnel::{self, Connector, Tunnel, WireError};
 use euston_network::{
     Body, EgressClient, HttpHandler, OutsideConfig, PodNet, PodNetConfig, RemoteTransport,
     ServiceTable, Undelivered, full, restore_scheme,
@@ -18,11 +19,14 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt::Write;
 use std::future::{poll_fn, ready};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
 
 /// Above hyper's default limit for HTTP/2.
 pub const LARGE: usize = 30_000;
@@ -45,6 +49,8 @@ pub enum Server {
 pub enum Location {
     SameNode,
     OtherNode,
+    /// On a node of an earlier release, which has only the HTTP/2 tunnel.
+    OlderNode,
     External,
 }
 
@@ -142,18 +148,22 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, kind: S
     };
 }
 
-/// HTTP/2 to the other node, as between agents.
-struct Tunnel(Option<Arc<PodNet>>);
+/// The other node's agent.
+struct Agent(Arc<PodNet>, Location);
 
 #[async_trait]
-impl RemoteTransport for Tunnel {
-    async fn send(
-        &self,
-        _: &str,
-        to: SocketAddr,
-        request: Request<Body>,
-    ) -> Result<Response<Body>, Undelivered> {
-        let other = self.0.clone().unwrap();
+impl Connector for Agent {
+    async fn upgrade(&self) -> io::Result<Option<Box<dyn Wire>>> {
+        if self.1 == Location::OlderNode {
+            return Ok(None);
+        }
+        let (near, far) = tokio::io::duplex(1 << 16);
+        tokio::spawn(self.0.serve_tunnel(Box::new(far), CancellationToken::new()));
+        Ok(Some(Box::new(near)))
+    }
+
+    async fn post(&self, mut wire: Request<Body>) -> Result<Response<Body>, WireError> {
+        let other = self.0.clone();
         let service = service_fn(move |wire: Request<Incoming>| {
             let other = other.clone();
             async move {
@@ -170,17 +180,29 @@ impl RemoteTransport for Tunnel {
         client.max_header_list_size(HEAD_BYTES_MAX);
         let (mut sender, connection) = client.handshake(TokioIo::new(near)).await.unwrap();
         tokio::spawn(connection);
-        tunnel::exchange(to, request, |mut wire| async move {
-            *wire.uri_mut() = format!("https://n2{}", tunnel::PATH).parse().unwrap();
-            let response = sender.send_request(wire).await;
-            let response = response.map_err(|error| WireError::Broken(format!("{error:?}")))?;
-            Ok(response.map(boxed))
-        })
-        .await
+        *wire.uri_mut() = format!("https://n2{}", tunnel::PATH).parse().unwrap();
+        let response = sender.send_request(wire).await;
+        let response = response.map_err(|error| WireError::Broken(format!("{error:?}")))?;
+        Ok(response.map(boxed))
     }
 }
 
-fn node(name: &str, other: Option<Arc<PodNet>>) -> Arc<PodNet> {
+struct Transport(Option<Tunnel>);
+
+#[async_trait]
+impl RemoteTransport for Transport {
+    async fn send(
+        &self,
+        _: &str,
+        to: SocketAddr,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Undelivered> {
+        self.0.as_ref().unwrap().send(to, request).await
+    }
+}
+
+fn node(name: &str, other: Option<Agent>) -> Arc<PodNet> {
+    let tunnel = other.map(|agent| Tunnel::new(Arc::new(agent), Handle::current()));
     let config = PodNetConfig {
         node_name: name.into(),
         cluster_cidr: "10.128.0.0/9".parse().unwrap(),
@@ -188,7 +210,12 @@ fn node(name: &str, other: Option<Arc<PodNet>>) -> Arc<PodNet> {
     };
     let outside = EgressClient::new(OutsideConfig::default());
     let table = Arc::new(ServiceTable::new(name));
-    Arc::new(PodNet::new(config, table, outside, Arc::new(Tunnel(other))))
+    Arc::new(PodNet::new(
+        config,
+        table,
+        outside,
+        Arc::new(Transport(tunnel)),
+    ))
 }
 
 fn start_pod(net: &PodNet, at: SocketAddr, kind: Server) {
@@ -216,10 +243,12 @@ fn start_pod(net: &PodNet, at: SocketAddr, kind: Server) {
 /// Returns the node that clients use.
 pub async fn start(kind: Server, location: Location, node_port: Option<u16>) -> Arc<PodNet> {
     let second = node("n2", None);
-    let first = node("n1", Some(second.clone()));
+    let first = node("n1", Some(Agent(second.clone(), location)));
     let (at, node): (SocketAddr, _) = match location {
         Location::SameNode => ("10.128.0.2:8080".parse().unwrap(), Some(("n1", &first))),
-        Location::OtherNode => ("10.128.64.2:8080".parse().unwrap(), Some(("n2", &second))),
+        Location::OtherNode | Location::OlderNode => {
+            ("10.128.64.2:8080".parse().unwrap(), Some(("n2", &second)))
+        }
         Location::External => {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let at = listener.local_addr().unwrap();

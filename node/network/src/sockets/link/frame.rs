@@ -1,11 +1,10 @@
 //! The frames of a link between two nodes: a kind, a connection ID and a payload.
 
+use crate::framing::{self, get_address, invalid, put_address};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
-/// Kind, connection, length.
-const HEAD_BYTES: usize = 1 + 4 + 4;
 /// The largest payload: a datagram of maximum size with its addresses.
 const BODY_BYTES_MAX: usize = (64 << 10) + 64 + SENDER_BYTES_MAX;
 /// The longest encoded sender identity: a pod with its labels. A longer one is treated as a bare
@@ -96,9 +95,7 @@ impl OpenResult {
 impl Frame {
     /// Appends its wire form.
     pub(super) fn encode(&self, out: &mut BytesMut) {
-        let start = out.len();
-        out.put_bytes(0, HEAD_BYTES);
-        let (kind, id) = match self {
+        framing::put(out, |out| match self {
             Self::Ping => (0, 0),
             Self::Open {
                 id,
@@ -141,13 +138,7 @@ impl Frame {
                 out.put_slice(bytes);
                 (8, 0)
             }
-        };
-        let length = out.len() - start - HEAD_BYTES;
-        let mut head = &mut out[start..start + HEAD_BYTES];
-        head.put_u8(kind);
-        head.put_u32(id);
-        // Cannot overflow: frames are limited to a far smaller size.
-        head.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+        });
     }
 
     /// Removes the first frame from the buffer; `None` if it is incomplete.
@@ -155,38 +146,28 @@ impl Frame {
     /// # Errors
     /// `InvalidData` for a frame that no node of this version sends.
     pub(super) fn decode(from: &mut BytesMut) -> io::Result<Option<Self>> {
-        let Some(mut head) = from.get(..HEAD_BYTES) else {
+        let Some((kind, id, body)) = framing::split(from, BODY_BYTES_MAX)? else {
             return Ok(None);
         };
-        let (kind, id, length) = (head.get_u8(), head.get_u32(), head.get_u32() as usize);
-        if length > BODY_BYTES_MAX {
-            return Err(bad("it is too long"));
-        }
-        if from.len() < HEAD_BYTES + length {
-            from.reserve(HEAD_BYTES + length - from.len());
-            return Ok(None);
-        }
-        let mut body = from.split_to(HEAD_BYTES + length);
-        body.advance(HEAD_BYTES);
         let mut body = body.freeze();
         Ok(Some(match kind {
             0 => Self::Ping,
             1 => Self::Open {
-                listeners_only: body.try_get_u8().map_err(|_| bad("it is too short"))? != 0,
+                listeners_only: body.try_get_u8().map_err(|_| invalid("it is too short"))? != 0,
                 id,
                 from: get_address(&mut body)?,
                 to: get_address(&mut body)?,
                 sender: get_text(&mut body)?,
             },
             2 => {
-                let code = body.try_get_u8().map_err(|_| bad("it is too short"))?;
+                let code = body.try_get_u8().map_err(|_| invalid("it is too short"))?;
                 let result = OpenResult::ALL.get(usize::from(code)).copied();
-                let result = result.ok_or_else(|| bad("unknown response code"))?;
+                let result = result.ok_or_else(|| invalid("unknown response code"))?;
                 Self::Opened { id, result }
             }
             3 => Self::Credit {
                 id,
-                bytes: body.try_get_u32().map_err(|_| bad("it is too short"))?,
+                bytes: body.try_get_u32().map_err(|_| invalid("it is too short"))?,
             },
             4 => Self::Data { id, bytes: body },
             5 => Self::Finish { id },
@@ -198,32 +179,9 @@ impl Frame {
                 sender: get_text(&mut body)?,
                 bytes: body,
             },
-            _ => return Err(bad("unknown frame type")),
+            _ => return Err(invalid("unknown frame type")),
         }))
     }
-}
-
-fn bad(why: &str) -> io::Error {
-    let why = format!("another node sent an invalid frame: {why}");
-    io::Error::new(ErrorKind::InvalidData, why)
-}
-
-/// IPv4 addresses are encoded as IPv4-mapped IPv6 addresses.
-fn put_address(out: &mut BytesMut, address: SocketAddr) {
-    let ip = match address.ip() {
-        IpAddr::V4(ip) => ip.to_ipv6_mapped(),
-        IpAddr::V6(ip) => ip,
-    };
-    out.put_slice(&ip.octets());
-    out.put_u16(address.port());
-}
-
-fn get_address(body: &mut Bytes) -> io::Result<SocketAddr> {
-    let (Ok(ip), Ok(port)) = (body.try_get_u128(), body.try_get_u16()) else {
-        return Err(bad("it is too short"));
-    };
-    let ip = IpAddr::V6(ip.into()).to_canonical();
-    Ok(SocketAddr::new(ip, port))
 }
 
 fn put_text(out: &mut BytesMut, text: &str) {
@@ -237,12 +195,12 @@ fn put_text(out: &mut BytesMut, text: &str) {
 }
 
 fn get_text(body: &mut Bytes) -> io::Result<String> {
-    let length = body.try_get_u16().map_err(|_| bad("it is too short"))?;
+    let length = body.try_get_u16().map_err(|_| invalid("it is too short"))?;
     let length = usize::from(length);
     if body.len() < length {
-        return Err(bad("it is too short"));
+        return Err(invalid("it is too short"));
     }
-    String::from_utf8(body.split_to(length).into()).map_err(|_| bad("it is not UTF-8 text"))
+    String::from_utf8(body.split_to(length).into()).map_err(|_| invalid("it is not UTF-8 text"))
 }
 
 #[cfg(test)]
