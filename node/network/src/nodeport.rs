@@ -227,7 +227,8 @@ async fn accept_loop(
     let accept = async {
         loop {
             let (stream, peer, permit) = limit.accept(&listener).await;
-            let (port, close) = (port.clone(), close.clone());
+            // Polling a token locks it, so each connection has its own.
+            let (port, close) = (port.clone(), close.child_token());
             connections.spawn(async move {
                 match port.purpose {
                     Use::Health => serve_health(stream, port.at, port.net, close).await,
@@ -272,14 +273,16 @@ async fn serve(
     let Ok(forwarded_for) = HeaderValue::try_from(client.to_string()) else {
         return;
     };
+    // Requests update only this reference count, which no other connection shares.
+    let connection = Arc::new((net, forwarded_for));
     let service = service_fn(move |request: Request<Incoming>| {
-        let net = net.clone();
-        let forwarded_for = forwarded_for.clone();
+        let connection = connection.clone();
         async move {
+            let (net, forwarded_for) = &*connection;
             // As at the gateway, close the connection after a chunked request, against request
             // smuggling.
             let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
-            let response = match server::read_request(request, at.port(), Some(&forwarded_for)) {
+            let response = match server::read_request(request, at.port(), Some(forwarded_for)) {
                 Ok(request) => {
                     let request = request.map(with_read_timeout);
                     match net.send_node_port(at, client, request).await {

@@ -238,7 +238,8 @@ impl Shared {
             local,
             tls,
             tls_port: self.tls_port,
-            close: self.stop.clone(),
+            // Polling a token locks it, so each connection has its own.
+            close: self.stop.child_token(),
             permits: Arc::new(permits),
         };
         if !tls {

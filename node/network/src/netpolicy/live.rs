@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -27,9 +28,13 @@ pub struct NetPolicies {
     /// Serializes writers.
     writer: Mutex<()>,
     /// Counts changes that may forbid what was allowed.
-    version: watch::Sender<u64>,
+    version: AtomicU64,
+    /// Notifies of those changes.
+    changed: watch::Sender<()>,
     /// Whether the initial list of policies has been loaded.
-    known: watch::Sender<bool>,
+    known: AtomicBool,
+    /// Publishes `known` to the requests that wait for it.
+    known_changed: watch::Sender<bool>,
 }
 
 impl Default for NetPolicies {
@@ -39,8 +44,10 @@ impl Default for NetPolicies {
             index: ArcSwap::default(),
             pods: ArcSwap::default(),
             writer: Mutex::default(),
-            version: watch::Sender::new(0),
-            known: watch::Sender::new(true),
+            version: AtomicU64::new(0),
+            changed: watch::Sender::new(()),
+            known: AtomicBool::new(true),
+            known_changed: watch::Sender::new(true),
         }
     }
 }
@@ -48,7 +55,10 @@ impl Default for NetPolicies {
 impl NetPolicies {
     /// Sets whether all policies are loaded. Admission waits until they are.
     pub fn set_known(&self, known: bool) {
-        self.known.send_replace(known);
+        self.known_changed.send_modify(|published| {
+            *published = known;
+            self.known.store(known, Ordering::Release);
+        });
     }
 
     /// Adds or updates a policy.
@@ -76,8 +86,13 @@ impl NetPolicies {
         let _writer = self.writer.lock();
         if let Some(new) = change(&self.index.load()) {
             self.index.store(Arc::new(new));
-            self.version.send_modify(|version| *version += 1);
+            self.notify();
         }
+    }
+
+    fn notify(&self) {
+        self.version.fetch_add(1, Ordering::Release);
+        self.changed.send_replace(());
     }
 
     /// Registers a pod of this node. Call it before the pod can send anything.
@@ -113,7 +128,7 @@ impl NetPolicies {
         let mut pods = Pods::clone(&old);
         pods.insert(ip, Arc::new(pod.relabelled(labels)));
         self.pods.store(Arc::new(pods));
-        self.version.send_modify(|version| *version += 1);
+        self.notify();
     }
 
     /// The peer at an address: a pod of this node, or else just the address.
@@ -134,10 +149,11 @@ impl NetPolicies {
     /// # Errors
     /// [`SendError::Denied`] with the policies that forbid it.
     pub async fn admit(&self, flow: &Flow) -> Result<(), SendError> {
-        if !*self.known.borrow() {
-            let mut known = self.known.subscribe();
+        if !self.known.load(Ordering::Acquire) {
+            let mut known = self.known_changed.subscribe();
             let wait = tokio::time::timeout(KNOWN_WITHIN, known.wait_for(|known| *known));
-            if !matches!(wait.await, Ok(Ok(_))) {
+            // Boxed, to keep the future of every request small.
+            if !matches!(Box::pin(wait).await, Ok(Ok(_))) {
                 return Err(SendError::Denied {
                     to: format!("{}:{}", flow.to, flow.port),
                     why: "this node has not loaded the NetworkPolicies yet".into(),
@@ -152,7 +168,7 @@ impl NetPolicies {
 
     /// Resolves when a flow is no longer allowed. For open connections.
     pub async fn revoked(&self, flow: &Flow) -> SendError {
-        let mut changes = self.version.subscribe();
+        let mut changes = self.changed.subscribe();
         loop {
             changes.mark_unchanged();
             if let Err(error) = self.still(flow) {
@@ -167,17 +183,17 @@ impl NetPolicies {
 
     /// Whether the policies are loaded and allow the flow.
     pub(crate) fn allows_now(&self, flow: &Flow) -> bool {
-        *self.known.borrow() && self.index.load().decide(flow).is_ok()
+        self.known.load(Ordering::Acquire) && self.index.load().decide(flow).is_ok()
     }
 
     /// Subscribes to changes that may forbid an allowed flow.
-    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
-        self.version.subscribe()
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
     }
 
     /// How many changes there were.
     pub(super) fn version(&self) -> u64 {
-        *self.version.borrow()
+        self.version.load(Ordering::Acquire)
     }
 
     /// Whether a flow from earlier is still allowed, with the labels that pods of this node have now.

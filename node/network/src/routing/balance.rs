@@ -98,7 +98,7 @@ impl Balancer {
                         service: service.id(),
                     });
                 };
-                service.changed(REFUSED_PAUSE.min(deadline - now)).await;
+                Box::pin(service.changed(REFUSED_PAUSE.min(deadline - now))).await;
                 tried.clear();
                 continue;
             };
@@ -106,13 +106,13 @@ impl Balancer {
             if let Some(port) = override_port {
                 to.set_port(port);
             }
-            let in_flight = InFlight::new(endpoint.clone());
-            let outcome = self
+            let in_flight = InFlight::new(endpoint);
+            let endpoint = in_flight.endpoint();
+            match self
                 .forwarder
-                .to_endpoint(&endpoint, to, request, options)
-                .await;
-            drop(in_flight);
-            match outcome {
+                .to_endpoint(endpoint, to, request, options)
+                .await
+            {
                 Ok(response) => return Ok(response),
                 Err(Undelivered::Failed(error)) => return Err(error),
                 Err(Undelivered::Refused { request: back, .. }) => {

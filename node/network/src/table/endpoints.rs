@@ -42,7 +42,6 @@ impl InFlight {
         Self(endpoint)
     }
 
-    #[cfg(test)]
     pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.0
     }
