@@ -192,7 +192,7 @@ impl Agent {
         let address = listener.local_addr().unwrap_or(address);
 
         let table = Arc::new(ServiceTable::new(&config.node_name));
-        let transport = Arc::new(Transport::new(outbound));
+        let transport = Arc::new(Transport::new(outbound, runtime.threads().clone()));
         let net = Arc::new(PodNet::new(
             PodNetConfig {
                 node_name: config.node_name.clone(),

@@ -1,10 +1,10 @@
-//! Transport to pods on other nodes: HTTP/2 over mutual TLS to their agent.
+//! Transport to pods on other nodes: connections to their agent, over mutual TLS.
 
 use ahash::AHashMap;
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use euston_network::sockets::{LINK_PATH, LINK_PROTOCOL, Wire};
-use euston_network::tunnel::{self, WireError};
+use euston_network::tunnel::{self, Connector, Tunnel, WireError};
 use euston_network::{Body, RemoteTransport, Undelivered};
 use euston_tls::HttpsClient;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
@@ -13,55 +13,66 @@ use hyper_util::rt::TokioIo;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio_util::sync::CancellationToken;
+use tokio::runtime::Handle;
 
 /// Knows where the agents of other nodes listen.
 pub(crate) struct Transport {
     client: HttpsClient,
-    agents: ArcSwap<AHashMap<String, Agent>>,
+    /// The guests' threads, on which requests are sent.
+    runtime: Handle,
+    nodes: ArcSwap<AHashMap<String, Arc<RemoteNode>>>,
+}
+
+struct RemoteNode {
+    agent: Arc<Agent>,
+    tunnel: Tunnel,
 }
 
 /// The agent of another node.
-#[derive(Clone)]
 struct Agent {
+    client: HttpsClient,
     /// `ADDRESS:PORT`.
-    address: Arc<str>,
-    /// Cancels pending requests when the node is lost.
-    dead: CancellationToken,
+    address: String,
 }
 
 impl Transport {
-    pub(crate) fn new(client: HttpsClient) -> Self {
+    pub(crate) fn new(client: HttpsClient, runtime: Handle) -> Self {
         Self {
             client,
-            agents: ArcSwap::default(),
+            runtime,
+            nodes: ArcSwap::default(),
         }
     }
 
-    /// Sets or removes the address of a node's agent.
+    /// Sets or removes the address of a node's agent. Pending requests to the node fail.
     pub(crate) fn set(&self, node: &str, agent: Option<String>) {
-        let agent = agent.map(|address| Agent {
-            address: address.into(),
-            dead: CancellationToken::new(),
+        let new = agent.map(|address| {
+            let client = self.client.clone();
+            let agent = Arc::new(Agent { client, address });
+            let tunnel = Tunnel::new(agent.clone(), self.runtime.clone());
+            Arc::new(RemoteNode { agent, tunnel })
         });
-        let before = self.agents.rcu(|agents| {
-            let mut agents = AHashMap::clone(agents);
-            match &agent {
-                Some(agent) => agents.insert(node.to_owned(), agent.clone()),
-                None => agents.remove(node),
+        let before = self.nodes.rcu(|nodes| {
+            let mut nodes = AHashMap::clone(nodes);
+            match &new {
+                Some(new) => nodes.insert(node.to_owned(), new.clone()),
+                None => nodes.remove(node),
             };
-            agents
+            nodes
         });
         if let Some(before) = before.get(node) {
-            before.dead.cancel();
+            before.tunnel.close();
         }
     }
 
     /// Fails the pending requests to a lost node. A machine that is switched off sends nothing, and
     /// TCP would wait for half a minute.
     pub(crate) fn lost(&self, node: &str) {
-        let agent = self.agents.load().get(node).map(|a| a.address.to_string());
-        self.set(node, agent);
+        self.set(node, self.get(node).map(|node| node.agent.address.clone()));
+    }
+
+    fn get(&self, node: &str) -> Option<Arc<RemoteNode>> {
+        self.nodes.load().get(node).cloned()
     }
 }
 
@@ -73,21 +84,13 @@ impl RemoteTransport for Transport {
         to: SocketAddr,
         request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
-        let agent = self.agents.load().get(node).cloned();
-        let Some(agent) = agent else {
-            return Err(Undelivered::Refused {
+        match self.get(node) {
+            Some(node) => node.tunnel.send(to, request).await,
+            None => Err(Undelivered::Refused {
                 request: Box::new(request),
                 why: "its node is not known",
-            });
-        };
-        let client = self.client.clone();
-        let sending = |wire| async move {
-            tokio::select! {
-                sent = post(client, agent.address, wire) => sent,
-                () = agent.dead.cancelled() => Err(WireError::Broken("the node is lost".into())),
-            }
-        };
-        tunnel::exchange(to, request, sending).await
+            }),
+        }
     }
 
     async fn dial(&self, node: &str) -> io::Result<Box<dyn Wire>> {
@@ -95,46 +98,64 @@ impl RemoteTransport for Transport {
             let why = format!("cannot connect to the node {node}: {why}");
             io::Error::new(ErrorKind::HostUnreachable, why)
         };
-        let agent = self.agents.load().get(node).cloned();
-        let agent = agent.ok_or_else(|| unreachable("its address is not known".into()))?;
-        let mut request = Request::new(euston_network::empty());
-        *request.uri_mut() =
-            uri(&agent.address, LINK_PATH).map_err(|error| unreachable(error.to_string()))?;
-        let headers = request.headers_mut();
-        headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
-        headers.insert(header::UPGRADE, HeaderValue::from_static(LINK_PROTOCOL));
-        let answer = self.client.upgrade(request).await;
-        let answer = answer.map_err(|error| unreachable(error.to_string()))?;
-        if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-            return Err(unreachable(format!(
-                "it responded with {}",
-                answer.status()
-            )));
+        let known = self.get(node);
+        let known = known.ok_or_else(|| unreachable("its address is not known".into()))?;
+        match known.agent.open(LINK_PATH, LINK_PROTOCOL).await {
+            Ok(Ok(wire)) => Ok(wire),
+            Ok(Err(status)) => Err(unreachable(format!("it responded with {status}"))),
+            Err(error) => Err(unreachable(error.to_string())),
         }
-        let upgraded = hyper::upgrade::on(answer).await;
-        let upgraded = upgraded.map_err(|error| unreachable(error.to_string()))?;
-        Ok(Box::new(TokioIo::new(upgraded)))
     }
 }
 
-fn uri(agent: &str, path: &str) -> http::Result<Uri> {
-    Uri::builder()
-        .scheme("https")
-        .authority(agent)
-        .path_and_query(path)
-        .build()
+impl Agent {
+    fn uri(&self, path: &str) -> http::Result<Uri> {
+        Uri::builder()
+            .scheme("https")
+            .authority(self.address.as_str())
+            .path_and_query(path)
+            .build()
+    }
+
+    /// Opens a connection and upgrades it. The inner error is the status with which the agent declined.
+    async fn open(
+        &self,
+        path: &str,
+        protocol: &'static str,
+    ) -> io::Result<Result<Box<dyn Wire>, StatusCode>> {
+        let mut request = Request::new(euston_network::empty());
+        *request.uri_mut() = self.uri(path).map_err(io::Error::other)?;
+        let headers = request.headers_mut();
+        headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
+        headers.insert(header::UPGRADE, HeaderValue::from_static(protocol));
+        let response = self
+            .client
+            .upgrade(request)
+            .await
+            .map_err(io::Error::other)?;
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(Err(response.status()));
+        }
+        let upgraded = hyper::upgrade::on(response)
+            .await
+            .map_err(io::Error::other)?;
+        Ok(Ok(Box::new(TokioIo::new(upgraded))))
+    }
 }
 
-async fn post(
-    client: HttpsClient,
-    agent: Arc<str>,
-    mut wire: Request<Body>,
-) -> Result<Response<Body>, WireError> {
-    *wire.uri_mut() =
-        uri(&agent, tunnel::PATH).map_err(|error| WireError::NotConnected(error.to_string()))?;
-    match client.send(wire).await {
-        Ok(response) => Ok(response.map(|body| body.map_err(Into::into).boxed_unsync())),
-        Err(error) if error.is_connect() => Err(WireError::NotConnected(error.to_string())),
-        Err(error) => Err(WireError::Broken(error.to_string())),
+#[async_trait]
+impl Connector for Agent {
+    async fn upgrade(&self) -> io::Result<Option<Box<dyn Wire>>> {
+        Ok(self.open(tunnel::PATH, tunnel::PROTOCOL).await?.ok())
+    }
+
+    async fn post(&self, mut request: Request<Body>) -> Result<Response<Body>, WireError> {
+        let uri = self.uri(tunnel::PATH);
+        *request.uri_mut() = uri.map_err(|error| WireError::NotConnected(error.to_string()))?;
+        match self.client.send(request).await {
+            Ok(response) => Ok(response.map(|body| body.map_err(Into::into).boxed_unsync())),
+            Err(error) if error.is_connect() => Err(WireError::NotConnected(error.to_string())),
+            Err(error) => Err(WireError::Broken(error.to_string())),
+        }
     }
 }

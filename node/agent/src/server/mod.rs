@@ -5,6 +5,7 @@ mod certificates;
 mod demand;
 mod metrics;
 mod remote;
+mod tunnels;
 mod volumes;
 
 use crate::config::AgentConfig;
@@ -15,22 +16,18 @@ use crate::metrics::NodeMetrics;
 use axum::Router;
 use axum::body::Body as AxumBody;
 use axum::extract::{Extension, Path, Query, Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use euston_network::sockets::{LINK_PATH, LINK_PROTOCOL};
+use euston_network::sockets::LINK_PATH;
 use euston_network::{PodNet, tunnel};
 use euston_tls::PeerIdentity;
 use futures::StreamExt;
-use http_body_util::BodyExt;
-use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use remote::Sessions;
 use serde::Deserialize;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -40,7 +37,7 @@ const MASTERS: &str = "system:masters";
 /// The group that may send requests to pods: other agents.
 const NODES: &str = "system:nodes";
 
-/// The state of the handlers. One reference count, because each tunnelled request clones it.
+/// The state of the handlers. One reference count, because each request clones it.
 type Api = Arc<ApiState>;
 
 struct ApiState {
@@ -63,14 +60,17 @@ pub(crate) fn router(
     Router::new()
         .route("/healthz", get(|| async { "ok" }))
         .route("/containerLogs/{namespace}/{pod}/{container}", get(logs))
-        .route(LINK_PATH, get(link_in))
+        .route(LINK_PATH, get(tunnels::socket_link))
         .merge(remote::routes())
         .merge(metrics::routes())
         .merge(demand::routes())
         .merge(certificates::routes())
         .merge(volumes::routes())
         .route_layer(from_fn_with_state(Handle::current(), run_on))
-        .route(tunnel::PATH, post(tunnel_in))
+        .route(
+            tunnel::PATH,
+            post(tunnels::request).get(tunnels::request_link),
+        )
         .with_state(Arc::new(ApiState {
             config,
             net,
@@ -172,54 +172,4 @@ fn end_with<S: futures::Stream>(
     shutdown: CancellationToken,
 ) -> impl futures::Stream<Item = S::Item> {
     stream.take_until(shutdown.cancelled_owned())
-}
-
-async fn tunnel_in(
-    State(api): State<Api>,
-    peer: Option<Extension<PeerIdentity>>,
-    request: Request,
-) -> Response {
-    if let Some(refusal) = refusal(peer.as_ref(), NODES) {
-        return refusal;
-    }
-    let wire = request.map(|body| body.map_err(Into::into).boxed_unsync());
-    let response = tunnel::serve(wire, |to, request| api.net.deliver(to, request)).await;
-    response.map(AxumBody::new)
-}
-
-/// How long to wait for another node to complete an accepted upgrade.
-const LINK_WAIT: Duration = Duration::from_secs(10);
-
-/// Accepts a link that multiplexes the connections of another node's pods.
-async fn link_in(
-    State(api): State<Api>,
-    peer: Option<Extension<PeerIdentity>>,
-    mut request: Request,
-) -> Response {
-    if let Some(refusal) = refusal(peer.as_ref(), NODES) {
-        return refusal;
-    }
-    let asked = request.headers().get(header::UPGRADE);
-    let known = asked.is_some_and(|asked| asked == LINK_PROTOCOL);
-    let Some(upgrade) = request
-        .extensions_mut()
-        .remove::<OnUpgrade>()
-        .filter(|_| known)
-    else {
-        let why = format!("this needs HTTP/1.1 and an upgrade to {LINK_PROTOCOL}\n");
-        return (StatusCode::UPGRADE_REQUIRED, why).into_response();
-    };
-    let (net, shutdown) = (api.net.clone(), api.shutdown.clone());
-    tokio::spawn(shutdown.run_until_cancelled_owned(async move {
-        match tokio::time::timeout(LINK_WAIT, upgrade).await {
-            Ok(Ok(upgraded)) => net.serve_link(Box::new(TokioIo::new(upgraded))).await,
-            Ok(Err(error)) => tracing::debug!(%error, "the connection upgrade for a link from another node failed"),
-            Err(_) => tracing::debug!("the connection upgrade for a link from another node timed out"),
-        }
-    }));
-    let upgraded = [
-        (header::CONNECTION, "upgrade"),
-        (header::UPGRADE, LINK_PROTOCOL),
-    ];
-    (StatusCode::SWITCHING_PROTOCOLS, upgraded).into_response()
 }
