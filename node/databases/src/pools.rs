@@ -16,6 +16,7 @@ pub struct Pools {
     mysql: LazyLock<Arc<Pool<mysql::Session>>>,
     redis: LazyLock<Arc<Pool<redis::Session>>>,
     sqlite: LazyLock<Slots>,
+    sqlite_threads: Arc<sqlite::Threads>,
 }
 
 impl Pools {
@@ -27,6 +28,7 @@ impl Pools {
             mysql: LazyLock::new(Pool::new),
             redis: LazyLock::new(Pool::new),
             sqlite: LazyLock::new(Slots::new),
+            sqlite_threads: Arc::default(),
         }
     }
 
@@ -107,6 +109,7 @@ impl Pools {
         location: sqlite::Location,
         limits: Arc<dyn Limits>,
     ) -> Result<sqlite::Connection, Error> {
-        sqlite::Connection::open(location, limits, self.sqlite.acquire().await?).await
+        let slot = self.sqlite.acquire().await?;
+        sqlite::Connection::open(location, limits, slot, &self.sqlite_threads).await
     }
 }

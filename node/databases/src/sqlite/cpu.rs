@@ -9,7 +9,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// The longest sleep before checking whether the caller still waits.
 const SLEEP_MAX: Duration = Duration::from_millis(10);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// After this much CPU time the thread gets the low priority of CPU-bound guests.
+/// After this much CPU time of a connection, its thread gets the low priority of CPU-bound guests.
 const LOW_PRIORITY_AFTER: Duration = Duration::from_millis(250);
 const NICENESS: i32 = 10;
 
@@ -17,19 +17,23 @@ pub(super) struct Throttle {
     limits: Arc<dyn Limits>,
     pub(super) caller: Weak<Charge>,
     pub(super) lock_timeout: Duration,
+    /// The CPU time of the thread, up to which it has been charged.
     charged: Duration,
+    low_priority_at: Duration,
     checked: Instant,
     blocked_since: Instant,
 }
 
 impl Throttle {
-    pub(super) fn new(limits: Arc<dyn Limits>) -> Self {
+    /// `cpu_start` is the CPU time that the thread used before this connection.
+    pub(super) fn new(limits: Arc<dyn Limits>, cpu_start: Duration) -> Self {
         let now = Instant::now();
         Self {
             limits,
             caller: Weak::new(),
             lock_timeout: LOCK_TIMEOUT,
-            charged: Duration::ZERO,
+            charged: cpu_start,
+            low_priority_at: cpu_start + LOW_PRIORITY_AFTER,
             checked: now,
             blocked_since: now,
         }
@@ -39,7 +43,7 @@ impl Throttle {
     pub(super) fn charge(&mut self) {
         let total = clock::thread_cpu_time();
         self.limits.charge_cpu(total.saturating_sub(self.charged));
-        if (self.charged..total).contains(&LOW_PRIORITY_AFTER) {
+        if (self.charged..total).contains(&self.low_priority_at) {
             // The CPU limit applies even if this has no effect.
             process::set_thread_niceness(NICENESS);
         }

@@ -1,9 +1,11 @@
 //! An open database, on the thread of its connection.
 
 use super::cpu::Throttle;
+use super::statements::StatementCache;
 use super::{Counters, Location, Rows, Value, memory, policy, vfs};
 use crate::{Charge, Error, Limits};
 use cap_std::fs::Dir;
+use euston_platform::clock;
 use parking_lot::Mutex;
 use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::hooks::AuthContext;
@@ -17,7 +19,8 @@ use std::sync::{Arc, LazyLock, Weak};
 const PROGRESS_INSTRUCTIONS: i32 = 200;
 
 /// The allocator comes first: registering a VFS initializes SQLite.
-static CONFIGURED: LazyLock<bool> = LazyLock::new(|| memory::install() && vfs::register());
+pub(super) static CONFIGURED: LazyLock<bool> =
+    LazyLock::new(|| memory::install() && vfs::register());
 
 pub(super) struct Database {
     connection: Connection,
@@ -29,6 +32,7 @@ pub(super) struct Database {
 
 impl Database {
     pub(super) fn open(location: &Location, limits: Arc<dyn Limits>) -> Result<Self, Error> {
+        let cpu_start = clock::thread_cpu_time();
         let failed = |cause: &str| {
             Error::Connection(format!(
                 "cannot open the database {:?}: {cause}",
@@ -58,7 +62,7 @@ impl Database {
             return Err(failed("the file is read-only"));
         }
         policy::configure(&connection)?;
-        let throttle = Arc::new(Mutex::new(Throttle::new(limits.clone())));
+        let throttle = Arc::new(Mutex::new(Throttle::new(limits.clone(), cpu_start)));
         let [progress, busy, pragmas] = [(); 3].map(|()| throttle.clone());
         connection.progress_handler(
             PROGRESS_INSTRUCTIONS,
@@ -83,8 +87,9 @@ impl Database {
         }
     }
 
-    pub(super) fn execute(
-        &mut self,
+    pub(super) fn execute<'a>(
+        &'a self,
+        cache: &mut StatementCache<'a>,
         sql: &str,
         parameters: Vec<Value>,
         caller: Weak<Charge>,
@@ -96,29 +101,55 @@ impl Database {
             ));
         }
         self.throttle.lock().caller = caller;
-        let result = self.run_all(sql, parameters);
+        let result = self.run_all(cache, sql, parameters);
+        if matches!(result, Err(Error::Memory(_))) {
+            cache.clear();
+        }
         self.throttle.lock().charge();
         result
     }
 
-    fn run_all(&self, sql: &str, parameters: Vec<Value>) -> Result<Rows, Error> {
+    fn run_all<'a>(
+        &'a self,
+        cache: &mut StatementCache<'a>,
+        sql: &str,
+        parameters: Vec<Value>,
+    ) -> Result<Rows, Error> {
         let mut batch = Batch::new(&self.connection, sql);
-        if !parameters.is_empty() {
-            return match (batch.next()?, batch.next()) {
-                (Some(statement), Ok(None)) => self.run(statement, parameters),
-                _ => Err(Error::Query(
-                    "a call with parameters must have exactly one statement".into(),
-                )),
-            };
-        }
+        let mut statement = match cache.take(sql) {
+            Some(statement) => statement,
+            None if parameters.is_empty() => return self.run_script(cache, sql),
+            None => match (batch.next()?, batch.next()) {
+                (Some(statement), Ok(None)) => statement,
+                _ => {
+                    return Err(Error::Query(
+                        "a call with parameters must have exactly one statement".into(),
+                    ));
+                }
+            },
+        };
+        let result = self.run(&mut statement, parameters)?;
+        cache.put(sql, statement);
+        Ok(result)
+    }
+
+    /// Prepares each statement after the previous one has run, because it may depend on that.
+    fn run_script<'a>(&'a self, cache: &mut StatementCache<'a>, sql: &str) -> Result<Rows, Error> {
+        let mut batch = Batch::new(&self.connection, sql);
         let mut result = Rows::new(Charge::for_result(&self.limits));
-        while let Some(statement) = batch.next()? {
-            result = self.run(statement, Vec::new())?;
+        let (mut count, mut only) = (0, None);
+        while let Some(mut statement) = batch.next()? {
+            result = self.run(&mut statement, Vec::new())?;
+            count += 1;
+            only = (count == 1).then_some(statement);
+        }
+        if let Some(statement) = only {
+            cache.put(sql, statement);
         }
         Ok(result)
     }
 
-    fn run(&self, mut statement: Statement<'_>, parameters: Vec<Value>) -> Result<Rows, Error> {
+    fn run(&self, statement: &mut Statement<'_>, parameters: Vec<Value>) -> Result<Rows, Error> {
         Error::check_parameter_count(statement.parameter_count(), parameters.len())?;
         if !self.throttle.lock().proceed() {
             return Err(Error::Query("interrupted".into()));

@@ -48,7 +48,7 @@ fn stack_position() -> usize {
     std::hint::black_box(&raw const marker).addr()
 }
 
-/// Charges the calling thread's allocations until it exits.
+/// Charges the calling thread's allocations until [`release_thread`].
 pub(super) fn charge_thread_to(limits: &Arc<dyn Limits>) {
     ACCOUNT.set(Some(Account {
         charge: Charge::new(limits, usize::MAX),
@@ -56,6 +56,11 @@ pub(super) fn charge_thread_to(limits: &Arc<dyn Limits>) {
         refusal: None,
         must_succeed: false,
     }));
+}
+
+/// Releases the calling thread's charge. Its connection must be closed.
+pub(super) fn release_thread() {
+    ACCOUNT.set(None);
 }
 
 /// The reason for the latest refused allocation.

@@ -8,14 +8,18 @@ mod cpu;
 mod database;
 mod memory;
 mod policy;
+mod statements;
+mod threads;
 mod vfs;
 
 pub use rusqlite::types::Value;
+pub(crate) use threads::Threads;
 
 use crate::pool::{CALL_TIMEOUT, CONNECT_TIMEOUT, bounded};
 use crate::{Charge, Error, Limits};
 use database::Database;
 use parking_lot::Mutex;
+use statements::StatementCache;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -65,6 +69,7 @@ impl Connection {
         location: Location,
         limits: Arc<dyn Limits>,
         slot: OwnedSemaphorePermit,
+        threads: &Arc<Threads>,
     ) -> Result<Self, Error> {
         let stack = Charge::of(&limits, THREAD_BYTES)?;
         let (jobs, mut queue) = mpsc::channel::<Job>(1);
@@ -75,21 +80,21 @@ impl Connection {
             counters: Arc::default(),
         };
         let counters = connection.counters.clone();
-        let thread = std::thread::Builder::new()
-            .name("sqlite".into())
-            .stack_size(memory::STACK_BYTES);
         // Sending fails only if the caller has stopped waiting.
-        thread.spawn(move || {
+        threads.run(Box::new(move || {
             let _held = (slot, stack);
             let database = Database::open(&location, limits);
             let _ = report.send(database.as_ref().map(drop).map_err(Error::clone));
-            let Ok(mut database) = database else { return };
-            while let Some(job) = queue.blocking_recv() {
-                let result = database.execute(&job.sql, job.parameters, job.caller);
-                *counters.lock() = database.counters();
-                let _ = job.reply.send(result);
+            if let Ok(database) = database {
+                let mut cache = StatementCache::default();
+                while let Some(job) = queue.blocking_recv() {
+                    let result = database.execute(&mut cache, &job.sql, job.parameters, job.caller);
+                    *counters.lock() = database.counters();
+                    let _ = job.reply.send(result);
+                }
             }
-        })?;
+            memory::release_thread();
+        }))?;
         bounded(
             CONNECT_TIMEOUT,
             Box::pin(async { opened.await.map_err(closed)? }),

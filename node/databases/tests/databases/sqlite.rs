@@ -107,6 +107,70 @@ async fn committed_values_persist_and_open_transactions_do_not() {
 }
 
 #[tokio::test]
+async fn a_repeated_statement_sees_new_parameters_and_schemas() {
+    let fixture = Fixture::new();
+    let db = fixture.open("db").await.unwrap();
+    run(&db, "CREATE TABLE t (a)").await.unwrap();
+    for n in [1, 2] {
+        let insert = db.execute("INSERT INTO t VALUES (?)".into(), vec![Integer(n)]);
+        insert.await.unwrap();
+        let script = "UPDATE t SET a = a * 10; UPDATE t SET a = a + 1";
+        run(&db, script).await.unwrap();
+    }
+    assert_fails(run(&db, "INSERT INTO t VALUES (?)").await, "parameter");
+    let select = "SELECT * FROM t";
+    assert_eq!(run(&db, select).await, Ok(vec![Integer(111), Integer(21)]));
+    let other = fixture.open("db").await.unwrap();
+    run(&other, "ALTER TABLE t ADD b").await.unwrap();
+    let result = db.execute(select.into(), vec![]).await.unwrap();
+    assert_eq!(result.columns, ["a", "b"]);
+    assert_eq!(result.rows[1], [Integer(21), Null]);
+    run(&db, "DROP TABLE t; VACUUM").await.unwrap();
+    assert_fails(run(&db, select).await, "no such table");
+
+    // Together, these parameters exceed the pod's memory.
+    for n in 0..12 {
+        let sql = format!("SELECT length(?), {n}");
+        db.execute(sql, vec![Blob(vec![0; 1 << 20])]).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_thread_is_reused_without_the_charges_of_its_last_connection() {
+    let fixture = Fixture::new();
+    let open = async |pod: &Arc<Pod>| {
+        let (volume, (sender, thread)) = (fixture.volume.clone(), std::sync::mpsc::channel());
+        let directory = Box::new(move || {
+            sender.send(std::thread::current().id()).unwrap();
+            Ok(volume.clone())
+        });
+        let path = "db".into();
+        let db = fixture
+            .pools
+            .sqlite(Location { directory, path }, pod.clone());
+        (db.await.unwrap(), thread.recv().unwrap())
+    };
+    let (db, first) = open(&fixture.pod).await;
+    while *fixture.pod.cpu_used.lock() < Duration::from_millis(50) {
+        let work = format!("{NUMBERS} SELECT count(*) FROM (SELECT i FROM n LIMIT 1000)");
+        run(&db, &work).await.unwrap();
+    }
+    drop(db);
+    // Connections on other threads stay open, so that only the first can become idle.
+    let others = parking_lot::Mutex::new(Vec::new());
+    until("the thread is reused", async || {
+        let (_, pod) = pod("");
+        let (db, thread) = open(&pod).await;
+        run(&db, "SELECT 1").await.unwrap();
+        assert!(*pod.cpu_used.lock() < *fixture.pod.cpu_used.lock());
+        others.lock().push(db);
+        thread == first
+    })
+    .await;
+    fixture.pod.releases_all_memory().await;
+}
+
+#[tokio::test]
 async fn concurrent_writers_lose_nothing() {
     let fixture = Fixture::new();
     for mode in ["delete", "wal"] {

@@ -1,0 +1,60 @@
+//! A connection's cache of prepared statements. Their memory counts against its caller's limit.
+
+use rusqlite::Statement;
+
+/// The least recently used statement is evicted beyond this.
+const STATEMENTS_MAX: usize = 16;
+/// Longer statements usually contain their data, and are not repeated.
+const SQL_BYTES_MAX: usize = 4 << 10;
+/// Other statements are rarely repeated, and a pragma can take effect when it is prepared.
+const CACHED_KEYWORDS: [&str; 6] = ["select", "insert", "update", "delete", "replace", "with"];
+
+/// Ordered by last use.
+#[derive(Default)]
+pub(super) struct StatementCache<'a>(Vec<(String, Statement<'a>)>);
+
+impl<'a> StatementCache<'a> {
+    pub(super) fn take(&mut self, sql: &str) -> Option<Statement<'a>> {
+        let at = self.0.iter().position(|(known, _)| known == sql)?;
+        Some(self.0.remove(at).1)
+    }
+
+    /// Offers a statement that is the whole of `sql`.
+    pub(super) fn put(&mut self, sql: &str, mut statement: Statement<'a>) {
+        let keyword = sql.split_ascii_whitespace().next().unwrap_or_default();
+        let is_cached = |known: &&str| known.eq_ignore_ascii_case(keyword);
+        if sql.len() > SQL_BYTES_MAX || !CACHED_KEYWORDS.iter().any(is_cached) {
+            return;
+        }
+        // SQLite holds copies of the parameters.
+        statement.clear_bindings();
+        if self.0.len() == STATEMENTS_MAX {
+            self.0.remove(0);
+        }
+        self.0.push((sql.to_owned(), statement));
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_recent_short_queries_are_kept() {
+        assert!(*crate::sqlite::database::CONFIGURED);
+        let connection = rusqlite::Connection::open_in_memory().unwrap();
+        let mut cache = StatementCache::default();
+        let queries = (0..=STATEMENTS_MAX).map(|n| format!("SELECT {n}"));
+        let long = format!("SELECT '{}'", "x".repeat(SQL_BYTES_MAX));
+        let all: Vec<_> = queries.chain([long, "PRAGMA page_size".into()]).collect();
+        for sql in &all {
+            cache.put(sql, connection.prepare(sql).unwrap());
+        }
+        let kept = all.iter().filter(|sql| cache.take(sql).is_some());
+        assert!(kept.eq(&all[1..=STATEMENTS_MAX]));
+    }
+}
