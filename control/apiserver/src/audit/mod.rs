@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use euston_access::{RequestAttributes, User};
 use http::request::Parts;
+use prometheus::proto::MetricFamily;
 
 pub use file::Rotation;
 pub use policy::Policy;
@@ -68,7 +69,7 @@ impl AuditLog {
         self.writer.flush();
     }
 
-    pub(crate) fn metrics(&self) -> String {
+    pub(crate) fn metrics(&self) -> Vec<MetricFamily> {
         self.writer.metrics()
     }
 }

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
+use prometheus::core::Collector;
+use prometheus::proto::MetricFamily;
+use prometheus::{IntCounter, Opts};
 
 use super::file::LogFile;
 
@@ -15,10 +18,11 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Dropping it ends the thread once the buffer is written.
 pub(super) struct Writer(Arc<Shared>);
 
-#[derive(Default)]
 struct Shared {
     buffer: Mutex<Buffer>,
     changed: Condvar,
+    events: IntCounter,
+    dropped: IntCounter,
 }
 
 #[derive(Default)]
@@ -26,14 +30,27 @@ struct Buffer {
     lines: Vec<Vec<u8>>,
     /// Of `lines` and of the batch that is being written.
     bytes: usize,
-    events: u64,
-    dropped: u64,
     closed: bool,
+}
+
+impl Shared {
+    fn new() -> prometheus::Result<Self> {
+        let dropped = Opts::new(
+            "apiserver_audit_error_total",
+            "Audit events dropped because the buffer was full or a write failed.",
+        );
+        Ok(Shared {
+            buffer: Mutex::default(),
+            changed: Condvar::new(),
+            events: IntCounter::new("apiserver_audit_event_total", "Audit events generated.")?,
+            dropped: IntCounter::with_opts(dropped.const_label("plugin", "log"))?,
+        })
+    }
 }
 
 impl Writer {
     pub(super) fn start(file: LogFile) -> io::Result<Self> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(Shared::new().map_err(io::Error::other)?);
         let writer = Writer(shared.clone());
         let thread = std::thread::Builder::new().name("euston-audit".to_owned());
         thread.spawn(move || write(&shared, file))?;
@@ -42,10 +59,10 @@ impl Writer {
 
     pub(super) fn push(&self, mut line: Vec<u8>) {
         line.push(b'\n');
+        self.0.events.inc();
         let mut buffer = self.0.buffer.lock();
-        buffer.events += 1;
         if buffer.bytes + line.len() > BUFFER_BYTES_MAX {
-            buffer.dropped += 1;
+            self.0.dropped.inc();
             return;
         }
         buffer.bytes += line.len();
@@ -58,18 +75,8 @@ impl Writer {
         changed.wait_while_for(&mut buffer, |buffer| buffer.bytes > 0, FLUSH_TIMEOUT);
     }
 
-    pub(super) fn metrics(&self) -> String {
-        let Buffer {
-            events, dropped, ..
-        } = *self.0.buffer.lock();
-        format!(
-            "# HELP apiserver_audit_event_total Audit events generated.\n\
-             # TYPE apiserver_audit_event_total counter\n\
-             apiserver_audit_event_total {events}\n\
-             # HELP apiserver_audit_error_total Audit events dropped because the buffer was full or a write failed.\n\
-             # TYPE apiserver_audit_error_total counter\n\
-             apiserver_audit_error_total{{plugin=\"log\"}} {dropped}\n"
-        )
+    pub(super) fn metrics(&self) -> Vec<MetricFamily> {
+        [self.0.events.collect(), self.0.dropped.collect()].concat()
     }
 }
 
@@ -92,18 +99,16 @@ fn write(shared: &Shared, mut file: LogFile) {
         if lines.is_empty() {
             return;
         }
-        let mut dropped = 0;
         for line in &lines {
             let result = file.append(line, jiff::Timestamp::now());
             if let (Err(error), false) = (&result, failing) {
                 tracing::error!(%error, "failed to write the audit log; dropping events until a write succeeds");
             }
             failing = result.is_err();
-            dropped += u64::from(failing);
+            shared.dropped.inc_by(failing.into());
         }
         let mut buffer = shared.buffer.lock();
         buffer.bytes -= lines.iter().map(Vec::len).sum::<usize>();
-        buffer.dropped += dropped;
         shared.changed.notify_all();
     }
 }
@@ -116,12 +121,13 @@ mod tests {
     #[test]
     fn a_full_buffer_drops_and_counts_events() {
         // Without a thread, as with a disk that does not respond.
-        let writer = Writer(Arc::default());
+        let writer = Writer(Arc::new(Shared::new().unwrap()));
         for _ in 0..5 {
             writer.push(vec![b'x'; BUFFER_BYTES_MAX / 3 - 1]);
         }
         assert_eq!(writer.0.buffer.lock().lines.len(), 3);
-        let metrics = writer.metrics();
+        let encoder = prometheus::TextEncoder::new();
+        let metrics = encoder.encode_to_string(&writer.metrics()).unwrap();
         assert!(metrics.contains("event_total 5\n"), "{metrics}");
         assert!(metrics.contains("{plugin=\"log\"} 2\n"), "{metrics}");
     }
@@ -143,6 +149,6 @@ mod tests {
         while writer.0.buffer.lock().bytes > 0 {
             writer.flush();
         }
-        assert_eq!(writer.0.buffer.lock().dropped, 1);
+        assert_eq!(writer.0.dropped.get(), 1);
     }
 }

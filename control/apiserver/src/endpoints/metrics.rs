@@ -65,12 +65,12 @@ pub fn is_long_running(labels: &RequestLabels) -> bool {
 pub fn respond(api: &Api) -> Result<Response> {
     let mut families = families(api);
     families.extend(api.fairness.iter().flat_map(|fairness| fairness.metrics()));
+    families.extend(api.audit.iter().flat_map(|log| log.metrics()));
     // The encoder rejects a family without samples.
     families.retain(|family| !family.get_metric().is_empty());
     let text = TextEncoder::new().encode_to_string(&families);
     let mut text = text.map_err(ApiError::internal)?;
     text.push_str(&api.registry.storage().store_metrics());
-    text.extend(api.audit.as_ref().map(|log| log.metrics()));
     for source in api.metric_sources.lock().iter() {
         text.push_str(&source());
     }
