@@ -49,7 +49,7 @@ pub struct Tokens {
     /// Where the key set is published.
     keys_url: String,
     caches: Caches,
-    known: Mutex<HashMap<[u8; 32], Arc<Known>>>,
+    known: Mutex<HashMap<[u8; 32], Arc<VerifiedToken>>>,
 }
 
 struct Caches {
@@ -61,7 +61,7 @@ struct Caches {
 }
 
 /// A token with a verified signature.
-struct Known {
+struct VerifiedToken {
     /// The ID of the key that signed it.
     key: String,
     claims: Claims,
@@ -230,7 +230,7 @@ impl Tokens {
         Ok((known.user.clone(), shared))
     }
 
-    fn known(&self, token: &str) -> std::result::Result<Arc<Known>, String> {
+    fn known(&self, token: &str) -> std::result::Result<Arc<VerifiedToken>, String> {
         let hash: [u8; 32] = Sha256::digest(token).into();
         let keys = self.keys.load();
         let known = self.known.lock().get(&hash).cloned();
@@ -239,7 +239,7 @@ impl Tokens {
         }
         let (payload, key) = keys.verify(token).map_err(|e| e.to_string())?;
         let claims = Claims::read(&payload).map_err(|e| e.to_string())?;
-        let known = Arc::new(Known {
+        let known = Arc::new(VerifiedToken {
             key,
             user: Arc::new(user_of(&claims)),
             claims,
@@ -428,7 +428,7 @@ fn user_of(claims: &Claims) -> User {
 
 impl Caches {
     /// Rejects a token whose account or bound object was deleted or replaced.
-    fn exists(&self, known: &Known, now: i64) -> std::result::Result<(), String> {
+    fn exists(&self, known: &VerifiedToken, now: i64) -> std::result::Result<(), String> {
         let about = &known.claims.kubernetes;
         let place = Some(about.namespace.as_str());
         let account = (&about.service_account, place, "service account");

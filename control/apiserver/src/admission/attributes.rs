@@ -100,13 +100,13 @@ pub(super) struct Scene<'a> {
     /// The labels of the old and the new object.
     labels: [Option<&'a Labels>; 2],
     /// The variables for policies and webhooks, computed on first use.
-    known: OnceLock<Facts>,
+    known: OnceLock<RequestVariables>,
 }
 
 /// A request as one policy or webhook sees it.
 pub(super) struct View<'s> {
     /// The variables.
-    pub(super) known: Cow<'s, Facts>,
+    pub(super) known: Cow<'s, RequestVariables>,
     /// The version of the kind that it is in, if that is not the request's.
     pub(super) version: Option<Arc<Kind>>,
 }
@@ -177,7 +177,7 @@ impl<'a> Scene<'a> {
     ///
     /// # Errors
     /// 500 if an object cannot be encoded as JSON.
-    pub(super) fn facts(&self) -> Result<&Facts> {
+    pub(super) fn facts(&self) -> Result<&RequestVariables> {
         if let Some(known) = self.known.get() {
             return Ok(known);
         }
@@ -222,7 +222,7 @@ impl<'a> Scene<'a> {
         })
     }
 
-    fn look(&self) -> Result<Facts> {
+    fn look(&self) -> Result<RequestVariables> {
         let ask = self.ask;
         let object = match ask.connection {
             Some(connection) => connection.options.clone(),
@@ -282,7 +282,7 @@ impl<'a> Scene<'a> {
 }
 
 /// CEL variables by name.
-pub(super) type Facts = BTreeMap<&'static str, Value>;
+pub(super) type RequestVariables = BTreeMap<&'static str, Value>;
 
 /// An object as the client sees it, in the request's version and through its subresource.
 ///

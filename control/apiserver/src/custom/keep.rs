@@ -34,7 +34,7 @@ const DELETIONS_AT_ONCE: usize = 64;
 
 /// The decoded definitions with their revisions. Schemas are dropped because they are large and not
 /// needed here.
-type Known = HashMap<String, (u64, CustomResourceDefinition)>;
+type DecodedDefinitions = HashMap<String, (u64, CustomResourceDefinition)>;
 
 /// Runs until `shutdown`, and acts only while this server is the leader.
 pub async fn run(
@@ -45,7 +45,7 @@ pub async fn run(
     let mut changed = definitions.cache.subscribe();
     let mut pause = LOOK_EVERY;
     let mut while_ending = LOOK_WHILE_ENDING;
-    let mut known = Known::new();
+    let mut known = DecodedDefinitions::new();
     // The last change processed while this server was the leader.
     let mut seen = None;
     loop {
@@ -85,7 +85,7 @@ pub async fn run(
 async fn look(
     registry: &Registry,
     definitions: &ServedResource,
-    known: &mut Known,
+    known: &mut DecodedDefinitions,
 ) -> Result<bool> {
     let snapshot = definitions.cache.snapshot();
     known.retain(|name, _| snapshot.contains_key(&ObjectKey::new(None, name)));

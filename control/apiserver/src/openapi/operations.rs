@@ -51,7 +51,7 @@ pub(super) struct Operation {
     pub(super) kind: (String, String, String),
     pub(super) query: Vec<&'static Parameter>,
     pub(super) body: Option<Body>,
-    pub(super) answers: Vec<(&'static str, &'static str, Answer)>,
+    pub(super) answers: Vec<(&'static str, &'static str, ResponseBody)>,
     pub(super) streams: bool,
 }
 
@@ -66,7 +66,7 @@ pub(super) enum Body {
 }
 
 /// A response body.
-pub(super) enum Answer {
+pub(super) enum ResponseBody {
     /// An object of that definition.
     Object(String),
     /// Text, such as logs.
@@ -259,7 +259,11 @@ impl Writer<'_> {
             all.description = format!("delete every {} of the collection", resource.kind);
             all.query = DELETE_COLLECTION.to_vec();
             all.body = Some(Body::DeleteOptions);
-            all.answers = vec![("200", "OK", Answer::Object(definitions::STATUS.into()))];
+            all.answers = vec![(
+                "200",
+                "OK",
+                ResponseBody::Object(definitions::STATUS.into()),
+            )];
             operations.push(all);
         }
         let namespaced = resource.namespaced;
@@ -302,7 +306,7 @@ impl Writer<'_> {
                 true => self.item,
                 false => definitions::STATUS,
             };
-            let answer = || Answer::Object(of.to_owned());
+            let answer = || ResponseBody::Object(of.to_owned());
             delete.answers = vec![("200", "OK", answer()), ("202", "Accepted", answer())];
             operations.push(delete);
         }
@@ -344,7 +348,7 @@ impl Writer<'_> {
                 "get" if sub.name == "log" => {
                     let mut log = self.read(body, &suffix, kind);
                     log.query = LOG.to_vec();
-                    log.answers = vec![("200", "OK", Answer::Text)];
+                    log.answers = vec![("200", "OK", ResponseBody::Text)];
                     log.streams = true;
                     log
                 }
@@ -362,7 +366,7 @@ impl Writer<'_> {
         let mut list = self.operation("get", "list", "list", suffix);
         list.description = format!("list or watch objects of kind {}", self.resource.kind);
         list.query = LIST.to_vec();
-        list.answers = vec![("200", "OK", Answer::Object(self.list.into()))];
+        list.answers = vec![("200", "OK", ResponseBody::Object(self.list.into()))];
         list.streams = true;
         list
     }
@@ -370,7 +374,7 @@ impl Writer<'_> {
     fn read(&self, body: &str, suffix: &str, kind: Option<&Gvk>) -> Operation {
         let mut read = self.operation("get", "get", "read", suffix).of_kind(kind);
         read.query = READ.to_vec();
-        read.answers = vec![("200", "OK", Answer::Object(body.into()))];
+        read.answers = vec![("200", "OK", ResponseBody::Object(body.into()))];
         read
     }
 
@@ -380,7 +384,7 @@ impl Writer<'_> {
             .of_kind(kind);
         create.query = WRITE.to_vec();
         create.body = Some(Body::Object(body.into()));
-        let answer = || Answer::Object(body.into());
+        let answer = || ResponseBody::Object(body.into());
         create.answers = vec![
             ("200", "OK", answer()),
             ("201", "Created", answer()),
@@ -395,7 +399,7 @@ impl Writer<'_> {
             .of_kind(kind);
         replace.query = WRITE.to_vec();
         replace.body = Some(Body::Object(body.into()));
-        let answer = || Answer::Object(body.into());
+        let answer = || ResponseBody::Object(body.into());
         replace.answers = vec![("200", "OK", answer()), ("201", "Created", answer())];
         replace
     }
@@ -406,7 +410,7 @@ impl Writer<'_> {
             .of_kind(kind);
         patch.query = PATCH.to_vec();
         patch.body = Some(Body::Patch(patch_types(&patch.kind)));
-        let answer = || Answer::Object(body.into());
+        let answer = || ResponseBody::Object(body.into());
         patch.answers = vec![("200", "OK", answer()), ("201", "Created", answer())];
         patch
     }

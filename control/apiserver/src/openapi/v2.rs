@@ -4,7 +4,7 @@
 use serde_json::{Map, Value, json};
 
 use super::definitions::{self, INT_OR_STRING, KINDS, QUANTITY, kind_json};
-use super::operations::{self, Answer, Body, Operation, Parameter};
+use super::operations::{self, Body, Operation, Parameter, ResponseBody};
 use super::{API_VERSION, ResourceDoc};
 
 const PRESERVE_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
@@ -145,8 +145,8 @@ fn operation(of: &Operation) -> Value {
         .iter()
         .map(|(code, description, answer)| {
             let schema = match answer {
-                Answer::Object(name) => reference(name),
-                Answer::Text => json!({ "type": "string" }),
+                ResponseBody::Object(name) => reference(name),
+                ResponseBody::Text => json!({ "type": "string" }),
             };
             (
                 (*code).to_owned(),
@@ -157,7 +157,7 @@ fn operation(of: &Operation) -> Value {
     let text = of
         .answers
         .iter()
-        .any(|(.., answer)| matches!(answer, Answer::Text));
+        .any(|(.., answer)| matches!(answer, ResponseBody::Text));
     let produces = match (text, of.streams) {
         (true, _) => json!(["text/plain"]),
         (false, false) => json!(["application/json", "application/yaml"]),

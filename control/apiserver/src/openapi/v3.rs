@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::definitions::{self, INT_OR_STRING, KINDS, QUANTITY, kind_json};
-use super::operations::{self, Answer, Body, Operation, Parameter};
+use super::operations::{self, Body, Operation, Parameter, ResponseBody};
 use super::{API_VERSION, ResourceDoc};
 
 const REFERENCE: &str = "#/components/schemas/";
@@ -129,10 +129,10 @@ fn request_body(body: &Body) -> Value {
     }
 }
 
-fn content(answer: &Answer, streams: bool) -> Value {
+fn content(answer: &ResponseBody, streams: bool) -> Value {
     match answer {
-        Answer::Text => json!({ "text/plain": { "schema": { "type": "string" } } }),
-        Answer::Object(name) => {
+        ResponseBody::Text => json!({ "text/plain": { "schema": { "type": "string" } } }),
+        ResponseBody::Object(name) => {
             let schema = reference(name);
             let mut types = vec!["application/json", "application/yaml"];
             if streams {

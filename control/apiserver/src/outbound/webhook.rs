@@ -29,12 +29,12 @@ const HTTPS: i32 = 443;
 
 /// The address and trust settings of one webhook or aggregated API server.
 pub struct WebhookClient {
-    place: Place,
+    destination: Destination,
     /// The TLS client. `None` selects the shared client that trusts the system's CAs.
     client: Option<Result<HttpsClient, String>>,
 }
 
-enum Place {
+enum Destination {
     Url(String),
     Service(ServiceReference),
 }
@@ -54,11 +54,14 @@ impl WebhookClient {
             };
             client.map_err(unusable)
         });
-        let place = match service {
-            Some(service) => Place::Service(service),
-            None => Place::Url(url.unwrap_or_default().to_owned()),
+        let destination = match service {
+            Some(service) => Destination::Service(service),
+            None => Destination::Url(url.unwrap_or_default().to_owned()),
         };
-        WebhookClient { place, client }
+        WebhookClient {
+            destination,
+            client,
+        }
     }
 
     /// A client for an aggregated API server behind a Service, with `identity` as the client
@@ -77,16 +80,16 @@ impl WebhookClient {
             Some(HttpsClient::trusting(identity).map_err(unusable))
         };
         WebhookClient {
-            place: Place::Service(service),
+            destination: Destination::Service(service),
             client,
         }
     }
 
     /// The URL as it appears in messages.
     fn url(&self, query: &str) -> String {
-        match &self.place {
-            Place::Url(url) => format!("{url}{query}"),
-            Place::Service(service) => {
+        match &self.destination {
+            Destination::Url(url) => format!("{url}{query}"),
+            Destination::Service(service) => {
                 let port = service.port.unwrap_or(HTTPS);
                 format!("https://{}:{port}{}{query}", host(service), path(service))
             }
@@ -184,9 +187,9 @@ impl Caller {
         request: Request<ClientBody>,
         within: Duration,
     ) -> Result<http::Response<Incoming>, String> {
-        match &to.place {
-            Place::Url(_) => self.over_tls(to, request).await,
-            Place::Service(service) => self.to_service(to, service, request, within).await,
+        match &to.destination {
+            Destination::Url(_) => self.over_tls(to, request).await,
+            Destination::Service(service) => self.to_service(to, service, request, within).await,
         }
     }
 

@@ -181,7 +181,7 @@ impl Registry {
                     warnings,
                 }));
             }
-            let claims = reserved.claims().clone().with(charged.beside.clone());
+            let claims = reserved.claims().clone().with(charged.companions.clone());
             let claims = claims.on(admission_precondition(resource.kind, seen));
             let stored = value.clone();
             let written = self

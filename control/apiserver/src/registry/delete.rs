@@ -116,7 +116,7 @@ impl Registry {
                 Claims::default()
             };
             let claims = claims
-                .with(charged.beside.clone())
+                .with(charged.companions.clone())
                 .deleting(true)
                 .on(admission_precondition(resource.kind, None));
             let written = self.write(resource, &entry, &value, gone, &claims).await?;

@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectM
 use crate::resources::metadata;
 
 /// The `managedFields` that a client sent.
-pub(super) enum Asked {
+pub(super) enum RequestedFields {
     /// Absent: keep the stored entries.
     Nothing,
     /// Clear all entries.
@@ -47,14 +47,14 @@ impl Owners {
 /// Takes `managedFields` out of a client's object. An empty list, or a single empty entry, resets
 /// them
 /// (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#clearing-managedfields>).
-pub(super) fn asked(meta: &mut ObjectMeta) -> Result<Asked> {
+pub(super) fn asked(meta: &mut ObjectMeta) -> Result<RequestedFields> {
     let Some(entries) = meta.managed_fields.take() else {
-        return Ok(Asked::Nothing);
+        return Ok(RequestedFields::Nothing);
     };
     match &entries[..] {
-        [] => Ok(Asked::Reset),
-        [one] if *one == ManagedFieldsEntry::default() => Ok(Asked::Reset),
-        all => Ok(Asked::Entries(
+        [] => Ok(RequestedFields::Reset),
+        [one] if *one == ManagedFieldsEntry::default() => Ok(RequestedFields::Reset),
+        all => Ok(RequestedFields::Entries(
             serde_json::to_vec(all).map_err(ApiError::internal)?,
         )),
     }
@@ -94,7 +94,7 @@ pub(super) fn written(
     options: &WriteOptions,
     old: Option<&Parts<'_>>,
     new: &[u8],
-    asked: &Asked,
+    asked: &RequestedFields,
 ) -> Result<Owners> {
     let same = old.is_some_and(|old| old.lean == new);
     let subresource = through(part, options);
@@ -102,10 +102,10 @@ pub(super) fn written(
     let asked = if subresource.is_empty() {
         asked
     } else {
-        &Asked::Nothing
+        &RequestedFields::Nothing
     };
     // Nothing changed, or the write has no field manager.
-    if (same || options.manager.is_none()) && matches!(asked, Asked::Nothing) {
+    if (same || options.manager.is_none()) && matches!(asked, RequestedFields::Nothing) {
         return Ok(Owners::Unchanged);
     }
     let manager = options.manager.as_deref().map(|name| Manager {
@@ -114,7 +114,7 @@ pub(super) fn written(
         api_version: Cow::Owned(kind.owned_in()),
         subresource: Cow::Borrowed(subresource),
     });
-    if let (None, Some(manager), Asked::Nothing) = (old, &manager, asked) {
+    if let (None, Some(manager), RequestedFields::Nothing) = (old, &manager, asked) {
         // The server sets the status, so the client does not own it.
         let but = has_status(kind).then_some("status");
         let schema = kind.rules.type_schema();
@@ -123,10 +123,10 @@ pub(super) fn written(
     }
     let live = old.and_then(|old| old.owners);
     let mut managed = match asked {
-        Asked::Nothing => read(kind, live),
-        Asked::Reset => Managed::default(),
+        RequestedFields::Nothing => read(kind, live),
+        RequestedFields::Reset => Managed::default(),
         // Ignore invalid or empty entries, so that an unaware client cannot clear them by accident.
-        Asked::Entries(json) => match Managed::parse(json) {
+        RequestedFields::Entries(json) => match Managed::parse(json) {
             Ok(managed) if !managed.is_empty() => managed,
             _ => read(kind, live),
         },

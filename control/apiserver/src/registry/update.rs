@@ -262,7 +262,7 @@ impl Registry {
         let claims = ending.unwrap_or_else(|| reserved.claims().clone());
         let growth = value.len().saturating_sub(entry.stored().len());
         let claims = claims
-            .with(charged.beside.clone())
+            .with(charged.companions.clone())
             .deleting(gone || advances_deletion(old.meta(), new.meta(), part, growth))
             .on(admission_precondition(resource.kind, seen));
         let written = self.write(resource, &entry, &value, gone, &claims).await?;

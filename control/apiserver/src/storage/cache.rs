@@ -50,7 +50,7 @@ pub struct Change {
     pub new: Option<Arc<Entry>>,
     /// The object before; `None` if it was created.
     pub old: Option<Arc<Entry>>,
-    made: Mutex<Made>,
+    made: Mutex<EncodedEvents>,
 }
 
 /// The event as it is sent, for each [`EventType`].
@@ -58,7 +58,7 @@ type Frames = [Option<Bytes>; 3];
 
 /// The encoded events that watchers have requested.
 #[derive(Debug, Default)]
-struct Made {
+struct EncodedEvents {
     json: Frames,
     /// Without `managedFields`, for the kinds that cluster components watch.
     lean: Option<Box<Frames>>,
@@ -146,7 +146,7 @@ impl Change {
         event: EventType,
         make: impl FnOnce(&Entry) -> Result<Bytes, E>,
     ) -> Option<Result<Bytes, E>> {
-        let kept = |made: &Made| made.protobuf.as_ref()?[event as usize].clone();
+        let kept = |made: &EncodedEvents| made.protobuf.as_ref()?[event as usize].clone();
         if let Some(made) = kept(&self.made.lock()) {
             return Some(Ok(made));
         }
@@ -161,7 +161,7 @@ impl Change {
 
     /// Frees the encoded events and selector attributes, which most watchers no longer need.
     fn forget_frames(&self) {
-        *self.made.lock() = Made::default();
+        *self.made.lock() = EncodedEvents::default();
         for entry in [&self.old, &self.new].into_iter().flatten() {
             entry.forget_attrs();
         }

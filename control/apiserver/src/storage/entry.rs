@@ -28,8 +28,8 @@ pub struct Attrs {
 ///
 /// If that differs from the stored bytes, it can be computed on first use: every Event is in the
 /// caches of two API groups, and the second is rarely read.
-pub struct Shown {
-    made: OnceLock<Made>,
+pub struct ServedJson {
+    made: OnceLock<IndexedJson>,
     /// What is in the store, where that differs.
     stored: Option<Bytes>,
     /// The kind that computes the served form on first use; `None` if it exists already or needs a
@@ -38,16 +38,16 @@ pub struct Shown {
 }
 
 #[derive(Clone)]
-struct Made {
+struct IndexedJson {
     value: Bytes,
     /// The offset of the first field of `metadata`.
     splice_at: usize,
 }
 
-impl Shown {
+impl ServedJson {
     fn new(value: Bytes, stored: Option<Bytes>) -> Self {
-        Shown {
-            made: OnceLock::from(Made::new(value)),
+        ServedJson {
+            made: OnceLock::from(IndexedJson::new(value)),
             stored,
             kind: None,
         }
@@ -56,7 +56,7 @@ impl Shown {
     /// An object that needs a conversion webhook ([`super::ResourceCache::convert`]). Until
     /// converted, it reads as stored.
     fn foreign(stored: Bytes) -> Self {
-        Shown {
+        ServedJson {
             made: OnceLock::new(),
             stored: Some(stored),
             kind: None,
@@ -76,13 +76,13 @@ impl Shown {
             let stored = self.stored.clone().unwrap_or_default();
             let kind = self.kind.as_ref();
             let shown = kind.and_then(|kind| kind.rules.present(&stored));
-            Made::new(shown.unwrap_or(stored))
+            IndexedJson::new(shown.unwrap_or(stored))
         });
         (&made.value, made.splice_at)
     }
 
     fn again(&self) -> Self {
-        Shown {
+        ServedJson {
             made: self.made.clone(),
             stored: self.stored.clone(),
             kind: self.kind.clone(),
@@ -90,16 +90,16 @@ impl Shown {
     }
 }
 
-impl Made {
+impl IndexedJson {
     fn new(value: Bytes) -> Self {
-        Made {
+        IndexedJson {
             splice_at: metadata_start(&value).unwrap_or(0),
             value,
         }
     }
 }
 
-impl Deref for Shown {
+impl Deref for ServedJson {
     type Target = Bytes;
 
     fn deref(&self) -> &Bytes {
@@ -107,7 +107,7 @@ impl Deref for Shown {
     }
 }
 
-impl fmt::Debug for Shown {
+impl fmt::Debug for ServedJson {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&**self, f)
     }
@@ -122,7 +122,7 @@ pub struct Entry {
     /// Its `resourceVersion`; 0 for an object that was never written (dry run).
     pub revision: u64,
     /// What clients see.
-    pub value: Shown,
+    pub value: ServedJson,
     attrs: Mutex<Option<Arc<Attrs>>>,
     /// The decoded object, cached for frequent lookups.
     typed: OnceLock<Arc<dyn Any + Send + Sync>>,
@@ -132,11 +132,11 @@ impl Entry {
     /// An entry for the stored bytes of an object of `kind`.
     pub fn of(kind: &Kind, key: ObjectKey, revision: u64, stored: Bytes) -> Self {
         if kind.is_foreign(&stored) {
-            return Entry::with(key, revision, Shown::foreign(stored));
+            return Entry::with(key, revision, ServedJson::foreign(stored));
         }
         let value = match kind.rules.present(&stored) {
-            Some(value) => Shown::new(value, Some(stored)),
-            None => Shown::new(stored, None),
+            Some(value) => ServedJson::new(value, Some(stored)),
+            None => ServedJson::new(stored, None),
         };
         Entry::with(key, revision, value)
     }
@@ -146,7 +146,7 @@ impl Entry {
         if !kind.rules.presents_later() {
             return Entry::of(kind, key, revision, stored);
         }
-        let value = Shown {
+        let value = ServedJson {
             made: OnceLock::new(),
             stored: Some(stored),
             kind: Some(kind.clone()),
@@ -156,10 +156,10 @@ impl Entry {
 
     /// An entry for bytes that are served as they are stored.
     pub fn new(key: ObjectKey, revision: u64, value: Bytes) -> Self {
-        Entry::with(key, revision, Shown::new(value, None))
+        Entry::with(key, revision, ServedJson::new(value, None))
     }
 
-    fn with(key: ObjectKey, revision: u64, value: Shown) -> Self {
+    fn with(key: ObjectKey, revision: u64, value: ServedJson) -> Self {
         Entry {
             key,
             revision,
@@ -189,7 +189,7 @@ impl Entry {
     /// Stores the result of the conversion.
     pub fn convert(&self, shown: Bytes) {
         // Of two concurrent results, either is kept; they are equal.
-        let _ = self.value.made.set(Made::new(shown));
+        let _ = self.value.made.set(IndexedJson::new(shown));
         self.forget_attrs();
     }
 

@@ -87,7 +87,7 @@ pub struct Moved;
 
 /// An object that changes in the same write as another, and must still be as it was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Beside {
+pub struct CompanionWrite {
     /// Its key in the store.
     pub key: String,
     /// As of which revision it was read.
@@ -105,7 +105,7 @@ pub struct Claims {
     /// Keys to delete.
     pub given_up: Vec<String>,
     /// What else the write changes.
-    pub beside: Vec<Beside>,
+    pub companions: Vec<CompanionWrite>,
     /// The state on which admission was based.
     pub precondition: AdmissionPrecondition,
     /// Whether a store that has exceeded its quota rejects the write.
@@ -139,10 +139,10 @@ impl Claims {
         self
     }
 
-    /// The same, and `beside` in the same write.
+    /// The same, and `companions` in the same write.
     #[must_use]
-    pub fn with(mut self, beside: Vec<Beside>) -> Self {
-        self.beside = beside;
+    pub fn with(mut self, companions: Vec<CompanionWrite>) -> Self {
+        self.companions = companions;
         self
     }
 }
@@ -336,9 +336,9 @@ impl Storage {
             success.push(Op::put(claim.clone(), value.clone()));
         }
         success.extend(claims.given_up.iter().cloned().map(removal));
-        for beside in &claims.beside {
-            compare.push(unchanged(&beside.key, beside.revision));
-            success.push(Op::put(beside.key.clone(), beside.value.clone()));
+        for companion in &claims.companions {
+            compare.push(unchanged(&companion.key, companion.revision));
+            success.push(Op::put(companion.key.clone(), companion.value.clone()));
         }
         if let Some(seen) = claims.precondition.seen {
             compare.push(Compare::mod_revision(

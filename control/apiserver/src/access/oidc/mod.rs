@@ -40,7 +40,7 @@ const VERIFIED_MAX: usize = 4_096;
 pub struct Oidc {
     verifier: Verifier,
     client: reqwest::Client,
-    known: ArcSwap<Known>,
+    known: ArcSwap<FetchedKeys>,
     wanted: Notify,
     fetched: Notify,
     waiting: Semaphore,
@@ -48,7 +48,7 @@ pub struct Oidc {
 
 /// The keys of one fetch, and the tokens that they verified.
 #[derive(Default)]
-struct Known {
+struct FetchedKeys {
     keys: Keys,
     verified: Mutex<Verified>,
 }
@@ -120,9 +120,9 @@ impl Oidc {
         loop {
             let error = match self.fetch_keys().await {
                 Ok(keys) => {
-                    self.known.store(Arc::new(Known {
+                    self.known.store(Arc::new(FetchedKeys {
                         keys,
-                        ..Known::default()
+                        ..FetchedKeys::default()
                     }));
                     None
                 }

@@ -35,7 +35,7 @@ pub struct Mutations {
 }
 
 /// An object before and after a mutation.
-struct Made {
+struct MutatedObject {
     live: Value,
     patched: Value,
     /// The version of the kind that both are in, if that is not the request's.
@@ -138,7 +138,7 @@ impl Mutations {
                 // Match conditions are evaluated only before the first mutation.
                 let asked = index == 0;
                 let made = self.patched(ask, object, policy, params, (change, asked));
-                let Some(Made {
+                let Some(MutatedObject {
                     live,
                     patched,
                     version,
@@ -165,7 +165,7 @@ impl Mutations {
         policy: &Policy,
         params: &Value,
         (change, asked): (&Change, bool),
-    ) -> std::result::Result<Option<Made>, String> {
+    ) -> std::result::Result<Option<MutatedObject>, String> {
         let ask = ask.of(&**object);
         let scene = Scene::new(&ask, &self.namespaces, &self.table);
         let view = scene.seen_by(policy.spec.match_constraints.as_ref()).await;
@@ -197,7 +197,7 @@ impl Mutations {
                 laid_over(kind, &live, made)?
             }
         };
-        Ok(Some(Made {
+        Ok(Some(MutatedObject {
             live,
             patched,
             version,

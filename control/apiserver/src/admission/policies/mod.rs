@@ -14,7 +14,7 @@ use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBindin
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::StatusCause;
 use serde_json::Value;
 
-use super::attributes::{AdmissionAttributes, Facts as Known, Scene};
+use super::attributes::{AdmissionAttributes, RequestVariables, Scene};
 use super::bound::Index;
 use super::cel_authorizer::CelAuthorizer;
 use super::matching::{Subject, are_met, failure, matches};
@@ -122,7 +122,7 @@ impl Policies {
         policy: &Policy,
         binding: &ValidatingAdmissionPolicyBinding,
         namespace: Option<&str>,
-        (known, asker): (&Known, &Arc<CelAuthorizer>),
+        (known, asker): (&RequestVariables, &Arc<CelAuthorizer>),
         findings: &mut Findings,
     ) -> Vec<Denial> {
         let kind = policy.spec.param_kind.as_ref();
@@ -147,7 +147,7 @@ impl Policies {
 fn denials_with(
     policy: &Policy,
     params: &Value,
-    (known, asker): (&Known, &Arc<CelAuthorizer>),
+    (known, asker): (&RequestVariables, &Arc<CelAuthorizer>),
     findings: &mut Findings,
 ) -> Vec<Denial> {
     let compiled = &policy.compiled;

@@ -39,7 +39,7 @@ const OF_A_CLASS: &str = ".storageclass.storage.k8s.io/";
 
 /// An object as quotas see it.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Nodes {
+pub(super) struct ObjectUsage {
     /// Its resource usage.
     pub(super) usage: Amounts,
     /// Its scopes by name, each with its class if it has one. `None` for kinds without scopes, to
@@ -80,10 +80,10 @@ pub(super) fn plain(names: &Names) -> Amounts {
 }
 
 /// An object's usage and scopes.
-pub(super) fn measure(names: &Names, object: &dyn AnyObject) -> Nodes {
-    let mut measured = Nodes {
+pub(super) fn measure(names: &Names, object: &dyn AnyObject) -> ObjectUsage {
+    let mut measured = ObjectUsage {
         usage: plain(names),
-        ..Nodes::default()
+        ..ObjectUsage::default()
     };
     let any = object.as_any();
     if let Some(pod) = any.downcast_ref::<Pod>() {
@@ -96,7 +96,7 @@ pub(super) fn measure(names: &Names, object: &dyn AnyObject) -> Nodes {
     measured
 }
 
-fn measure_pod(object: &Pod, measured: &mut Nodes) {
+fn measure_pod(object: &Pod, measured: &mut ObjectUsage) {
     let default = PodSpec::default();
     let spec = object.spec.as_ref().unwrap_or(&default);
     measured.scopes = Some(scopes_of_pod(spec));
@@ -228,7 +228,7 @@ fn measure_service(service: &Service, usage: &mut Amounts) {
     }
 }
 
-fn measure_claim(claim: &PersistentVolumeClaim, measured: &mut Nodes) {
+fn measure_claim(claim: &PersistentVolumeClaim, measured: &mut ObjectUsage) {
     let class = volumes::class_of(claim);
     let usage = &mut measured.usage;
     if let Some(class) = class {
@@ -252,7 +252,7 @@ fn measure_claim(claim: &PersistentVolumeClaim, measured: &mut Nodes) {
     );
 }
 
-impl Nodes {
+impl ObjectUsage {
     /// Whether a quota with this spec applies to the object.
     pub(super) fn is_within(&self, spec: &ResourceQuotaSpec) -> bool {
         let plain = spec
@@ -318,13 +318,13 @@ mod tests {
     use super::super::super::testing::row;
     use super::*;
 
-    fn measured<T: Object>(plural: &str, value: &Value) -> Nodes {
+    fn measured<T: Object>(plural: &str, value: &Value) -> ObjectUsage {
         let row = row("", plural);
         let object: T = serde_json::from_value(value.clone()).unwrap();
         measure(&row.resource().kind.names, &object)
     }
 
-    fn shown(measured: &Nodes) -> String {
+    fn shown(measured: &ObjectUsage) -> String {
         let usage = measured.usage.iter();
         usage
             .map(|(n, q)| format!("{n}={q}"))

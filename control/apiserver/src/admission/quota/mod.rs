@@ -29,8 +29,8 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use super::plugin::{Lookup, Request};
 use crate::resources::table::Table;
-use crate::storage::{Beside, Entry, Limits, ResourceCache, Storage, prefix};
-use measure::{Nodes, count_name, is_plain, measure, plain};
+use crate::storage::{CompanionWrite, Entry, Limits, ResourceCache, Storage, prefix};
+use measure::{ObjectUsage, count_name, is_plain, measure, plain};
 use plan::{Step, charge, masked};
 
 /// The number of lock stripes that serialize writes per namespace. Namespaces that share a stripe
@@ -54,7 +54,7 @@ pub struct Quotas {
 #[derive(Default)]
 pub struct Charged<'a> {
     /// The quotas as they are after the write.
-    pub beside: Vec<Beside>,
+    pub companions: Vec<CompanionWrite>,
     _turn: Option<MutexGuard<'a, ()>>,
 }
 
@@ -105,7 +105,7 @@ impl Quotas {
         // Catch up with the writes of the previous lock holder.
         self.storage.fresh().await?;
         let quotas = self.quotas.within(namespace);
-        let beside = touched(&quotas)?
+        let companions = touched(&quotas)?
             .into_iter()
             .map(|(place, used)| {
                 let (entry, quota) = &quotas[place];
@@ -113,7 +113,7 @@ impl Quotas {
             })
             .collect::<Result<_>>()?;
         Ok(Charged {
-            beside,
+            companions,
             _turn: Some(turn),
         })
     }
@@ -135,12 +135,12 @@ impl Quotas {
         entry: &Entry,
         mut quota: ResourceQuota,
         used: BTreeMap<String, ApiQuantity>,
-    ) -> Result<Beside> {
+    ) -> Result<CompanionWrite> {
         quota.status.get_or_insert_default().used = Some(used);
         // Keep `managedFields` unchanged: no field manager has applied the usage.
         let lean = euston_json::to_vec(&quota).map_err(ApiError::internal)?;
         let value = join(lean, entry.parts().owners);
-        Ok(Beside {
+        Ok(CompanionWrite {
             key: format!(
                 "{}{}",
                 prefix(self.quotas.cache().kind()),
@@ -197,7 +197,7 @@ impl Quotas {
                 let bounds = |name: &String| hard.contains_key(name);
                 let taken = if is_plain(names) {
                     let one = plain(names);
-                    if one.keys().any(bounds) && Nodes::default().is_within(spec) {
+                    if one.keys().any(bounds) && ObjectUsage::default().is_within(spec) {
                         let itself = is_new && Arc::ptr_eq(cache, self.quotas.cache());
                         let count = cache.within(namespace).len() + usize::from(itself);
                         std::iter::repeat_n(one, count).collect()

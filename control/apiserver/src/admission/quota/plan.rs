@@ -7,12 +7,12 @@ use euston_kinds::common::pod_totals::{Amounts, parsed};
 use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 
-use super::measure::Nodes;
+use super::measure::ObjectUsage;
 
 /// An object before and after a write. `old` is `None` on creation, and `new` on deletion.
 pub(super) struct Step {
-    pub(super) old: Option<Nodes>,
-    pub(super) new: Option<Nodes>,
+    pub(super) old: Option<ObjectUsage>,
+    pub(super) new: Option<ObjectUsage>,
     /// False for a write that only reports existing state, which must not be rejected.
     pub(super) may_be_refused: bool,
 }
@@ -21,7 +21,7 @@ pub(super) struct Step {
 fn difference(step: &Step, quota: &ResourceQuota) -> Amounts {
     let default = Default::default();
     let spec = quota.spec.as_ref().unwrap_or(&default);
-    let counted = |measured: &Option<Nodes>| match measured {
+    let counted = |measured: &Option<ObjectUsage>| match measured {
         Some(measured) if measured.is_within(spec) => measured.usage.clone(),
         _ => Amounts::new(),
     };
@@ -138,7 +138,7 @@ mod tests {
     use k8s_openapi::api::core::v1::Pod;
     use serde_json::{Value, json};
 
-    fn pod(value: &Value) -> Nodes {
+    fn pod(value: &Value) -> ObjectUsage {
         let row = row("", "pods");
         let pod: Pod = serde_json::from_value(value.clone()).unwrap();
         measure(&row.resource().kind.names, &pod)

@@ -21,7 +21,7 @@ use crate::outbound::webhook::Caller;
 use crate::resources::table::Table;
 use crate::storage::{Derived, ResourceCache};
 use index::{Hook, Index};
-use review::{Answer, Review};
+use review::{AdmissionResponse, Review};
 
 /// An empty JSON patch.
 const NO_CHANGE: &[u8] = b"[]";
@@ -155,7 +155,11 @@ impl Webhooks {
         Ok(questions)
     }
 
-    async fn post(&self, hook: &Hook, review: &Review) -> std::result::Result<Answer, String> {
+    async fn post(
+        &self,
+        hook: &Hook,
+        review: &Review,
+    ) -> std::result::Result<AdmissionResponse, String> {
         let (callee, question) = (&hook.callee, review.json.clone());
         let answer = self.caller.post(callee, hook.timeout, question).await;
         let answer = answer.map_err(|why| format!("failed to call webhook: {why}"))?;
@@ -229,9 +233,9 @@ async fn concerns<'s>(
 /// Handles a webhook's response or failure. `None` means that the failure is ignored.
 fn heed(
     hook: &Hook,
-    answer: std::result::Result<Answer, String>,
+    answer: std::result::Result<AdmissionResponse, String>,
     warnings: &mut Vec<String>,
-) -> Result<Option<Answer>> {
+) -> Result<Option<AdmissionResponse>> {
     match answer {
         Ok(mut answer) => {
             warnings.append(&mut answer.warnings);

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::admission::attributes::Facts;
+use crate::admission::attributes::RequestVariables;
 
 const GROUP: &str = "admission.k8s.io";
 const KIND: &str = "AdmissionReview";
@@ -45,7 +45,7 @@ struct Request<'a> {
 
 /// A webhook's response.
 #[derive(Debug, PartialEq)]
-pub struct Answer {
+pub struct AdmissionResponse {
     /// Whether the request is allowed.
     pub allowed: bool,
     /// The reason for a denial.
@@ -88,7 +88,7 @@ impl Review {
     ///
     /// # Errors
     /// 500 if JSON encoding fails, which does not happen in practice.
-    pub fn new(known: &Facts, version: &'static str) -> Result<Self> {
+    pub fn new(known: &RequestVariables, version: &'static str) -> Result<Self> {
         let uid = Uuid::new_v4().to_string();
         let question = Question {
             api_version: format!("{GROUP}/{version}"),
@@ -112,7 +112,11 @@ impl Review {
     ///
     /// # Errors
     /// Why the response is invalid.
-    pub fn read(&self, answer: &[u8], may_change: bool) -> std::result::Result<Answer, String> {
+    pub fn read(
+        &self,
+        answer: &[u8],
+        may_change: bool,
+    ) -> std::result::Result<AdmissionResponse, String> {
         let sent: Sent = serde_json::from_slice(answer).map_err(|error| error.to_string())?;
         let response = sent.response.ok_or("webhook response was absent")?;
         // A v1beta1 response may omit its type and UID.
@@ -145,7 +149,7 @@ impl Review {
             (_, Some(other)) => return Err(format!("unsupported patch type {other:?}")),
         }
         let patch = patch.map(|patch| STANDARD.decode(patch)).transpose();
-        Ok(Answer {
+        Ok(AdmissionResponse {
             allowed: response.allowed,
             status: response.status,
             patch: patch.map_err(|error| format!("response.patch is not base64: {error}"))?,
@@ -162,7 +166,7 @@ mod tests {
     use super::*;
 
     fn review(version: &'static str) -> Review {
-        let known = Facts::from([
+        let known = RequestVariables::from([
             ("object", json!({"kind": "Pod"})),
             ("oldObject", Value::Null),
             ("request", json!({"operation": "CREATE"})),

@@ -37,7 +37,7 @@ struct Request<'a> {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer {
+struct ReviewResponse {
     #[serde(default)]
     api_version: String,
     #[serde(default)]
@@ -98,7 +98,8 @@ pub fn question(version: &str, uid: &str, into: &str, objects: &[Object]) -> Res
 /// # Errors
 /// Why the response is invalid, or the failure that the webhook reports.
 pub fn read(version: &str, uid: &str, answer: &[u8]) -> Result<Vec<Object>, String> {
-    let answer: Answer = serde_json::from_slice(answer).map_err(|error| error.to_string())?;
+    let answer: ReviewResponse =
+        serde_json::from_slice(answer).map_err(|error| error.to_string())?;
     let (expected, got) = (format!("{GROUP}/{version}"), &answer.api_version);
     if (got, answer.kind.as_str()) != (&expected, KIND) {
         let kind = &answer.kind;

@@ -64,7 +64,7 @@ impl<'a> Id<'a> {
 
 /// The target of a proxied request.
 #[derive(Debug, PartialEq, Eq)]
-struct Place {
+struct ProxyTarget {
     node: String,
     /// The path prefix on the node's agent that maps to the target's root.
     root: String,
@@ -115,7 +115,7 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
             id.name, id.port
         )));
     }
-    let place = match call.to {
+    let destination = match call.to {
         ProxyTo::Node => {
             let agent = Agent::of(registry.table(), client, id.name)?;
             let port = agent.address().port();
@@ -132,14 +132,14 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
                     "WebSockets are not proxied to nodes; use the pod's own exec, attach or portforward",
                 ));
             }
-            Place {
+            ProxyTarget {
                 node: id.name.to_owned(),
                 root: String::new(),
             }
         }
         ProxyTo::Pod => {
             let pod = Pod::from_json(&entry.value).map_err(ApiError::internal)?;
-            pod_place(&pod, namespace, &id)?
+            pod_target(&pod, namespace, &id)?
         }
         ProxyTo::Service => {
             let service = Service::from_json(&entry.value).map_err(ApiError::internal)?;
@@ -160,9 +160,9 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
                 })?
         }
     };
-    let agent = Agent::of(registry.table(), client, &place.node)?;
+    let agent = Agent::of(registry.table(), client, &destination.node)?;
     let what = format!("{} of {}", parts.method, parts.uri.path());
-    let request = inward(&place.root, target, parts, call.body)?;
+    let request = inward(&destination.root, target, parts, call.body)?;
     let answer = if upgrades {
         pipe.check()?;
         agent.upgrade(request, &what).await?
@@ -192,14 +192,14 @@ fn prefix<'a>(parts: &'a Parts, target: &ResourcePath) -> &'a str {
     path.strip_suffix(target.rest.as_str()).unwrap_or(path)
 }
 
-fn pod_root(node: &str, namespace: &str, pod: &str, port: u16) -> Place {
-    Place {
+fn pod_root(node: &str, namespace: &str, pod: &str, port: u16) -> ProxyTarget {
+    ProxyTarget {
         node: node.to_owned(),
         root: format!("/proxy/{namespace}/{pod}/{port}"),
     }
 }
 
-fn pod_place(pod: &Pod, namespace: &str, id: &Id<'_>) -> Result<Place> {
+fn pod_target(pod: &Pod, namespace: &str, id: &Id<'_>) -> Result<ProxyTarget> {
     let mut ports = pod
         .spec
         .iter()

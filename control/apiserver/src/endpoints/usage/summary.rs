@@ -13,7 +13,7 @@ use serde::Deserialize;
 /// A node's response.
 pub struct Summary {
     /// The usage of the whole node.
-    pub node: Nodes,
+    pub node: Measurement,
     /// The containers of each pod that runs, by namespace and name.
     pub pods: HashMap<(String, String), Pod>,
 }
@@ -21,13 +21,13 @@ pub struct Summary {
 /// The containers of one pod.
 pub struct Pod {
     /// The measurement's time and window.
-    pub measured: Nodes,
+    pub measured: Measurement,
     /// The usage of each container.
     pub containers: Vec<ContainerMetrics>,
 }
 
 /// A usage measurement.
-pub struct Nodes {
+pub struct Measurement {
     /// The end of the measurement window.
     pub at: Timestamp,
     /// The length of the window, in Go's duration syntax.
@@ -104,9 +104,9 @@ impl Stats {
         ])
     }
 
-    fn measured(self) -> Nodes {
+    fn measured(self) -> Measurement {
         let window = Duration::from_nanos(self.cpu.window_nano_seconds);
-        Nodes {
+        Measurement {
             at: self.cpu.time,
             window: format!("{:.3}s", window.as_secs_f64()),
             usage: self.usage(),

@@ -147,7 +147,7 @@ fn value(kind: &Kind, entry: &Entry) -> Option<String> {
     found.map(|(_, value)| value.clone())
 }
 
-enum Place {
+enum ChangeSource {
     /// Reads every change.
     Ring(WatchCursor, watch::Receiver<u64>),
     /// Reads only the positions in its mailbox. A follower with a topic switches to this once it
@@ -159,7 +159,7 @@ enum Place {
 pub struct Follower {
     cache: Arc<ResourceCache>,
     topic: Option<Topic>,
-    place: Place,
+    source: ChangeSource,
 }
 
 impl Follower {
@@ -169,7 +169,7 @@ impl Follower {
         Follower {
             cache,
             topic,
-            place: Place::Ring(cursor, changed),
+            source: ChangeSource::Ring(cursor, changed),
         }
     }
 
@@ -182,9 +182,9 @@ impl Follower {
         limit: usize,
         bytes_max: usize,
     ) -> Result<(Vec<Arc<Change>>, u64), WatchGap> {
-        let (cursor, changed) = match &mut self.place {
-            Place::Mailbox(mailbox) => return self.cache.collect(mailbox, limit, bytes_max),
-            Place::Ring(cursor, changed) => (cursor, changed),
+        let (cursor, changed) = match &mut self.source {
+            ChangeSource::Mailbox(mailbox) => return self.cache.collect(mailbox, limit, bytes_max),
+            ChangeSource::Ring(cursor, changed) => (cursor, changed),
         };
         // Before reading, so that a concurrent change wakes the follower again.
         changed.mark_unchanged();
@@ -193,7 +193,7 @@ impl Follower {
             && let Some(topic) = &self.topic
             && let Some(mailbox) = self.cache.open_mailbox(topic, cursor)
         {
-            self.place = Place::Mailbox(mailbox);
+            self.source = ChangeSource::Mailbox(mailbox);
         }
         Ok(found)
     }
@@ -201,26 +201,26 @@ impl Follower {
     /// Up to which revision there is nothing left to take; `None` if there is something.
     pub fn seen(&self) -> Option<u64> {
         let state = self.cache.state.read();
-        let all = match &self.place {
-            Place::Ring(cursor, _) => cursor.next == state.next(),
-            Place::Mailbox(mailbox) => mailbox.places.lock().is_empty(),
+        let all = match &self.source {
+            ChangeSource::Ring(cursor, _) => cursor.next == state.next(),
+            ChangeSource::Mailbox(mailbox) => mailbox.places.lock().is_empty(),
         };
         all.then(|| self.cache.revision())
     }
 
     /// Returns when there may be more to take, or nothing will ever change again.
     pub async fn changed(&mut self) {
-        match &mut self.place {
+        match &mut self.source {
             // Cannot fail: the cache owns the sender, and the follower holds the cache.
-            Place::Ring(_, changed) => drop(changed.changed().await),
-            Place::Mailbox(mailbox) => mailbox.news.notified().await,
+            ChangeSource::Ring(_, changed) => drop(changed.changed().await),
+            ChangeSource::Mailbox(mailbox) => mailbox.news.notified().await,
         }
     }
 }
 
 impl Drop for Follower {
     fn drop(&mut self) {
-        if let (Place::Mailbox(mailbox), Some(topic)) = (&self.place, &self.topic) {
+        if let (ChangeSource::Mailbox(mailbox), Some(topic)) = (&self.source, &self.topic) {
             let mut state = self.cache.state.write();
             state.mailboxes.remove(topic, mailbox);
         }
@@ -314,7 +314,7 @@ mod tests {
             let (.., cursor) = self.cache.snapshot_and_cursor();
             let mut follower = Follower::new(self.cache.clone(), cursor, Some(topic));
             assert_eq!(names(&mut follower), (vec![], self.revision));
-            assert!(matches!(follower.place, Place::Mailbox(_)));
+            assert!(matches!(follower.source, ChangeSource::Mailbox(_)));
             follower
         }
     }

@@ -32,7 +32,7 @@ fn a_pods_port_is_the_one_named_or_its_first() {
     };
     let check = |node: &str, ports: Value, id: &str, expect: std::result::Result<&str, &str>| {
         let pod = with_ports(node, ports);
-        match (pod_place(&pod, "shop", &Id::parse(id).unwrap()), expect) {
+        match (pod_target(&pod, "shop", &Id::parse(id).unwrap()), expect) {
             (Ok(place), Ok(root)) => assert_eq!((place.node, &*place.root), (node.into(), root)),
             (Err(error), Err(expect)) => {
                 assert_eq!(error.code, 400);

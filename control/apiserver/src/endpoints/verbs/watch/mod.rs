@@ -90,14 +90,14 @@ pub async fn respond(
         Some(from) if is_behind => {
             let current = registry.storage().revision();
             let message = format!("Too large resource version: {from}, current: {current}");
-            queue.push_back(Event::Made(show.error(&ApiError::expired(message))));
+            queue.push_back(Event::Encoded(show.error(&ApiError::expired(message))));
             (None, from)
         }
         Some(from) if from > 0 && !options.state_first => match resource.cache.cursor_after(from) {
             Ok(cursor) => (Some(cursor), from),
             Err(gap) => {
                 let message = format!("too old resource version: {from} ({})", gap.forgotten);
-                queue.push_back(Event::Made(show.error(&ApiError::expired(message))));
+                queue.push_back(Event::Encoded(show.error(&ApiError::expired(message))));
                 (None, from)
             }
         },
@@ -168,7 +168,7 @@ struct Initial {
 enum Event {
     Object(Arc<Entry>),
     Change(EventType, Arc<Change>),
-    Made(Bytes),
+    Encoded(Bytes),
 }
 
 struct Stream {
@@ -264,7 +264,7 @@ impl Stream {
                 let (seen, gone) = (self.seen, gap.forgotten);
                 let error = ApiError::expired(format!("too old resource version: {seen} ({gone})"));
                 let event = self.fail(&error);
-                self.queue.push_back(Event::Made(event));
+                self.queue.push_back(Event::Encoded(event));
                 Some(true)
             }
             Ok((changes, seen)) => {
@@ -274,7 +274,7 @@ impl Stream {
                     && let Err(error) = convert(&self.cache, &changes).await
                 {
                     let event = self.fail(&error);
-                    self.queue.push_back(Event::Made(event));
+                    self.queue.push_back(Event::Encoded(event));
                     return Some(true);
                 }
                 for change in changes {
@@ -308,7 +308,7 @@ impl Stream {
 
     fn make(&mut self, event: Event) -> Bytes {
         let made = match event {
-            Event::Made(bytes) => Ok(bytes),
+            Event::Encoded(bytes) => Ok(bytes),
             Event::Object(entry) => self.show.object(&self.kind, EventType::Added, &entry),
             Event::Change(event, change) => self.show.change(&self.kind, event, &change),
         };
