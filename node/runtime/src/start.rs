@@ -6,7 +6,7 @@ use crate::backends::Backends;
 use crate::capabilities::Confinement;
 use crate::config::{ContainerConfig, Process, Resources, Role};
 use crate::error::StartError;
-use crate::host::keyvalue;
+use crate::host::bucket_client::Calls;
 use crate::host::outbound::Outbound;
 use crate::host::resources::PodResources;
 use crate::host::trust::Trust;
@@ -34,7 +34,7 @@ const QUEUED_MIN: usize = 100;
 pub struct ContainerRuntime {
     sandboxes: Runtime,
     net: Arc<PodNet>,
-    key_value: Arc<keyvalue::Calls>,
+    key_value: Arc<Calls>,
 }
 
 impl ContainerRuntime {
@@ -43,7 +43,7 @@ impl ContainerRuntime {
         Self {
             sandboxes,
             net,
-            key_value: keyvalue::Calls::new(client),
+            key_value: Calls::new(client),
         }
     }
 

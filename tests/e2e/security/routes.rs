@@ -125,6 +125,8 @@ const NODE: &[(&str, &str, Open)] = &[
 const MORE: &[(&str, &str, Open)] = &[
     ("DELETE", "/euston/v1/alarms", Administrator),
     ("PUT", "/euston/v1/code/HEX/HEX", Administrator),
+    // Each call in the body is authorized separately.
+    ("POST", "/euston/v1/keyvalue", Node),
     ("PUT", "/euston/v1/retired/1", Administrator),
     ("GET", "/v2/hello/tags/list", Node),
     ("GET", "/v2/hello/_euston/images", Node),

@@ -10,7 +10,6 @@ use axum::response::Response;
 use euston_access::{RequestAttributes, User};
 use euston_model::error::{ApiError, Result};
 use euston_model::review::Reviewer;
-use http::Request;
 use http::request::Parts;
 
 use super::codec::response_format::ResponseFormat;
@@ -33,8 +32,7 @@ pub(super) struct Requester<'a> {
 }
 
 impl Api {
-    pub(super) async fn answer(&self, request: Request<Body>) -> Response {
-        let (parts, body) = request.into_parts();
+    pub(super) async fn answer(&self, parts: Parts, body: Body) -> Response {
         let format = ResponseFormat::of(&parts.method, &parts.uri, &parts.headers);
         let info = RequestInfo::of(&parts);
         let (user, record) = self.identify(&parts, &info).await;

@@ -5,6 +5,7 @@
 //! serve, call    authorization, concurrency limits and dispatch of resource requests
 //! verbs          list, watch, create, update, patch, apply, delete
 //! subresources   scale, binding, eviction, log, exec, proxy, token, bucket data
+//! bucket_batch   a node's batches of bucket calls
 //! codec          content negotiation, request bodies and response formats
 //! discovery      discovery and OpenAPI documents
 //! ```
@@ -13,6 +14,7 @@
 
 mod aggregated;
 mod audited;
+mod bucket_batch;
 mod call;
 mod codec;
 mod discovery;
@@ -84,7 +86,7 @@ pub struct Api {
     writes: InFlight,
     streams: Arc<Semaphore>,
     budget: Budget,
-    bucket_calls: keyvalue::Calls,
+    bucket_slots: keyvalue::Slots,
     shutdown: CancellationToken,
     started: SystemTime,
     pub(crate) metric_sources: MetricSources,
@@ -132,7 +134,7 @@ impl Api {
             writes: InFlight::new(limits.writes_max),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             budget: Budget::new(),
-            bucket_calls: keyvalue::Calls::default(),
+            bucket_slots: keyvalue::Slots::default(),
             shutdown,
             started: SystemTime::now(),
             metric_sources: MetricSources::default(),
@@ -151,7 +153,14 @@ impl Api {
         let api = self;
         images.fallback_service(tower::service_fn(move |request: Request<Body>| {
             let api = api.clone();
-            async move { Ok::<_, std::convert::Infallible>(api.answer(request).await) }
+            async move {
+                let (parts, body) = request.into_parts();
+                let response = match api.batch_sender(&parts).await {
+                    Some(node) => api.serve_batch(&node, &parts, body).await,
+                    None => api.answer(parts, body).await,
+                };
+                Ok::<_, std::convert::Infallible>(response)
+            }
         }))
     }
 

@@ -150,9 +150,9 @@ impl Api {
                 return Err(not_allowed(resource.kind, target, method));
             }
             let key = self.key(resource, target)?;
-            let (calls, asked) = (&self.bucket_calls, (method, query));
+            let (slots, asked) = (&self.bucket_slots, (method, query));
             let (body, _charge) = self.budget.charge(body);
-            let work = keyvalue::answer(&self.registry, calls, resource, &key, asked, body);
+            let work = keyvalue::answer(&self.registry, slots, resource, &key, asked, body);
             return Box::pin(work).await;
         }
         let streams = watching || sub == Some(Subresource::Log);

@@ -34,7 +34,7 @@ use encryption::Encryption;
 pub use entry::Entry;
 pub use image_usage::Location;
 pub use images::ImageCatalog;
-pub use keyvalue::{KeyValue, Limits};
+pub use keyvalue::{KeyValue, Limits, PendingWrite, Reader};
 pub use presence::ServerChanges;
 
 use euston_model::error::{ApiError, Result};

@@ -41,6 +41,13 @@ pub const PAGE_KEYS_MAX: usize = 1_000;
 /// The media type of [`Call`] and [`Answer`].
 pub const MEDIA_TYPE: &str = "application/vnd.euston.keyvalue";
 
+/// The path to which a node posts a [`Batch`]. A server without this route responds with 403 or 404.
+pub const BATCH_PATH: &str = "/euston/v1/keyvalue";
+/// The media type of [`Batch`] and [`BatchResponse`].
+pub const BATCH_MEDIA_TYPE: &str = "application/vnd.euston.keyvalue.batch";
+/// The maximum number of calls in a [`Batch`].
+pub const BATCH_CALLS_MAX: usize = 64;
+
 /// Another name for [`DEFAULT_BUCKET`], which wasmCloud's samples open.
 pub const DEFAULT_BUCKET_ALIAS: &str = "in_memory";
 
@@ -196,6 +203,72 @@ pub struct Found {
     /// The value.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
+}
+
+/// Concurrent calls of one node. Each is authorized and executed independently, in no particular order.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Batch {
+    /// At most [`BATCH_CALLS_MAX`] calls.
+    #[prost(message, repeated, tag = "1")]
+    pub calls: Vec<BatchCall>,
+}
+
+/// A call with its bucket.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct BatchCall {
+    /// The bucket's namespace.
+    #[prost(string, tag = "1")]
+    pub namespace: String,
+    /// The bucket's name.
+    #[prost(string, tag = "2")]
+    pub bucket: String,
+    /// An encoded [`Call`].
+    #[prost(bytes = "bytes", tag = "3")]
+    pub call: Bytes,
+}
+
+/// The response to a [`Batch`]. Its HTTP status is 503 if a call failed with 503, so that the node
+/// switches to another server, and 200 otherwise. A batch that is rejected as a whole gets a
+/// `Status` instead.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct BatchResponse {
+    /// One entry per call, in request order.
+    #[prost(message, repeated, tag = "1")]
+    pub results: Vec<CallResult>,
+}
+
+/// The result of a [`BatchCall`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct CallResult {
+    /// The outcome. A node that does not know it decodes `None`.
+    #[prost(oneof = "CallOutcome", tags = "1, 2, 3")]
+    pub outcome: Option<CallOutcome>,
+}
+
+/// How a [`BatchCall`] ended.
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub enum CallOutcome {
+    /// It succeeded.
+    #[prost(message, tag = "1")]
+    Answer(Answer),
+    /// It failed.
+    #[prost(message, tag = "2")]
+    Failure(CallFailure),
+    /// It changed nothing, and its answer did not fit into the response. The node sends it again in
+    /// a request of its own.
+    #[prost(message, tag = "3")]
+    Omitted(()),
+}
+
+/// The error that the call would have got in a request of its own.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct CallFailure {
+    /// The HTTP status code.
+    #[prost(uint32, tag = "1")]
+    pub code: u32,
+    /// The message of the `Status`.
+    #[prost(string, tag = "2")]
+    pub message: String,
 }
 
 impl Verb {

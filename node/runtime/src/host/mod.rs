@@ -5,9 +5,10 @@
 //! | [`resources`] | What the components and triggers of one container share |
 //! | [`outbound`], [`trust`] | Outgoing HTTP requests, and private CAs |
 //! | [`sockets`] | `wasi:sockets` |
-//! | [`keyvalue`] | `wasi:keyvalue` |
+//! | [`keyvalue`], [`bucket_client`] | `wasi:keyvalue`, and its requests to the API server |
 //! | [`trace`] | Spans for store calls |
 
+pub(crate) mod bucket_client;
 pub(crate) mod keyvalue;
 pub(crate) mod outbound;
 pub(crate) mod resources;

@@ -1,7 +1,8 @@
 //! What the components and triggers of one container share: its network identity, directories and connections.
 
 use crate::error::ConfigResult;
-use crate::host::keyvalue::{self, Calls};
+use crate::host::bucket_client::Calls;
+use crate::host::keyvalue;
 use crate::host::outbound::Outbound;
 use euston_interfaces::policy::Capabilities;
 use euston_interfaces::{Provider, uses};

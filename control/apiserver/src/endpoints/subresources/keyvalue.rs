@@ -1,7 +1,7 @@
 //! `buckets/NAME/data`, which reads and writes a bucket's contents, and the deletion of buckets.
 //!
-//! Nodes POST a protobuf [`Call`] for their pods' guests. Users can send GET, PUT and DELETE with
-//! the key as a parameter, for example with `kubectl get --raw`:
+//! Nodes POST a protobuf [`Call`] here if it cannot travel in a batch (`bucket_batch`). Users can
+//! send GET, PUT and DELETE with the key as a parameter, for example with `kubectl get --raw`:
 //!
 //! ```text
 //! GET    .../buckets/NAME/data?key=K             the value as it is
@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
+use bytes::Bytes;
 use euston_api::keyvalue::{
     Answer, BUCKETS, Call, Delete, GROUP, Get, List, MEDIA_TYPE, Pair, Set, Verb,
 };
@@ -23,7 +24,7 @@ use http::{HeaderMap, StatusCode};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Status, StatusDetails};
 use prost::Message;
 use serde_json::json;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::endpoints::codec::{body, respond};
 use crate::endpoints::request::Query;
@@ -31,23 +32,45 @@ use crate::endpoints::verbs::selection::Selection;
 use crate::endpoints::verbs::write;
 use crate::registry::Registry;
 use crate::resources::{Resource, name_of, namespace_of};
-use crate::storage::{Entry, ObjectKey};
+use crate::storage::{Entry, ObjectKey, PendingWrite, Reader};
 
-/// Maximum concurrent calls, each with up to 2 MiB in either direction. The limit is separate from
-/// that of other requests, so that busy guests cannot starve the API. Further calls wait.
-const CALLS_MAX: usize = 1_000;
-/// How long a call waits for a slot before it gets 429.
+/// Maximum concurrent requests, each with about 2 MiB at most in either direction. The limit is
+/// separate from that of other requests, so that busy guests cannot starve the API. Further ones wait.
+const REQUESTS_MAX: usize = 1_000;
+/// How long a request waits for a slot before it gets 429.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// The timeout of a whole call. It is longer than the store's own timeout.
-const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The slots for concurrent calls.
-pub struct Calls(Semaphore);
+/// The slots for concurrent requests.
+pub struct Slots(Semaphore);
 
-impl Default for Calls {
+impl Default for Slots {
     fn default() -> Self {
-        Calls(Semaphore::new(CALLS_MAX))
+        Slots(Semaphore::new(REQUESTS_MAX))
     }
+}
+
+impl Slots {
+    /// Waits for a slot.
+    ///
+    /// # Errors
+    /// 429 if none becomes free in time.
+    pub async fn acquire(&self) -> Result<SemaphorePermit<'_>> {
+        let slot = tokio::time::timeout(WAIT_MAX, self.0.acquire()).await;
+        slot.ok().and_then(|slot| slot.ok()).ok_or_else(|| {
+            ApiError::too_many_requests(
+                "too many bucket requests are in flight, please try again later",
+            )
+        })
+    }
+}
+
+/// The error for a call that exceeded [`CALL_TIMEOUT`].
+pub fn timed_out() -> ApiError {
+    ApiError::timeout(format!(
+        "no response within {CALL_TIMEOUT:?}; whether a write happened is unknown"
+    ))
 }
 
 /// The form of the response.
@@ -66,34 +89,38 @@ enum Form {
 ///
 /// # Errors
 /// 400 for an invalid request or an exceeded limit; 404 for a missing key; 429 if too many calls
-/// are in flight; those of [`crate::storage::KeyValue::call`].
+/// are in flight; those of [`Admitted::finish`].
 pub async fn answer(
     registry: &Registry,
-    calls: &Calls,
+    slots: &Slots,
     resource: Resource<'_>,
     key: &ObjectKey,
     (method, query): (&http::Method, &Query),
     body: Body,
 ) -> Result<Response> {
-    let busy = || {
-        ApiError::too_many_requests(
-            "too many bucket requests are in flight, please try again later",
-        )
-    };
-    let place = tokio::time::timeout(WAIT_MAX, calls.0.acquire()).await;
-    let _place = place.map_err(|_| busy())?.map_err(|_| busy())?;
+    let _slot = slots.acquire().await?;
     let work = async {
         let (verb, form) = read(method, query, body).await?;
-        verb.check().map_err(ApiError::bad_request)?;
-        let answer = call(registry, resource, key, verb).await?;
-        respond(resource, key, form, answer)
+        let (namespace, bucket) = (namespace_of(key).unwrap_or_default(), name_of(key));
+        let call = Admitted::new(registry, resource, namespace, bucket, verb)?;
+        let mut reader = registry.storage().key_value().reader();
+        respond(resource, key, form, call.finish(&mut reader).await?)
     };
-    match tokio::time::timeout(CALL_TIMEOUT, work).await {
-        Ok(answer) => answer,
-        Err(_) => Err(ApiError::timeout(format!(
-            "no response within {CALL_TIMEOUT:?}; whether a write happened is unknown"
-        ))),
-    }
+    let result = tokio::time::timeout(CALL_TIMEOUT, work).await;
+    result.map_err(|_| timed_out())?
+}
+
+/// Decodes a [`Call`].
+///
+/// # Errors
+/// 400 if it is invalid or has an unknown operation.
+pub fn decode(call: Bytes) -> Result<Verb> {
+    let call = Call::decode(call).map_err(|e| {
+        ApiError::bad_request(format!("the body is not a valid bucket request: {e}"))
+    })?;
+    call.verb.ok_or_else(|| {
+        ApiError::bad_request("unknown bucket operation: the client may be newer than this server")
+    })
 }
 
 async fn read(method: &http::Method, query: &Query, body: Body) -> Result<(Verb, Form)> {
@@ -101,18 +128,7 @@ async fn read(method: &http::Method, query: &Query, body: Body) -> Result<(Verb,
     let key = text("key");
     let one = || vec![key.clone()];
     Ok(match method.as_str() {
-        "POST" => {
-            let call = Call::decode(body::read(body).await?);
-            let call = call.map_err(|e| {
-                ApiError::bad_request(format!("the body is not a valid bucket request: {e}"))
-            })?;
-            let verb = call.verb.ok_or_else(|| {
-                ApiError::bad_request(
-                    "unknown bucket operation: the client may be newer than this server",
-                )
-            })?;
-            (verb, Form::Answer)
-        }
+        "POST" => (decode(body::read(body).await?)?, Form::Answer),
         "GET" | "HEAD" if key.is_empty() => {
             let list = List {
                 after: query.get("after").map(str::to_owned),
@@ -147,32 +163,75 @@ async fn read(method: &http::Method, query: &Query, body: Body) -> Result<(Verb,
     })
 }
 
-async fn call(
-    registry: &Registry,
-    resource: Resource<'_>,
-    key: &ObjectKey,
-    verb: Verb,
-) -> Result<Answer> {
-    let (namespace, bucket) = (namespace_of(key).unwrap_or_default(), name_of(key));
-    if let Some(problem) = names::dns1123_subdomain(bucket).into_iter().next() {
-        return Err(ApiError::bad_request(format!(
-            "invalid bucket name {bucket:?}: {problem}"
-        )));
+/// A call that has passed validation and admission.
+pub struct Admitted<'a> {
+    namespace: &'a str,
+    bucket: &'a str,
+    operation: Operation,
+}
+
+enum Operation {
+    Get(Get),
+    List(List),
+    Write(PendingWrite),
+}
+
+impl<'a> Admitted<'a> {
+    /// Checks an authorized call, and queues it if it is a write.
+    ///
+    /// # Errors
+    /// 400 for an invalid name or an exceeded limit; 403 or 404 if the namespace accepts no data.
+    pub fn new(
+        registry: &Registry,
+        resource: Resource<'_>,
+        namespace: &'a str,
+        bucket: &'a str,
+        verb: Verb,
+    ) -> Result<Self> {
+        verb.check().map_err(ApiError::bad_request)?;
+        if let Some(problem) = names::dns1123_subdomain(bucket).into_iter().next() {
+            return Err(ApiError::bad_request(format!(
+                "invalid bucket name {bucket:?}: {problem}"
+            )));
+        }
+        let operation = match verb {
+            Verb::Get(get) => Operation::Get(get),
+            Verb::List(list) => Operation::List(list),
+            verb => {
+                let admission = registry.admission();
+                // A terminating namespace allows reads and deletions, but no new data.
+                if !matches!(verb, Verb::Delete(_)) {
+                    let meta = ObjectMeta {
+                        name: Some(bucket.to_owned()),
+                        namespace: Some(namespace.to_owned()),
+                        ..ObjectMeta::default()
+                    };
+                    admission.namespace(resource, &meta)?;
+                }
+                let guard = admission.namespace_key(namespace);
+                let limits = admission.limits_of_buckets(namespace);
+                let buckets = registry.storage().key_value();
+                Operation::Write(buckets.write(namespace, bucket, verb, limits, guard))
+            }
+        };
+        Ok(Admitted {
+            namespace,
+            bucket,
+            operation,
+        })
     }
-    let admission = registry.admission();
-    let meta = ObjectMeta {
-        name: Some(bucket.to_owned()),
-        namespace: Some(namespace.to_owned()),
-        ..ObjectMeta::default()
-    };
-    // A terminating namespace allows reads and deletions, but no new data.
-    if !verb.reads() && !matches!(verb, Verb::Delete(_)) {
-        admission.namespace(resource, &meta)?;
+
+    /// Executes a read, or waits for a write.
+    ///
+    /// # Errors
+    /// Those of [`Reader::get`] and [`PendingWrite::result`].
+    pub async fn finish(self, reader: &mut Reader<'_>) -> Result<Answer> {
+        match self.operation {
+            Operation::Get(get) => reader.get(self.namespace, self.bucket, get).await,
+            Operation::List(list) => reader.list(self.namespace, self.bucket, list).await,
+            Operation::Write(write) => write.result().await,
+        }
     }
-    let guard = admission.namespace_key(namespace);
-    let limits = admission.limits_of_buckets(namespace);
-    let buckets = registry.storage().key_value();
-    buckets.call(namespace, bucket, verb, limits, guard).await
 }
 
 fn respond(

@@ -11,6 +11,7 @@
 //! a distant one.
 
 mod plan;
+mod read;
 #[cfg(test)]
 mod tests;
 
@@ -19,9 +20,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use euston_api::keyvalue::{
-    Answer, CALL_BYTES_MAX, DATA, Delete, Found, Get, List, PAGE_KEYS_MAX, Verb,
-};
+use euston_api::keyvalue::{Answer, CALL_BYTES_MAX, DATA, Delete, Found, List, Verb};
 use euston_model::buckets::NamespaceUsage;
 use euston_model::error::{ApiError, Result};
 use parking_lot::Mutex;
@@ -31,10 +30,11 @@ use raft_store::{
 };
 use tokio::sync::oneshot;
 
-use super::{from, removal, unchanged};
-use plan::{Outcome, Place, Plan, Refusal, Write};
+use super::{removal, unchanged};
+use plan::{BucketKey, Outcome, Plan, Refusal, Write};
 
 pub use plan::Limits;
+pub use read::Reader;
 
 /// The prefix of values, followed by namespace, bucket and key.
 const VALUES: &str = "/euston/keyvalue/data/";
@@ -60,6 +60,20 @@ pub struct KeyValue {
     /// Queued writes by namespace. The caller that creates an entry starts the task that commits
     /// them.
     lanes: Arc<Mutex<HashMap<String, VecDeque<Waiting>>>>,
+}
+
+/// The handle of a queued write. Dropping it cancels the write, unless its commit has begun.
+pub struct PendingWrite(oneshot::Receiver<Result<Answer>>);
+
+impl PendingWrite {
+    /// Waits for the commit.
+    ///
+    /// # Errors
+    /// 403 if a limit would be exceeded, 422 for a value that is not a number; the store's.
+    pub async fn result(self) -> Result<Answer> {
+        let closed = |_| ApiError::unavailable("the API server is shutting down");
+        self.0.await.map_err(closed)?
+    }
 }
 
 /// A write that waits.
@@ -94,96 +108,41 @@ impl KeyValue {
         }
     }
 
-    /// Runs an operation on a bucket, linearizably and atomically. A write requires that the store
-    /// key `guard` exists.
-    ///
-    /// # Errors
-    /// 403 if `limits` would be exceeded, 422 for a value that is not a number, 413 for a response
-    /// that is too large; the store's.
-    pub async fn call(
+    /// A reader for calls that have already arrived.
+    pub fn reader(&self) -> Reader<'_> {
+        Reader::new(&self.store)
+    }
+
+    /// Queues a linearizable and atomic write, which requires that the store key `guard` exists.
+    /// Writes that are queued together are committed together.
+    pub fn write(
         &self,
         namespace: &str,
         bucket: &str,
         verb: Verb,
         limits: Limits,
         guard: String,
-    ) -> Result<Answer> {
-        match verb {
-            Verb::Get(get) => self.get(namespace, bucket, get).await,
-            Verb::List(list) => self.list(namespace, bucket, list).await,
-            verb => {
-                let (reply, answer) = oneshot::channel();
-                let bucket = bucket.to_owned();
-                let write = Write {
-                    bucket,
-                    verb,
-                    limits,
-                };
-                self.submit(
-                    namespace,
-                    Waiting {
-                        write,
-                        guard,
-                        reply,
-                    },
-                );
-                answer
-                    .await
-                    .map_err(|_| ApiError::unavailable("the API server is shutting down"))?
+    ) -> PendingWrite {
+        let (reply, answer) = oneshot::channel();
+        let bucket = bucket.to_owned();
+        let write = Write {
+            bucket,
+            verb,
+            limits,
+        };
+        let waiting = Waiting {
+            write,
+            guard,
+            reply,
+        };
+        match self.lanes.lock().entry(namespace.to_owned()) {
+            Entry::Occupied(mut lane) => lane.get_mut().push_back(waiting),
+            Entry::Vacant(lane) => {
+                lane.insert(VecDeque::from([waiting]));
+                tokio::spawn(Lane::new(self.clone(), namespace).run());
             }
         }
-    }
-
-    async fn get(&self, namespace: &str, bucket: &str, get: Get) -> Result<Answer> {
-        let revision = self.store.read_index().await?;
-        let mut answer = Answer::default();
-        let mut bytes = 0;
-        for key in &get.keys {
-            let request = RangeRequest {
-                at_revision: Some(revision),
-                keys_only: get.without_values,
-                consistency: Consistency::Local,
-                ..RangeRequest::new(KeyRange::key(path(namespace, bucket, key)))
-            };
-            let found = self.store.range(request).await?.kvs.pop();
-            let found = found.map(shown).unwrap_or_default();
-            bytes += found.value.len();
-            if bytes > CALL_BYTES_MAX {
-                return Err(ApiError::too_large(CALL_BYTES_MAX));
-            }
-            answer.found.push(found);
-        }
-        Ok(answer)
-    }
-
-    async fn list(&self, namespace: &str, bucket: &str, list: List) -> Result<Answer> {
-        self.store.read_index().await?;
-        let within = path(namespace, bucket, "");
-        let mut range = KeyRange::prefix(format!("{within}{}", list.prefix));
-        if let Some(after) = list.after.filter(|after| *after >= list.prefix) {
-            // The first key that is greater.
-            range = from(range, format!("{within}{after}\0"));
-        }
-        let limit = match list.limit as usize {
-            0 => PAGE_KEYS_MAX,
-            limit => limit.min(PAGE_KEYS_MAX),
-        };
-        let request = RangeRequest {
-            limit,
-            keys_only: true,
-            consistency: Consistency::Local,
-            ..RangeRequest::new(range)
-        };
-        let found = self.store.range(request).await?;
-        let keys = found.kvs.iter().filter_map(|kv| {
-            let key = std::str::from_utf8(&kv.key).ok()?;
-            Some(key.strip_prefix(&within)?.to_owned())
-        });
-        Ok(Answer {
-            keys: keys.collect(),
-            more: found.more,
-            ..Answer::default()
-        })
+        PendingWrite(answer)
     }
 
     /// What the buckets of every namespace hold, or those of one.
@@ -217,27 +176,17 @@ impl KeyValue {
                 limit,
                 ..List::default()
             };
-            let Answer { keys, more, .. } = self.list(namespace, bucket, list).await?;
+            let Answer { keys, more, .. } = self.reader().list(namespace, bucket, list).await?;
             after = keys.last().cloned();
             if !keys.is_empty() {
                 let verb = Verb::Delete(Delete { keys });
                 // Deletions add no usage, so the limits do not apply.
                 let limits = Limits { keys: 0, bytes: 0 };
-                let done = self.call(namespace, bucket, verb, limits, guard.to_owned());
-                done.await?;
+                let write = self.write(namespace, bucket, verb, limits, guard.to_owned());
+                write.result().await?;
             }
             if !more {
                 return Ok(());
-            }
-        }
-    }
-
-    fn submit(&self, namespace: &str, waiting: Waiting) {
-        match self.lanes.lock().entry(namespace.to_owned()) {
-            Entry::Occupied(mut lane) => lane.get_mut().push_back(waiting),
-            Entry::Vacant(lane) => {
-                lane.insert(VecDeque::from([waiting]));
-                tokio::spawn(Lane::new(self.clone(), namespace).run());
             }
         }
     }
@@ -365,14 +314,14 @@ impl Lane {
         if self.local(guard.clone(), at).await?.kvs.is_empty() {
             return Err(ApiError::not_found("", "namespaces", &self.namespace));
         }
-        let mut values: HashMap<Place, Found> = HashMap::new();
+        let mut values: HashMap<BucketKey, Found> = HashMap::new();
         for Waiting { write, .. } in batch.iter() {
             for (key, _) in write.verb.sizes() {
                 let place = (write.bucket.clone(), key.to_owned());
                 if let Entry::Vacant(empty) = values.entry(place) {
                     let path = path(&self.namespace, &write.bucket, key);
                     if let Some(kv) = self.local(path, at).await?.kvs.pop() {
-                        empty.insert(shown(kv));
+                        empty.insert(found(kv));
                     }
                 }
             }
@@ -464,7 +413,7 @@ fn path(namespace: &str, bucket: &str, key: &str) -> String {
     format!("{VALUES}{namespace}/{bucket}/{key}")
 }
 
-fn shown(kv: Stored) -> Found {
+fn found(kv: Stored) -> Found {
     Found {
         version: kv.mod_revision,
         value: kv.value,

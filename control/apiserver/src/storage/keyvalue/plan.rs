@@ -27,7 +27,7 @@ pub struct Write {
 }
 
 /// A bucket and a key in it.
-pub type Place = (String, String);
+pub type BucketKey = (String, String);
 
 /// The result of planning a write.
 #[derive(Debug, Clone, PartialEq)]
@@ -51,15 +51,15 @@ pub enum Refusal {
 
 /// A sequence of writes, applied on top of the stored values.
 pub struct Plan {
-    stored: HashMap<Place, Found>,
+    stored: HashMap<BucketKey, Found>,
     /// The resulting values; `None` for a deleted key.
-    changes: BTreeMap<Place, Option<Bytes>>,
+    changes: BTreeMap<BucketKey, Option<Bytes>>,
     ledger: NamespaceUsage,
 }
 
 impl Plan {
     /// `stored` must contain every existing key that the writes name.
-    pub fn new(stored: HashMap<Place, Found>, ledger: NamespaceUsage) -> Self {
+    pub fn new(stored: HashMap<BucketKey, Found>, ledger: NamespaceUsage) -> Self {
         Plan {
             stored,
             changes: BTreeMap::new(),
@@ -68,7 +68,7 @@ impl Plan {
     }
 
     /// What is to be written, and what the buckets hold then.
-    pub fn finish(self) -> (BTreeMap<Place, Option<Bytes>>, NamespaceUsage) {
+    pub fn finish(self) -> (BTreeMap<BucketKey, Option<Bytes>>, NamespaceUsage) {
         (self.changes, self.ledger)
     }
 

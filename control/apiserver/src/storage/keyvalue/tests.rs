@@ -1,6 +1,6 @@
 //! Tests with two servers that share one store.
 
-use euston_api::keyvalue::{Increment, Pair, Set, Swap};
+use euston_api::keyvalue::{Get, Increment, Pair, Set, Swap};
 use euston_model::buckets::total;
 use futures::future::join_all;
 use raft_store::Config;
@@ -21,8 +21,14 @@ async fn servers(dir: &std::path::Path) -> (Store, [KeyValue; 2]) {
 }
 
 async fn call(server: &KeyValue, bucket: &str, verb: Verb) -> Result<Answer> {
-    let done = server.call("a", bucket, verb, LIMITS, GUARD.to_owned());
-    done.await
+    match verb {
+        Verb::Get(get) => server.reader().get("a", bucket, get).await,
+        Verb::List(list) => server.reader().list("a", bucket, list).await,
+        verb => {
+            let write = server.write("a", bucket, verb, LIMITS, GUARD.to_owned());
+            write.result().await
+        }
+    }
 }
 
 fn increment(key: &str) -> Verb {

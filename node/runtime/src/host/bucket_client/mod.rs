@@ -1,0 +1,108 @@
+//! The node's client for the API server's buckets.
+//!
+//! Calls are small protobuf messages on the node's existing connection, and concurrent ones share a
+//! request ([`batcher`]). A failed read is retried, on another server if there is one. A write is
+//! retried only if the server reports that it did not start, because it could otherwise be applied
+//! twice.
+
+mod batcher;
+mod request;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use euston_api::keyvalue::{Answer, BatchCall, Call, Verb};
+use prost::Message;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
+
+use batcher::Batcher;
+use request::{CALL_TIMEOUT, Failure};
+
+/// Concurrent calls of all guests of a node; further ones wait. Each may need a stream of its own.
+/// The API server allows 1,000 per connection, and the node's watches need some.
+const CALLS_MAX: usize = 64;
+/// The pause between two attempts.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// Why a call failed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CallError {
+    /// The call changed nothing.
+    #[error("{0}")]
+    NotApplied(String),
+    /// The outcome of a write is unknown.
+    #[error("{0}; the write may or may not have been applied")]
+    MaybeApplied(String),
+}
+
+/// Sends the bucket calls of all guests of a node.
+pub(crate) struct Calls {
+    client: kube::Client,
+    batcher: Arc<Batcher>,
+    slots: Arc<Semaphore>,
+}
+
+impl Calls {
+    /// Must be called on the tokio runtime that drives `client`.
+    pub(crate) fn new(client: kube::Client) -> Arc<Self> {
+        Arc::new(Self {
+            batcher: Batcher::new(client.clone()),
+            client,
+            slots: Arc::new(Semaphore::new(CALLS_MAX)),
+        })
+    }
+
+    /// Runs an operation on a bucket, within [`CALL_TIMEOUT`] including retries.
+    pub(crate) async fn call(
+        &self,
+        namespace: &str,
+        bucket: &str,
+        verb: Verb,
+    ) -> Result<Answer, CallError> {
+        verb.check().map_err(CallError::NotApplied)?;
+        let reads = verb.reads();
+        let call = BatchCall {
+            namespace: namespace.to_owned(),
+            bucket: bucket.to_owned(),
+            call: Call { verb: Some(verb) }.encode_to_vec().into(),
+        };
+        let deadline = Instant::now() + CALL_TIMEOUT;
+        // The semaphore is never closed.
+        let Ok(Ok(slot)) = timeout_at(deadline, self.slots.clone().acquire_owned()).await else {
+            return Err(CallError::NotApplied(request::timeout_message()));
+        };
+        let slot = Arc::new(slot);
+        loop {
+            let failure = match timeout_at(deadline, self.attempt(&call, reads, &slot)).await {
+                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Err(failure)) => failure,
+                Err(_) => Failure::Unknown(request::timeout_message()),
+            };
+            let time_left = Instant::now() + RETRY < deadline;
+            match failure {
+                Failure::Unknown(why) if !reads => return Err(CallError::MaybeApplied(why)),
+                Failure::Overloaded(_) | Failure::Unknown(_) if time_left => {}
+                Failure::Overloaded(why) | Failure::Unknown(why) | Failure::Rejected(why) => {
+                    return Err(CallError::NotApplied(why));
+                }
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    async fn attempt(
+        &self,
+        call: &BatchCall,
+        reads: bool,
+        slot: &Arc<OwnedSemaphorePermit>,
+    ) -> Result<Answer, Failure> {
+        match self.batcher.send(call, reads, slot).await {
+            Some(result) => result,
+            // Boxed: it is rare, and much larger than the rest of this future.
+            None => Box::pin(request::send_one(&self.client, call)).await,
+        }
+    }
+}

@@ -1,0 +1,307 @@
+//! Tests on paused time, in which the test plays the API server.
+
+use bytes::Bytes;
+use euston_api::keyvalue::{
+    BATCH_MEDIA_TYPE, BATCH_PATH, Batch, BatchResponse, CallFailure, CallOutcome, CallResult, Get,
+    MEDIA_TYPE, Pair, Set, path,
+};
+use futures::FutureExt;
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use kube::client::Body;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::batcher::{BATCHED_BYTES_MAX, DELAY_MAX, SUSPENSION};
+use super::*;
+
+type Guest = JoinHandle<Result<Answer, CallError>>;
+
+struct Fixture {
+    calls: Arc<Calls>,
+    requests: mpsc::Receiver<Received>,
+}
+
+/// A request. Dropping it breaks the connection.
+struct Received {
+    path: String,
+    body: Bytes,
+    reply: oneshot::Sender<Response<Body>>,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let (sender, requests) = mpsc::channel(1_000);
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let sender = sender.clone();
+            async move {
+                let path = request.uri().path().to_owned();
+                let body = request.into_body().collect().await.unwrap().to_bytes();
+                let (reply, response) = oneshot::channel();
+                let _ = sender.send(Received { path, body, reply }).await;
+                response.await
+            }
+        });
+        let calls = Calls::new(kube::Client::new(service, "default"));
+        Fixture { calls, requests }
+    }
+
+    /// Starts a call. Tests tell calls apart by their buckets.
+    fn start(&self, namespace: &'static str, bucket: &'static str, verb: Verb) -> Guest {
+        let calls = self.calls.clone();
+        tokio::spawn(async move { calls.call(namespace, bucket, verb).await })
+    }
+
+    fn get(&self, bucket: &'static str) -> Guest {
+        self.start("a", bucket, Verb::Get(Get::default()))
+    }
+
+    fn set(&self, bucket: &'static str) -> Guest {
+        self.start("a", bucket, set(1))
+    }
+
+    async fn next(&mut self) -> Received {
+        let request = timeout(CALL_TIMEOUT, self.requests.recv()).await;
+        request.expect("a request").unwrap()
+    }
+
+    async fn batch(&mut self, buckets: &[&str]) -> Received {
+        let request = self.next().await;
+        assert_eq!(request.buckets(), buckets);
+        request
+    }
+
+    async fn single(&mut self, bucket: &str) -> Received {
+        let request = self.next().await;
+        assert_eq!(request.path, path("a", bucket));
+        request
+    }
+
+    async fn assert_no_request(&mut self) {
+        let request = timeout(CALL_TIMEOUT * 2, self.requests.recv()).await;
+        assert!(request.is_err(), "an unexpected request");
+    }
+}
+
+impl Received {
+    fn buckets(&self) -> Vec<String> {
+        assert_eq!(self.path, BATCH_PATH);
+        let calls = Batch::decode(self.body.clone()).unwrap().calls;
+        calls.into_iter().map(|call| call.bucket).collect()
+    }
+
+    fn respond(self, status: u16, media_type: &str, body: Vec<u8>) {
+        let response = Response::builder()
+            .status(status)
+            .header("content-type", media_type);
+        let _ = self.reply.send(response.body(Body::from(body)).unwrap());
+    }
+
+    fn results(self, status: u16, outcomes: &[Option<CallOutcome>]) {
+        let results = outcomes.iter().cloned();
+        let results = results.map(|outcome| CallResult { outcome }).collect();
+        let body = BatchResponse { results }.encode_to_vec();
+        self.respond(status, BATCH_MEDIA_TYPE, body);
+    }
+
+    fn answer(self, number: i64) {
+        self.respond(200, MEDIA_TYPE, answer(number).encode_to_vec());
+    }
+
+    fn reject(self, status: u16) {
+        self.respond(status, "application/json", br#"{"message":"no"}"#.into());
+    }
+}
+
+fn set(bytes: usize) -> Verb {
+    let (key, value) = ("k".to_owned(), vec![0; bytes].into());
+    let pairs = vec![Pair { key, value }];
+    Verb::Set(Set { pairs })
+}
+
+fn answer(number: i64) -> Answer {
+    Answer {
+        number,
+        ..Answer::default()
+    }
+}
+
+fn ok(number: i64) -> Option<CallOutcome> {
+    Some(CallOutcome::Answer(answer(number)))
+}
+
+fn failed(code: u32) -> Option<CallOutcome> {
+    let message = "no".to_owned();
+    Some(CallOutcome::Failure(CallFailure { code, message }))
+}
+
+async fn number(guest: Guest) -> i64 {
+    guest.await.unwrap().unwrap().number
+}
+
+async fn error(guest: Guest) -> String {
+    guest.await.unwrap().unwrap_err().to_string()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_call_leaves_at_once_and_later_ones_share_the_next_batch() {
+    let mut node = Fixture::new();
+    let began = Instant::now();
+    let first = node.get("x");
+    let in_flight = node.batch(&["x"]).await;
+    assert_eq!(began.elapsed(), Duration::ZERO);
+    let second = node.get("y");
+    sleep(DELAY_MAX / 5).await;
+    let third = node.start("other", "z", Verb::Get(Get::default()));
+    sleep(DELAY_MAX / 5).await;
+    in_flight.results(200, &[ok(1)]);
+    node.batch(&["y", "z"]).await.results(200, &[ok(2), ok(3)]);
+    assert!(began.elapsed() < DELAY_MAX);
+    for (guest, expect) in [(first, 1), (second, 2), (third, 3)] {
+        assert_eq!(number(guest).await, expect);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_write_delays_neither_reads_nor_other_namespaces() {
+    let mut node = Fixture::new();
+    let began = Instant::now();
+    let slow = node.set("slow");
+    let in_flight = node.batch(&["slow"]).await;
+    let read = node.get("read");
+    node.batch(&["read"]).await.results(200, &[ok(1)]);
+    let other = node.start("other", "write", set(1));
+    node.batch(&["write"]).await.results(200, &[ok(2)]);
+    assert_eq!((number(read).await, number(other).await), (1, 2));
+    assert_eq!(began.elapsed(), Duration::ZERO);
+
+    // The next write of its own namespace waits, but not for long.
+    let next = node.set("next");
+    node.batch(&["next"]).await.results(200, &[ok(3)]);
+    assert_eq!((number(next).await, began.elapsed()), (3, DELAY_MAX));
+    in_flight.results(200, &[ok(4)]);
+    assert_eq!(number(slow).await, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_write_of_a_batch_has_its_own_outcome() {
+    let mut node = Fixture::new();
+    let buckets = ["done", "denied", "lost", "busy", "omitted", "newer"];
+    let [done, denied, lost, busy, omitted, newer] = buckets.map(|bucket| node.set(bucket));
+    let omit = Some(CallOutcome::Omitted(()));
+    let outcomes = [ok(1), failed(403), failed(503), failed(429), omit, None];
+    node.batch(&buckets).await.results(503, &outcomes);
+    node.single("omitted").await.answer(2);
+    node.batch(&["busy"]).await.results(200, &[ok(3)]);
+    node.assert_no_request().await;
+    for (guest, expect) in [(done, 1), (omitted, 2), (busy, 3)] {
+        assert_eq!(number(guest).await, expect);
+    }
+    assert_eq!(error(denied).await, "no");
+    for guest in [lost, newer] {
+        let why = error(guest).await;
+        assert!(why.ends_with("may or may not have been applied"), "{why}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_an_unknown_outcome_reads_are_retried_and_writes_are_not() {
+    let faults: [fn(Received); 5] = [
+        drop,
+        |request| request.reject(503),
+        |request| request.respond(200, "text/html", Vec::new()),
+        |request| request.respond(200, BATCH_MEDIA_TYPE, vec![0xff]),
+        |request| request.results(200, &[ok(1), ok(2)]),
+    ];
+    for fault in faults {
+        let mut node = Fixture::new();
+        let read = node.get("x");
+        fault(node.batch(&["x"]).await);
+        node.batch(&["x"]).await.results(200, &[ok(7)]);
+        assert_eq!(number(read).await, 7);
+        let write = node.set("x");
+        fault(node.batch(&["x"]).await);
+        node.assert_no_request().await;
+        let result = write.await.unwrap();
+        assert!(matches!(result, Err(CallError::MaybeApplied(_))));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_without_a_response_may_have_been_applied() {
+    let mut node = Fixture::new();
+    let write = node.set("x");
+    let in_flight = node.batch(&["x"]).await;
+    node.assert_no_request().await;
+    let expect = CallError::MaybeApplied(request::timeout_message());
+    assert_eq!(write.await.unwrap(), Err(expect));
+    assert!(in_flight.reply.is_closed());
+    assert_eq!(node.calls.slots.available_permits(), CALLS_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_without_batches_gets_single_calls_for_a_while() {
+    for status in [403, 404] {
+        let mut node = Fixture::new();
+        let first = node.set("x");
+        node.batch(&["x"]).await.reject(status);
+        node.single("x").await.answer(1);
+        let second = node.get("y");
+        node.single("y").await.answer(2);
+        sleep(SUSPENSION).await;
+        let third = node.get("z");
+        // An overloaded server does not suspend batches.
+        node.batch(&["z"]).await.reject(429);
+        node.batch(&["z"]).await.results(200, &[ok(3)]);
+        for (guest, expect) in [(first, 1), (second, 2), (third, 3)] {
+            assert_eq!(number(guest).await, expect);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_calls_are_sent_alone_and_oversized_ones_not_at_all() {
+    let mut node = Fixture::new();
+    let oversized = node.start("a", "x", set(2 << 20));
+    let large = node.start("a", "y", set(BATCHED_BYTES_MAX));
+    node.single("y").await.answer(1);
+    assert_eq!(number(large).await, 1);
+    assert!(error(oversized).await.contains("has 2097152 bytes"));
+    node.assert_no_request().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_call_is_not_sent_or_keeps_its_slot_while_in_flight() {
+    let mut node = Fixture::new();
+    let sent = [(); CALLS_MAX - 1].map(|()| node.set("sent"));
+    let in_flight = node.batch(&["sent"; CALLS_MAX - 1]).await;
+    let queued = node.set("queued");
+    sleep(DELAY_MAX / 5).await;
+    sent.iter().chain([&queued]).for_each(JoinHandle::abort);
+    let _later = [node.set("next"), node.set("last")];
+    let _next = node.batch(&["next"]).await;
+    sleep(DELAY_MAX * 10).await;
+    assert!(node.requests.is_empty());
+    drop(in_flight);
+    node.batch(&["last"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_runtime_holds_up_no_call_from_another() {
+    let mut node = Fixture::new();
+    let stalled = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .unwrap();
+    let calls = node.calls.clone();
+    let mut call = Box::pin(calls.call("a", "stalled", Verb::Get(Get::default())));
+    {
+        let _context = stalled.enter();
+        assert!(call.as_mut().now_or_never().is_none());
+    }
+    let read = node.get("x");
+    node.batch(&["x"]).await.results(200, &[ok(1)]);
+    assert_eq!(number(read).await, 1);
+    stalled.shutdown_background();
+}
