@@ -18,9 +18,9 @@ pub(crate) struct Health {
 
 /// Each condition's status and last transition time.
 #[derive(Debug, Default)]
-pub(crate) struct Times(AHashMap<String, (String, String)>);
+pub(crate) struct TransitionTimes(AHashMap<String, (String, String)>);
 
-impl Times {
+impl TransitionTimes {
     /// Reads them from the Node, so that an agent restart does not reset them.
     pub(crate) fn of(node: &ApiNode) -> Self {
         let status = node.status.as_ref();
@@ -44,7 +44,7 @@ impl Times {
 
 impl Health {
     /// All conditions, in the kubelet's words and order.
-    pub(crate) fn conditions(self, times: &mut Times, now: Timestamp) -> Vec<Value> {
+    pub(crate) fn conditions(self, times: &mut TransitionTimes, now: Timestamp) -> Vec<Value> {
         let memory = match self.memory_pressure {
             true => (
                 "KubeletHasInsufficientMemory",
@@ -69,7 +69,7 @@ impl Health {
     }
 
     /// Whether the node takes pods.
-    pub(crate) fn ready(self, times: &mut Times, now: Timestamp) -> Value {
+    pub(crate) fn ready(self, times: &mut TransitionTimes, now: Timestamp) -> Value {
         let (is, why) = match self {
             Self { stopping: true, .. } => (false, ("KubeletNotReady", SHUTTING_DOWN)),
             Self {
@@ -85,7 +85,7 @@ fn condition(
     type_: &str,
     is: bool,
     (reason, message): (&str, &str),
-    times: &mut Times,
+    times: &mut TransitionTimes,
     now: Timestamp,
 ) -> Value {
     let (status, now) = (if is { "True" } else { "False" }, seconds(now));
@@ -102,7 +102,7 @@ fn seconds(at: Timestamp) -> String {
 mod tests {
     use super::*;
 
-    fn shown(health: Health, times: &mut Times, second: i64) -> String {
+    fn shown(health: Health, times: &mut TransitionTimes, second: i64) -> String {
         let now = Timestamp::from_second(second).unwrap();
         let text = |value: &Value| value.as_str().unwrap().to_owned();
         let words = health.conditions(times, now).into_iter().map(|condition| {
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn each_condition_has_a_time_of_its_own() {
-        let times = &mut Times::default();
+        let times = &mut TransitionTimes::default();
         let mut health = Health::default();
         assert_eq!(
             shown(health, times, 0),
@@ -133,7 +133,7 @@ mod tests {
         );
         let stored = json!({"metadata": {"name": "n"}, "status": {
             "conditions": health.conditions(times, Timestamp::from_second(7).unwrap())}});
-        let after_restart = &mut Times::of(&serde_json::from_value(stored).unwrap());
+        let after_restart = &mut TransitionTimes::of(&serde_json::from_value(stored).unwrap());
         health.stopping = true;
         assert_eq!(
             shown(health, after_restart, 9),

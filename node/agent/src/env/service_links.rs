@@ -13,16 +13,16 @@ const NAMESPACES_MAX: usize = 1024;
 
 /// The variables of each namespace.
 #[derive(Default)]
-pub(crate) struct ServiceLinks(Mutex<AHashMap<String, Made>>);
+pub(crate) struct ServiceLinks(Mutex<AHashMap<String, CachedLinks>>);
 
 /// Variables by Service name, and the Service definitions that they came from.
 #[derive(Default)]
-struct Made {
+struct CachedLinks {
     defs: Vec<Arc<ServiceDef>>,
     links: SharedEnv,
 }
 
-impl Made {
+impl CachedLinks {
     /// Updates the variables for these Services, and shares the unchanged ones with earlier
     /// versions. That saves memory: applications are usually created one by one, each with a
     /// Service, and every pod keeps the variables from its start.
@@ -56,7 +56,7 @@ impl ServiceLinks {
             if known.len() >= NAMESPACES_MAX {
                 known.clear();
             }
-            known.insert(namespace.to_owned(), Made::default());
+            known.insert(namespace.to_owned(), CachedLinks::default());
         }
         let Some(made) = known.get_mut(namespace) else {
             return SharedEnv::default();

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::health::Times;
+use crate::health::TransitionTimes;
 use pods::Addresses;
 use seen::SeenPod;
 
@@ -73,7 +73,7 @@ struct Shared {
     registered: watch::Sender<u32>,
     /// Whether a failed registration has been logged.
     complained: AtomicBool,
-    times: Mutex<Times>,
+    times: Mutex<TransitionTimes>,
     addresses: Mutex<Addresses>,
     pods: Informer<SeenPod>,
 }

@@ -33,11 +33,11 @@ pub(super) async fn exit_code(
     command: &[String],
     timeout: Duration,
 ) -> Result<(i32, String), ProbeError> {
-    let head = Arc::new(Head::default());
+    let output_prefix = Arc::new(OutputPrefix::default());
     let exec = Exec {
         args: command.to_vec(),
         input: Input::default(),
-        output: head.clone(),
+        output: output_prefix.clone(),
     };
     let started = tokio::time::timeout(timeout, target.container.exec(exec)).await;
     let started = started.unwrap_or_else(|_| Err("the program is still being compiled".into()));
@@ -52,7 +52,7 @@ pub(super) async fn exit_code(
     // A command that is still running is killed when its last handle is dropped.
     match tokio::time::timeout(timeout, ended).await {
         Ok(Some(exit)) => {
-            let text = String::from_utf8_lossy(&head.0.lock()).into_owned();
+            let text = String::from_utf8_lossy(&output_prefix.0.lock()).into_owned();
             Ok((exit.code, text))
         }
         Ok(None) => Err(ProbeError::Errored("the container has terminated".into())),
@@ -65,12 +65,12 @@ pub(super) async fn exit_code(
 
 /// Keeps the beginning of both streams; the rest is dropped.
 #[derive(Default)]
-struct Head(Mutex<Vec<u8>>);
+struct OutputPrefix(Mutex<Vec<u8>>);
 
-impl Output for Head {
+impl Output for OutputPrefix {
     fn write(&self, _stream: StdStream, bytes: &[u8]) {
-        let mut head = self.0.lock();
-        let room = OUTPUT_BYTES_MAX - head.len().min(OUTPUT_BYTES_MAX);
-        head.extend_from_slice(&bytes[..bytes.len().min(room)]);
+        let mut output_prefix = self.0.lock();
+        let room = OUTPUT_BYTES_MAX - output_prefix.len().min(OUTPUT_BYTES_MAX);
+        output_prefix.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
 }

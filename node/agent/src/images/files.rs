@@ -3,7 +3,7 @@
 use super::pull::{download, image_id};
 use super::secrets::PullSecrets;
 use super::store::files_of;
-use super::{Images, NoImage, PodEvents};
+use super::{ImageFailure, Images, PodEvents};
 use crate::pod::desired::PullPolicy;
 use crate::pod::state::HoldReason;
 use crate::volumes::tree;
@@ -20,8 +20,8 @@ impl Images {
         policy: PullPolicy,
         secrets: &PullSecrets,
         pod: PodEvents<'_>,
-    ) -> Result<PathBuf, NoImage> {
-        let reference = name.parse::<Reference>().map_err(|error| NoImage {
+    ) -> Result<PathBuf, ImageFailure> {
+        let reference = name.parse::<Reference>().map_err(|error| ImageFailure {
             why: HoldReason::InvalidImageName,
             message: format!("cannot use the image name: {error}"),
         })?;
@@ -39,7 +39,7 @@ impl Images {
             return Ok(shared.store.path(&content));
         }
         if policy == PullPolicy::Never {
-            return Err(NoImage {
+            return Err(ImageFailure {
                 why: HoldReason::ImageNeverPull,
                 message: format!(
                     "the files of the image {name:?} are not on this node for this pod, and its pull policy is Never"
@@ -68,8 +68,8 @@ impl super::Shared {
         name: &str,
         reference: &Reference,
         secrets: &PullSecrets,
-    ) -> Result<(String, u64), NoImage> {
-        let failed = |error: &dyn std::fmt::Display| NoImage::pull(name, error);
+    ) -> Result<(String, u64), ImageFailure> {
+        let failed = |error: &dyn std::fmt::Display| ImageFailure::pull(name, error);
         let current = self
             .recheck(&files_of(name), reference, &secrets.keyring)
             .await;

@@ -53,19 +53,19 @@ const LONG_BYTES: u64 = 4 << 20;
 const IDLE_MAX: usize = 256;
 
 /// An image on this node.
-pub(crate) struct Present {
+pub(crate) struct LocalImage {
     /// `NAME@sha256:...`, what `imageID` shows.
     pub(crate) id: String,
-    pub(crate) loaded: Loaded,
+    pub(crate) loaded: LoadedImage,
     /// Set if it came from the registry just now: how long that took, and its bytes.
     pub(crate) pulled: Option<(Duration, u64)>,
 }
 
-impl Present {
-    fn pulled(id: String, loaded: Loaded, took: Duration) -> Self {
+impl LocalImage {
+    fn pulled(id: String, loaded: LoadedImage, took: Duration) -> Self {
         let bytes = match &loaded {
-            Loaded::Program(image) => image.info().size_bytes,
-            Loaded::Bundle(unpacked) => unpacked.bundle.bytes(),
+            LoadedImage::Program(image) => image.info().size_bytes,
+            LoadedImage::Bundle(unpacked) => unpacked.bundle.bytes(),
         };
         Self {
             id,
@@ -75,7 +75,7 @@ impl Present {
     }
 }
 
-pub(crate) enum Loaded {
+pub(crate) enum LoadedImage {
     /// A single-file image, compiled.
     Program(Arc<Image>),
     Bundle(Arc<Unpacked>),
@@ -100,12 +100,12 @@ impl PodEvents<'_> {
 
 /// Why there is no image.
 #[derive(Debug, Clone)]
-pub(crate) struct NoImage {
+pub(crate) struct ImageFailure {
     pub(crate) why: HoldReason,
     pub(crate) message: String,
 }
 
-impl NoImage {
+impl ImageFailure {
     pub(crate) fn cannot_run(name: &str, why: impl std::fmt::Display) -> Self {
         Self {
             why: HoldReason::ImageInspect,
@@ -149,7 +149,7 @@ struct Slot {
     /// When the registry was last queried. Callers that arrived before that reuse the result.
     asked: Option<Instant>,
     /// That query's failure, for callers with the same credentials.
-    failed: Option<(Vec<String>, NoImage)>,
+    failed: Option<(Vec<String>, ImageFailure)>,
 }
 
 impl Images {
@@ -190,8 +190,8 @@ impl Images {
         since: Instant,
         secrets: &PullSecrets,
         pod: PodEvents<'_>,
-    ) -> Result<Present, NoImage> {
-        let reference = name.parse::<Reference>().map_err(|error| NoImage {
+    ) -> Result<LocalImage, ImageFailure> {
+        let reference = name.parse::<Reference>().map_err(|error| ImageFailure {
             why: HoldReason::InvalidImageName,
             message: format!("cannot use the image name: {error}"),
         })?;
@@ -231,7 +231,7 @@ impl Images {
             } else {
                 "was pulled with credentials that this pod does not have"
             };
-            return Err(NoImage {
+            return Err(ImageFailure {
                 why: HoldReason::ImageNeverPull,
                 message: format!("the image {name:?} {why}, and its pull policy is Never"),
             });
@@ -250,7 +250,7 @@ impl Images {
                 .await
         };
         let done = tokio::spawn(pull).await;
-        done.unwrap_or_else(|error| Err(NoImage::pull(name, error)))
+        done.unwrap_or_else(|error| Err(ImageFailure::pull(name, error)))
     }
 }
 
@@ -270,16 +270,16 @@ impl Shared {
     }
 
     /// The image as it is on this node.
-    async fn present(self: &Arc<Self>, name: &str, slot: &mut Slot) -> Option<Present> {
+    async fn present(self: &Arc<Self>, name: &str, slot: &mut Slot) -> Option<LocalImage> {
         self.store.touch(name);
         let (id, loaded) = match slot.program.clone() {
-            Some((id, image)) => (id, Loaded::Program(image)),
+            Some((id, image)) => (id, LoadedImage::Program(image)),
             None => {
                 let (id, content) = self.store.find(name)?;
                 (id, self.load(&content).await?)
             }
         };
-        let present = Present {
+        let present = LocalImage {
             id,
             loaded,
             pulled: None,
@@ -288,9 +288,9 @@ impl Shared {
         Some(present)
     }
 
-    async fn load(self: &Arc<Self>, content: &str) -> Option<Loaded> {
+    async fn load(self: &Arc<Self>, content: &str) -> Option<LoadedImage> {
         if content.ends_with(BUNDLE) {
-            return self.open_bundle(content).await.map(Loaded::Bundle);
+            return self.open_bundle(content).await.map(LoadedImage::Bundle);
         }
         let _room = self.room.take(self.store.bytes(content)?).await;
         let image = match self.runtime.prepare(self.store.read(content).await?).await {
@@ -301,7 +301,7 @@ impl Shared {
             }
         };
         // A file that changed on disk fails the digest check, and is pulled again.
-        (image.digest() == content).then_some(Loaded::Program(image))
+        (image.digest() == content).then_some(LoadedImage::Program(image))
     }
 
     async fn pull_into(
@@ -312,7 +312,7 @@ impl Shared {
         keys: Vec<String>,
         secrets: PullSecrets,
         pod: PodEvents<'_>,
-    ) -> Result<Present, NoImage> {
+    ) -> Result<LocalImage, ImageFailure> {
         slot.asked = Some(Instant::now());
         slot.failed = None;
         let pulled = Box::pin(self.pull(&name, &reference, &secrets.keyring, pod)).await;
@@ -345,10 +345,10 @@ impl Slot {
         program.is_some_and(|(_, image)| Arc::strong_count(image) > 1)
     }
 
-    fn remember(&mut self, present: &Present) {
+    fn remember(&mut self, present: &LocalImage) {
         self.program = match &present.loaded {
-            Loaded::Program(image) => Some((present.id.clone(), image.clone())),
-            Loaded::Bundle(_) => None,
+            LoadedImage::Program(image) => Some((present.id.clone(), image.clone())),
+            LoadedImage::Bundle(_) => None,
         };
     }
 }

@@ -1,7 +1,7 @@
 //! Downloads an image into the store, unless the store already has what its name points to.
 
 use super::store::{Access, bundle_of};
-use super::{LONG_BYTES, Loaded, NoImage, PULL_TIMEOUT, PodEvents, Present, Shared};
+use super::{ImageFailure, LONG_BYTES, LoadedImage, LocalImage, PULL_TIMEOUT, PodEvents, Shared};
 use bytes::Bytes;
 use euston_images::{Credential, Digest, Found, ImageError, Keyring, Reference};
 use std::sync::Arc;
@@ -18,11 +18,13 @@ pub(super) fn image_id(reference: &Reference, digest: Digest) -> String {
 pub(super) async fn download<T>(
     name: &str,
     work: impl Future<Output = Result<T, ImageError>>,
-) -> Result<T, NoImage> {
+) -> Result<T, ImageFailure> {
     tokio::time::timeout(PULL_TIMEOUT, work)
         .await
-        .map_err(|_| NoImage::pull(name, format_args!("it took longer than {PULL_TIMEOUT:?}")))?
-        .map_err(|e| NoImage::pull(name, e))
+        .map_err(|_| {
+            ImageFailure::pull(name, format_args!("it took longer than {PULL_TIMEOUT:?}"))
+        })?
+        .map_err(|e| ImageFailure::pull(name, e))
 }
 
 impl Shared {
@@ -84,19 +86,19 @@ impl Shared {
         reference: &Reference,
         keyring: &Keyring,
         pod: PodEvents<'_>,
-    ) -> Result<Present, NoImage> {
+    ) -> Result<LocalImage, ImageFailure> {
         let began = Instant::now();
         let current = self.recheck(name, reference, keyring).await;
-        if let Some((id, content)) = current.map_err(|e| NoImage::pull(name, e))?
+        if let Some((id, content)) = current.map_err(|e| ImageFailure::pull(name, e))?
             && let Some(loaded) = self.load(&content).await
         {
-            return Ok(Present::pulled(id, loaded, began.elapsed()));
+            return Ok(LocalImage::pulled(id, loaded, began.elapsed()));
         }
         let host = reference.host.as_deref();
         let opened = {
             let _turn = self.turns.take(host).await;
             let found = self.registries.find(ACTION, reference, keyring).await;
-            found.map_err(|e| NoImage::pull(name, e))?
+            found.map_err(|e| ImageFailure::pull(name, e))?
         };
         let found = &opened.found;
         let id = image_id(reference, found.digest());
@@ -109,7 +111,7 @@ impl Shared {
         };
         self.note(name, &id, &content, self.access(opened.credential.as_ref()))
             .await;
-        Ok(Present::pulled(id, loaded, downloaded - began))
+        Ok(LocalImage::pulled(id, loaded, downloaded - began))
     }
 
     /// Also returns the content, and when the download ended.
@@ -120,7 +122,7 @@ impl Shared {
         found: &Found,
         host: Option<&str>,
         pod: PodEvents<'_>,
-    ) -> Result<(String, Loaded, Instant), NoImage> {
+    ) -> Result<(String, LoadedImage, Instant), ImageFailure> {
         if let Some(content) = self.store.content_of(id)
             && let Some(loaded) = self.load(&content).await
         {
@@ -128,7 +130,10 @@ impl Shared {
         }
         let (file, size) = {
             let _turn = self.turns.take(host).await;
-            let file = self.store.begin().map_err(|e| NoImage::pull(name, e))?;
+            let file = self
+                .store
+                .begin()
+                .map_err(|e| ImageFailure::pull(name, e))?;
             download(name, found.fetch(file)).await?
         };
         let downloaded = Instant::now();
@@ -139,14 +144,14 @@ impl Shared {
         }
         let _room = self.room.take(size).await;
         let wasm = tokio::fs::read(file.path()).await;
-        let wasm = wasm.map_err(|e| NoImage::pull(name, e))?;
+        let wasm = wasm.map_err(|e| ImageFailure::pull(name, e))?;
         let prepared = self.runtime.prepare(Bytes::from(wasm)).await;
-        let image = prepared.map_err(|error| NoImage::cannot_run(name, error))?;
+        let image = prepared.map_err(|error| ImageFailure::cannot_run(name, error))?;
         let content = image.digest();
         if let Err(error) = self.store.keep(file, &content, size) {
             tracing::warn!(%error, image = name, "cannot store a pulled image on disk; it will be pulled again after a restart");
         }
-        Ok((content, Loaded::Program(image), downloaded))
+        Ok((content, LoadedImage::Program(image), downloaded))
     }
 
     async fn pull_bundle(
@@ -155,7 +160,7 @@ impl Shared {
         content: &str,
         found: &Found,
         host: Option<&str>,
-    ) -> Result<Loaded, NoImage> {
+    ) -> Result<LoadedImage, ImageFailure> {
         // Pulls of the same digest under other names wait here.
         let _only = self.slot(content).lock_owned().await;
         if let Some(loaded) = self.load(content).await {
@@ -165,14 +170,14 @@ impl Shared {
         let dir = self
             .store
             .begin_files()
-            .map_err(|e| NoImage::pull(name, e))?;
+            .map_err(|e| ImageFailure::pull(name, e))?;
         let bundle = download(name, found.unpack(dir.path())).await?;
         let kept = self
             .store
             .keep_directory(dir.path().to_owned(), content, bundle.bytes())
             .await;
-        kept.map_err(|e| NoImage::pull(name, e))?;
+        kept.map_err(|e| ImageFailure::pull(name, e))?;
         let loaded = self.load(content).await;
-        loaded.ok_or_else(|| NoImage::pull(name, "its unpacked files cannot be read"))
+        loaded.ok_or_else(|| ImageFailure::pull(name, "its unpacked files cannot be read"))
     }
 }

@@ -27,14 +27,14 @@ impl Default for PullLimiter {
 }
 
 /// Permission to pull; released on drop.
-pub(super) struct Turn {
+pub(super) struct PullPermit {
     _one: Option<OwnedSemaphorePermit>,
     _all: Option<OwnedSemaphorePermit>,
 }
 
 impl PullLimiter {
     /// Waits for a turn at the registry of that host; `None` is the cluster's.
-    pub(super) async fn take(&self, host: Option<&str>) -> Turn {
+    pub(super) async fn take(&self, host: Option<&str>) -> PullPermit {
         let registry = self.registry(host.unwrap_or_default());
         // The semaphores are never closed, so this cannot fail.
         let one = registry.acquire_owned().await.ok();
@@ -42,7 +42,7 @@ impl PullLimiter {
             Some(_) => self.elsewhere.clone().acquire_owned().await.ok(),
             None => None,
         };
-        Turn {
+        PullPermit {
             _one: one,
             _all: all,
         }

@@ -109,7 +109,7 @@ impl Fixture {
         .unwrap()
     }
 
-    async fn ensure(&self, images: &Images, policy: PullPolicy) -> Loaded {
+    async fn ensure(&self, images: &Images, policy: PullPolicy) -> LoadedImage {
         let pod = PodEvents {
             recorder: &EventRecorder::new(self.client.clone(), "test", None),
             about: &ObjectReference::default(),
@@ -124,8 +124,8 @@ impl Fixture {
 
     async fn unpacked(&self, images: &Images, policy: PullPolicy) -> Arc<Unpacked> {
         match self.ensure(images, policy).await {
-            Loaded::Bundle(unpacked) => unpacked,
-            Loaded::Program(_) => panic!("the image has no files"),
+            LoadedImage::Bundle(unpacked) => unpacked,
+            LoadedImage::Program(_) => panic!("the image has no files"),
         }
     }
 
@@ -191,7 +191,7 @@ async fn an_image_stored_by_version_0_1_0_runs_offline_and_is_completed_online()
     fs::write(dir.join(format!("{content}.wasm")), WASM).unwrap();
     fixture.down.store(true, Ordering::SeqCst);
     let loaded = fixture.ensure(&fixture.open(), policy).await;
-    assert!(matches!(loaded, Loaded::Program(image) if image.digest() == content));
+    assert!(matches!(loaded, LoadedImage::Program(image) if image.digest() == content));
     fixture.down.store(false, Ordering::SeqCst);
     assert_eq!(fixture.note(&fixture.open(), policy).await, "one");
 }

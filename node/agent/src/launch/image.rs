@@ -4,7 +4,8 @@ use super::start::ContainerStart;
 use super::{Launcher, StartFailure, config_error, setup};
 use crate::env;
 use crate::images::{
-    ImageCommand, Loaded, NoImage, PodEvents, PreparedImage, Present, Programs, Unpacked, secrets,
+    ImageCommand, ImageFailure, LoadedImage, LocalImage, PodEvents, PreparedImage, Programs,
+    Unpacked, secrets,
 };
 use crate::pod::bound::BoundPod;
 use crate::pod::state::HoldReason;
@@ -40,7 +41,7 @@ pub(super) async fn prepare(
             events,
         )
         .await;
-    let Present { id, loaded, pulled } = present.map_err(|none| (none.why, none.message))?;
+    let LocalImage { id, loaded, pulled } = present.map_err(|none| (none.why, none.message))?;
     let message = match pulled {
         Some((took, bytes)) => format!(
             "Successfully pulled image {name:?} in {} ms. Image size: {bytes} bytes.",
@@ -50,12 +51,12 @@ pub(super) async fn prepare(
     };
     events.record("Pulled", message);
     let (application, launch) = match loaded {
-        Loaded::Program(image) => (
+        LoadedImage::Program(image) => (
             Arc::new(ApplicationImage::standalone(image, desired.chosen)),
             None,
         ),
         // Boxed: thousands of containers may wait for an image above.
-        Loaded::Bundle(unpacked) => {
+        LoadedImage::Bundle(unpacked) => {
             Box::pin(async {
                 let whole = pod.whole();
                 let environment =
@@ -66,7 +67,7 @@ pub(super) async fn prepare(
                     if why == HoldReason::ImageInspect {
                         launcher.images.recheck_next_time(name);
                     }
-                    (why, NoImage::cannot_run(name, error).message)
+                    (why, ImageFailure::cannot_run(name, error).message)
                 })?;
                 Ok::<_, StartFailure>((application, Some(launch)))
             })

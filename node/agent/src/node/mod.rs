@@ -7,7 +7,7 @@ pub(crate) mod extended;
 
 use crate::addresses::PodAddresses;
 use crate::config::{AgentConfig, Capacity};
-use crate::health::{Health, Times};
+use crate::health::{Health, TransitionTimes};
 use crate::heartbeat::HeartbeatClient;
 use crate::images::Images;
 use crate::node::exclusive::Exclusivity;
@@ -82,7 +82,7 @@ pub(crate) struct LocalNode {
 pub(crate) async fn keep_registered(node: Arc<LocalNode>, pods: Informer<BoundPod>) {
     let api: Api<ApiNode> = Api::all(node.config.client.clone());
     let work = async {
-        let times = Mutex::new(Times::default());
+        let times = Mutex::new(TransitionTimes::default());
         exclusive::confirm(&node).await;
         let registered = retry("register the node", || register(&node, &api, &times));
         tokio::join!(registered, resumed(&pods));
@@ -164,8 +164,7 @@ async fn write_stopping(node: &LocalNode) {
     let api: Api<ApiNode> = Api::all(node.config.client.clone());
     let mut health = *node.health.borrow();
     health.stopping = true;
-    let patch =
-        json!({"status": {"conditions": [health.ready(&mut Times::default(), Timestamp::now())]}});
+    let patch = json!({"status": {"conditions": [health.ready(&mut TransitionTimes::default(), Timestamp::now())]}});
     let (name, params) = (&node.config.node_name, PatchParams::default());
     let patch = Patch::Strategic(patch);
     retry("announce the shutdown", || async {
@@ -200,7 +199,7 @@ where
 async fn register(
     node: &LocalNode,
     api: &Api<ApiNode>,
-    times: &Mutex<Times>,
+    times: &Mutex<TransitionTimes>,
 ) -> Result<(), kube::Error> {
     let name = &node.config.node_name;
     let mut labels = node.config.labels.clone();
@@ -225,7 +224,7 @@ async fn register(
     let object: ApiNode = euston_json::from_value(&json!({
         "metadata": {"name": name, "labels": labels, "annotations": known},
         "spec": {"taints": node.config.taints, "providerID": node.config.provider_id},
-        "status": status(node, Health::default(), &mut Times::default()),
+        "status": status(node, Health::default(), &mut TransitionTimes::default()),
     }))
     .map_err(kube::Error::SerdeError)?;
     let stored = match api.create(&PostParams::default(), &object).await {
@@ -237,7 +236,7 @@ async fn register(
         }
         Err(error) => return Err(error),
     };
-    *times.lock() = Times::of(&stored);
+    *times.lock() = TransitionTimes::of(&stored);
     // Later ranges come from the informer alone, which delivers them in order.
     if !node.health.borrow().has_range {
         node.addresses.take_range(&stored);
@@ -249,7 +248,7 @@ async fn write_status(
     node: &LocalNode,
     api: &Api<ApiNode>,
     health: Health,
-    times: &Mutex<Times>,
+    times: &Mutex<TransitionTimes>,
 ) -> Result<(), kube::Error> {
     let mut patch = status(node, health, &mut times.lock());
     // Merged by their type, of which there may be two. The kubelet does the same.
@@ -297,7 +296,7 @@ pub(crate) fn architecture() -> &'static str {
     }
 }
 
-fn status(node: &LocalNode, health: Health, times: &mut Times) -> Value {
+fn status(node: &LocalNode, health: Health, times: &mut TransitionTimes) -> Value {
     describe(&Description {
         name: &node.config.node_name,
         host_ip: &node.host_ip,

@@ -3,7 +3,7 @@
 use super::Now;
 use super::desired::{DesiredContainer, DesiredState, Role};
 use super::state::{ContainerView, EndCause, Observed, Resize, Setup};
-use super::status::{SHUTDOWN_MESSAGE, Surroundings, incomplete, is_ready};
+use super::status::{SHUTDOWN_MESSAGE, StatusContext, incomplete, is_ready};
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -77,7 +77,7 @@ impl ReportedCondition {
 pub(super) fn conditions(
     desire: &DesiredState,
     observed: &Observed,
-    around: &Surroundings,
+    around: &StatusContext,
     phase: &str,
     now: Now,
 ) -> Vec<core::PodCondition> {

@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 /// The inputs to a status besides the pod's own state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Surroundings {
+pub(crate) struct StatusContext {
     pub(crate) host_ip: String,
     pub(crate) generation: Option<i64>,
     /// What the API holds now; the times of conditions that do not change come from there.
@@ -27,7 +27,7 @@ pub(crate) struct Surroundings {
 pub(crate) fn status(
     desire: &DesiredState,
     observed: &Observed,
-    around: &Surroundings,
+    around: &StatusContext,
     now: Now,
 ) -> core::PodStatus {
     let phase = phase(desire, observed);

@@ -37,7 +37,7 @@ static TURNS: Semaphore = Semaphore::const_new(ASKED_AT_ONCE);
 
 /// A token that a volume wants.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Wanted {
+pub(crate) struct TokenProjection {
     pub(crate) volume: String,
     /// Its file in the volume.
     pub(crate) path: String,
@@ -49,7 +49,7 @@ pub(crate) struct Wanted {
 pub(crate) type Tokens = HashMap<(String, String), Bytes>;
 
 /// The tokens that volumes are made from.
-pub(crate) fn wanted<'a>(volumes: impl IntoIterator<Item = &'a Volume>) -> Vec<Wanted> {
+pub(crate) fn wanted<'a>(volumes: impl IntoIterator<Item = &'a Volume>) -> Vec<TokenProjection> {
     let mut wanted = Vec::new();
     for volume in volumes {
         let sources = volume
@@ -57,7 +57,7 @@ pub(crate) fn wanted<'a>(volumes: impl IntoIterator<Item = &'a Volume>) -> Vec<W
             .iter()
             .flat_map(|p| p.sources.iter().flatten());
         for token in sources.filter_map(|s| s.service_account_token.as_ref()) {
-            wanted.push(Wanted {
+            wanted.push(TokenProjection {
                 volume: volume.name.clone(),
                 path: token.path.clone(),
                 audience: token.audience.clone().filter(|a| !a.is_empty()),
@@ -114,8 +114,8 @@ pub(crate) async fn get(
     client: &kube::Client,
     pod: &Pod,
     spec: &PodSpec,
-    wanted: Vec<Wanted>,
-    file: impl Fn(&Wanted) -> PathBuf,
+    wanted: Vec<TokenProjection>,
+    file: impl Fn(&TokenProjection) -> PathBuf,
 ) -> Result<(Tokens, Option<Duration>), String> {
     let seed = seed(pod);
     let mut tokens = Tokens::new();
@@ -150,7 +150,7 @@ async fn request(
     client: &kube::Client,
     pod: &Pod,
     spec: &PodSpec,
-    want: &Wanted,
+    want: &TokenProjection,
 ) -> Result<Bytes, String> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let account = spec.service_account_name.as_deref().unwrap_or("default");
@@ -233,7 +233,7 @@ mod tests {
             ],
         }))
         .unwrap();
-        let want = |path: &str, audience: Option<&str>, seconds| Wanted {
+        let want = |path: &str, audience: Option<&str>, seconds| TokenProjection {
             volume: "b".to_owned(),
             path: path.to_owned(),
             audience: audience.map(str::to_owned),

@@ -7,7 +7,7 @@ use crate::pod::bound::json_hash;
 use crate::pod::conditions::{READY, RESIZE_IN_PROGRESS, RESIZE_PENDING, ReportedCondition};
 use crate::pod::recover::essentials;
 use crate::pod::state::{HoldReason, Stage};
-use crate::pod::status::{Surroundings, status, waits_for};
+use crate::pod::status::{StatusContext, status, waits_for};
 use crate::standby;
 use euston_client::{EventType, ObjectKey};
 use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
@@ -46,7 +46,7 @@ impl Worker {
 
     /// Sends the status if it changed; returns when a status that is held back is due.
     pub(super) fn report(&mut self, now: Now) -> Option<Duration> {
-        let around = Surroundings {
+        let around = StatusContext {
             host_ip: self.context.config.address.to_string(),
             node_stopping: self.node_stopping,
             generation: self.pod.metadata.generation,

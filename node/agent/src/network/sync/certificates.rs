@@ -14,10 +14,10 @@ use tokio::task::JoinHandle;
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// A Secret, and the hosts that it is for.
-pub(super) type Wanted = Vec<(String, Vec<String>)>;
+pub(super) type TlsSecrets = Vec<(String, Vec<String>)>;
 
 /// What an Ingress asks for. An entry without hosts is for all that the rules name.
-pub(super) fn wanted(ingress: &Ingress) -> Wanted {
+pub(super) fn wanted(ingress: &Ingress) -> TlsSecrets {
     let Some(spec) = &ingress.spec else {
         return Vec::new();
     };
@@ -33,17 +33,17 @@ pub(super) fn wanted(ingress: &Ingress) -> Wanted {
 }
 
 /// The Secrets of an Ingress, being followed.
-pub(super) struct Following {
-    pub(super) wanted: Wanted,
+pub(super) struct SecretWatch {
+    pub(super) wanted: TlsSecrets,
     key: ObjectKey,
     task: JoinHandle<()>,
 }
 
-impl Following {
+impl SecretWatch {
     pub(super) fn begin(
         configs: &Configs,
         key: ObjectKey,
-        wanted: Wanted,
+        wanted: TlsSecrets,
         certificates: Arc<Certificates>,
     ) -> Self {
         let secrets = wanted.iter().map(|(secret, hosts)| {
@@ -63,7 +63,7 @@ impl Following {
     }
 }
 
-impl Drop for Following {
+impl Drop for SecretWatch {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -123,7 +123,7 @@ mod tests {
         }}))
         .unwrap();
         let list = |hosts: &[&str]| hosts.iter().map(|host| (*host).to_owned()).collect();
-        let expect: Wanted = vec![
+        let expect: TlsSecrets = vec![
             ("one".to_owned(), list(&["x.example"])),
             ("two".to_owned(), list(&["a.example", "b.example"])),
         ];

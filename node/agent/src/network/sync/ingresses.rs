@@ -10,14 +10,14 @@ use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-struct Follower {
+struct IngressSync {
     configs: Arc<Configs>,
     ingresses: Informer<Ingress>,
     classes: Informer<IngressClass>,
     routes: Arc<Routes>,
     certificates: Arc<Certificates>,
     /// Those that have certificates.
-    encrypted: HashMap<ObjectKey, certificates::Following>,
+    encrypted: HashMap<ObjectKey, certificates::SecretWatch>,
 }
 
 /// Follows them until the informers stop.
@@ -33,7 +33,7 @@ pub(super) async fn follow(
     }
     let (classes, ingresses) = (informers.classes, informers.ingresses);
     let (mut changed, mut reclassed) = (ingresses.subscribe(), classes.subscribe());
-    let mut follower = Follower {
+    let mut sync = IngressSync {
         configs,
         ingresses,
         classes,
@@ -41,10 +41,10 @@ pub(super) async fn follow(
         certificates,
         encrypted: HashMap::new(),
     };
-    for ingress in follower.ingresses.list() {
-        follower.take(ObjectKey::of(&ingress.metadata)).await;
+    for ingress in sync.ingresses.list() {
+        sync.take(ObjectKey::of(&ingress.metadata)).await;
     }
-    follower.routes.set_loading(false);
+    sync.routes.set_loading(false);
     loop {
         let batch = tokio::select! {
             batch = changed.next() => batch,
@@ -55,23 +55,23 @@ pub(super) async fn follow(
             None => return,
             Some(ChangeBatch::Keys(keys)) => {
                 for key in keys {
-                    follower.take(key).await;
+                    sync.take(key).await;
                 }
             }
             Some(ChangeBatch::Relist) => {
-                let known = follower.encrypted.keys().cloned();
+                let known = sync.encrypted.keys().cloned();
                 let mut keys: Vec<ObjectKey> = known.collect();
-                let there = follower.ingresses.list();
+                let there = sync.ingresses.list();
                 keys.extend(there.iter().map(|ingress| ObjectKey::of(&ingress.metadata)));
                 for key in keys {
-                    follower.take(key).await;
+                    sync.take(key).await;
                 }
             }
         }
     }
 }
 
-impl Follower {
+impl IngressSync {
     /// Updates the gateway for one Ingress.
     async fn take(&mut self, key: ObjectKey) {
         let is_ours = |ingress: &Arc<Ingress>| {
@@ -94,7 +94,7 @@ impl Follower {
             old.end(&self.certificates).await;
         }
         if !wanted.is_empty() {
-            let following = certificates::Following::begin(
+            let following = certificates::SecretWatch::begin(
                 &self.configs,
                 key.clone(),
                 wanted,

@@ -3,7 +3,7 @@
 use super::*;
 use crate::pod::recover::{essentials, recover};
 use crate::pod::state::LifecycleEvent;
-use crate::pod::status::{Surroundings, status};
+use crate::pod::status::{StatusContext, status};
 use k8s_openapi::api::core::v1::{PodSpec, PodStatus};
 use serde_json::{Value, json};
 
@@ -114,9 +114,9 @@ impl Story {
     }
 
     fn status(&self) -> PodStatus {
-        let around = Surroundings {
+        let around = StatusContext {
             host_ip: "127.0.0.1".into(),
-            ..Surroundings::default()
+            ..StatusContext::default()
         };
         status(&self.desire, &self.observed, &around, self.now())
     }
@@ -530,13 +530,13 @@ fn conditions_keep_their_times_until_they_change() {
     story.started(0);
     let before = story.status();
     story.second = 50;
-    let around = Surroundings {
+    let around = StatusContext {
         conditions: before.conditions.clone().unwrap(),
-        ..Surroundings::default()
+        ..StatusContext::default()
     };
     let after = status(&story.desire, &story.observed, &around, story.now());
     assert_eq!(before.conditions, after.conditions);
-    let around = Surroundings {
+    let around = StatusContext {
         readiness_gates: vec!["shop/open".into()],
         ..around
     };

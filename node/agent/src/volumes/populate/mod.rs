@@ -98,8 +98,8 @@ pub(crate) async fn write(
 /// The tokens as they are on disk, for a node that is offline. A missing one is empty until a server issues it: there
 /// is no API server to present it to, and the pod should run.
 async fn tokens_on_disk(
-    wanted: Vec<tokens::Wanted>,
-    file: impl Fn(&tokens::Wanted) -> PathBuf,
+    wanted: Vec<tokens::TokenProjection>,
+    file: impl Fn(&tokens::TokenProjection) -> PathBuf,
 ) -> Issued {
     let mut found = tokens::Tokens::new();
     for want in wanted {
@@ -132,7 +132,7 @@ async fn write_now(
     }))
     .await?;
     let sources: Sources = found.into_iter().collect();
-    let file = |want: &tokens::Wanted| volumes::file(dir, &want.volume, &want.path);
+    let file = |want: &tokens::TokenProjection| volumes::file(dir, &want.volume, &want.path);
     if issued.is_none() {
         let wanted = tokens::wanted(list.iter().copied());
         let fresh = tokens::get(&from.config.client, pod, spec, wanted.clone(), file);
