@@ -33,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The version that a node reports: the Kubernetes API's and Euston's.
 const KUBELET_VERSION: &str = concat!("v1.37.0+euston-", env!("CARGO_PKG_VERSION"));
-const RUNTIME_VERSION: &str = "wasmtime://48.0.8";
+const RUNTIME_VERSION: &str = "wasmtime://48.0.12";
 /// Leases are renewed this often and are good for four times that, as a kubelet's.
 pub(crate) const LEASE_EVERY: Duration = Duration::from_secs(10);
 pub(crate) const LEASE_SECONDS: i32 = 40;
