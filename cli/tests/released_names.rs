@@ -27,6 +27,7 @@ fn released_types_are_the_renamed_ones() {
         euston_network::OutsideClient => euston_network::EgressClient,
         euston_network::Place => euston_network::Location,
         euston_network::sockets::Place => euston_network::sockets::SocketPermit,
+        euston_sandbox::sockets::Place => euston_sandbox::sockets::SocketPermit,
         euston_network::PortWish => euston_network::ListenPort,
         euston_network::StandIn => euston_network::WarmStandby,
         euston_network::StandIns => euston_network::WarmStandbys,

@@ -1,4 +1,4 @@
-//! Compares requests through the tunnel between two agents (HTTP/2 over mutual TLS) with direct
+//! Compares requests through the tunnel between two agents with direct
 //! ones. The same pod serves both, through the node ports of its own node and of the other.
 
 use std::net::SocketAddr;

@@ -48,7 +48,7 @@ impl PodAddresses {
         };
         let taken = take().or_else(|_| {
             // Pods have priority over the addresses of warm standbys.
-            self.net.table().stand_ins().clear();
+            self.net.table().standbys().clear();
             take()
         });
         taken.map_err(|error| error.to_string())
@@ -82,7 +82,7 @@ impl PodAddresses {
                 });
                 if former.is_some() {
                     tracing::warn!(%range, "the node's podCIDR has changed");
-                    self.net.table().stand_ins().clear();
+                    self.net.table().standbys().clear();
                 }
                 self.set_has_range(true);
             }

@@ -17,3 +17,11 @@ pub type StandIns = crate::standby::WarmStandbys;
 /// The former name of [`crate::EgressClient`].
 #[deprecated(since = "0.2.0", note = "renamed to `EgressClient`")]
 pub type OutsideClient = crate::outside::EgressClient;
+
+impl crate::table::ServiceTable {
+    /// The former name of [`Self::standbys`].
+    #[deprecated(since = "0.2.0", note = "renamed to `standbys`")]
+    pub fn stand_ins(&self) -> &crate::standby::WarmStandbys {
+        self.standbys()
+    }
+}

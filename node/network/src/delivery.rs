@@ -64,7 +64,7 @@ impl Delivery {
         request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
         if let Some(ForStandby(key)) = request.extensions().get() {
-            return match self.table.stand_ins().find(key, to.ip()) {
+            return match self.table.standbys().find(key, to.ip()) {
                 Some(standby) => Box::pin(self.to_standby(&standby, to.port(), request)).await,
                 None => Err(no_standby(request)),
             };

@@ -360,14 +360,14 @@ fn stand_in(name: &str, port: u16) -> WarmStandby {
 async fn who_had_the_last_pod_answers_until_there_is_another() {
     let net = net();
     let set: SetKey = ("shop".into(), "web-1".into());
-    let stand_ins = || net.table().stand_ins();
-    assert!(!stand_ins().wanted(&set));
+    let standbys = || net.table().standbys();
+    assert!(!standbys().wanted(&set));
     sleeper(&net, "web-1");
-    assert!(stand_ins().wanted(&set));
+    assert!(standbys().wanted(&set));
     endpoints(&net, &[("10.128.0.2", "n1")]);
     let pod = echo("pod");
     net.listen(ip("10.128.0.2"), 8080, pod.clone()).unwrap();
-    stand_ins().put(&set, stand_in("stand-in", 8080));
+    standbys().put(&set, stand_in("stand-in", 8080));
     assert!(get(&net, "http://web/").await.unwrap().starts_with("pod "));
 
     endpoints(&net, &[]);
@@ -400,7 +400,7 @@ async fn who_had_the_last_pod_answers_until_there_is_another() {
 
     // After a template change, the old standby no longer serves, and the request waits for a pod.
     sleeper(&net, "web-2");
-    assert!(!stand_ins().wanted(&set));
+    assert!(!standbys().wanted(&set));
     let (waiting, ()) = tokio::join!(get(&net, "http://web/"), async {
         while load(&net).held == 0 {
             tokio::task::yield_now().await;
@@ -445,7 +445,7 @@ async fn who_stands_in_answers_to_the_end_though_another_comes() {
     endpoints(&net, &[("10.128.0.2", "n1")]);
     let old = stand_in("stand-in", 8080);
     let handler = Arc::downgrade(&old.handler);
-    net.table().stand_ins().put(&set, old);
+    net.table().standbys().put(&set, old);
     endpoints(&net, &[]);
     let answer = ask(&net, "http://web/").await.unwrap();
     sleeper(&net, "web-2");

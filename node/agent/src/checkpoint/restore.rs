@@ -114,7 +114,7 @@ fn apply(task: &Checkpointer, body: &[u8]) -> io::Result<Vec<Standby>> {
 
     let is_wanted = |set: &ObjectKey| {
         table
-            .stand_ins()
+            .standbys()
             .wanted(&(set.namespace.clone(), set.name.clone()))
     };
     let wanted = standbys.into_iter().filter(|(set, _)| is_wanted(set));

@@ -82,7 +82,7 @@ impl GrantedStandby {
             pod: Arc::new(sync::identity(pod, ip)),
             port: self.port,
         };
-        let standbys = launcher.net.table().stand_ins();
+        let standbys = launcher.net.table().standbys();
         standbys.put_granted(&self.set, standby, ip);
         Ok(())
     }
@@ -95,7 +95,7 @@ impl Launcher {
             return None;
         };
         let set = standby::replica_set(pod.metadata.namespace.as_deref()?, pod.shared_metadata())?;
-        let is_wanted = self.net.table().stand_ins().wanted(&set);
+        let is_wanted = self.net.table().standbys().wanted(&set);
         is_wanted.then_some((set, port))
     }
 
@@ -152,7 +152,7 @@ impl Launcher {
             pod: identity,
             port,
         };
-        self.net.table().stand_ins().put(&set, standby);
+        self.net.table().standbys().put(&set, standby);
         address
     }
 

@@ -400,3 +400,13 @@ async fn renew_lease(node: &LocalNode) {
         tokio::time::sleep(LEASE_EVERY).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_reported_runtime_is_the_locked_one() {
+        let version = super::RUNTIME_VERSION.trim_start_matches("wasmtime://");
+        let entry = format!("name = \"wasmtime\"\nversion = \"{version}\"\n");
+        assert!(include_str!("../../../../Cargo.lock").contains(&entry));
+    }
+}

@@ -102,7 +102,7 @@ impl Forwarder {
     ) -> Option<Standby> {
         let key = service.def.answered_by.clone()?;
         let last = service.demand()?.last_at(port)?;
-        if let Some(standby) = table.stand_ins().find(&key, last.addr.ip()) {
+        if let Some(standby) = table.standbys().find(&key, last.addr.ip()) {
             return Some(Standby::Local(standby, last.addr.port()));
         }
         let node = self.topology.node_of(last.addr.ip())?;

@@ -188,7 +188,7 @@ pub struct ServiceTable {
     held: watch::Sender<u64>,
     /// The Services that scale with their requests and had some lately.
     busy: Mutex<AHashSet<Key>>,
-    stand_ins: WarmStandbys,
+    standbys: WarmStandbys,
     /// The node cannot reach the control plane.
     offline: AtomicBool,
     read_only: AtomicBool,
@@ -210,7 +210,7 @@ impl ServiceTable {
             endpoints_changed: Notify::new(),
             held: watch::Sender::new(0),
             busy: Mutex::default(),
-            stand_ins: WarmStandbys::default(),
+            standbys: WarmStandbys::default(),
             offline: AtomicBool::new(false),
             read_only: AtomicBool::new(false),
         }
@@ -236,8 +236,8 @@ impl ServiceTable {
     }
 
     /// This node's warm standbys.
-    pub fn stand_ins(&self) -> &WarmStandbys {
-        &self.stand_ins
+    pub fn standbys(&self) -> &WarmStandbys {
+        &self.standbys
     }
 
     /// Adds or updates a Service.
@@ -424,10 +424,10 @@ impl ServiceTable {
         if let Some(new) = new
             && let Some(set) = new.def.answered_by.clone()
         {
-            self.stand_ins.name(set, &new.def.standbys);
+            self.standbys.name(set, &new.def.standbys);
         }
         if let Some(set) = old.and_then(|old| old.def.answered_by.as_ref()) {
-            self.stand_ins.unname(set);
+            self.standbys.unname(set);
         }
         if node_ports_differ {
             self.node_ports.send_modify(|version| *version += 1);

@@ -141,7 +141,7 @@ impl Observer {
         for (ip, queued) in handlers.queued_by_pod() {
             add(policies.peer(ip).workload().cloned(), queued);
         }
-        for (pod, queued) in table.stand_ins().queued() {
+        for (pod, queued) in table.standbys().queued() {
             add(pod.workload().cloned(), queued);
         }
         for (service, held) in table.held_by_service() {

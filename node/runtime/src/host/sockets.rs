@@ -4,7 +4,7 @@ use crate::fencing;
 use crate::host::outbound::Outbound;
 use bytes::Bytes;
 use euston_network::sockets::{LookupError, Stream, TcpPort, UdpPort};
-use euston_sandbox::sockets::{self as guest, NameError, Place};
+use euston_sandbox::sockets::{self as guest, NameError, SocketPermit};
 use futures::future::BoxFuture;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 impl guest::Sockets for Outbound {
-    fn socket(&self) -> io::Result<Place> {
+    fn socket(&self) -> io::Result<SocketPermit> {
         let place = self.net.socket(self.caller.ip)?;
         Ok(Arc::new(place))
     }

@@ -4,7 +4,7 @@ use crate::triggers::LOG_CONTEXT;
 use crate::triggers::http::Dispatcher;
 use async_trait::async_trait;
 use bytes::Bytes;
-use euston_sandbox::sockets::{Datagrams, NameError, Place, Port, Sockets, Stream};
+use euston_sandbox::sockets::{Datagrams, NameError, Port, SocketPermit, Sockets, Stream};
 use euston_sandbox::{Body, LogLevel, OutboundError, OutboundHttp, OutboundOptions, Output};
 use euston_spin::{AllowedHosts, chained_component, is_self_host};
 use futures::future::BoxFuture;
@@ -118,7 +118,7 @@ pub(super) struct RestrictedSockets {
 }
 
 impl Sockets for RestrictedSockets {
-    fn socket(&self) -> io::Result<Place> {
+    fn socket(&self) -> io::Result<SocketPermit> {
         self.sockets.socket()
     }
 

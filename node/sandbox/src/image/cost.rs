@@ -73,7 +73,7 @@ impl CompileCost {
 }
 
 /// A merge point: the end of a block or the start of a loop.
-struct Place {
+struct MergePoint {
     /// The operator that opened it.
     opened: usize,
     is_loop: bool,
@@ -95,7 +95,7 @@ struct Count {
 impl Count {
     /// Counts the values at a function's merge points, stopping at the limit.
     fn values(&mut self, body: &FunctionBody<'_>) -> Result<u64, BinaryReaderError> {
-        let mut places: Vec<Place> = Vec::new();
+        let mut places: Vec<MergePoint> = Vec::new();
         let mut values = 0;
         for operator in body.get_operators_reader()? {
             self.now += 1;
@@ -121,7 +121,7 @@ impl Count {
                 opening @ (Operator::Block { .. }
                 | Operator::Loop { .. }
                 | Operator::If { .. }
-                | Operator::TryTable { .. }) => places.push(Place {
+                | Operator::TryTable { .. }) => places.push(MergePoint {
                     opened: now,
                     is_loop: matches!(opening, Operator::Loop { .. }),
                     ways: 0,

@@ -116,10 +116,10 @@ impl Recorder {
 }
 
 /// Handles a guest's outgoing requests with a function.
-pub(crate) struct Answer<F>(pub(crate) F);
+pub(crate) struct MockNetwork<F>(pub(crate) F);
 
 #[async_trait]
-impl<F> OutboundHttp for Answer<F>
+impl<F> OutboundHttp for MockNetwork<F>
 where
     F: Fn(&http::Request<()>, &[u8]) -> Result<http::Response<Body>, OutboundError> + Send + Sync,
 {
@@ -139,7 +139,7 @@ where
 }
 
 pub(crate) fn no_network() -> Arc<dyn OutboundHttp> {
-    Arc::new(Answer(|_: &http::Request<()>, _: &[u8]| {
+    Arc::new(MockNetwork(|_: &http::Request<()>, _: &[u8]| {
         Err(OutboundError::Denied("this test has no network".to_owned()))
     }))
 }

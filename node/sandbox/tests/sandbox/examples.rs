@@ -1,7 +1,7 @@
 //! Tests with the guests of wasm-examples, which use Rust's standard library.
 
 use crate::common::{
-    Answer, LONG, Recorder, ended, example, get, no_network, read, run, spec, start, until,
+    LONG, MockNetwork, Recorder, ended, example, get, no_network, read, run, spec, start, until,
 };
 use bytes::Bytes;
 use euston_sandbox::{
@@ -319,7 +319,7 @@ async fn what_a_guest_sends_belongs_to_the_trace_of_its_request() {
     };
     let seen = Arc::new(std::sync::Mutex::new(Vec::new()));
     let mut spec = spec(&image, Entry::Http, &Arc::new(Recorder::default()));
-    spec.network = Arc::new(Answer({
+    spec.network = Arc::new(MockNetwork({
         let seen = seen.clone();
         move |request: &http::Request<()>, _: &[u8]| {
             let trace = request.headers().get("traceparent").cloned();
@@ -351,7 +351,7 @@ async fn failures_of_the_network_reach_the_guest_as_error_codes() {
         ),
         (OutboundError::Other("no idea".to_owned()), "no idea"),
     ] {
-        let bakery = Answer(move |_: &http::Request<()>, _: &[u8]| Err(error.clone()));
+        let bakery = MockNetwork(move |_: &http::Request<()>, _: &[u8]| Err(error.clone()));
         let Some((status, body)) = counter(Arc::new(bakery)).await else {
             return;
         };
@@ -362,8 +362,9 @@ async fn failures_of_the_network_reach_the_guest_as_error_codes() {
 
 #[tokio::test]
 async fn an_answer_that_is_not_one_is_told() {
-    let bakery =
-        Answer(|_: &http::Request<()>, _: &[u8]| Ok(http::Response::new(full("sorry, closed"))));
+    let bakery = MockNetwork(|_: &http::Request<()>, _: &[u8]| {
+        Ok(http::Response::new(full("sorry, closed")))
+    });
     let Some((status, body)) = counter(Arc::new(bakery)).await else {
         return;
     };

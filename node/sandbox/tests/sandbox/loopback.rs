@@ -1,7 +1,9 @@
 //! A pod network with one name, `db`, that leads to the test's own servers on the host's loopback.
 
 use bytes::Bytes;
-use euston_sandbox::sockets::{Datagrams, NameError, NoSockets, Place, Port, Sockets, Stream};
+use euston_sandbox::sockets::{
+    Datagrams, NameError, NoSockets, Port, SocketPermit, Sockets, Stream,
+};
 use futures::future::BoxFuture;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -12,7 +14,7 @@ use tokio::net::TcpStream;
 pub(crate) struct Loopback;
 
 impl Sockets for Loopback {
-    fn socket(&self) -> io::Result<Place> {
+    fn socket(&self) -> io::Result<SocketPermit> {
         Ok(Arc::new(()))
     }
 

@@ -3,7 +3,7 @@
 use crate::common::{Recorder, ended, example, run, spec, start};
 use bytes::Bytes;
 use euston_sandbox::Entry;
-use euston_sandbox::sockets::{Datagrams, NameError, Place, Port, Sockets, Stream};
+use euston_sandbox::sockets::{Datagrams, NameError, Port, SocketPermit, Sockets, Stream};
 use futures::future::BoxFuture;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -38,7 +38,7 @@ async fn without_a_network_every_use_is_an_error_that_the_guest_can_handle() {
 struct Deaf(Arc<Notify>);
 
 impl Sockets for Deaf {
-    fn socket(&self) -> io::Result<Place> {
+    fn socket(&self) -> io::Result<SocketPermit> {
         Ok(Arc::new(()))
     }
 

@@ -2,8 +2,8 @@
 //! a command.
 
 use crate::common::{
-    Answer, LONG, Recorder, ended, example, example_bytes, get, read, run, small_runtime, spec,
-    start, until,
+    LONG, MockNetwork, Recorder, ended, example, example_bytes, get, read, run, small_runtime,
+    spec, start, until,
 };
 use bytes::Bytes;
 use euston_sandbox::{
@@ -338,7 +338,7 @@ async fn idle_sandboxes_make_room_for_others() {
 #[tokio::test]
 async fn requests_go_out() {
     let change = |spec: &mut ContainerSpec| {
-        spec.network = Arc::new(Answer(
+        spec.network = Arc::new(MockNetwork(
             |request: &http::Request<()>, _: &[u8]| match request.uri().to_string().as_str() {
                 "http://web/cookies" => Ok(http::Response::new(full("ginger snaps"))),
                 _ => Err(OutboundError::ConnectionRefused),

@@ -1,6 +1,6 @@
 //! The pod's sockets as the network of the database clients.
 
-use crate::sockets::{NameError, Place, Sockets, Stream, normalize_name};
+use crate::sockets::{NameError, SocketPermit, Sockets, Stream, normalize_name};
 use crate::{LogLevel, Output};
 use bytes::Bytes;
 use euston_databases::{Network, Transport};
@@ -35,7 +35,7 @@ impl Network for PodNetwork {
                         return Ok(Box::new(Socket {
                             stream,
                             read_since_yield: 0,
-                            _place: place,
+                            _permit: place,
                         }) as _);
                     }
                     Err(error) => last_error = error,
@@ -62,7 +62,7 @@ fn lookup_error(error: NameError) -> io::Error {
 struct Socket {
     stream: Arc<dyn Stream>,
     read_since_yield: usize,
-    _place: Place,
+    _permit: SocketPermit,
 }
 
 fn poll_again<T>(cx: &Context<'_>) -> Poll<T> {

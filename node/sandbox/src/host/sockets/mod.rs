@@ -21,7 +21,11 @@ mod tcp;
 mod udp;
 
 pub(crate) use names::normalize_name;
-pub use net::{Datagrams, NameError, NoSockets, Place, Port, Sockets, Stream};
+pub use net::{Datagrams, NameError, NoSockets, Port, SocketPermit, Sockets, Stream};
+
+/// The former name of [`SocketPermit`].
+#[deprecated(since = "0.2.0", note = "renamed to `SocketPermit`")]
+pub type Place = SocketPermit;
 
 use crate::state::Guest;
 use rustix::io::Errno;

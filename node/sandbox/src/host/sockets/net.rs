@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 /// Counts a socket against the limit until the last clone is dropped.
-pub type Place = Arc<dyn Any + Send + Sync>;
+pub type SocketPermit = Arc<dyn Any + Send + Sync>;
 
 /// The network as the sockets of one pod see it. Errors reach the guest by their kind or their number.
 pub trait Sockets: Send + Sync {
@@ -20,7 +20,7 @@ pub trait Sockets: Send + Sync {
     ///
     /// # Errors
     /// `QuotaExceeded` when there are too many.
-    fn socket(&self) -> io::Result<Place>;
+    fn socket(&self) -> io::Result<SocketPermit>;
 
     /// Binds a TCP socket to an address of the pod. Port 0 selects a free port.
     ///
@@ -133,7 +133,7 @@ fn denied() -> io::Error {
 }
 
 impl Sockets for NoSockets {
-    fn socket(&self) -> io::Result<Place> {
+    fn socket(&self) -> io::Result<SocketPermit> {
         Err(denied())
     }
 

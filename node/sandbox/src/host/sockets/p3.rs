@@ -1,6 +1,6 @@
 //! `wasi:sockets` 0.3, with asynchronous calls and streams.
 
-use super::net::{NameError, Place, Stream};
+use super::net::{NameError, SocketPermit, Stream};
 use super::tcp::{Listener, TcpSocket};
 use super::udp::UdpSocket;
 use super::{HasSockets, SocketsView, errno, normalize_name, options};
@@ -123,7 +123,7 @@ struct Half {
     reads: bool,
     ended: Option<Ended>,
     /// Streams outlive the socket that they came from.
-    _place: Place,
+    _permit: SocketPermit,
 }
 
 impl Half {
@@ -282,7 +282,7 @@ impl<T: Send> types::HostTcpSocketWithStore<T> for HasSockets {
                     stream,
                     reads: false,
                     ended: Some(ended),
-                    _place: place,
+                    _permit: place,
                 };
                 data.pipe(&mut store, Sent(half))?;
                 FutureReader::new(&mut store, end)
@@ -310,7 +310,7 @@ impl<T: Send> types::HostTcpSocketWithStore<T> for HasSockets {
                     stream,
                     reads: true,
                     ended: Some(ended),
-                    _place: place,
+                    _permit: place,
                 };
                 let data = StreamReader::new(&mut store, Received(half))?;
                 Ok((data, FutureReader::new(&mut store, end)?))

@@ -1,6 +1,6 @@
 //! The states of a TCP socket: new, bound, and then listening or connected.
 
-use super::net::{Place, Port, Sockets, Stream};
+use super::net::{Port, SocketPermit, Sockets, Stream};
 use super::options::Options;
 use super::{INVALID_STATE, check_remote, check_unicast, errno, fits, shown};
 use futures::FutureExt;
@@ -47,7 +47,7 @@ pub(super) struct TcpSocket {
     backlog: usize,
     pub(super) options: Options,
     pub(super) step: Option<Step>,
-    pub(super) place: Place,
+    pub(super) place: SocketPermit,
 }
 
 impl TcpSocket {

@@ -1,6 +1,6 @@
 //! A UDP socket. It is bound on first use, and may be connected to one peer.
 
-use super::net::{Datagrams, Place, Sockets};
+use super::net::{Datagrams, SocketPermit, Sockets};
 use super::options::Options;
 use super::{INVALID_STATE, check_remote, errno, fits, shown};
 use bytes::Bytes;
@@ -17,7 +17,7 @@ pub(super) struct UdpSocket {
     pub(super) options: Options,
     /// A guest of WASI 0.2 has begun to bind it.
     pub(super) binding: bool,
-    _place: Place,
+    _permit: SocketPermit,
 }
 
 impl UdpSocket {
@@ -28,7 +28,7 @@ impl UdpSocket {
             ipv6,
             options: Options::default(),
             binding: false,
-            _place: net.socket().map_err(|error| errno(&error))?,
+            _permit: net.socket().map_err(|error| errno(&error))?,
         })
     }
 

@@ -79,7 +79,7 @@ impl Compiler {
         wasm: &[u8],
         component: bool,
         cpu_features: Option<&str>,
-    ) -> Result<Answer, ImageError> {
+    ) -> Result<CompilerOutput, ImageError> {
         report_confinement();
         let bounds = self.bounds(wasm.len(), Machine::detect().memory_bytes);
         let (socket, theirs) = UnixStream::pair().map_err(cannot_start)?;
@@ -99,7 +99,7 @@ impl Compiler {
             .stderr(Stdio::piped())
             .spawn()
             .map_err(cannot_start)?;
-        let mut answer = Answer {
+        let mut answer = CompilerOutput {
             process,
             socket,
             left: 0,
@@ -243,14 +243,14 @@ fn read_numbers<const N: usize>(from: &mut impl Read) -> io::Result<[u64; N]> {
 
 /// The code of an image, as it comes from the child, which ends when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct CompilerOutput {
     process: Child,
     socket: UnixStream,
     /// Bytes that are still to come.
     left: u64,
 }
 
-impl Answer {
+impl CompilerOutput {
     /// Sends the binary, and waits for the start of the code or for an error message.
     fn begin(
         &mut self,
@@ -295,7 +295,7 @@ impl Answer {
     }
 }
 
-impl Read for Answer {
+impl Read for CompilerOutput {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let most = usize::try_from(self.left).map_or(buffer.len(), |left| left.min(buffer.len()));
         if most == 0 {
@@ -311,7 +311,7 @@ impl Read for Answer {
     }
 }
 
-impl Drop for Answer {
+impl Drop for CompilerOutput {
     fn drop(&mut self) {
         self.end();
     }
