@@ -33,7 +33,7 @@ pub(crate) async fn handle(shared: &Arc<Shared>, message: Message) -> Result<(),
             biased;
             () = shared.kill.cancelled() => Err(HandleError::Stopped),
             result = guest => result,
-            () = tokio::time::sleep_until(deadline) => Err(HandleError::Timeout(shared.request_timeout)),
+            () = task::watchdog(tokio::time::sleep_until(deadline)) => Err(HandleError::Timeout(shared.request_timeout)),
         });
     }));
     result.await.unwrap_or(Err(HandleError::Stopped))

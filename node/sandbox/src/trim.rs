@@ -24,6 +24,8 @@ use wasmtime::{Engine, EngineWeak, Instance, Module, Store, StoreLimitsBuilder};
 
 /// Idle and stopped sandboxes are dropped while no guest runs, so the budget is also checked this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The least time between two trims, which cost CPU time and empty other containers' slots too.
+const TRIM_PAUSE: Duration = Duration::from_secs(1);
 /// `(module (memory 1))`
 const ONE_MEMORY: &[u8] = b"\0asm\x01\0\0\0\x05\x03\x01\0\x01";
 /// `(module (table 500000 funcref))`
@@ -76,6 +78,7 @@ fn run(requests: &Receiver<()>, engine: &EngineWeak, plan: &PoolPlan, guests: &M
                 tracing::warn!(%error, "cannot release the memory of unused sandboxes");
             }
             watch.lowest = uncharged();
+            std::thread::sleep(TRIM_PAUSE);
         }
     }
 }

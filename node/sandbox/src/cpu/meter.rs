@@ -15,7 +15,7 @@ use tokio::time::Sleep;
 
 /// CPU time without blocking after which a request counts as a computation. Moving it to another thread then costs little in
 /// comparison.
-const COMPUTATION_MIN: Duration = Duration::from_millis(1);
+const COMPUTATION_MIN: Duration = Duration::from_micros(500);
 /// CPU time without blocking after which a guest competes with the node's own threads, even if no other container runs.
 const CONTENDED_MIN: Duration = Duration::from_millis(10);
 /// A slice that waited for a CPU this long, and for half of its CPU time, was starved.
@@ -80,7 +80,6 @@ impl<F: Future> Metered<F> {
             let (now, is_turn) = (Instant::now(), true);
             return Poll::Ready(Grant { now, is_turn });
         }
-        let mut has_waited_for_round = false;
         loop {
             if let Some(sleep) = &mut self.throttled {
                 ready!(sleep.as_mut().poll(cx));
@@ -89,7 +88,6 @@ impl<F: Future> Metered<F> {
             if let Some(round) = &mut self.round {
                 let _ = ready!(Pin::new(round).poll(cx));
                 self.round = None;
-                has_waited_for_round = true;
             }
             let now = Instant::now();
             if let Some(wait) = account.pause(now) {
@@ -102,7 +100,7 @@ impl<F: Future> Metered<F> {
                 if self.ticket.is_some() {
                     return Poll::Pending;
                 }
-            } else if !has_waited_for_round {
+            } else {
                 self.round = account.enter_round(Work::Begun);
                 if self.round.is_some() {
                     continue;

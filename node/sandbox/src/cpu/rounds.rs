@@ -29,7 +29,7 @@ pub(super) type Wait = oneshot::Receiver<()>;
 pub(super) enum Work {
     /// A request that has not begun. It waits behind its container's earlier ones.
     New,
-    /// A guest that already holds a sandbox. It may overdraw by one round.
+    /// A guest that already holds a sandbox. It may overdraw by as much as the round granted.
     Begun,
 }
 
@@ -43,6 +43,8 @@ pub(super) struct Quota {
 #[derive(Debug, Default)]
 struct QuotaState {
     balance: Balance,
+    /// The balance at the start of this round, if positive.
+    granted: i64,
     /// The balance below which the end of the round is looked for; `None` once that is requested.
     low_mark: Option<i64>,
     /// The moving average of its slices, in nanoseconds.
@@ -94,7 +96,7 @@ impl Rounds {
         let mut state = quota.state.lock();
         let may_run = match work {
             Work::New => state.balance.left > 0 && state.waiting.is_empty(),
-            Work::Begun => state.balance.left > -self.round,
+            Work::Begun => state.balance.left > -state.granted,
         };
         if may_run || !state.is_listed {
             return None;
@@ -167,6 +169,7 @@ impl Rounds {
                 ..balance
             };
             if is_refilled {
+                state.granted = balance.left.max(0);
                 state.low_mark = Some(balance.left / 2);
             }
             if balance.left > 0 {

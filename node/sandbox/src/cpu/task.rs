@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::task::JoinHandle;
+use tokio::task::coop::{has_budget_remaining, unconstrained};
 
 /// The result of a task on one set of threads: `None` if it finished, or its continuation on the
 /// other set.
@@ -26,6 +27,12 @@ where
 /// guest's slice.
 pub(crate) fn may_run_inline(cpu: &CpuAccount) -> bool {
     threads::is_request_thread() && !slice::is_running() && !cpu.has_low_priority()
+}
+
+/// Wraps a future that ends a guest, such as its deadline. A guest can spend its task's whole cooperative budget in every slice, and
+/// tokio's timers and channels would then never be ready.
+pub(crate) fn watchdog<F: Future>(watch: F) -> impl Future<Output = F::Output> {
+    unconstrained(watch)
 }
 
 /// The outcome of polling a guest's future in another task.
@@ -46,7 +53,9 @@ where
 {
     slice::clear_interruption();
     match catch_unwind(AssertUnwindSafe(|| task.poll(cx))) {
-        Ok(Poll::Pending) if slice::was_interrupted() => Step::Interrupted,
+        Ok(Poll::Pending) if slice::was_interrupted() || !has_budget_remaining() => {
+            Step::Interrupted
+        }
         Ok(Poll::Pending) => Step::Blocked,
         done => Step::Finished {
             panicked: done.is_err(),
@@ -148,6 +157,27 @@ where
         match &mut self.task {
             Some(task) => task.as_mut().poll(cx).map(|()| Continuation(None)),
             None => Poll::Ready(Continuation(None)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn a_deadline_passes_beside_a_guest_that_spends_the_cooperative_budget() {
+        let guest = async {
+            let end = std::time::Instant::now() + Duration::from_secs(30);
+            while std::time::Instant::now() < end {
+                tokio::task::coop::consume_budget().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = guest => panic!("the guest outlived its deadline"),
+            () = watchdog(tokio::time::sleep(Duration::from_millis(1))) => {}
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::StartPermit;
 use crate::cpu::meter::Metered;
-use crate::cpu::task::Attached;
+use crate::cpu::task::{Attached, watchdog};
 use crate::error::HandleError;
 use crate::http::body::Body;
 use crate::http::gate::{Counted, Origin};
@@ -77,10 +77,10 @@ pub(crate) async fn handle(
                 tokio::select! {
                     biased;
                     () = &mut guest => None,
-                    () = async { tokio::time::sleep_until(deadline).await } => {
+                    () = watchdog(async { tokio::time::sleep_until(deadline).await }) => {
                         Some(HandleError::Timeout(shared.request_timeout))
                     }
-                    () = left(caller_left) => Some(HandleError::Stopped),
+                    () = watchdog(left(caller_left)) => Some(HandleError::Stopped),
                 }
             });
             if let Some(error) = ended.await.unwrap_or(Some(HandleError::Stopped)) {

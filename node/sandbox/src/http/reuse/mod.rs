@@ -94,12 +94,12 @@ pub(crate) async fn handle(
             };
             continue;
         }
-        let until = *memory_deadline
-            .get_or_insert_with(|| deadline.min(Instant::now() + gate.memory_patience));
         // While it waits for a CPU or for memory, a running sandbox may get room.
         let admitted = shared.unless_killed(async {
             let new = async {
-                let start = shared.cpu.starts.acquire(until).await;
+                let start = shared.cpu.starts.acquire(deadline).await;
+                let until = *memory_deadline
+                    .get_or_insert_with(|| deadline.min(Instant::now() + gate.memory_patience));
                 Ok::<_, HandleError>((start, gate.memory(shared, origin, until).await?))
             };
             tokio::select! {

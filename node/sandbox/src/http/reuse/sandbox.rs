@@ -7,6 +7,7 @@ use super::warm::{Slot, Warm};
 use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::meter::Metered;
+use crate::cpu::task::watchdog;
 use crate::cpu::{StartPermit, slice};
 use crate::error::HandleError;
 use crate::http::IDLE;
@@ -23,6 +24,7 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
+use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Instant, Sleep};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use wasmtime::component::Accessor;
@@ -169,7 +171,7 @@ async fn live(
         tokio::select! {
             biased;
             () = &mut guest => None,
-            error = watch(&shared, &state) => Some(error),
+            error = watchdog(watch(&shared, &state)) => Some(error),
         }
     });
     if let Some(error) = ended.await.unwrap_or(Some(HandleError::Stopped)) {
@@ -266,7 +268,7 @@ fn poll_store<F: Future>(
         driver.clear_wake_ups();
         let polled = store.as_mut().poll(cx);
         state.prefetch();
-        if polled.is_ready() || slice::was_interrupted() {
+        if polled.is_ready() || slice::was_interrupted() || !has_budget_remaining() {
             return polled;
         }
         // A guest that has just blocked is polled again, so that it can offer to take more requests.
