@@ -535,6 +535,25 @@ async fn requests_beyond_the_limits_of_a_link_use_http2() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn callers_that_stop_polling_block_no_other_request() {
+    let (tunnel, _agent, _) = start();
+    assert_eq!(call(&tunnel, "POST /").await, "abc");
+    // Together they exceed the link's send buffer several times.
+    let large = || Box::pin(tunnel.send(POD, request("POST /slow", full(vec![0; 60_000]))));
+    let mut stalled: Vec<_> = (0..40).map(|_| large()).collect();
+    for call in &mut stalled {
+        assert!(futures::poll!(call).is_pending());
+    }
+    assert_eq!(call(&tunnel, "POST /").await, "abc");
+    sleep(SECOND).await;
+    let body = "x".repeat(60_000);
+    assert_eq!(
+        outcome(&tunnel, request("POST /", full(body.clone()))).await,
+        body
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_stops_completes_accepted_requests_and_refuses_those_in_flight() {
     let (tunnel, agent, _) = start();
     let crossing = async {

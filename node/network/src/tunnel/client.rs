@@ -130,7 +130,7 @@ impl Tunnel {
         };
         let mut frame = frame::request(to, &head, &content);
         let opened = match frame.len() - content.data.len() <= HEAD_BYTES_MAX {
-            true => link.open(&mut frame, &content).await,
+            true => link.open(&mut frame, &content),
             false => None,
         };
         drop(frame);

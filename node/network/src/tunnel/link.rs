@@ -104,15 +104,16 @@ impl Link {
 
     /// Opens a stream with an encoded request. It has a writer unless `content` is complete. Returns
     /// `None`, and sends nothing, if the link is full or closing.
-    pub(super) async fn open(
+    ///
+    /// It does not wait for room. A guest that stops polling its calls would keep the room that they were granted meanwhile.
+    pub(super) fn open(
         self: Arc<Self>,
         request: &mut [u8],
         content: &Content,
     ) -> Option<(StreamReader, Option<StreamWriter>)> {
-        let opened = self.send(request.len(), |state| {
-            state.open(request, content).ok_or(Interrupted)
-        });
-        let id = opened.await.ok()?;
+        let bytes = Some(request.len()).filter(|bytes| *bytes <= FRAME_BYTES_MAX)?;
+        self.room.try_acquire_many(bytes as u32).ok()?.forget();
+        let id = self.update_reserved(bytes, |state| state.open(request, content))?;
         let writer = (!content.is_complete).then(|| StreamWriter::new(self.clone(), id));
         Some((StreamReader::new(self, id), writer))
     }
