@@ -385,7 +385,9 @@ impl Agent {
             self.manager.tasks.wait().await;
             self.feeds.cancel();
             let gateway = self.network_sync.gateway.shutdown(timeout);
-            tokio::join!(gateway, self.node_ports.shutdown(timeout));
+            self.manager.links.close();
+            let links = self.manager.links.wait();
+            tokio::join!(gateway, self.node_ports.shutdown(timeout), links);
             while self.tasks.join_next().await.is_some() {}
         };
         if tokio::time::timeout(timeout, orderly).await.is_err() {

@@ -38,6 +38,8 @@ pub(crate) struct Manager {
     /// The uid of the current pod with each name.
     names: Arc<Mutex<AHashMap<ObjectKey, Arc<str>>>>,
     pub(crate) tasks: TaskTracker,
+    /// The links on which other nodes send requests to the pods. A stalled reader keeps one open after its pod has stopped.
+    pub(crate) links: TaskTracker,
 }
 
 /// Where the log of a container is.
@@ -105,6 +107,7 @@ impl Manager {
             workers: Arc::default(),
             names: Arc::default(),
             tasks: TaskTracker::new(),
+            links: TaskTracker::new(),
         }
     }
 

@@ -36,8 +36,8 @@ pub(super) async fn request_link(State(api): State<Api>, peer: Peer, request: Re
         if shutdown.is_cancelled() {
             return (StatusCode::SERVICE_UNAVAILABLE, "the node is stopping\n").into_response();
         }
-        // Tracked with the pods, so that the agent exits only after their last responses are sent.
-        api.manager.tasks.spawn(async move {
+        // Tracked, so that the agent exits only after the pods' last responses are sent.
+        api.manager.links.spawn(async move {
             if let Some(wire) = upgraded(upgrade).await {
                 net.serve_tunnel(wire, shutdown).await;
             }

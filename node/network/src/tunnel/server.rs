@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How long accepted requests may continue after a shutdown. The agent drains its node ports only after that.
-const DRAIN_MAX: Duration = Duration::from_secs(4);
+/// How long accepted requests may continue after a shutdown, as at node ports.
+const DRAIN_MAX: Duration = Duration::from_secs(30);
 
 /// Serves a link until it ends. After `shutdown`, it completes the accepted requests and refuses others.
 ///
