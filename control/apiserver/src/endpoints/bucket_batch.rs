@@ -5,9 +5,6 @@
 //! it gives a node's bucket calls neither a seat nor a CPU budget. For that reason only nodes have
 //! this route.
 
-#[cfg(test)]
-mod tests;
-
 use std::sync::Arc;
 
 use axum::body::Body;

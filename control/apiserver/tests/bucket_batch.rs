@@ -1,20 +1,24 @@
-//! Tests of a whole API server, through in-process clients.
+//! A node's batches of bucket calls, sent to a whole API server through in-process clients.
+
+#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use euston_api::keyvalue::{
-    ANNOTATION, Call, Get, Increment, Pair, QUOTA_KEYS, Set, Swap, VALUE_BYTES_MAX, Verb, path,
+    ANNOTATION, Answer, BATCH_CALLS_MAX, BATCH_PATH, Batch, BatchCall, BatchResponse, Call,
+    CallFailure, CallOutcome, Get, Increment, Pair, QUOTA_KEYS, Set, Swap, VALUE_BYTES_MAX, Verb,
+    path,
 };
+use euston_apiserver::audit::{AuditLog, Policy, Rotation};
+use euston_apiserver::{ApiServer, Config, MASTERS, Options};
 use http::{Request, Response};
 use http_body_util::BodyExt;
+use prost::Message;
 use raft_store::Store;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-use super::*;
-use crate::audit::{AuditLog, Policy, Rotation};
-use crate::{ApiServer, Config, MASTERS, Options};
 
 const AUDIT_POLICY: &str = "
 apiVersion: audit.k8s.io/v1
@@ -48,10 +52,8 @@ impl Fixture {
         };
         let policy = Policy::parse(AUDIT_POLICY.as_bytes()).unwrap();
         let log = AuditLog::open(&dir.path().join("audit.log"), Rotation::default(), policy);
-        let options = Options {
-            audit: Some(log.unwrap()),
-            ..Options::default()
-        };
+        let mut options = Options::default();
+        options.audit = Some(log.unwrap());
         let api = ApiServer::start_with(config, options).await.unwrap();
         let cluster = Fixture {
             admin: api.client("admin", &[MASTERS]),
@@ -283,7 +285,7 @@ async fn batches_and_responses_are_bounded() {
         call(&"x".repeat(1 << 20), get("k")),
     ];
     let response = post_batch(&cluster.node, &calls).await;
-    assert!(response.body().len() < VALUE_BYTES_MAX + 2 * MESSAGE_BYTES_MAX);
+    assert!(response.body().len() < VALUE_BYTES_MAX + (16 << 10));
     let outcomes = outcomes(response);
     assert_eq!(codes(&outcomes), [200, 0, 0, 200, 200, 403]);
     // The rejected batch did not increment it.
