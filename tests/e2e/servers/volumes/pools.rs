@@ -39,8 +39,10 @@ async fn a_restore_elsewhere_keeps_the_machine_with_a_volume() {
         "1s",
     ];
     let _server = site.server(2, None, &[&flags[..], &restore].concat());
-    site.has_data("s2").await;
     let kubectl = site.kubectl("s2");
+    // Until then, the pod on the old machine responds to exec, and the bound volume has that machine's label.
+    kubectl.shows("get events -A", "VolumeRestored").await;
+    site.has_data("s2").await;
     kubectl
         .shows("get events -A", "is kept because it holds")
         .await;
