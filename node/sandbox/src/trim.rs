@@ -8,7 +8,7 @@
 //!
 //! - Each thread allocates from one shard of a pool, and new threads get consecutive shards.
 //! - A new module gets a slot that was never used while few used ones are free, and otherwise the least recently used one.
-//! - A slot whose allocation the limiter denied is mapped anew when its module is dropped.
+//! - A slot whose allocation the limiter denied is remapped when its module is dropped.
 //! - A table's reset covers its whole size, and releases what exceeds the kept size.
 
 use crate::SandboxError;

@@ -511,7 +511,7 @@ mod tests {
         let mut tracker = Tracker([(key.clone(), tracked)].into_iter().collect());
         assert_eq!(tracker.claim(&key, false), Claim::Acquired);
         assert_eq!(tracker.claim(&key, false), Claim::InProgress);
-        assert!(tracker.take_due(now).0.is_empty(), "somebody writes them");
+        assert!(tracker.take_due(now).0.is_empty(), "a write is in progress");
         tracker.written(&key, Err("no server"), now);
         // A later caller tries again.
         assert_eq!(tracker.claim(&key, true), Claim::Failed("no server".into()));
