@@ -53,6 +53,16 @@ const ALLOWED: &[Rule] = &[
         "the API vocabulary is the lowest layer",
     ),
     (
+        "euston-data",
+        &[],
+        "servers and nodes share the messages of the data log",
+    ),
+    (
+        "euston-data-log",
+        &["euston-data", "raft-store"],
+        "the data log gets its authorization and limits through a trait",
+    ),
+    (
         "euston-access",
         &["euston-api"],
         "authorization is a pure function of its inputs",
