@@ -95,8 +95,8 @@ use euston_network::{
     Dns, EgressClient, NodePorts, NodePortsConfig, OutsideConfig, PodNet, PodNetConfig,
     ServiceTable,
 };
-use euston_runtime::ContainerRuntime;
 use euston_runtime::disk::on_disk;
+use euston_runtime::{ContainerRuntime, DataLogClient};
 use euston_sandbox::{Runtime, RuntimeConfig};
 use euston_tls::{ClientAuth, HttpsClient, ServeLimits};
 use futures::future::BoxFuture;
@@ -428,9 +428,10 @@ fn worker_context(
         events.clone(),
         node.shutdown.clone(),
     ));
+    let data_log = Arc::new(DataLogClient::new(client()));
     let launcher = Launcher {
         config: config.clone(),
-        runtime: ContainerRuntime::new(sandboxes.clone(), net.clone(), client()),
+        runtime: ContainerRuntime::new(sandboxes.clone(), net.clone(), client(), data_log),
         capabilities: Arc::default(),
         images: node.images.clone(),
         configs,

@@ -26,6 +26,8 @@ pub struct ContainerConfig<'a> {
     pub work_dir: Option<String>,
     /// All of its directories. Guests get those that their capabilities and their manifest allow.
     pub mounts: Arc<[Mount]>,
+    /// Whether a volume or a file of the image is at this absolute path. Data that is stored there is not replicated.
+    pub is_supplied: &'a (dyn Fn(&str) -> bool + Sync),
     /// Whether one of its programs, including those that `exec` may run, can open files. Otherwise none is mounted.
     pub opens_files: bool,
     /// Its memory and CPU.

@@ -8,12 +8,13 @@ use crate::config::{ContainerConfig, Process, Resources, Role};
 use crate::error::StartError;
 use crate::host::bucket_client::Calls;
 use crate::host::outbound::Outbound;
-use crate::host::resources::PodResources;
+use crate::host::resources::{self, PodResources};
 use crate::host::trust::Trust;
 use crate::listener::{Listener, ResponseTimeouts};
 use crate::plan::ComponentPlan;
 use crate::triggers::Components;
 use crate::{spin, standalone};
+use euston_data::DataLog;
 use euston_interfaces::{Provider, uses};
 use euston_network::PodNet;
 use euston_sandbox::{ContainerSpec, Entry, Extensions, Image, Input, Queue, Runtime, SharedEnv};
@@ -35,15 +36,22 @@ pub struct ContainerRuntime {
     sandboxes: Runtime,
     net: Arc<PodNet>,
     key_value: Arc<Calls>,
+    data_log: Arc<dyn DataLog>,
 }
 
 impl ContainerRuntime {
-    /// `client` reaches the cluster's key-value buckets.
-    pub fn new(sandboxes: Runtime, net: Arc<PodNet>, client: kube::Client) -> Self {
+    /// `client` reaches the cluster's key-value buckets, and `data_log` its replicated data.
+    pub fn new(
+        sandboxes: Runtime,
+        net: Arc<PodNet>,
+        client: kube::Client,
+        data_log: Arc<dyn DataLog>,
+    ) -> Self {
         Self {
             sandboxes,
             net,
             key_value: Calls::new(client),
+            data_log,
         }
     }
 
@@ -79,6 +87,9 @@ impl ContainerRuntime {
             mounts,
             output,
             key_value: &self.key_value,
+            data_log: &self.data_log,
+            bindings: resources::bindings(config.pod)?,
+            is_supplied: config.is_supplied,
             buckets: OnceLock::new(),
             pools: OnceLock::new(),
         };

@@ -13,6 +13,7 @@ use euston_runtime::{Application, ContainerConfig, Process, Role, StartError};
 use euston_sandbox::{Input, Mount, Output, Permission};
 use k8s_openapi::api::core::v1::Pod;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 
 /// What a container is connected to.
@@ -35,6 +36,11 @@ impl Launcher {
         setup: ContainerSetup,
         connections: Connections,
     ) -> Result<Application, StartFailure> {
+        let is_supplied = |path: &str| {
+            let mut mounts = setup.container.volume_mounts.iter().flatten();
+            mounts.any(|mount| Path::new(path).starts_with(Path::new("/").join(&mount.mount_path)))
+                || image.files().is_some_and(|files| files.contains(path))
+        };
         let started = self.runtime.start(ContainerConfig {
             pod,
             image: &image.application,
@@ -53,6 +59,7 @@ impl Launcher {
             },
             work_dir: setup.work_dir,
             mounts: connections.mounts,
+            is_supplied: &is_supplied,
             opens_files: image.opens_files(),
             resources: desired.resources.for_runtime(),
             limits: setup.limits,

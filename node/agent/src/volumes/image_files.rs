@@ -4,6 +4,7 @@
 //! image on file systems that support reflinks.
 
 use super::tree;
+use cap_std::fs::Dir;
 use euston_sandbox::HostDir;
 use std::any::Any;
 use std::collections::HashMap;
@@ -22,6 +23,12 @@ impl ImageFiles {
     /// `lease` protects the directory from garbage collection.
     pub(crate) fn new(dir: PathBuf, lease: impl Any + Send + Sync) -> Self {
         Self(HostDir::kept(dir, lease))
+    }
+
+    /// Whether the image has a file, directory or link at this absolute path.
+    pub(crate) fn contains(&self, path: &str) -> bool {
+        let root = Dir::open_ambient_dir(self.0.path(), cap_std::ambient_authority());
+        root.is_ok_and(|root| root.symlink_metadata(path.trim_start_matches('/')).is_ok())
     }
 
     /// Fills the empty directory `root`, which no guest can access yet.

@@ -6,9 +6,13 @@
 //! | [`outbound`], [`trust`] | Outgoing HTTP requests, and private CAs |
 //! | [`sockets`] | `wasi:sockets` |
 //! | [`keyvalue`], [`bucket_client`] | `wasi:keyvalue`, and its requests to the API server |
+//! | [`data_log`] | Requests to the servers for replicated databases and blobs |
+//! | [`blobs`] | `wasi:blobstore` on the data log |
 //! | [`trace`] | Spans for store calls |
 
+pub(crate) mod blobs;
 pub(crate) mod bucket_client;
+pub(crate) mod data_log;
 pub(crate) mod keyvalue;
 pub(crate) mod outbound;
 pub(crate) mod resources;

@@ -1,9 +1,12 @@
 //! What the components and triggers of one container share: its network identity, directories and connections.
 
 use crate::error::ConfigResult;
+use crate::host::blobs::ReplicatedBlobs;
 use crate::host::bucket_client::Calls;
 use crate::host::keyvalue;
 use crate::host::outbound::Outbound;
+use euston_data::names::Bindings;
+use euston_data::{DataLog, Name};
 use euston_interfaces::policy::Capabilities;
 use euston_interfaces::{Provider, uses};
 use euston_sandbox::databases::{DatabasePools, SqliteFile};
@@ -29,6 +32,12 @@ pub(crate) fn locate<'a>(mounts: &'a [Mount], path: &'a str) -> Option<(&'a Moun
     within.min_by_key(|(_, rest)| rest.components().count())
 }
 
+/// The replicated databases that a pod's annotations name.
+pub(crate) fn bindings(pod: &Pod) -> ConfigResult<Option<Bindings>> {
+    let annotations = pod.metadata.annotations.as_ref();
+    Ok(annotations.map_or(Ok(None), Bindings::of)?)
+}
+
 /// What a container's backends are made from.
 pub(crate) struct PodResources<'a> {
     pub(crate) pod: &'a Pod,
@@ -38,6 +47,11 @@ pub(crate) struct PodResources<'a> {
     pub(crate) output: Arc<dyn Output>,
     pub(crate) network: Arc<Outbound>,
     pub(crate) key_value: &'a Arc<Calls>,
+    pub(crate) data_log: &'a Arc<dyn DataLog>,
+    /// `None` if the pod's data is not replicated.
+    pub(crate) bindings: Option<Bindings>,
+    /// Whether a volume or a file of the image is at a path.
+    pub(crate) is_supplied: &'a (dyn Fn(&str) -> bool + Sync),
     /// Created on first use.
     pub(crate) buckets: OnceLock<Arc<dyn KeyValue>>,
     pub(crate) pools: OnceLock<DatabasePools>,
@@ -67,6 +81,19 @@ impl PodResources<'_> {
         self.pools.get_or_init(create).clone()
     }
 
+    /// The replicated database, as `select` names it, that takes the place of the files at `path`. `None` if they stay files.
+    pub(crate) fn replicated(
+        &self,
+        path: &str,
+        select: impl FnOnce(&Bindings) -> String,
+    ) -> ConfigResult<Option<Name>> {
+        let Some(bindings) = self.bindings.as_ref().filter(|_| !(self.is_supplied)(path)) else {
+            return Ok(None);
+        };
+        let namespace = self.pod.metadata.namespace.as_deref().unwrap_or_default();
+        Ok(Some(Name::new(namespace, &select(bindings))?))
+    }
+
     /// The file of a SQLite database; `None` if the path is not writable.
     pub(crate) fn sqlite(&self, path: &str) -> Option<SqliteFile> {
         let (mount, path) = locate(&self.mounts, path).filter(|(mount, _)| !mount.read_only)?;
@@ -85,6 +112,10 @@ impl PodResources<'_> {
         let path = annotations
             .and_then(|all| all.get(BLOBSTORE_ANNOTATION))
             .map_or(BLOBSTORE_DEFAULT, String::as_str);
+        if let Some(name) = self.replicated(path, Bindings::blobstore)? {
+            let storage = ReplicatedBlobs::new(self.data_log.clone(), name);
+            return Ok(Some(Arc::new(Blobstore::with_storage(storage))));
+        }
         let (mount, within) = locate(&self.mounts, path).ok_or_else(|| {
             format!("wasi:blobstore has no storage at {path:?}: mount a volume there, or set the annotation {BLOBSTORE_ANNOTATION} to a volume's mount path")
         })?;

@@ -1,0 +1,138 @@
+//! The node's client for the servers' data log.
+//!
+//! The API client moves to another server after a 503, and after two seconds of silence. A caller that repeats a call
+//! after a transient error therefore reaches a working server long before the timeouts here.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use euston_data::log::{
+    self, CALL_TIMEOUT, Call, MEDIA_TYPE, PATH, RESPONSE_BYTES_MAX, Reply, Response,
+};
+use euston_data::{DataLog, Error, Name};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Request, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use kube::client::Body;
+use prost::Message;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+/// Longer than the server's timeout, whose error is more informative.
+const ATTEMPT_TIMEOUT: Duration = CALL_TIMEOUT.saturating_add(Duration::from_secs(1));
+/// For a commit with an upload. The next attempt continues it.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
+/// Concurrent calls of a node; further ones wait. The API server allows 1,000 streams per connection.
+const CALLS_MAX: usize = 256;
+/// How many of them may be transfers and calls to blob stores, so that those cannot delay commits.
+const BULK_CALLS_MAX: usize = 64;
+
+/// Sends each call as one request to the API server.
+pub struct DataLogClient {
+    client: kube::Client,
+    calls: Semaphore,
+    bulk_calls: Semaphore,
+}
+
+impl DataLogClient {
+    /// `client` must have the node's identity.
+    pub fn new(client: kube::Client) -> Self {
+        Self {
+            client,
+            calls: Semaphore::new(CALLS_MAX),
+            bulk_calls: Semaphore::new(BULK_CALLS_MAX),
+        }
+    }
+
+    async fn post(&self, request: log::Request) -> Result<Reply, Error> {
+        let request = Request::post(PATH)
+            .header(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE))
+            .body(Body::from(request.encode_to_vec()))
+            .map_err(|error| Error::Invalid(format!("cannot build the request: {error}")))?;
+        let response = self.client.send(request).await;
+        let response = response
+            .map_err(|error| Error::Unknown(format!("no server can be reached: {error}")))?;
+        let (parts, body) = response.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| {
+            Error::Unknown(format!("the server's response was interrupted: {error}"))
+        })?;
+        let media_type = parts.headers.get(CONTENT_TYPE);
+        interpret(parts.status, media_type, body.to_bytes())
+    }
+}
+
+#[async_trait]
+impl DataLog for DataLogClient {
+    async fn call(&self, name: &Name, call: Call) -> Result<Reply, Error> {
+        let limit = match &call {
+            Call::Commit(commit) if !commit.upload.is_empty() => UPLOAD_TIMEOUT,
+            _ => ATTEMPT_TIMEOUT,
+        };
+        let is_for_ownership = matches!(
+            call,
+            Call::Acquire(_) | Call::Commit(_) | Call::Confirm(_) | Call::Release(_)
+        );
+        // The semaphores are never closed.
+        let permits = async {
+            let bulk = match is_for_ownership {
+                true => None,
+                false => self.bulk_calls.acquire().await.ok(),
+            };
+            (bulk, self.calls.acquire().await)
+        };
+        let busy = |_| Error::Unavailable("the node has too many calls to the servers".into());
+        let _permits = timeout(CALL_TIMEOUT, permits).await.map_err(busy)?;
+        let request = log::Request {
+            namespace: name.namespace().to_owned(),
+            name: name.name().to_owned(),
+            call: Some(call),
+        };
+        let late = |_| Error::Unknown(format!("the server did not respond within {limit:?}"));
+        timeout(limit, self.post(request)).await.map_err(late)?
+    }
+}
+
+fn interpret(
+    status: StatusCode,
+    media_type: Option<&HeaderValue>,
+    body: Bytes,
+) -> Result<Reply, Error> {
+    if media_type.is_some_and(|media_type| media_type == MEDIA_TYPE) {
+        let invalid = |error| Error::Unknown(format!("the server's response is invalid: {error}"));
+        return Response::decode(body).map_err(invalid)?.into();
+    }
+    let why = format!("the server responded with the status {status}");
+    Err(match status.as_u16() {
+        // An earlier release has no such route, and no rule that allows it.
+        403..=405 => Error::Disabled(format!(
+            "replicated data is off until all servers are upgraded: {why}"
+        )),
+        401 | 429 => Error::Unavailable(why),
+        400..500 => Error::Invalid(why),
+        _ => Error::Unknown(why),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_response_with_the_media_type_is_decoded() {
+        let own = HeaderValue::from_static(MEDIA_TYPE);
+        let json = HeaderValue::from_static("application/json");
+        let fenced = Bytes::from(Response::from(Err(Error::Fenced)).encode_to_vec());
+        for (status, media_type, body, code) in [
+            (200, &own, fenced.clone(), 409),
+            (200, &own, Bytes::from_static(b"\xff"), 504),
+            (404, &json, fenced.clone(), 501),
+            (429, &json, Bytes::new(), 503),
+            (500, &json, Bytes::new(), 504),
+        ] {
+            let status = StatusCode::from_u16(status).unwrap();
+            let error = interpret(status, Some(media_type), body).unwrap_err();
+            assert_eq!(error.code(), code, "{status}");
+        }
+    }
+}
