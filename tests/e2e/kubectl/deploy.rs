@@ -212,7 +212,12 @@ fn watch_survives_a_broken_build_and_streams_logs() {
     );
     command.stderr(fs::File::create(&errors).unwrap());
     let watching = Watching::start(command);
-    let url = watching.next("the first URL");
+    // Log lines, which begin with the pod's name, can come at any time.
+    let next_url = |what| {
+        let mut lines = std::iter::repeat_with(|| watching.next(what));
+        lines.find(|line| !line.starts_with('[')).unwrap()
+    };
+    let url = next_url("the first URL");
     serves(&format!("{url}/?bucket=user_data"), "1");
 
     fs::write(&file, "half a build").unwrap();
@@ -222,7 +227,7 @@ fn watch_survives_a_broken_build_and_streams_logs() {
         text.find("error: cannot deploy").ok_or(text)
     }));
     fs::copy(guest("hello.wasm"), &file).unwrap();
-    assert_eq!(watching.next("the second URL"), url);
+    assert_eq!(next_url("the second URL"), url);
     serves(&url, "Hello");
     runtime
         .block_on(web::get_once(&format!("{url}/panic")))
