@@ -53,7 +53,7 @@ pub use container::{Container, Usage};
 pub use cpu::account::Paused;
 pub use error::{HandleError, ImageError, OutboundError, ResizeError, SandboxError, StartError};
 pub use exit::{Exit, ExitReason};
-pub use host::blobstore::Blobstore;
+pub use host::blobstore::{BlobContent, BlobInfo, BlobName, BlobStorage, BlobUpload, Blobstore};
 pub use host::keyvalue::{KeyValue, KeyValueError, Swapped, Versioned};
 pub use host::mount::{HostDir, LazyPopulator, Mount};
 pub use host::services::Extensions;

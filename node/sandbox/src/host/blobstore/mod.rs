@@ -1,19 +1,19 @@
-//! `wasi:blobstore@0.2.0-draft` on a volume.
+//! `wasi:blobstore@0.2.0-draft`, on a [`directory`] or on another [`BlobStorage`].
 
+mod directory;
 mod storage;
 mod streams;
 
-pub use storage::Blobstore;
+pub use storage::{BlobContent, BlobInfo, BlobName, BlobStorage, BlobUpload, Blobstore};
 
 use super::HasGuest;
 use crate::spec::LogLevel;
 use crate::state::Guest;
-use parking_lot::Mutex;
-use std::io::{self, Seek, SeekFrom};
-use std::path::PathBuf;
+use directory::{file_name, optional};
+use futures::stream::{BoxStream, Fuse, StreamExt, TryStreamExt};
+use std::io;
 use std::sync::Arc;
-use storage::{Upload, created_at, file_name, object_path, optional};
-use streams::{Reader, Writer};
+use streams::{Reader, Transfer, Writer};
 use tokio::io::AsyncReadExt;
 use tokio::sync::OwnedSemaphorePermit;
 use wasi::blobstore::types::{ContainerMetadata, ObjectId, ObjectMetadata};
@@ -46,16 +46,15 @@ pub struct Container(String);
 
 /// A listing in progress.
 pub struct Names {
-    rest: Arc<Mutex<dyn Iterator<Item = io::Result<String>> + Send>>,
+    rest: Fuse<BoxStream<'static, io::Result<String>>>,
     _permit: OwnedSemaphorePermit,
 }
 
 /// A value that a guest writes. `write-data` may come before or after the body; `finish` stores it.
 pub struct Outgoing {
-    upload: Result<Upload, String>,
     writer: Writer,
     body_taken: bool,
-    targets: Vec<PathBuf>,
+    targets: Vec<BlobName>,
 }
 
 pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
@@ -64,72 +63,101 @@ pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     blobstore::add_to_linker::<_, HasGuest>(linker, |guest| guest)
 }
 
-/// Runs a storage operation on a thread that may block.
-async fn on_disk<T: Send + 'static>(
+/// Runs an operation on the guest's store.
+async fn call<T, F: Future<Output = io::Result<T>>>(
     guest: &mut Guest,
-    operation: impl FnOnce(&Arc<Blobstore>) -> io::Result<T> + Send + 'static,
+    operation: impl FnOnce(Arc<Blobstore>) -> F,
 ) -> Reply<T> {
-    let Some(store) = guest.services.blobstore.clone() else {
-        return Ok(Err(
-            "the container has no volume for wasi:blobstore".to_owned()
-        ));
-    };
-    // Boxed, so that tokio's task code is generated for each result type and not for each operation.
-    let task: Box<dyn FnOnce() -> io::Result<T> + Send> = Box::new(move || operation(&store));
-    let result = tokio::task::spawn_blocking(task).await?;
-    Ok(result.map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => "no such container or object".to_owned(),
-        _ => error.to_string(),
-    }))
+    Ok(match guest.services.blobstore.clone() {
+        Some(store) => operation(store).await.map_err(message),
+        None => Err("the container has no volume for wasi:blobstore".to_owned()),
+    })
 }
 
 /// The same for an operation that opens a resource.
-async fn open<T: Send + 'static>(
+async fn open<T: Send + 'static, F: Future<Output = io::Result<T>>>(
     guest: &mut Guest,
-    operation: impl FnOnce(&Arc<Blobstore>) -> io::Result<T> + Send + 'static,
+    operation: impl FnOnce(Arc<Blobstore>) -> F,
 ) -> Reply<Resource<T>> {
-    Ok(match on_disk(guest, operation).await? {
+    Ok(match call(guest, operation).await? {
         Ok(resource) => Ok(guest.table.push(resource)?),
         Err(error) => Err(error),
     })
 }
 
-fn path(id: &ObjectId) -> io::Result<PathBuf> {
-    object_path(&id.container, &id.object)
+fn message(error: io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::NotFound => "no such container or object".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
+/// Every storage takes the names that a directory takes, so that an application can move between them.
+fn valid(name: String) -> io::Result<String> {
+    file_name(&name).map(|_| name)
+}
+
+fn blob_name(container: String, object: String) -> io::Result<BlobName> {
+    let (container, object) = (valid(container)?, valid(object)?);
+    Ok(BlobName { container, object })
+}
+
+impl TryFrom<ObjectId> for BlobName {
+    type Error = io::Error;
+
+    fn try_from(id: ObjectId) -> io::Result<Self> {
+        blob_name(id.container, id.object)
+    }
 }
 
 impl blobstore::Host for Guest {
     async fn create_container(&mut self, name: String) -> Reply<Resource<Container>> {
-        open(self, |store| {
-            store.create_container(&name).map(|()| Container(name))
+        open(self, |store| async move {
+            store.storage.create_container(valid(name.clone())?).await?;
+            Ok(Container(name))
         })
         .await
     }
 
     async fn get_container(&mut self, name: String) -> Reply<Resource<Container>> {
-        open(self, |store| {
-            store.metadata(&file_name(&name)?).map(|_| Container(name))
+        open(self, |store| async move {
+            let name = valid(name)?;
+            store.storage.container_created_at(name.clone()).await?;
+            Ok(Container(name))
         })
         .await
     }
 
     async fn delete_container(&mut self, name: String) -> Reply<()> {
-        on_disk(self, move |store| store.delete_container(&name)).await
+        call(self, |store| async move {
+            store.storage.delete_container(valid(name)?).await
+        })
+        .await
     }
 
     async fn container_exists(&mut self, name: String) -> Reply<bool> {
-        on_disk(self, move |store| {
-            Ok(optional(store.metadata(&file_name(&name)?))?.is_some())
+        call(self, |store| async move {
+            let found = store.storage.container_created_at(valid(name)?).await;
+            Ok(optional(found)?.is_some())
         })
         .await
     }
 
     async fn copy_object(&mut self, from: ObjectId, to: ObjectId) -> Reply<()> {
-        on_disk(self, move |store| store.copy(&path(&from)?, &path(&to)?)).await
+        let accounts = self.limits.accounts();
+        call(self, |store| async move {
+            let mut transfer = Transfer::new(&store, accounts)?;
+            transfer.add(u64::MAX)?;
+            store.storage.copy(from.try_into()?, to.try_into()?).await
+        })
+        .await
     }
 
     async fn move_object(&mut self, from: ObjectId, to: ObjectId) -> Reply<()> {
-        on_disk(self, move |store| store.rename(&path(&from)?, &path(&to)?)).await
+        call(self, |store| async move {
+            store.storage.rename(from.try_into()?, to.try_into()?).await
+        })
+        .await
     }
 }
 
@@ -142,8 +170,8 @@ impl container::HostContainer for Guest {
 
     async fn info(&mut self, this: Resource<Container>) -> Reply<ContainerMetadata> {
         let name = self.table.get(&this)?.0.clone();
-        on_disk(self, |store| {
-            let created_at = created_at(&store.metadata(&file_name(&name)?)?);
+        call(self, |store| async move {
+            let created_at = store.storage.container_created_at(name.clone()).await?;
             Ok(ContainerMetadata { name, created_at })
         })
         .await
@@ -161,14 +189,18 @@ impl container::HostContainer for Guest {
                 "the range starts at {start}, after its end {end}"
             )));
         }
-        let path = object_path(&self.table.get(&this)?.0, &name);
-        open(self, move |store| {
-            let (_permit, mut file) = (store.permit()?, store.open(&path?)?);
+        let name = blob_name(self.table.get(&this)?.0.clone(), name);
+        let accounts = self.limits.accounts();
+        open(self, |store| async move {
+            let mut transfer = Transfer::new(&store, accounts)?;
             // The end is inclusive.
-            let end = end.saturating_add(1).min(file.metadata()?.len());
-            let start = file.seek(SeekFrom::Start(start.min(end)))?;
-            let range = tokio::fs::File::from_std(file).take(end - start);
-            Ok(Reader { range, _permit })
+            let range = start..end.saturating_add(1);
+            let content = store.storage.read(name?, range).await?;
+            transfer.add(content.size)?;
+            Ok(Reader {
+                content,
+                _transfer: transfer,
+            })
         })
         .await
     }
@@ -179,27 +211,25 @@ impl container::HostContainer for Guest {
         name: String,
         value: Resource<Outgoing>,
     ) -> Reply<()> {
-        let path = object_path(&self.table.get(&this)?.0, &name);
+        let name = blob_name(self.table.get(&this)?.0.clone(), name);
         let value = self.table.get_mut(&value)?;
-        if let Err(error) = &value.upload {
-            return Ok(Err(error.clone()));
+        if let Err(error) = value.writer.flushed().await {
+            return Ok(Err(error));
         }
         if value.targets.len() == TARGETS_MAX {
             return Ok(Err(format!(
                 "a value can be written to at most {TARGETS_MAX} objects"
             )));
         }
-        Ok(path
-            .map(|path| value.targets.push(path))
-            .map_err(|error| error.to_string()))
+        Ok(name.map(|name| value.targets.push(name)).map_err(message))
     }
 
     async fn list_objects(&mut self, this: Resource<Container>) -> Reply<Resource<Names>> {
         let container = self.table.get(&this)?.0.clone();
-        open(self, move |store| {
+        open(self, |store| async move {
             Ok(Names {
                 _permit: store.permit()?,
-                rest: Arc::new(Mutex::new(store.list(&container)?.fuse())),
+                rest: store.storage.list(container).await?.fuse(),
             })
         })
         .await
@@ -211,21 +241,18 @@ impl container::HostContainer for Guest {
 
     async fn delete_objects(&mut self, this: Resource<Container>, names: Vec<String>) -> Reply<()> {
         let container = self.table.get(&this)?.0.clone();
-        on_disk(self, move |store| {
-            names
-                .iter()
-                .try_for_each(|name| file_name(name).map(drop))?;
-            store.delete(&container, names.into_iter().map(Ok))
+        let names: io::Result<_> = names.into_iter().map(valid).collect();
+        call(self, |store| async move {
+            store.storage.delete(container, names?).await
         })
         .await
     }
 
     async fn has_object(&mut self, this: Resource<Container>, name: String) -> Reply<bool> {
-        let path = object_path(&self.table.get(&this)?.0, &name);
-        on_disk(
-            self,
-            |store| Ok(optional(store.metadata(&path?))?.is_some()),
-        )
+        let name = blob_name(self.table.get(&this)?.0.clone(), name);
+        call(self, |store| async move {
+            Ok(optional(store.storage.info(name?).await)?.is_some())
+        })
         .await
     }
 
@@ -234,14 +261,15 @@ impl container::HostContainer for Guest {
         this: Resource<Container>,
         name: String,
     ) -> Reply<ObjectMetadata> {
-        let container = self.table.get(&this)?.0.clone();
-        on_disk(self, |store| {
-            let metadata = store.metadata(&object_path(&container, &name)?)?;
+        let name = blob_name(self.table.get(&this)?.0.clone(), name);
+        call(self, |store| async move {
+            let name = name?;
+            let BlobInfo { created_at, size } = store.storage.info(name.clone()).await?;
             Ok(ObjectMetadata {
-                name,
-                container,
-                created_at: created_at(&metadata),
-                size: metadata.len(),
+                name: name.object,
+                container: name.container,
+                created_at,
+                size,
             })
         })
         .await
@@ -249,9 +277,10 @@ impl container::HostContainer for Guest {
 
     async fn clear(&mut self, this: Resource<Container>) -> Reply<()> {
         let container = self.table.get(&this)?.0.clone();
-        on_disk(self, move |store| {
-            store.delete(&container, store.list(&container)?)
-        })
+        call(
+            self,
+            |store| async move { store.storage.clear(container).await },
+        )
         .await
     }
 
@@ -266,14 +295,13 @@ impl container::HostStreamObjectNames for Guest {
         this: Resource<Names>,
         count: u64,
     ) -> Reply<(Vec<String>, bool)> {
-        let rest = Arc::clone(&self.table.get(&this)?.rest);
+        let rest = &mut self.table.get_mut(&this)?.rest;
         let count = count.min(NAMES_MAX) as usize;
-        on_disk(self, move |_| {
-            let names: Vec<_> = (&mut *rest.lock()).take(count).collect::<io::Result<_>>()?;
+        let names: io::Result<Vec<String>> = rest.take(count).try_collect().await;
+        Ok(names.map_err(message).map(|names| {
             let ended = names.len() < count;
-            Ok((names, ended))
-        })
-        .await
+            (names, ended)
+        }))
     }
 
     async fn skip_stream_object_names(
@@ -294,15 +322,15 @@ impl types::Host for Guest {}
 
 impl types::HostOutgoingValue for Guest {
     async fn new_outgoing_value(&mut self) -> wasmtime::Result<Resource<Outgoing>> {
+        let accounts = self.limits.accounts();
         // This function cannot fail, so later calls report the error.
-        let (upload, file) =
-            match on_disk(self, |store| Ok((store.permit()?, store.upload()?))).await? {
-                Ok((permit, (upload, file))) => (Ok(upload), Ok((file.into(), permit))),
-                Err(error) => (Err(error.clone()), Err(error)),
-            };
+        let upload = call(self, |store| async move {
+            let transfer = Transfer::new(&store, accounts)?;
+            Ok((store.storage.upload().await?, transfer))
+        });
+        let writer = Writer::new(upload.await?);
         Ok(self.table.push(Outgoing {
-            upload,
-            writer: Writer::new(file),
+            writer,
             body_taken: false,
             targets: Vec::new(),
         })?)
@@ -321,30 +349,21 @@ impl types::HostOutgoingValue for Guest {
     }
 
     async fn finish(&mut self, this: Resource<Outgoing>) -> Reply<()> {
-        let Outgoing {
-            upload,
-            writer,
-            targets,
-            ..
-        } = self.table.delete(this)?;
-        let upload = writer.close().await.and(upload);
-        on_disk(self, move |store| {
-            let upload = upload.map_err(io::Error::other)?;
-            let Some((last, others)) = targets.split_last() else {
-                return Err(io::Error::other("the value was not passed to write-data"));
-            };
-            others
-                .iter()
-                .try_for_each(|to| store.copy(&upload.path, to))?;
-            upload.commit(last)
+        let mut value = self.table.delete(this)?;
+        Ok(match (value.writer.close().await, value.targets.pop()) {
+            (Err(error), _) => Err(error),
+            (Ok(_), None) => Err("the value was not passed to write-data".to_owned()),
+            (Ok((upload, _transfer)), Some(last)) => {
+                upload.finish(last, value.targets).await.map_err(message)
+            }
         })
-        .await
     }
 
     async fn drop(&mut self, this: Resource<Outgoing>) -> wasmtime::Result<()> {
-        for target in self.table.delete(this)?.targets {
-            let message =
-                format!("{target:?} was not stored: its value was dropped without finish");
+        for BlobName { container, object } in self.table.delete(this)?.targets {
+            let message = format!(
+                "{object:?} in {container:?} was not stored: its value was dropped without finish"
+            );
             self.services
                 .output
                 .log(LogLevel::Warn, "wasi:blobstore", &message);
@@ -356,7 +375,7 @@ impl types::HostOutgoingValue for Guest {
 impl types::HostIncomingValue for Guest {
     async fn incoming_value_consume_sync(&mut self, this: Resource<Reader>) -> Reply<Vec<u8>> {
         let mut reader = self.table.delete(this)?;
-        let size = reader.range.limit();
+        let size = reader.content.size;
         let _memory = match self.limits.accounts().reserve(size) {
             Ok(memory) => memory,
             Err(error) => return Ok(Err(format!("{error}; read the value as a stream"))),
@@ -375,7 +394,7 @@ impl types::HostIncomingValue for Guest {
     }
 
     async fn size(&mut self, this: Resource<Reader>) -> wasmtime::Result<u64> {
-        Ok(self.table.get(&this)?.range.limit())
+        Ok(self.table.get(&this)?.content.size)
     }
 
     async fn drop(&mut self, this: Resource<Reader>) -> wasmtime::Result<()> {
