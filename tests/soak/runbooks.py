@@ -9,13 +9,14 @@ import time
 from collections.abc import Callable
 
 from applications import NAMESPACE, Application
+from bank import Bank
 from cluster import Cluster, Failure, Machine, wait_for
 from load import Load
 
 
 class Runbooks:
-    def __init__(self, cluster: Cluster, load: Load, ledger: Application, dice: random.Random) -> None:
-        self.cluster, self.load, self.ledger, self.dice = cluster, load, ledger, dice
+    def __init__(self, cluster: Cluster, load: Load, ledger: Application, bank: Bank, dice: random.Random) -> None:
+        self.cluster, self.load, self.ledger, self.bank, self.dice = cluster, load, ledger, bank, dice
 
     def all(self) -> dict[str, Callable[[], list[Machine]]]:
         return {
@@ -35,8 +36,9 @@ class Runbooks:
     def force_new(self) -> list[Machine]:
         survivor, *others = self.cluster.servers
         # Only what the survivor has is kept.
-        with self.load.paused():
+        with self.load.paused(), self.bank.paused():
             self.load.check_writes()
+            self.bank.wait_until_applied(survivor)
             kill(self.cluster.servers)
         self.cluster.euston("snapshot", "force-new", "--data-dir", str(survivor.directory))
         self._start_alone(survivor)
@@ -53,15 +55,16 @@ class Runbooks:
 
     def restore(self) -> list[Machine]:
         """Loses every server's store, and the volumes of both agents."""
-        writes, rows = self.load.snapshot(), self.ledger.rows
+        writes, rows, transfers = self.load.snapshot(), self.ledger.rows, self.bank.snapshot()
         saved = json.loads(self.cluster.euston("backup", "save", f"{self.cluster.directory}/backups/", "-o", "json"))
         if [volume["state"] for volume in saved["volumes"]] != ["saved", "saved"]:
             raise Failure(f"the backup is incomplete: {saved['volumes']}")
         time.sleep(3)
         first, *others = self.cluster.servers
-        with self.load.paused(), self.ledger.lock:
+        with self.load.paused(), self.ledger.lock, self.bank.paused():
             kill(self.cluster.machines)
             self.load.acknowledged, self.ledger.rows = writes, rows
+            self.bank.roll_back(transfers)
         agents = [machine for machine in self.cluster.machines if not machine.is_server]
         for agent in agents:
             shutil.rmtree(agent.directory / "nodes" / agent.name / "volumes", ignore_errors=True)

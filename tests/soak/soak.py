@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Runs three servers and two agents under load and random faults. Needs root, iproute2 and a C compiler.
 
-Fails if an acknowledged write or an application's data is lost, a StatefulSet pod runs twice, a bare pod is destroyed, a
-process exits, or the cluster does not recover from a fault or a recovery procedure. Reports failed requests and needless pod replacements.
+Fails if an acknowledged write or an application's data is lost, a database returns stale or inconsistent rows, a
+StatefulSet pod runs twice, a bare pod is destroyed, a process exits, or the cluster does not recover from a fault or a recovery
+procedure. Reports failed requests and needless pod replacements.
 """
 
 import argparse
@@ -17,6 +18,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from applications import deploy
+from bank import Bank
 from cluster import Cluster, Failure, Machine
 from fencing import Fencing
 from load import Load, remove_from_rotation
@@ -119,9 +121,10 @@ class Faults:
 def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[str]) -> None:
     cluster = Cluster(binary, directory, cloud=True)
     applications = deploy(cluster)
+    bank = Bank(cluster)
     dice = random.Random(seed)
     faults, fencing, load = Faults(cluster, binary, dice), Fencing(directory), Load(cluster)
-    rounds = faults.all() | Runbooks(cluster, load, applications[0], dice).all()
+    rounds = faults.all() | Runbooks(cluster, load, applications[0], bank, dice).all()
     kinds = only or list(rounds)
     totals: dict[str, Counter[str]] = defaultdict(Counter)
     pods = cluster.pods()
@@ -137,6 +140,7 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
         cluster.converge()
         for application in applications:
             application.check()
+        bank.check()
         before, pods = pods, cluster.pods()
         replaced = [pod for uid, pod in before.items() if uid not in pods]
         counts = load.take_counts()
@@ -156,6 +160,7 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
     print(f"\nerrors: {dict(load.errors)}")
     print(f"All {len(load.acknowledged)} acknowledged writes are on every server.")
     print(f"No row was lost: {({application.name: application.rows for application in applications})}")
+    print(f"The bank is consistent, and has all {bank.transfers()} acknowledged transfers; its responses: {dict(bank.responses)}")
     print(f"None of {instances} StatefulSet pods ran beside its replacement.")
 
 
