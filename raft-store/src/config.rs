@@ -46,6 +46,8 @@ pub struct Config {
     /// are rejected until keys are deleted, history is compacted and the alarm is disarmed. 0 for
     /// no quota; default 8 GiB.
     pub db_bytes_max: u64,
+    /// Whether the state includes files. It must be the same for all members and all starts. Default `false`.
+    pub files: bool,
 }
 
 /// How a new data directory begins.
@@ -90,6 +92,7 @@ impl Config {
             election_timeout: None,
             start: Start::Alone,
             db_bytes_max: 8 << 30,
+            files: false,
         }
     }
 

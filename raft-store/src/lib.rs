@@ -16,6 +16,10 @@
 //!                   `- history -> watch hub -> a bounded queue per watcher, or catching up by revision
 //! ```
 //!
+//! # Files
+//! With [`Config::files`], the state also includes files, for data that does not fit in memory. A transaction on the keys can
+//! carry changes of them: see [`Store::txn_with_files`].
+//!
 //! # What an error says about a write
 //! [`Error::outcome_unknown`] is true where a write may have happened although its caller was told of a failure
 //! (a timeout, a member that stopped in the middle). Every other error means that nothing was written.
@@ -23,6 +27,7 @@
 mod command;
 mod config;
 mod error;
+mod file;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzz;
@@ -41,13 +46,15 @@ mod watch;
 
 pub use config::{Config, Start};
 pub use error::{Error, OpenError, StopCause};
+pub use file::{FILE_BYTES_MAX, FileId, FileOp};
 pub use kv::{Event, EventKind, KeyRange, KeyValue, Revision};
 pub use lessor::{LEASE_TTL_MAX_SECONDS, LEASE_TTL_MIN_SECONDS, LeaseGranted, LeaseTtl};
 pub use member::{Alarm, DiskSpace, FEATURE_LEVEL, Member, MemberStatus, Quota};
 pub use mvcc::StateHash;
 pub use node::{
-    Backup, Leadership, NewGroup, SKIPPED_REVISIONS, SnapshotFormat, SnapshotStatus,
-    force_new_group, force_new_group_with, restore, revisions_to_skip, snapshot_status,
+    Backup, FileView, Leadership, NewGroup, SKIPPED_REVISIONS, SnapshotFormat, SnapshotStatus,
+    force_new_group, force_new_group_with, restore, restore_with_files, revisions_to_skip,
+    snapshot_status,
 };
 pub use store::{Status, Store};
 pub use transport::{

@@ -1,5 +1,7 @@
 //! The public handle of a store member.
 
+use std::fs::File;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +12,7 @@ use tokio::time::timeout;
 use crate::command::Command;
 use crate::config::Config;
 use crate::error::{Error, OpenError, StopCause};
+use crate::file::{FileId, FileOp};
 use crate::kv::{KeyRange, Revision};
 use crate::lessor::{LeaseGranted, LeaseTtl};
 use crate::member::{Alarm, DiskSpace, FEATURE_LEVEL_FIRST, Member, MemberStatus, Quota};
@@ -17,8 +20,8 @@ use crate::metrics::Scrape;
 use crate::mvcc;
 use crate::mvcc::{Outcome, StateHash};
 use crate::node::{
-    self, Backup, DiskHealth, LeaderQuery, LeaderResponse, Leadership, MemberChange, Request,
-    Requests, Shared,
+    self, Backup, DiskHealth, FileView, LeaderQuery, LeaderResponse, Leadership, MemberChange,
+    Request, Requests, Shared,
 };
 use crate::transport::{Inbox, Transport};
 use crate::txn::{Consistency, RangeRequest, RangeResponse, Txn, TxnResponse};
@@ -34,6 +37,7 @@ const HAND_OVER_MIN: Duration = Duration::from_secs(1);
 const SCRUB_TIMEOUT: Duration = Duration::from_secs(240);
 /// The feature level of the first version that applies [`Command::ExemptTxn`].
 const EXEMPT_TXN_SINCE: u32 = 4;
+const NO_FILES: &str = "this store has no files";
 /// What a request takes beside its keys and values.
 const REQUEST_OVERHEAD_BYTES: usize = 256;
 
@@ -185,20 +189,89 @@ impl Store {
         }
     }
 
+    /// As [`Store::txn`], and applies `ops` in order if the transaction's conditions hold. The quota does not cover files, and
+    /// a member stops if its disk has no space for them, so the caller must limit both.
+    ///
+    /// # Errors
+    /// As there, and [`Error::Unavailable`] without [`Config::files`].
+    pub async fn txn_with_files(&self, txn: Txn, ops: Vec<FileOp>) -> Result<TxnResponse, Error> {
+        let config = &self.inner.config;
+        if !config.files {
+            return Err(Error::Unavailable { what: NO_FILES });
+        }
+        let bytes = FileOp::check_all(&ops)?
+            + txn.check_bounds(config.txn_ops_max, config.request_bytes_max)?;
+        if bytes > config.request_bytes_max {
+            return Err(Error::TooLarge {
+                what: "a transaction's size in bytes",
+                size: bytes,
+                max: config.request_bytes_max,
+            });
+        }
+        mvcc::check_txn(&txn)?;
+        let command = Command::FileTxn(txn, ops);
+        match self.propose("a transaction", bytes, &command).await? {
+            Outcome::Txn(outcome) => outcome,
+            other => Err(misanswered(&other)),
+        }
+    }
+
+    /// Opens a file for reading. It has at least the changes of every transaction that a read of the keys has shown, and
+    /// continues to change. Read only after [`Store::read_index`]: after a restart, files can be incomplete until then. Blocks.
+    ///
+    /// # Errors
+    /// If the file does not exist, or cannot be read.
+    pub fn open_file(&self, id: FileId) -> io::Result<File> {
+        self.files()?.lock().open(id)
+    }
+
+    /// Reads a key and a file as of one moment. `select` gets the key's value and chooses the file. Use it only after
+    /// [`Store::read_index`]. Blocks.
+    ///
+    /// # Errors
+    /// As [`Store::open_file`].
+    pub fn view_file(
+        &self,
+        key: Bytes,
+        select: impl FnOnce(&Bytes) -> Option<FileId>,
+    ) -> io::Result<Option<FileView>> {
+        let mut files = self.files()?.lock();
+        let found = self.read_local(&RangeRequest::new(KeyRange::key(key)));
+        let found = found.map_err(io::Error::other)?.kvs;
+        let Some(id) = found.first().and_then(|kv| select(&kv.value)) else {
+            return Ok(None);
+        };
+        let view = files.view(Some(id));
+        drop(files);
+        view.open(id).map(Some)
+    }
+
+    fn files(&self) -> io::Result<&node::Files> {
+        self.check_running().map_err(io::Error::other)?;
+        let files = self.inner.shared.files.as_deref();
+        files.ok_or_else(|| io::Error::other(NO_FILES))
+    }
+
+    /// Reads a range as this member has applied it, whatever the request's consistency. Never waits.
+    ///
+    /// # Errors
+    /// As [`Store::range`].
+    pub fn read_local(&self, request: &RangeRequest) -> Result<RangeResponse, Error> {
+        self.check_running()?;
+        // Cloning the state costs a few reference counts, and the scan then holds no lock.
+        let state = self.inner.shared.state.read().clone();
+        state.range(request)
+    }
+
     /// Reads a range.
     ///
     /// # Errors
     /// [`Error::Compacted`] and [`Error::FutureRevision`] for a revision that cannot be read; [`Error::Stopped`].
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
-        match request.consistency {
-            Consistency::Linearizable => {
-                self.read_index().await?;
-            }
-            Consistency::Local => self.check_running()?,
+        if request.consistency == Consistency::Linearizable {
+            self.read_index().await?;
         }
-        // Cloning the state costs a few reference counts, and the scan then holds no lock.
-        let state = self.inner.shared.state.read().clone();
-        state.range(&request)
+        self.read_local(&request)
     }
 
     /// Whether this member is the only voter, so that [`Store::read_index`] needs no quorum.
@@ -337,6 +410,11 @@ impl Store {
         };
         let lowest = self.members().iter().map(level).min();
         lowest.unwrap_or(FEATURE_LEVEL_FIRST)
+    }
+
+    /// The configuration that this member was opened with.
+    pub fn config(&self) -> &Config {
+        &self.inner.config
     }
 
     /// The quota in bytes; 0 if there is none.

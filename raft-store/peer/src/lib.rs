@@ -62,6 +62,7 @@ pub use counters::{Counters, MemberCounters};
 pub use error::PeerError;
 pub use group::Group;
 use network::{Network, NetworkTransport};
+use service::PeerService;
 
 /// What HTTP/2 is called in a TLS handshake.
 const ALPN: &[u8] = b"h2";
@@ -97,6 +98,26 @@ pub struct PeerNetwork {
     network: Arc<Network>,
     /// Until serving begins.
     listener: Mutex<Option<TcpListener>>,
+    /// The network whose port this one shares.
+    primary: Option<Arc<Network>>,
+}
+
+/// The port of a [`PeerNetwork`], which a second group can share. All members of that group must share their ports so.
+#[derive(Clone)]
+pub struct SharedPort(Arc<Network>);
+
+impl SharedPort {
+    /// A network with connections of its own. It takes the port's calls for the second group from [`PeerNetwork::serve`] on.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime.
+    pub fn network(&self) -> PeerNetwork {
+        PeerNetwork {
+            network: Arc::new(self.0.new_secondary()),
+            listener: Mutex::new(None),
+            primary: Some(Arc::clone(&self.0)),
+        }
+    }
 }
 
 impl PeerNetwork {
@@ -119,7 +140,13 @@ impl PeerNetwork {
         Ok(Self {
             network: Arc::new(Network::new(config, address)),
             listener: Mutex::new(Some(listener)),
+            primary: None,
         })
+    }
+
+    /// The port, for a second group.
+    pub fn shared_port(&self) -> SharedPort {
+        SharedPort(Arc::clone(&self.network))
     }
 
     /// Where it listens, with the port that was chosen.
@@ -139,6 +166,13 @@ impl PeerNetwork {
     /// # Errors
     /// [`PeerError::NotWaiting`] when called twice, or after the end.
     pub fn serve(&self, inbox: Inbox) -> Result<(), PeerError> {
+        if let Some(primary) = &self.primary
+            && !self.network.stop.is_cancelled()
+        {
+            self.network.set_inbox(inbox.clone());
+            *primary.secondary.write() = Some(PeerService::new(Arc::clone(&self.network), inbox));
+            return Ok(());
+        }
         let listener = self.listener.lock().take();
         let Some(listener) = listener.filter(|_| !self.network.stop.is_cancelled()) else {
             return Err(PeerError::NotWaiting {
@@ -160,6 +194,7 @@ impl PeerNetwork {
     /// the inbox is released, and outgoing snapshots have been reported as failed.
     pub async fn shutdown(&self) {
         drop(self.listener.lock().take());
+        self.leave_port();
         let network = &self.network;
         network.stop.cancel();
         network.tasks.close();
@@ -169,10 +204,18 @@ impl PeerNetwork {
         }
         network.forget_inbox();
     }
+
+    fn leave_port(&self) {
+        if let Some(primary) = &self.primary {
+            let mut secondary = primary.secondary.write();
+            secondary.take_if(|service| service.belongs_to(&self.network));
+        }
+    }
 }
 
 impl Drop for PeerNetwork {
     fn drop(&mut self) {
+        self.leave_port();
         self.network.stop.cancel();
         self.network.forget_inbox();
     }

@@ -20,6 +20,7 @@ use crate::handshake::{self, Callee, Reason, Refusal};
 use crate::peer::Peer;
 use crate::proto::Handshake;
 use crate::sender;
+use crate::service::PeerService;
 use crate::snapshot_out;
 use crate::unreachable::LogDeduplicator;
 
@@ -34,6 +35,10 @@ pub(crate) struct Network {
     pub(crate) address: SocketAddr,
     /// Distinguishes this process from an earlier one with the same ID.
     pub(crate) run: u64,
+    /// Whether it shares the port of another network.
+    pub(crate) is_secondary: bool,
+    /// Takes the calls for the network that shares this one's port.
+    pub(crate) secondary: RwLock<Option<PeerService>>,
     pub(crate) received: Received,
     /// Cancelled to stop all tasks gracefully.
     pub(crate) stop: CancellationToken,
@@ -64,6 +69,8 @@ impl Network {
             config,
             address,
             run: rand::random_range(1..=u64::MAX),
+            is_secondary: false,
+            secondary: RwLock::default(),
             received: Received::default(),
             stop: CancellationToken::new(),
             force: CancellationToken::new(),
@@ -72,6 +79,14 @@ impl Network {
             inbox: watch::Sender::new(None),
             table: RwLock::default(),
             refusals_said: Mutex::new(LogDeduplicator::new(REFUSALS_SAID_MAX)),
+        }
+    }
+
+    /// A network with the same configuration and port.
+    pub(crate) fn new_secondary(&self) -> Self {
+        Self {
+            is_secondary: true,
+            ..Self::new(self.config.clone(), self.address)
         }
     }
 
@@ -141,6 +156,7 @@ impl Network {
             run: self.run,
             peer_urls: own.map_or_else(Vec::new, |own| own.peer_urls.clone()),
             advertised_urls: self.config.advertise.clone(),
+            secondary: self.is_secondary,
         }
     }
 

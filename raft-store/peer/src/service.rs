@@ -41,6 +41,19 @@ impl PeerService {
         }
     }
 
+    pub(crate) fn belongs_to(&self, network: &Arc<Network>) -> bool {
+        Arc::ptr_eq(&self.network, network)
+    }
+
+    /// The service of the group that a call is for.
+    fn route(&self, call: Option<&Handshake>) -> Result<Self, Status> {
+        if !call.is_some_and(|call| call.secondary) {
+            return Ok(self.clone());
+        }
+        let secondary = self.network.secondary.read().clone();
+        secondary.ok_or_else(|| Status::unavailable("its member of this group is not running"))
+    }
+
     fn admit(
         &self,
         call: Option<&Handshake>,
@@ -142,7 +155,8 @@ impl peer_server::Peer for PeerService {
         request: Request<HelloRequest>,
     ) -> Result<Response<HelloResponse>, Status> {
         let connection = request.extensions().get::<Arc<Connection>>().map(|c| &**c);
-        self.admit(request.get_ref().handshake.as_ref(), connection)?;
+        let call = request.get_ref().handshake.as_ref();
+        self.route(call)?.admit(call, connection)?;
         Ok(Response::new(HelloResponse {
             version: handshake::VERSION,
         }))
@@ -178,14 +192,15 @@ impl peer_server::Peer for PeerService {
             Some(What::Handshake(call)) => Some(call),
             _ => None,
         };
-        let peer = self.admit(call.as_ref(), connection.as_deref())?;
+        let this = self.route(call.as_ref())?;
+        let peer = this.admit(call.as_ref(), connection.as_deref())?;
         let call = call.unwrap_or_default();
         let turn = peer.lane.enter(call.run).await;
         tokio::select! {
             biased;
-            () = turn.over.cancelled() => Err(self.ended(&call, &peer)),
-            () = peer.stop.cancelled() => Err(self.ended(&call, &peer)),
-            result = self.deliver(peer.id, &mut stream) => {
+            () = turn.over.cancelled() => Err(this.ended(&call, &peer)),
+            () = peer.stop.cancelled() => Err(this.ended(&call, &peer)),
+            result = this.deliver(peer.id, &mut stream) => {
                 result.map(|()| Response::new(FramesResponse {}))
             }
         }
@@ -204,24 +219,25 @@ impl peer_server::Peer for PeerService {
             Some(snapshot_request::What::Begin(begin)) => begin,
             _ => Default::default(),
         };
-        let peer = self.admit(begin.handshake.as_ref(), connection.as_deref())?;
+        let this = self.route(begin.handshake.as_ref())?;
+        let peer = this.admit(begin.handshake.as_ref(), connection.as_deref())?;
         let call = begin.handshake.unwrap_or_default();
-        let stall_max = self.network.config.snapshot_stall_max;
+        let stall_max = this.network.config.snapshot_stall_max;
         let taken = tokio::select! {
             biased;
-            () = peer.stop.cancelled() => return Err(self.ended(&call, &peer)),
-            taken = snapshot_in::take(&self.inbox, peer.id, begin.header, &mut stream, stall_max) => taken,
+            () = peer.stop.cancelled() => return Err(this.ended(&call, &peer)),
+            taken = snapshot_in::take(&this.inbox, peer.id, begin.header, &mut stream, stall_max) => taken,
         };
-        let member = self.network.name_of(peer.id);
+        let member = this.network.name_of(peer.id);
         match taken {
             Ok(bytes) => {
-                self.network.received.snapshots.add(1);
+                this.network.received.snapshots.add(1);
                 tracing::info!(member, bytes, "received a snapshot");
                 Ok(Response::new(SnapshotResponse {}))
             }
             Err(snapshot_in::Failed::Inbox(error)) => {
                 tracing::warn!(member, "failed to receive a snapshot: {error}");
-                Err(self.refused_by_inbox(peer.id, &error))
+                Err(this.refused_by_inbox(peer.id, &error))
             }
             Err(snapshot_in::Failed::Stream(status)) => {
                 tracing::warn!(member, "a snapshot was discarded: {}", status.message());

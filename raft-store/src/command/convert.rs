@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{DecodeError, proto};
+use crate::file::{FileId, FileOp};
 use crate::kv::KeyRange;
 use crate::member;
 use crate::txn::{self, CompareOp, CompareTarget, Consistency};
@@ -155,6 +156,36 @@ impl TryFrom<proto::Op> for txn::Op {
             Some(proto::OpKind::Txn(txn)) => Self::Txn(txn.try_into()?),
             None => return Err(DecodeError::Missing("the kind of a step")),
         })
+    }
+}
+
+impl From<&FileOp> for proto::FileOp {
+    fn from(op: &FileOp) -> Self {
+        let (position, kind) = match op {
+            FileOp::Write(_, offset, data) => (*offset, proto::FileOpKind::Write(data.clone())),
+            FileOp::Resize(_, size) => (*size, proto::FileOpKind::Resize(())),
+            FileOp::Remove(_) => (0, proto::FileOpKind::Remove(())),
+        };
+        Self {
+            file_high: (op.file().0 >> 64) as u64,
+            file_low: op.file().0 as u64,
+            position,
+            kind: Some(kind),
+        }
+    }
+}
+
+impl TryFrom<proto::FileOp> for FileOp {
+    type Error = DecodeError;
+
+    fn try_from(op: proto::FileOp) -> Result<Self, DecodeError> {
+        let file = FileId(u128::from(op.file_high) << 64 | u128::from(op.file_low));
+        match op.kind {
+            Some(proto::FileOpKind::Write(data)) => Ok(Self::Write(file, op.position, data)),
+            Some(proto::FileOpKind::Resize(())) => Ok(Self::Resize(file, op.position)),
+            Some(proto::FileOpKind::Remove(())) => Ok(Self::Remove(file)),
+            None => Err(DecodeError::Missing("the kind of a file's change")),
+        }
     }
 }
 

@@ -19,6 +19,7 @@ use prost::Message;
 #[cfg(test)]
 pub(crate) use tests::{bodies, seeds};
 
+use crate::file::FileOp;
 use crate::kv::Revision;
 use crate::member;
 use crate::txn;
@@ -32,8 +33,10 @@ const FORMAT_FIRST: u8 = 1;
 pub(crate) const FORMAT_BASELINE: u8 = 2;
 /// Adds [`Command::ExemptTxn`].
 const FORMAT_EXEMPT_TXN: u8 = 3;
+/// Adds [`Command::FileTxn`].
+const FORMAT_FILE_TXN: u8 = 4;
 /// The newest format that this program reads.
-pub(crate) const FORMAT_READ_MAX: u8 = FORMAT_EXEMPT_TXN;
+pub(crate) const FORMAT_READ_MAX: u8 = FORMAT_FILE_TXN;
 const HEADER_BYTES: usize = 5;
 
 /// A change of the state machine.
@@ -42,6 +45,8 @@ pub(crate) enum Command {
     Txn(txn::Txn),
     /// A transaction that the `NOSPACE` alarm does not reject.
     ExemptTxn(txn::Txn),
+    /// A transaction, and the changes of files that are applied if its conditions hold.
+    FileTxn(txn::Txn, Vec<FileOp>),
     Compact(Revision),
     /// Grants a lease. The proposer chooses the id.
     LeaseGrant {
@@ -89,6 +94,10 @@ impl Command {
             kind: Some(match self {
                 Self::Txn(txn) => proto::Kind::Txn(txn.into()),
                 Self::ExemptTxn(txn) => proto::Kind::ExemptTxn(txn.into()),
+                Self::FileTxn(txn, ops) => proto::Kind::FileTxn(proto::FileTxn {
+                    txn: txn.into(),
+                    ops: ops.iter().map(Into::into).collect(),
+                }),
                 Self::Compact(revision) => proto::Kind::Compact(*revision),
                 Self::LeaseGrant { id, ttl_seconds } => {
                     proto::Kind::LeaseGrant(proto::LeaseGrant {
@@ -108,6 +117,7 @@ impl Command {
         let mut out = Vec::with_capacity(HEADER_BYTES + message.encoded_len());
         let format = match self {
             Self::ExemptTxn(_) => FORMAT_EXEMPT_TXN,
+            Self::FileTxn(..) => FORMAT_FILE_TXN,
             _ => FORMAT,
         };
         out.extend_from_slice(&[format, 0, 0, 0, 0]);
@@ -133,13 +143,24 @@ impl Command {
         let message = proto::Command::decode(entry.slice(HEADER_BYTES..))
             .map_err(|error| DecodeError::Protobuf(error.to_string()))?;
         // The checksum does not cover the format.
-        if matches!(message.kind, Some(proto::Kind::ExemptTxn(_))) != (format == FORMAT_EXEMPT_TXN)
-        {
+        let is_of_kind = match message.kind {
+            Some(proto::Kind::ExemptTxn(_)) => format == FORMAT_EXEMPT_TXN,
+            Some(proto::Kind::FileTxn(_)) => format == FORMAT_FILE_TXN,
+            _ => format <= FORMAT_BASELINE,
+        };
+        if !is_of_kind {
             return Err(DecodeError::Missing("the format of its kind"));
         }
         match message.kind {
             Some(proto::Kind::Txn(txn)) => Ok(Self::Txn(txn.try_into()?)),
             Some(proto::Kind::ExemptTxn(txn)) => Ok(Self::ExemptTxn(txn.try_into()?)),
+            Some(proto::Kind::FileTxn(proto::FileTxn { txn, ops })) => {
+                let ops = ops.into_iter().map(TryInto::try_into);
+                Ok(Self::FileTxn(
+                    txn.try_into()?,
+                    ops.collect::<Result<_, _>>()?,
+                ))
+            }
             Some(proto::Kind::Compact(revision)) => Ok(Self::Compact(revision)),
             Some(proto::Kind::LeaseGrant(grant)) => Ok(Self::LeaseGrant {
                 id: grant.id,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Command {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub(super) kind: Option<Kind>,
 }
 
@@ -24,6 +24,39 @@ pub(super) enum Kind {
     Alarm(Alarm),
     #[prost(message, tag = "7")]
     ExemptTxn(Txn),
+    #[prost(message, tag = "8")]
+    FileTxn(FileTxn),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct FileTxn {
+    #[prost(message, required, tag = "1")]
+    pub(super) txn: Txn,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) ops: Vec<FileOp>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct FileOp {
+    #[prost(fixed64, tag = "1")]
+    pub(super) file_high: u64,
+    #[prost(fixed64, tag = "2")]
+    pub(super) file_low: u64,
+    /// Where to write, or the new size.
+    #[prost(uint64, tag = "3")]
+    pub(super) position: u64,
+    #[prost(oneof = "FileOpKind", tags = "4, 5, 6")]
+    pub(super) kind: Option<FileOpKind>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub(super) enum FileOpKind {
+    #[prost(bytes = "bytes", tag = "4")]
+    Write(Bytes),
+    #[prost(message, tag = "5")]
+    Resize(()),
+    #[prost(message, tag = "6")]
+    Remove(()),
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]

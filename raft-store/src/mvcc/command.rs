@@ -28,7 +28,9 @@ impl State {
             Command::Txn(txn) if self.is_alarmed(Alarm::NoSpace) && txn.has_puts() => {
                 Outcome::Txn(Err(Error::NoSpace))
             }
-            Command::Txn(txn) | Command::ExemptTxn(txn) => Outcome::Txn(self.apply(txn)),
+            Command::Txn(txn) | Command::ExemptTxn(txn) | Command::FileTxn(txn, _) => {
+                Outcome::Txn(self.apply(txn))
+            }
             Command::Compact(at) => Outcome::Compact(self.compact(*at)),
             Command::LeaseGrant { .. } if self.is_alarmed(Alarm::NoSpace) => {
                 Outcome::LeaseGrant(Err(Error::NoSpace))

@@ -72,7 +72,9 @@ impl Reference {
             .any(|(_, alarm)| *alarm == Alarm::NoSpace);
         match command {
             Command::Txn(txn) if full && puts(txn) => Expected::Txn(Err("NoSpace")),
-            Command::Txn(txn) | Command::ExemptTxn(txn) => Expected::Txn(self.txn(txn)),
+            Command::Txn(txn) | Command::ExemptTxn(txn) | Command::FileTxn(txn, _) => {
+                Expected::Txn(self.txn(txn))
+            }
             Command::Compact(at) => Expected::Compact(self.compact(*at)),
             Command::LeaseGrant { .. } if full => Expected::LeaseGrant(Err("NoSpace")),
             Command::LeaseGrant { id, ttl_seconds } => {

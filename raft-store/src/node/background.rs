@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
+use super::Files;
 use super::log::{LogEngine, Position};
 use super::snapshot::{self, Meta};
 use crate::mvcc::State;
@@ -37,11 +38,18 @@ impl BackgroundTasks {
         self.running.is_none()
     }
 
-    /// Starts writing a snapshot of a copy of the state.
-    pub(super) fn snapshot(&mut self, dir: PathBuf, meta: Meta, state: State) -> Option<Outcome> {
+    /// Starts writing a snapshot of a copy of the state, after syncing the files that belong to it.
+    pub(super) fn snapshot(
+        &mut self,
+        dir: PathBuf,
+        meta: Meta,
+        state: State,
+        files: Option<Arc<Files>>,
+    ) -> Option<Outcome> {
         let cancelled = self.cancelled.clone();
         self.start("raft-snapshot", move || {
-            match snapshot::write(&dir, &meta, &state, &cancelled) {
+            let synced = files.map_or(Ok(()), |files| files.sync(&cancelled));
+            match synced.and_then(|()| snapshot::write(&dir, &meta, &state, &cancelled)) {
                 Ok(bytes) => Outcome::Snapshot {
                     position: meta.position,
                     bytes,

@@ -23,7 +23,7 @@ use super::outlet::TransportOutlet;
 use super::reads::Waiting;
 use super::reserve;
 use super::snapshot::{self, Meta};
-use super::{Request, Requests, Scrub, Shared, command};
+use super::{Files, Request, Requests, Scrub, Shared, command};
 use crate::config::Config;
 use crate::error::{Error, StopCause};
 use crate::member::DiskSpace;
@@ -34,6 +34,9 @@ const TURN_BYTES: usize = 16 << 20;
 const TURN_REQUESTS: usize = 8192;
 /// The number of offsets over which members spread their snapshots. Some may share one by chance.
 const SNAPSHOT_TURNS: u64 = 8;
+/// While files are being sent, the log may grow to this many times its usual size. Otherwise the receiver would need
+/// another snapshot as soon as it has the first.
+const TRANSFER_LOG_FACTOR: u64 = 8;
 /// The pause before retrying a failed snapshot.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 /// How often a full disk is checked for free space.
@@ -281,7 +284,12 @@ impl Driver {
 
     fn snapshot_if_due(&mut self) -> Result<(), StopCause> {
         let wait = self.retry_snapshot_at.is_some_and(|at| Instant::now() < at);
-        if self.parts.log_bytes < self.snapshot_due_bytes() || wait {
+        let (log_bytes, due) = (self.parts.log_bytes, self.snapshot_due_bytes());
+        if log_bytes < due || wait {
+            return Ok(());
+        }
+        let files = self.parts.core.shared().files.as_deref();
+        if log_bytes < due * TRANSFER_LOG_FACTOR && files.is_some_and(Files::is_transferring) {
             return Ok(());
         }
         self.snapshot()
@@ -300,11 +308,8 @@ impl Driver {
         let state = self.parts.core.shared().state.read().clone();
         self.retry_snapshot_at = None;
         self.parts.log_bytes = 0;
-        match self
-            .parts
-            .chores
-            .snapshot(self.parts.dir.snapshots(), meta, state)
-        {
+        let (dir, files) = (self.parts.dir.snapshots(), self.shared().files.clone());
+        match self.parts.chores.snapshot(dir, meta, state, files) {
             Some(outcome) => self.chore_done(outcome),
             None => Ok(()),
         }
@@ -318,7 +323,12 @@ impl Driver {
                 if !self.scrubs_running.is_empty() {
                     return self.scrub(position);
                 }
-                let kept = self.parts.config.log_entries_kept;
+                let mut kept = self.parts.config.log_entries_kept;
+                if self.parts.config.files {
+                    // A member that lags behind the log needs a copy of all files, so one more interval is kept.
+                    let previous = self.parts.core.log().snapshot_index();
+                    kept = kept.max(position.index.saturating_sub(previous));
+                }
                 self.parts.core.log_mut().compact(position, kept)?;
                 self.purge_due = true;
             }

@@ -14,6 +14,7 @@ use raft::eraftpb::{Message, MessageType};
 use tokio::sync::Semaphore;
 
 use super::core::Arrived;
+use super::files::Unpacker;
 use super::frame::Frame;
 use super::snapshot::{self, Loaded};
 use super::{Request, Requests, Shared};
@@ -118,8 +119,12 @@ impl InboxSink for CoreInbox {
         let receiving = Receiving(self.receiving.clone());
         let path = self.snapshots.join("incoming.received");
         let file = File::create(&path).map_err(|error| failed("creating", &path, &error))?;
+        let files = self.shared.files.as_ref().map(|files| files.receive());
+        let files = files.transpose();
+        let files = files.map_err(|error| failed("receiving files for", &path, &error))?;
         Ok(Box::new(Incoming {
             message,
+            files,
             file,
             path,
             shared: self.shared.clone(),
@@ -140,6 +145,7 @@ impl Drop for Receiving {
 
 struct Incoming {
     message: Message,
+    files: Option<Unpacker>,
     file: File,
     path: PathBuf,
     shared: Arc<Shared>,
@@ -148,13 +154,19 @@ struct Incoming {
 }
 
 impl SnapshotSink for Incoming {
-    fn write(&mut self, chunk: &[u8]) -> Result<(), InboxError> {
+    fn write(&mut self, mut chunk: &[u8]) -> Result<(), InboxError> {
+        if let Some(files) = &mut self.files {
+            let rest = files.write(chunk);
+            chunk = rest.map_err(|error| failed("receiving files for", &self.path, &error))?;
+        }
         self.file
             .write_all(chunk)
             .map_err(|error| failed("writing", &self.path, &error))
     }
 
     fn finish(self: Box<Self>) -> Result<(), InboxError> {
+        let complete = self.files.as_ref().map_or(Ok(()), Unpacker::finish);
+        complete.map_err(|error| failed("receiving files for", &self.path, &error))?;
         self.file
             .sync_all()
             .map_err(|error| failed("syncing", &self.path, &error))?;
@@ -198,6 +210,9 @@ impl Drop for Incoming {
     fn drop(&mut self) {
         // Gone already if it was installed; if it stays, the next one overwrites it.
         let _ = fs::remove_file(&self.path);
+        if let Some(files) = &self.shared.files {
+            files.discard_received();
+        }
     }
 }
 

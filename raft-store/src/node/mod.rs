@@ -11,6 +11,7 @@ mod change;
 mod core;
 mod dir;
 mod driver;
+mod files;
 mod floor;
 mod frame;
 mod fs;
@@ -51,13 +52,15 @@ use crate::watch::Hub;
 pub(crate) use self::core::LEASE_TICKS;
 pub(crate) use change::MemberChange;
 pub(crate) use dir::MEMBER_FILE;
+pub use files::FileView;
+pub(crate) use files::Files;
 pub(crate) use frame::{LeaderQuery, LeaderResponse};
 pub(crate) use fs::DiskHealth;
 pub(crate) use inbox::CoreInbox;
 pub(crate) use intake::{Requests, intake};
 pub use offline::{
     NewGroup, SKIPPED_REVISIONS, SnapshotStatus, force_new_group, force_new_group_with, restore,
-    revisions_to_skip, snapshot_status,
+    restore_with_files, revisions_to_skip, snapshot_status,
 };
 pub(crate) use outlet::NoTransport;
 pub use snapshot::{Backup, SnapshotFormat};
@@ -179,12 +182,20 @@ pub struct Leadership {
     pub here: bool,
 }
 
+/// A member's whole state at one moment.
+pub(crate) struct Frozen {
+    state: State,
+    files: Option<Arc<files::View>>,
+}
+
 /// What the thread shares with handles, watchers and the hub.
 pub(crate) struct Shared {
     pub(crate) cluster_id: u64,
     pub(crate) member_id: u64,
     /// Written by the thread alone, for the time of one command; read for the time of a clone.
     pub(crate) state: RwLock<State>,
+    /// Locked before `state` where both are needed.
+    pub(crate) files: Option<Arc<Files>>,
     /// The applied revision. Also notified when the member stops, to wake its waiters.
     pub(crate) applied: watch::Sender<Revision>,
     pub(crate) hub: Hub,
@@ -203,6 +214,7 @@ impl Shared {
             member_id,
             applied: watch::Sender::new(state.revision()),
             state: RwLock::new(state),
+            files: None,
             hub: Hub::default(),
             metrics,
             status: Mutex::default(),
@@ -210,6 +222,15 @@ impl Shared {
             leadership: watch::Sender::new(Leadership::default()),
             stopped: OnceLock::new(),
             sole_voter: AtomicBool::new(false),
+        }
+    }
+
+    /// The keys and the files, as of one moment.
+    fn freeze(&self) -> Frozen {
+        let mut files = self.files.as_deref().map(Files::lock);
+        Frozen {
+            state: self.state.read().clone(),
+            files: files.as_mut().map(|files| files.view(None)),
         }
     }
 
@@ -274,7 +295,7 @@ impl Shared {
 pub(crate) fn backup(shared: &Shared) -> Backup {
     // A backup has no log position: a restore starts a new group.
     let meta = snapshot::Meta::of_no_log(shared.cluster_id);
-    Backup::new(meta, shared.state.read().clone())
+    Backup::new(meta, shared.freeze())
 }
 
 /// The same as etcd writes it.

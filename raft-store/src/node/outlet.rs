@@ -10,9 +10,8 @@ use raft::eraftpb::Message;
 use super::core::Outlet;
 use super::frame::Frame;
 use super::snapshot::{Backup, Meta};
-use super::{Request, Requests};
+use super::{Frozen, Request, Requests};
 use crate::member::Member;
-use crate::mvcc::State;
 use crate::transport::{SnapshotOut, Transport};
 
 /// Buffers frames, so that each turn sends one batch per member.
@@ -38,10 +37,10 @@ impl Outlet for TransportOutlet {
         self.waiting.entry(to).or_default().push(frame.encode());
     }
 
-    fn snapshot(&mut self, to: u64, message: Message, meta: Meta, state: State) {
+    fn snapshot(&mut self, to: u64, message: Message, meta: Meta, content: Frozen) {
         // Fails only for messages that lack a required field, and these have none.
         let header = message.write_to_bytes().unwrap_or_default().into();
-        let body = Backup::new(meta, state);
+        let body = Backup::new(meta, content);
         let requests = self.requests.clone();
         let snapshot = SnapshotOut {
             header,

@@ -17,7 +17,7 @@ use super::log::{Opening, Position, RaftLog};
 use super::outlet::TransportOutlet;
 use super::snapshot::{self, Loaded, Meta};
 use super::stage;
-use super::{CoreInbox, Requests, Shared, logger};
+use super::{CoreInbox, Files, Requests, Shared, logger};
 use crate::config::{Config, Start};
 use crate::error::{OpenError, StopCause};
 use crate::member::Member;
@@ -108,7 +108,18 @@ fn recover(
         log,
         log_bytes,
         health,
+        files,
     } = read_member(&dir, &identity)?;
+    if files.is_some() != config.files {
+        let what = match config.files {
+            true => "the directory of its files is missing",
+            false => "it belongs to a store with files",
+        };
+        return Err(OpenError::Corrupt {
+            file: dir.path().to_owned(),
+            what: what.to_owned(),
+        });
+    }
     let reserved = health.reserve.fill();
     reserved.map_err(OpenError::io("reserving disk space in", dir.path()))?;
     let committed = log.committed();
@@ -123,12 +134,11 @@ fn recover(
             "Raft rejected the recovered state: {error}"
         )))
     })?;
-    let shared = Arc::new(Shared::new(
-        identity.cluster_id,
-        identity.member_id,
-        state,
-        health.metrics.clone(),
-    ));
+    let metrics = health.metrics.clone();
+    let shared = Arc::new(Shared {
+        files: files.map(Arc::new),
+        ..Shared::new(identity.cluster_id, identity.member_id, state, metrics)
+    });
     let mut core = Core::new(
         raft,
         identity.cluster_id,
@@ -182,11 +192,15 @@ pub(super) struct Recovered {
     pub(super) log: RaftLog,
     log_bytes: u64,
     health: Arc<DiskHealth>,
+    pub(super) files: Option<Files>,
 }
 
 /// Reads a member's snapshot and opens the log behind it, finishing the installation of a snapshot that was interrupted.
 pub(super) fn read_member(dir: &DataDir, identity: &Identity) -> Result<Recovered, OpenError> {
     let (loaded, opening) = load(dir, identity)?;
+    let files = Files::exist(dir.path()).then(|| Files::open(dir.path(), opening == Opening::Anew));
+    let files = files.transpose();
+    let files = files.map_err(OpenError::io("opening the files in", dir.path()))?;
     let health = Arc::new(DiskHealth::new(dir.path()));
     let mut log = RaftLog::open(
         &dir.log(),
@@ -207,6 +221,7 @@ pub(super) fn read_member(dir: &DataDir, identity: &Identity) -> Result<Recovere
         state: loaded.state,
         snapshot_bytes: loaded.bytes,
         health,
+        files,
     })
 }
 
@@ -298,6 +313,9 @@ fn load(dir: &DataDir, identity: &Identity) -> Result<(Loaded, Opening), OpenErr
 
 /// Makes an empty directory a member's.
 fn begin(dir: &DataDir, config: &Config) -> Result<Identity, OpenError> {
+    if config.files {
+        Files::create(dir.path()).map_err(OpenError::io("creating a directory in", dir.path()))?;
+    }
     if let Start::Join {
         cluster_id,
         member_id,

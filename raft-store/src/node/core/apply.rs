@@ -8,6 +8,7 @@ use super::{Core, Disk, EXPIRIES_PER_TICK, Outlet, SWEEP_REVISIONS, broken, chan
 use crate::command::{Command, DecodeError, FORMAT_READ_MAX};
 use crate::error::{Error, StopCause};
 use crate::mvcc::Outcome;
+use crate::node::Files;
 use crate::node::frame::ProposalId;
 use crate::node::log::Position;
 
@@ -33,7 +34,17 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         // Pending writes are about to be replaced.
         log.wait()?;
         self.unwritten.forget_messages();
-        (arrived.keep)(&mut || log.install(&arrived.meta))?;
+        let shared = self.shared.clone();
+        let mut files = shared.files.as_deref().map(Files::lock);
+        if let Some(files) = &mut files {
+            files.claim_received().map_err(files_failed)?;
+        }
+        (arrived.keep)(&mut || {
+            if let Some(files) = &mut files {
+                files.install().map_err(files_failed)?;
+            }
+            log.install(&arrived.meta)
+        })?;
         tracing::info!(
             index = position.index,
             revision = arrived.state.revision(),
@@ -41,6 +52,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         );
         let revision = arrived.state.revision();
         *self.shared.state.write() = arrived.state;
+        drop(files);
         self.applied = position;
         self.raft
             .mut_store()
@@ -119,7 +131,20 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             }
             error => broken(format!("entry {index}: {error}")),
         })?;
+        let mut files = self.shared.files.as_deref().map(Files::lock);
         let outcome = self.shared.state.write().apply_command(&command);
+        match &mut files {
+            Some(files) => files
+                .apply_command(&command, &outcome)
+                .map_err(files_failed)?,
+            None if matches!(command, Command::FileTxn(..)) => {
+                return Err(broken(format!(
+                    "entry {index} changes files, but this member has none"
+                )));
+            }
+            None => {}
+        }
+        drop(files);
         self.sweeping |= matches!(command, Command::Compact(_));
         if self.is_leader() {
             self.watch_lease(&command);
@@ -222,5 +247,12 @@ impl<D: Disk, O: Outlet> Core<D, O> {
             // A dropped revocation is reported again later.
             self.propose_unasked(&Command::LeaseRevoke { id });
         }
+    }
+}
+
+fn files_failed(error: std::io::Error) -> StopCause {
+    StopCause::Disk {
+        what: "writing the replicated files".to_owned(),
+        error: error.to_string().into(),
     }
 }

@@ -2,6 +2,7 @@
 
 use raft::eraftpb::{ConfState, Entry, HardState, Message};
 
+use super::super::Frozen;
 use super::super::frame::Frame;
 use super::super::log::Position;
 use super::super::snapshot::Meta;
@@ -50,7 +51,7 @@ pub(in crate::node) trait Outlet {
     fn frame(&mut self, to: u64, frame: Frame);
 
     /// Sends a snapshot. The result must be reported to [`Core::snapshot_sent`].
-    fn snapshot(&mut self, to: u64, message: Message, meta: Meta, state: State);
+    fn snapshot(&mut self, to: u64, message: Message, meta: Meta, content: Frozen);
 
     /// The group has changed.
     fn members(&mut self, members: Vec<Member>);

@@ -574,8 +574,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                     conf_state,
                 };
                 message.set_snapshot(snapshot_of(meta.position, &meta.conf_state));
-                let state = self.shared.state.read().clone();
-                self.outlet.snapshot(to, message, meta, state);
+                let content = self.shared.freeze();
+                self.outlet.snapshot(to, message, meta, content);
             } else {
                 self.outlet.frame(to, Frame::Raft(Box::new(message)));
             }

@@ -83,7 +83,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         let Proposal::Command(entry) = proposal else {
             return None;
         };
-        if !self.all_read_format(command::format_of(entry)) {
+        // No release without files can be a member of a group that has them.
+        if self.shared.files.is_none() && !self.all_read_format(command::format_of(entry)) {
             return Some(Error::Unavailable {
                 what: "this operation needs a newer version on all members; finish the upgrade",
             });

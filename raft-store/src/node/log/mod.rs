@@ -368,6 +368,10 @@ impl RaftLog {
         &self.conf_state
     }
 
+    pub(super) fn snapshot_index(&self) -> u64 {
+        self.snapshot.index
+    }
+
     pub(super) fn committed(&self) -> u64 {
         self.hard_state.commit
     }

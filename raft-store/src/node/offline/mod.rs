@@ -6,18 +6,20 @@
 #[cfg(test)]
 mod tests;
 
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
 use std::path::Path;
 
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType};
 use raft::{GetEntriesContext, Storage as _};
 
-use super::change;
 use super::core::broken;
 use super::dir::{DataDir, Identity};
 use super::snapshot::{self, Loaded, SnapshotFormat};
 use super::stage::{self, Steps};
 use super::start::{Founded, Recovered, found, read_member};
+use super::{Files, change};
 use crate::command::Command;
 use crate::config::{Config, Start};
 use crate::error::OpenError;
@@ -172,6 +174,32 @@ fn restore_in_steps(
     begin(&dir, founded, state, 0, steps)
 }
 
+/// As [`restore`], for the backup of a store with [`Config::files`], and into a group of one. After an error or an
+/// interruption, remove the directory.
+///
+/// # Errors
+/// As there.
+pub fn restore_with_files(mut backup: impl Read, config: &Config) -> Result<NewGroup, OpenError> {
+    config.check()?;
+    check_unused(&config.data_dir)?;
+    let dir = DataDir::take(&config.data_dir)?;
+    let keys = dir.snapshots().join("incoming.received");
+    let mut unpack = || -> io::Result<()> {
+        let (mut files, mut out) = (Files::restore(dir.path())?, File::create(&keys)?);
+        let mut chunk = vec![0; 1 << 20];
+        loop {
+            match backup.read(&mut chunk)? {
+                0 => return files.finish(),
+                read => out.write_all(files.write(&chunk[..read])?)?,
+            }
+        }
+    };
+    unpack().map_err(OpenError::io("restoring files into", dir.path()))?;
+    let state = snapshot::read(&keys)?.state;
+    fs::remove_file(&keys).map_err(OpenError::io("removing", &keys))?;
+    begin(&dir, found(config, "")?, state, 0, &stage::uninterrupted)
+}
+
 /// Recovers from a permanent loss of quorum: turns a member's data into a new group with only this
 /// member, which others then join as new members. (etcd's `--force-new-cluster`.)
 ///
@@ -223,6 +251,7 @@ fn force_in_steps(
         meta,
         mut state,
         log,
+        files,
         ..
     } = read_member(&dir, &identity)?;
     let unreadable = |error: raft::Error| OpenError::Corrupt {
@@ -250,9 +279,11 @@ fn force_in_steps(
             )
             .map_err(unreadable)?;
         for entry in &entries {
-            replay(&mut state, entry).map_err(|what| OpenError::Corrupt {
-                file: dir.log(),
-                what: format!("entry {}: {what}", entry.index),
+            replay_with_files(&mut state, files.as_ref(), entry).map_err(|what| {
+                OpenError::Corrupt {
+                    file: dir.log(),
+                    what: format!("entry {}: {what}", entry.index),
+                }
             })?;
         }
         next = entries
@@ -261,6 +292,10 @@ fn force_in_steps(
             .ok_or_else(|| OpenError::Stopped(broken(format!("entry {next} is not in the log"))))?;
     }
     let uncommitted = last - log.committed().min(last);
+    if let Some(files) = files {
+        let synced = files.sync(&false.into());
+        synced.map_err(OpenError::io("replaying the log in", data_dir))?;
+    }
     // It holds files that are about to be replaced.
     drop(log);
 
@@ -306,13 +341,26 @@ fn sole(identity: &Identity, state: &State) -> Founded {
 }
 
 /// Applies an entry as a member does, committed or not.
+#[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn replay(state: &mut State, entry: &Entry) -> Result<(), String> {
+    replay_with_files(state, None, entry)
+}
+
+fn replay_with_files(
+    state: &mut State,
+    files: Option<&Files>,
+    entry: &Entry,
+) -> Result<(), String> {
     if entry.data.is_empty() {
         return Ok(());
     }
     if entry.get_entry_type() == EntryType::EntryNormal {
         let command = Command::decode(&entry.data).map_err(|error| error.to_string())?;
-        state.apply_command(&command);
+        let outcome = state.apply_command(&command);
+        if let Some(files) = files {
+            let applied = files.lock().apply_command(&command, &outcome);
+            applied.map_err(|error| format!("writing its files: {error}"))?;
+        }
     } else {
         let change =
             ConfChangeV2::parse_from_bytes(&entry.data).map_err(|error| error.to_string())?;

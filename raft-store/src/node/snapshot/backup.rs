@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::writer::Writer;
 use super::{BLOCK_BYTES, Meta, etcd};
 use crate::mvcc::State;
+use crate::node::{Frozen, files};
 
 /// A snapshot as a stream: the bytes of its file, in chunks of about 1 MiB. Getting the next one may block; they are made
 /// no faster than they are taken.
@@ -21,15 +22,15 @@ pub struct Backup {
 
 /// The content to stream, by format.
 enum Source {
-    Own(Meta, State),
+    Own(Meta, Frozen),
     Etcd(State),
 }
 
 impl Backup {
-    pub(crate) fn new(meta: Meta, state: State) -> Self {
+    pub(crate) fn new(meta: Meta, content: Frozen) -> Self {
         Self {
-            bytes_about: state.db_bytes() as u64,
-            source: Some(Source::Own(meta, state)),
+            bytes_about: content.state.db_bytes() as u64,
+            source: Some(Source::Own(meta, content)),
             chunks: None,
         }
     }
@@ -43,7 +44,7 @@ impl Backup {
         }
     }
 
-    /// About how many bytes it will be.
+    /// About how many bytes it will be, not counting files.
     pub fn bytes_about(&self) -> u64 {
         self.bytes_about
     }
@@ -69,7 +70,10 @@ impl Backup {
 
 fn write(source: &Source, mut out: Chunks) -> io::Result<()> {
     match source {
-        Source::Own(meta, state) => {
+        Source::Own(meta, Frozen { state, files }) => {
+            if let Some(view) = files {
+                files::pack(view, &mut out)?;
+            }
             let cancelled = AtomicBool::new(false);
             let mut writer = Writer::new(out, &cancelled);
             writer.write_state(meta, state)?;

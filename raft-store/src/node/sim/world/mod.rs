@@ -26,6 +26,7 @@ use crate::error::{Error, StopCause};
 use crate::kv::{Event, Revision};
 use crate::member::Member;
 use crate::mvcc::{Outcome, State};
+use crate::node::Frozen;
 use crate::node::core::{Arrived, Core, LEASE_TICKS, Options, Outlet};
 use crate::node::frame::Frame;
 use crate::node::log::Position;
@@ -66,7 +67,8 @@ impl Outlet for SimOutlet {
         self.0.lock().unwrap().push(Sent::Frame(to, frame));
     }
 
-    fn snapshot(&mut self, to: u64, message: Message, meta: Meta, state: State) {
+    fn snapshot(&mut self, to: u64, message: Message, meta: Meta, content: Frozen) {
+        let state = content.state;
         self.0
             .lock()
             .unwrap()
