@@ -1,1 +1,31 @@
-//! The data log.
+//! The data log: a second Raft group on the servers, which stores applications' SQLite databases and blobs.
+//!
+//! Its keys hold a small record per database and object, and its files their content. Every change is one transaction that
+//! compares the records that it has read, so any server can serve any call. Servers never run a tenant's SQL.
+//!
+//! A module imports only those in lower rows.
+//!
+//! | Modules | Responsibility |
+//! | --- | --- |
+//! | `service`, `transfer` | Calls from nodes and administration; export and import |
+//! | `supervisor` | Runs this server's member of the group |
+//! | `log`, `space`, `metrics` | Runs decisions against the store; free disk space; metrics |
+//! | `decide`, `membership` | Pure decisions about databases, and about the group's members |
+//! | `records`, `catalog`, `directory` | The stored records; what is needed from the API; the files on a server |
+
+mod catalog;
+mod decide;
+mod directory;
+mod log;
+mod membership;
+mod metrics;
+mod records;
+mod service;
+mod space;
+mod supervisor;
+mod transfer;
+
+pub use catalog::{Catalog, Limits};
+pub use directory::{DIRECTORY, restore};
+pub use service::{Service, Summary};
+pub use supervisor::{Config, Supervisor};

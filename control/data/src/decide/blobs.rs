@@ -1,0 +1,243 @@
+//! Containers and objects. Every change rewrites the database's record, so a condition on that covers listed keys too.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use euston_data::log::{
+    CHUNK_BYTES, Call, ClearContainer, DeleteObjects, Info, ListObjects, MoveObject, NAMES_MAX,
+    OBJECT_NAME_BYTES_MAX, ObjectName, PutObject, Reply,
+};
+use euston_data::{Error, Kind, Name};
+use raft_store::{FileOp, KeyRange};
+
+use super::{Capacity, Transaction, existing, uploads};
+use crate::records::{self, Container, Database, Object};
+
+/// How long the content of a replaced or deleted object can still be read.
+const READABLE_SECONDS: u64 = 60;
+
+/// Decides a call to a blob store. `file` is random.
+pub(crate) fn decide(
+    tx: &mut Transaction,
+    name: &Name,
+    call: &Call,
+    file: &Bytes,
+    capacity: &Capacity,
+) -> Result<Reply, Error> {
+    let database = existing(tx, name, Kind::Blobs)?;
+    let mut store = BlobStore { tx, name, database };
+    let mut reply = Reply::default();
+    match call {
+        Call::BeginUpload(_) => {
+            uploads::begin(store.tx, name, file, Kind::Blobs)?;
+            reply.upload = file.clone();
+        }
+        Call::CreateContainer(container) => {
+            reply.info = Some(store.create_container(container, capacity)?);
+        }
+        Call::StatContainer(container) => reply.info = store.container(container)?,
+        Call::ClearContainer(call) => reply.more = store.clear(call)?,
+        Call::ListObjects(call) => (reply.names, reply.more) = store.list(call)?,
+        Call::StatObject(object) => {
+            reply.info = store.object(object)?.map(|object| Info {
+                created_at: object.created_at,
+                size: object.size,
+                content: object.file,
+            });
+        }
+        Call::PutObject(call) => store.put(call, file, capacity)?,
+        Call::DeleteObjects(call) => store.delete(call)?,
+        Call::MoveObject(call) => store.rename(call)?,
+        _ => return Err(Error::Invalid("this is no call to a blob store".into())),
+    }
+    Ok(reply)
+}
+
+struct BlobStore<'a, 'b> {
+    tx: &'a mut Transaction<'b>,
+    name: &'a Name,
+    database: Database,
+}
+
+fn check_name(name: &str) -> Result<(), Error> {
+    match name.len() {
+        1..=OBJECT_NAME_BYTES_MAX => Ok(()),
+        _ => Err(Error::Invalid(format!(
+            "a name must have 1 to {OBJECT_NAME_BYTES_MAX} bytes"
+        ))),
+    }
+}
+
+impl BlobStore<'_, '_> {
+    fn save(&mut self) {
+        self.database.version += 1;
+        self.tx.put(records::database(self.name), &self.database);
+    }
+
+    fn container(&mut self, container: &str) -> Result<Option<Info>, Error> {
+        check_name(container)?;
+        let found: Option<Container> = self.tx.get(records::container(self.name, container))?;
+        Ok(found.map(|container| Info {
+            created_at: container.created_at,
+            ..Info::default()
+        }))
+    }
+
+    fn require_container(&mut self, container: &str) -> Result<(), Error> {
+        let missing = || Error::NotFound(format!("the container {container:?} does not exist"));
+        self.container(container)?.map(drop).ok_or_else(missing)
+    }
+
+    fn object(&mut self, object: &ObjectName) -> Result<Option<Object>, Error> {
+        check_name(&object.container)?;
+        check_name(&object.object)?;
+        self.tx.get(records::object(self.name, object))
+    }
+
+    /// Accounts for an object whose key is deleted or overwritten.
+    fn discard(&mut self, object: &Object) {
+        self.database.size = self.database.size.saturating_sub(object.size);
+        let until = self.tx.now + READABLE_SECONDS;
+        self.tx.put(records::garbage(until, &object.file), &());
+    }
+
+    /// Names and empty objects have no size, but take space.
+    fn check_space(&self, capacity: &Capacity) -> Result<(), Error> {
+        match capacity.disk_bytes {
+            0 => Err(Error::Full(format!(
+                "the database {} is full: the servers have no free space",
+                self.name
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    fn create_container(&mut self, container: &str, capacity: &Capacity) -> Result<Info, Error> {
+        if let Some(info) = self.container(container)? {
+            return Ok(info);
+        }
+        self.check_space(capacity)?;
+        let (key, created_at) = (records::container(self.name, container), self.tx.now);
+        self.tx.put(key, &Container { created_at });
+        self.save();
+        Ok(Info {
+            created_at,
+            ..Info::default()
+        })
+    }
+
+    /// Returns whether objects are left.
+    fn clear(&mut self, call: &ClearContainer) -> Result<bool, Error> {
+        match self.require_container(&call.container) {
+            Err(Error::NotFound(_)) if call.delete => return Ok(false),
+            found => found?,
+        }
+        let range = KeyRange::prefix(records::objects_in(self.name, &call.container));
+        let objects = self.tx.list::<Object>(range, NAMES_MAX + 1)?;
+        let more = objects.len() > NAMES_MAX;
+        for (key, object) in objects.into_iter().take(NAMES_MAX) {
+            self.discard(&object);
+            self.tx.delete(KeyRange::Key(key));
+        }
+        if call.delete && !more {
+            let key = records::container(self.name, &call.container);
+            self.tx.delete(KeyRange::Key(key));
+        }
+        self.save();
+        Ok(more)
+    }
+
+    fn list(&mut self, call: &ListObjects) -> Result<(Vec<String>, bool), Error> {
+        self.require_container(&call.container)?;
+        let prefix = records::objects_in(self.name, &call.container);
+        // No UTF-8 text has the byte 0xff, and no name is empty.
+        let start = match call.after.as_bytes() {
+            [] => prefix.to_vec(),
+            after => [&prefix, after, &[0]].concat(),
+        };
+        let range = KeyRange::between(start, [&prefix[..], &[0xff]].concat());
+        let objects = self.tx.list::<Object>(range, NAMES_MAX + 1)?;
+        let keys = objects.iter().take(NAMES_MAX).map(|(key, _)| key);
+        let names = keys.map(|key| String::from_utf8_lossy(&key[prefix.len()..]).into_owned());
+        Ok((names.collect(), objects.len() > NAMES_MAX))
+    }
+
+    fn put(
+        &mut self,
+        call: &PutObject,
+        new_file: &Bytes,
+        capacity: &Capacity,
+    ) -> Result<(), Error> {
+        let old = self.object(&call.name)?;
+        let old_size = old.as_ref().map_or(0, |old| old.size);
+        self.require_container(&call.name.container)?;
+        let (file, size) = if call.upload.is_empty() && call.data.len() <= CHUNK_BYTES {
+            let size = call.data.len() as u64;
+            let used = self.database.size + uploads::size(self.tx, self.name)?;
+            self.check_space(capacity)?;
+            capacity.check(
+                self.tx,
+                self.name,
+                used,
+                used.saturating_sub(old_size) + size,
+            )?;
+            let id = records::file_id(new_file)?;
+            self.tx.change_file(FileOp::Write(id, 0, call.data.clone()));
+            (new_file.clone(), size)
+        } else if !call.data.is_empty() {
+            return Err(Error::Invalid("this much data needs an upload".into()));
+        } else if old.as_ref().is_some_and(|old| old.file == call.upload) {
+            // A repetition.
+            return Ok(());
+        } else {
+            let upload = uploads::take(self.tx, self.name, &call.upload)?;
+            (call.upload.clone(), upload.size)
+        };
+        old.iter().for_each(|old| self.discard(old));
+        self.database.size += size;
+        let object = Object {
+            created_at: self.tx.now,
+            size,
+            file,
+        };
+        self.tx.put(records::object(self.name, &call.name), &object);
+        self.save();
+        Ok(())
+    }
+
+    fn delete(&mut self, call: &DeleteObjects) -> Result<(), Error> {
+        if call.objects.len() > NAMES_MAX {
+            return Err(Error::Invalid(format!(
+                "a call deletes at most {NAMES_MAX} objects"
+            )));
+        }
+        for object in call.objects.iter().collect::<BTreeSet<_>>() {
+            let name = ObjectName {
+                container: call.container.clone(),
+                object: object.clone(),
+            };
+            if let Some(object) = self.object(&name)? {
+                self.discard(&object);
+                self.tx
+                    .delete(KeyRange::Key(records::object(self.name, &name)));
+            }
+        }
+        self.save();
+        Ok(())
+    }
+
+    fn rename(&mut self, MoveObject { from, to }: &MoveObject) -> Result<(), Error> {
+        let missing = || Error::NotFound(format!("the object {:?} does not exist", from.object));
+        let object = self.object(from)?.ok_or_else(missing)?;
+        if from == to {
+            return Ok(());
+        }
+        self.require_container(&to.container)?;
+        self.object(to)?.iter().for_each(|old| self.discard(old));
+        self.tx
+            .delete(KeyRange::Key(records::object(self.name, from)));
+        self.tx.put(records::object(self.name, to), &object);
+        self.save();
+        Ok(())
+    }
+}

@@ -1,0 +1,65 @@
+//! Removal of databases, of replaced objects' content and of abandoned uploads, in steps of bounded size.
+
+use euston_data::{Error, Name};
+use raft_store::{FileOp, KeyRange};
+
+use super::{Transaction, sqlite, uploads};
+use crate::records::{self, Database, Object, Upload};
+
+/// Files per step.
+const STEP: usize = 256;
+/// How long an upload may pause.
+const UPLOAD_IDLE_SECONDS: u64 = 600;
+
+/// Ends all use of a database, and returns whether a former owner may still hold a read lease.
+pub(crate) fn begin_deletion(tx: &mut Transaction, name: &Name) -> Result<bool, Error> {
+    let Some(mut database) = tx.get::<Database>(records::database(name))? else {
+        return Ok(false);
+    };
+    (database.is_deleting, database.owner) = (true, None);
+    tx.put(records::database(name), &database);
+    Ok(database.is_leased)
+}
+
+/// Returns whether another step is needed.
+pub(crate) fn continue_deletion(tx: &mut Transaction, name: &Name) -> Result<bool, Error> {
+    let database: Option<Database> = tx.get(records::database(name))?;
+    let Some(mut database) = database.filter(|database| database.is_deleting) else {
+        return Ok(false);
+    };
+    let objects = tx.list::<Object>(KeyRange::prefix(records::objects(name)), STEP)?;
+    let more = objects.len() == STEP;
+    for (key, object) in objects {
+        tx.change_file(FileOp::Remove(records::file_id(&object.file)?));
+        tx.delete(KeyRange::Key(key));
+    }
+    if more {
+        return Ok(true);
+    }
+    for (key, _) in tx.list::<Upload>(KeyRange::prefix(records::uploads(name)), STEP)? {
+        uploads::abort(tx, key, |_| false)?;
+    }
+    sqlite::remove_files(tx, &mut database)?;
+    tx.delete(KeyRange::prefix(records::containers(name)));
+    tx.delete(KeyRange::Key(records::database(name)));
+    Ok(false)
+}
+
+/// Removes what has expired, and returns whether another step is needed.
+pub(crate) fn collect_garbage(tx: &mut Transaction) -> Result<bool, Error> {
+    let due = KeyRange::between(records::GARBAGE, records::garbage(tx.now, &[]));
+    let garbage = tx.list::<()>(due, STEP)?;
+    let more = garbage.len() == STEP;
+    for (key, ()) in garbage {
+        tx.change_file(FileOp::Remove(records::file_of_key(&key)?));
+        tx.delete(KeyRange::Key(key));
+    }
+    let now = tx.now;
+    let is_active = |upload: &Upload| upload.written_at + UPLOAD_IDLE_SECONDS > now;
+    let all = tx.list::<Upload>(KeyRange::prefix(records::UPLOADS), 0)?;
+    let abandoned = all.into_iter().filter(|(_, upload)| !is_active(upload));
+    for (key, _) in abandoned.take(STEP) {
+        uploads::abort(tx, key, is_active)?;
+    }
+    Ok(more)
+}

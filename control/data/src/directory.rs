@@ -1,0 +1,121 @@
+//! The data log's files on a server.
+//!
+//! ```text
+//! data-log/SERVER   the cluster and server that the member belongs to, and the member's name
+//! data-log/store/   the member
+//! data-log.old/     the last directory that was of no use to the cluster
+//! ```
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+/// The name of the directory in a server's data directory.
+pub const DIRECTORY: &str = "data-log";
+const IDENTITY: &str = "SERVER";
+/// The cluster of a directory from a backup. No cluster has this ID.
+pub(crate) const RESTORED: u64 = 0;
+
+/// IDs in the control plane's store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ServerId {
+    pub(crate) cluster: u64,
+    pub(crate) server: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) of: ServerId,
+    /// The member's name in the data log, which stays when a new cluster adopts the directory.
+    pub(crate) name: String,
+}
+
+#[derive(Clone)]
+pub(crate) struct Directory(PathBuf);
+
+impl Directory {
+    pub(crate) fn in_data_dir(data_dir: &Path) -> Self {
+        Self(data_dir.join(DIRECTORY))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    pub(crate) fn store(&self) -> PathBuf {
+        self.0.join("store")
+    }
+
+    pub(crate) fn is_begun(&self) -> bool {
+        raft_store::Config::new("", self.store()).is_begun()
+    }
+
+    pub(crate) fn identity(&self) -> io::Result<Option<Identity>> {
+        let path = self.0.join(IDENTITY);
+        let text = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound && !self.is_begun() => {
+                return Ok(None);
+            }
+            read => read?,
+        };
+        let id = |hex| u64::from_str_radix(hex, 16).ok();
+        let parse = || match text.split_whitespace().collect::<Vec<_>>()[..] {
+            [cluster, server, name] => Some(Identity {
+                of: ServerId {
+                    cluster: id(cluster)?,
+                    server: id(server)?,
+                },
+                name: name.to_owned(),
+            }),
+            _ => None,
+        };
+        let damaged = || io::Error::other(format!("{} is damaged", path.display()));
+        parse().ok_or_else(damaged).map(Some)
+    }
+
+    pub(crate) fn set_identity(&self, Identity { of, name }: &Identity) -> io::Result<()> {
+        let mut builder = fs::DirBuilder::new();
+        builder.recursive(true).mode(0o700).create(&self.0)?;
+        let temporary = self.0.join(IDENTITY).with_extension("tmp");
+        let mut file = File::create(&temporary)?;
+        writeln!(file, "{:016x} {:016x} {name}", of.cluster, of.server)?;
+        file.sync_all()?;
+        fs::rename(temporary, self.0.join(IDENTITY))?;
+        File::open(&self.0)?.sync_all()?;
+        self.sync_parent()
+    }
+
+    /// Moves the directory away, and returns where it is now.
+    pub(crate) fn set_aside(&self) -> io::Result<PathBuf> {
+        let old = self.0.with_extension("old");
+        if old.exists() {
+            fs::remove_dir_all(&old)?;
+        }
+        fs::rename(&self.0, &old)?;
+        self.sync_parent().map(|()| old)
+    }
+
+    fn sync_parent(&self) -> io::Result<()> {
+        File::open(self.0.join(".."))?.sync_all()
+    }
+}
+
+/// Creates the data log of a new cluster in `data_dir` from the bytes of [`crate::Service::backup`]. Blocks.
+///
+/// # Errors
+/// If the backup is damaged or cannot be written. The directory must then be removed.
+pub fn restore(backup: impl Read, data_dir: &Path) -> io::Result<()> {
+    let directory = Directory::in_data_dir(data_dir);
+    let identity = Identity {
+        of: ServerId {
+            cluster: RESTORED,
+            server: 0,
+        },
+        name: "restored".to_owned(),
+    };
+    directory.set_identity(&identity)?;
+    let config = raft_store::Config::new(identity.name, directory.store());
+    raft_store::restore_with_files(backup, &config).map_err(io::Error::other)?;
+    Ok(())
+}

@@ -1,0 +1,150 @@
+//! Runs decisions against a store.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use euston_data::Error;
+use euston_data::log::CALL_TIMEOUT;
+use raft_store::{KeyRange, RangeRequest, Store};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::decide::Transaction;
+
+/// How long a call waits for an election.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+/// Leaves time to respond within [`CALL_TIMEOUT`].
+const DECISION_TIMEOUT: Duration = CALL_TIMEOUT.saturating_sub(Duration::from_secs(1));
+
+const NO_QUORUM: &str = "the data log has no quorum: a majority of the servers must be running";
+
+/// Applies `decide` atomically, or returns its result for a current state if it changes nothing.
+///
+/// The first attempt uses the state that this member has, because the conditions of a change detect that it was old.
+pub(crate) async fn update<T>(
+    store: &Store,
+    decide: impl Fn(&mut Transaction) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let deadline = Instant::now() + DECISION_TIMEOUT;
+    wait_for_leader(store).await?;
+    let mut is_current = false;
+    loop {
+        let (result, changes) = evaluate(store, &decide);
+        match changes.filter(|_| result.is_ok()) {
+            None if is_current => return result,
+            None => {}
+            Some((txn, files)) => {
+                let write = async {
+                    match files.is_empty() {
+                        true => store.txn(txn).await,
+                        false => store.txn_with_files(txn, files).await,
+                    }
+                };
+                let response = timeout_at(deadline, write).await;
+                let response = response.map_err(|_| Error::Unknown(NO_QUORUM.into()))?;
+                if response.map_err(store_error)?.succeeded {
+                    return result;
+                }
+            }
+        }
+        barrier_until(store, deadline).await?;
+        is_current = true;
+    }
+}
+
+/// The result of `decide`, which changes nothing, for a current state.
+pub(crate) async fn read<T>(
+    store: &Store,
+    decide: impl Fn(&mut Transaction) -> Result<T, Error>,
+) -> Result<T, Error> {
+    barrier(store).await?;
+    read_local(store, decide)
+}
+
+/// The result of `decide`, which changes nothing, for the state that this member has.
+pub(crate) fn read_local<T>(
+    store: &Store,
+    decide: impl Fn(&mut Transaction) -> Result<T, Error>,
+) -> Result<T, Error> {
+    evaluate(store, &decide).0
+}
+
+/// Waits until this member has applied every acknowledged change.
+pub(crate) async fn barrier(store: &Store) -> Result<(), Error> {
+    let deadline = Instant::now() + DECISION_TIMEOUT;
+    wait_for_leader(store).await?;
+    barrier_until(store, deadline).await
+}
+
+async fn barrier_until(store: &Store, deadline: Instant) -> Result<(), Error> {
+    if Instant::now() >= deadline {
+        return Err(Error::Unavailable(
+            "the database has too many concurrent changes".into(),
+        ));
+    }
+    match timeout_at(deadline, store.read_index()).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(error)) => Err(unavailable(&error)),
+        Err(_) => Err(Error::Unavailable(NO_QUORUM.into())),
+    }
+}
+
+async fn wait_for_leader(store: &Store) -> Result<(), Error> {
+    if store.leader().is_some() {
+        return Ok(());
+    }
+    let mut leadership = store.leadership();
+    match timeout(LEADER_WAIT, leadership.wait_for(|now| now.leader.is_some())).await {
+        Ok(Ok(_)) => Ok(()),
+        _ => Err(Error::Unavailable(NO_QUORUM.into())),
+    }
+}
+
+type Changes = Option<(raft_store::Txn, Vec<raft_store::FileOp>)>;
+
+fn evaluate<T>(
+    store: &Store,
+    decide: &impl Fn(&mut Transaction) -> Result<T, Error>,
+) -> (Result<T, Error>, Changes) {
+    let keys = |range: KeyRange, limit| {
+        let request = RangeRequest {
+            limit,
+            ..RangeRequest::new(range)
+        };
+        let found = store.read_local(&request);
+        found
+            .map(|found| found.kvs)
+            .map_err(|error| unavailable(&error))
+    };
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let mut tx = Transaction::new(
+        &keys,
+        now.unwrap_or_default().as_secs(),
+        store.status().cluster_id,
+    );
+    (decide(&mut tx), tx.finish())
+}
+
+fn unavailable(error: &raft_store::Error) -> Error {
+    Error::Unavailable(format!("the data log cannot be read: {error}"))
+}
+
+pub(crate) fn store_error(error: raft_store::Error) -> Error {
+    use raft_store::Error::{DiskFull, NoSpace, TooLarge, TooManySteps};
+    let message = format!("the data log: {error}");
+    match error {
+        DiskFull { .. } | NoSpace => Error::Full(message),
+        TooLarge { .. } | TooManySteps { .. } => Error::Invalid(message),
+        _ if error.outcome_unknown() => Error::Unknown(message),
+        _ => Error::Unavailable(message),
+    }
+}
+
+/// Runs file I/O on a thread where it may block.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> std::io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}
+
+pub(crate) fn file_error(error: std::io::Error) -> Error {
+    Error::Unavailable(format!("cannot read a file of the data log: {error}"))
+}

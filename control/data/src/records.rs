@@ -1,0 +1,198 @@
+//! The keys and values of the data log. Values are protobuf; tags are never reused.
+//!
+//! ```text
+//! d/NAMESPACE/NAME                         Database
+//! c/NAMESPACE/NAME/CONTAINER               Container
+//! o/NAMESPACE/NAME/LENGTH CONTAINER OBJECT Object; LENGTH is that of CONTAINER, in two bytes
+//! u/NAMESPACE/NAME/FILE                    Upload
+//! g/TIME FILE                              empty: the content of a replaced object, to be removed after TIME
+//! full/MEMBER                              empty: this member's disk is nearly full
+//! ```
+
+use bytes::Bytes;
+use euston_data::log::ObjectName;
+use euston_data::{Error, Kind, Name};
+use prost::Message;
+use raft_store::FileId;
+
+pub(crate) const DATABASES: &str = "d/";
+pub(crate) const UPLOADS: &str = "u/";
+pub(crate) const GARBAGE: &str = "g/";
+const ID_BYTES: usize = size_of::<u128>();
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Database {
+    #[prost(bool, tag = "1")]
+    pub(crate) is_blobs: bool,
+    /// The SQLite file.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) file: Bytes,
+    /// Of the SQLite file, or of all objects.
+    #[prost(uint64, tag = "3")]
+    pub(crate) size: u64,
+    #[prost(uint64, tag = "4")]
+    pub(crate) version: u64,
+    #[prost(uint64, tag = "5")]
+    pub(crate) epoch: u64,
+    #[prost(message, optional, tag = "6")]
+    pub(crate) owner: Option<Owner>,
+    /// A node may still hold a read lease: the last owner has not released the database.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_leased: bool,
+    /// The last commit, while it is not completely in the file.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) journal: Option<Journal>,
+    #[prost(message, repeated, tag = "9")]
+    pub(crate) grants: Vec<Grant>,
+    #[prost(bool, tag = "10")]
+    pub(crate) is_deleting: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Owner {
+    #[prost(string, tag = "1")]
+    pub(crate) node: String,
+    #[prost(string, tag = "2")]
+    pub(crate) address: String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(crate) token: Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub(crate) caller_token: Bytes,
+    /// The Raft group in which it became the owner. After a restore it is not, because its copy may be ahead.
+    #[prost(fixed64, tag = "5")]
+    pub(crate) group: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Journal {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(crate) file: Bytes,
+    #[prost(uint64, tag = "2")]
+    pub(crate) size: u64,
+    /// The bytes of the journal whose extents are in the database's file.
+    #[prost(uint64, tag = "3")]
+    pub(crate) applied: u64,
+}
+
+/// Lets a node acquire the database without a pod.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Grant {
+    #[prost(string, tag = "1")]
+    pub(crate) node: String,
+    /// Seconds since the Unix epoch, as all times here.
+    #[prost(uint64, tag = "2")]
+    pub(crate) until: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Container {
+    #[prost(uint64, tag = "1")]
+    pub(crate) created_at: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Object {
+    #[prost(uint64, tag = "1")]
+    pub(crate) created_at: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) size: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(crate) file: Bytes,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Upload {
+    #[prost(uint64, tag = "1")]
+    pub(crate) size: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) written_at: u64,
+    /// It becomes an object, so it counts towards the limits already.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_object: bool,
+}
+
+impl Database {
+    pub(crate) fn kind(&self) -> Kind {
+        match self.is_blobs {
+            true => Kind::Blobs,
+            false => Kind::SQLite,
+        }
+    }
+}
+
+pub(crate) fn decode<T: Message + Default>(value: Bytes) -> Result<T, Error> {
+    let invalid = |error| Error::Invalid(format!("a record of the data log is invalid: {error}"));
+    T::decode(value).map_err(invalid)
+}
+
+/// A random file ID or token.
+pub(crate) fn random_id() -> Bytes {
+    Bytes::copy_from_slice(&rand::random::<[u8; ID_BYTES]>())
+}
+
+pub(crate) fn file_id(id: &[u8]) -> Result<FileId, Error> {
+    let id = id.try_into().map(u128::from_be_bytes).map(FileId);
+    id.map_err(|_| Error::Invalid(format!("an ID has {ID_BYTES} bytes")))
+}
+
+/// The file ID at the end of an upload's key or a garbage key.
+pub(crate) fn file_of_key(key: &[u8]) -> Result<FileId, Error> {
+    file_id(&key[key.len().saturating_sub(ID_BYTES)..])
+}
+
+fn join(parts: &[&[u8]]) -> Bytes {
+    parts.concat().into()
+}
+
+pub(crate) fn database(name: &Name) -> Bytes {
+    format!("{DATABASES}{name}").into()
+}
+
+pub(crate) fn name_of_database(key: &[u8]) -> Option<Name> {
+    let text = std::str::from_utf8(key).ok()?.strip_prefix(DATABASES)?;
+    let (namespace, name) = text.split_once('/')?;
+    Name::new(namespace, name).ok()
+}
+
+/// The prefix of the keys of one kind in a database's namespace.
+pub(crate) fn in_namespace(kind: &str, name: &Name) -> Bytes {
+    format!("{kind}{}/", name.namespace()).into()
+}
+
+pub(crate) fn containers(name: &Name) -> Bytes {
+    format!("c/{name}/").into()
+}
+
+pub(crate) fn container(name: &Name, container: &str) -> Bytes {
+    join(&[&containers(name), container.as_bytes()])
+}
+
+pub(crate) fn objects(name: &Name) -> Bytes {
+    format!("o/{name}/").into()
+}
+
+pub(crate) fn objects_in(name: &Name, container: &str) -> Bytes {
+    let length = (container.len() as u16).to_be_bytes();
+    join(&[&objects(name), &length, container.as_bytes()])
+}
+
+pub(crate) fn object(name: &Name, object: &ObjectName) -> Bytes {
+    let container = objects_in(name, &object.container);
+    join(&[&container, object.object.as_bytes()])
+}
+
+pub(crate) fn uploads(name: &Name) -> Bytes {
+    format!("{UPLOADS}{name}/").into()
+}
+
+pub(crate) fn upload(name: &Name, file: &[u8]) -> Bytes {
+    join(&[&uploads(name), file])
+}
+
+pub(crate) fn garbage(until: u64, file: &[u8]) -> Bytes {
+    join(&[GARBAGE.as_bytes(), &until.to_be_bytes(), file])
+}
+
+pub(crate) fn full(member: u64) -> Bytes {
+    format!("full/{member:016x}").into()
+}

@@ -1,0 +1,527 @@
+//! Calls from nodes, and the administration of databases. Every server can serve all of them.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use euston_data::log::{self as calls, CALL_TIMEOUT, Call, Reply, TAKEOVER_WAIT};
+use euston_data::{DataLog, Error, Kind, Name};
+use futures::stream::BoxStream;
+use raft_store::{Backup, FileId, KeyRange, Store};
+use tokio::sync::{Mutex, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::catalog::Catalog;
+use crate::decide::{self, Capacity, Transaction, blobs, removal, sqlite, uploads};
+use crate::log::{self, store_error};
+use crate::membership::{Group, Roster, plan};
+use crate::metrics::Metrics;
+use crate::records::{self, Database, random_id};
+use crate::supervisor::{Member, Supervisor};
+use crate::{space, transfer};
+
+/// How long a call waits for this server's member to start.
+const START_WAIT: Duration = Duration::from_secs(2);
+/// Writes to one blob store conflict, so each server makes one at a time. Stores share this many locks.
+const WRITE_LOCKS: usize = 64;
+
+/// The data log, as one server serves it. Clones share it.
+#[derive(Clone)]
+pub struct Service(Arc<Inner>);
+
+struct Inner {
+    /// `None` if the member is all there is.
+    control: Option<Store>,
+    member: watch::Receiver<Member>,
+    free_bytes: Arc<AtomicU64>,
+    catalog: Arc<dyn Catalog>,
+    write_locks: [Mutex<()>; WRITE_LOCKS],
+    hasher: RandomState,
+    metrics: Metrics,
+}
+
+/// A database as the log has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// Its name.
+    pub name: Name,
+    /// What it holds.
+    pub kind: Kind,
+    /// The bytes of its file or its objects.
+    pub size: u64,
+    /// The number of its changes.
+    pub version: u64,
+    /// The number of its owners.
+    pub epoch: u64,
+    /// The node that runs it.
+    pub owner: Option<String>,
+}
+
+impl Summary {
+    fn of(name: Name, database: Database, group: u64) -> Self {
+        Self {
+            name,
+            kind: database.kind(),
+            size: database.size,
+            version: database.version,
+            epoch: database.epoch,
+            owner: database
+                .owner
+                .filter(|owner| owner.group == group)
+                .map(|owner| owner.node),
+        }
+    }
+}
+
+struct NodeLog(Service, String);
+
+#[async_trait]
+impl DataLog for NodeLog {
+    async fn call(&self, name: &Name, call: Call) -> Result<Reply, Error> {
+        let result = self.0.call(&self.1, name, call).await;
+        self.0.0.metrics.count(&result);
+        result
+    }
+}
+
+impl Service {
+    /// The service of a supervisor's member.
+    pub fn new(supervisor: &Supervisor, catalog: Arc<dyn Catalog>) -> Self {
+        let (control, free_bytes) = (supervisor.control.clone(), supervisor.free_bytes.clone());
+        Self::of(
+            Some(control),
+            supervisor.member.subscribe(),
+            free_bytes,
+            catalog,
+        )
+    }
+
+    /// The service of a running store with files, without a control plane and without the removal of expired files.
+    pub fn alone(store: Store, catalog: Arc<dyn Catalog>) -> Self {
+        let (_, member) = watch::channel(Ok(store));
+        Self::of(None, member, Arc::new(u64::MAX.into()), catalog)
+    }
+
+    fn of(
+        control: Option<Store>,
+        member: watch::Receiver<Member>,
+        free_bytes: Arc<AtomicU64>,
+        catalog: Arc<dyn Catalog>,
+    ) -> Self {
+        Self(Arc::new(Inner {
+            control,
+            member,
+            free_bytes,
+            catalog,
+            write_locks: std::array::from_fn(|_| Mutex::new(())),
+            hasher: RandomState::new(),
+            metrics: Metrics::new(),
+        }))
+    }
+
+    /// The log as the authenticated node may use it.
+    pub fn for_node(&self, node: &str) -> Arc<dyn DataLog> {
+        Arc::new(NodeLog(self.clone(), node.to_owned()))
+    }
+
+    /// Whether the cluster has a data log, as far as this server knows. It is created at its first use.
+    pub fn is_created(&self) -> bool {
+        let has_group = |control| Roster::local(control).is_ok_and(|found| found.group().is_some());
+        self.0.control.as_ref().is_none_or(has_group)
+    }
+
+    /// Checks that the log exists or can be created.
+    ///
+    /// # Errors
+    /// [`Error::Disabled`] while a server or node runs an earlier release.
+    pub async fn check_enabled(&self) -> Result<(), Error> {
+        let Some(control) = self.0.control.as_ref().filter(|_| !self.is_created()) else {
+            return Ok(());
+        };
+        let roster = Roster::local(control).map_err(store_error)?;
+        let servers = plan::outdated_servers(&roster, &control.member_statuses());
+        let nodes = self.0.catalog.outdated_nodes().await?;
+        let (kind, names) = match (servers.is_empty(), nodes.is_empty()) {
+            (true, true) => return Ok(()),
+            (false, _) => ("servers", servers),
+            (true, false) => ("nodes", nodes),
+        };
+        let more = if names.len() > 5 { " and more" } else { "" };
+        Err(Error::Disabled(format!(
+            "replicated data is off until the upgrade is finished; these {kind} run an earlier release: {}{more}",
+            names[..names.len().min(5)].join(", ")
+        )))
+    }
+
+    fn running(&self) -> Option<Store> {
+        self.0.member.borrow().as_ref().ok().cloned()
+    }
+
+    async fn roster(control: &Store) -> Result<Roster, Error> {
+        match timeout(START_WAIT, Roster::current(control)).await {
+            Ok(Ok(roster)) => Ok(roster),
+            _ => Err(Error::Unavailable(
+                "the cluster has no quorum: a majority of the servers must be running".into(),
+            )),
+        }
+    }
+
+    /// This server's member; `None` if the cluster has no log.
+    async fn store_if_created(&self) -> Result<Option<Store>, Error> {
+        if let Some(store) = self.running() {
+            return Ok(Some(store));
+        }
+        if let Some(control) = &self.0.control
+            && Self::roster(control).await?.group().is_none()
+        {
+            return Ok(None);
+        }
+        self.started().await.map(Some)
+    }
+
+    async fn started(&self) -> Result<Store, Error> {
+        let mut member = self.0.member.clone();
+        drop(timeout(START_WAIT, member.wait_for(Result::is_ok)).await);
+        let member = member.borrow().clone();
+        member.map_err(|why| {
+            Error::Unavailable(format!("this server does not serve the data log: {why}"))
+        })
+    }
+
+    /// This server's member, for a call with a token or an ID.
+    async fn store(&self) -> Result<Store, Error> {
+        self.store_if_created().await?.ok_or(Error::Fenced)
+    }
+
+    async fn create_log(&self) -> Result<Store, Error> {
+        if let Some(store) = self.store_if_created().await? {
+            return Ok(store);
+        }
+        self.check_enabled().await?;
+        if let Some(control) = &self.0.control {
+            let roster = Self::roster(control).await?;
+            let group = Group {
+                token: FileId(rand::random()).to_string(),
+                founders: plan::founders(&roster),
+                ..Group::default()
+            };
+            if roster.group().is_none() {
+                // If it fails or times out, the member does not start.
+                drop(timeout(START_WAIT, control.txn(roster.set_group(group))).await);
+            }
+        }
+        self.started().await
+    }
+
+    /// Creates the log and the database unless they exist.
+    async fn open(&self, name: &Name, kind: Kind) -> Result<Store, Error> {
+        let store = self.create_log().await?;
+        let exists = |tx: &mut Transaction| Ok(decide::find(tx, name, kind)?.is_some());
+        if log::read_local(&store, exists) != Ok(true) && !log::read(&store, exists).await? {
+            self.0.catalog.admit(name, kind).await?;
+            let file = random_id();
+            log::update(&store, |tx| decide::create(tx, name, kind, &file)).await?;
+        }
+        Ok(store)
+    }
+
+    async fn capacity(&self, store: &Store, name: &Name) -> Result<Capacity, Error> {
+        Ok(Capacity {
+            limits: self.0.catalog.limits(name).await?,
+            disk_bytes: space::usable_bytes(store, self.0.free_bytes.load(Ordering::Relaxed)),
+        })
+    }
+
+    async fn call(&self, node: &str, name: &Name, call: Call) -> Result<Reply, Error> {
+        let done = |()| Reply::default();
+        match &call {
+            Call::Acquire(call) => self.acquire(node, name, call).await,
+            Call::Read(call) => transfer::read_database(&self.store().await?, name, call).await,
+            Call::Commit(call) => self.commit(name, call).await,
+            Call::Confirm(call) => {
+                let store = self.store().await?;
+                let capacity = self.capacity(&store, name).await?;
+                let confirm = |tx: &mut Transaction| {
+                    let database = sqlite::owned(tx, name, &call.token)?;
+                    sqlite::confirmation(tx, name, &database, &capacity)
+                };
+                log::read(&store, confirm).await
+            }
+            Call::Release(call) => {
+                let Some(store) = self.store_if_created().await? else {
+                    return Ok(Reply::default());
+                };
+                let release = |tx: &mut Transaction| sqlite::release(tx, name, &call.token);
+                log::update(&store, release).await.map(done)
+            }
+            Call::BeginUpload(call) if !call.token.is_empty() => {
+                let upload = random_id();
+                let begin = |tx: &mut Transaction| {
+                    sqlite::owned(tx, name, &call.token)?;
+                    uploads::begin(tx, name, &upload, Kind::SQLite)
+                };
+                log::update(&self.store().await?, begin).await?;
+                Ok(Reply {
+                    upload,
+                    ..Reply::default()
+                })
+            }
+            Call::Append(call) => {
+                let store = self.store().await?;
+                let capacity = self.capacity(&store, name).await?;
+                let append = |tx: &mut Transaction| uploads::append(tx, name, call, &capacity);
+                log::update(&store, append).await.map(done)
+            }
+            Call::AbortUpload(file) => {
+                let store = self.store().await?;
+                transfer::abort(&store, name, file).await.map(done)
+            }
+            Call::ReadObject(call) => {
+                self.0.catalog.authorize(node, name).await?;
+                transfer::read_object(&self.store().await?, call).await
+            }
+            _ => self.call_blob_store(node, name, &call).await,
+        }
+    }
+
+    async fn acquire(
+        &self,
+        node: &str,
+        name: &Name,
+        call: &calls::Acquire,
+    ) -> Result<Reply, Error> {
+        let is_granted = |tx: &mut Transaction| sqlite::is_granted(tx, name, node);
+        let is_known = |store: Store| log::read_local(&store, is_granted) == Ok(true);
+        if !self.running().is_some_and(is_known)
+            && let Err(denied) = self.0.catalog.authorize(node, name).await
+        {
+            match self.store_if_created().await? {
+                Some(store) if log::read(&store, is_granted).await? => {}
+                _ => return Err(denied),
+            }
+        }
+        let store = self.open(name, Kind::SQLite).await?;
+        let (capacity, tokens) = (
+            self.capacity(&store, name).await?,
+            [random_id(), random_id()],
+        );
+        log::update(&store, |tx| {
+            sqlite::acquire(tx, name, node, call, &tokens, &capacity)
+        })
+        .await
+    }
+
+    async fn commit(&self, name: &Name, call: &calls::Commit) -> Result<Reply, Error> {
+        sqlite::check_commit(call)?;
+        let store = self.store().await?;
+        let capacity = self.capacity(&store, name).await?;
+        let journal_size = match call.upload.is_empty() {
+            true => None,
+            false => transfer::check_journal(&store, name, call).await?,
+        };
+        let commit = |tx: &mut Transaction| sqlite::commit(tx, name, call, journal_size, &capacity);
+        let reply = loop {
+            match log::update(&store, commit).await? {
+                Some(reply) => break reply,
+                None => transfer::apply_journal(&store, name).await?,
+            }
+        };
+        // The commit is durable. If this fails, the next call continues it.
+        if !call.upload.is_empty()
+            && let Err(error) = transfer::apply_journal(&store, name).await
+        {
+            tracing::debug!(%error, %name, "a journal was not applied completely");
+        }
+        Ok(reply)
+    }
+
+    async fn call_blob_store(&self, node: &str, name: &Name, call: &Call) -> Result<Reply, Error> {
+        self.0.catalog.authorize(node, name).await?;
+        let store = self.open(name, Kind::Blobs).await?;
+        let (capacity, file) = (self.capacity(&store, name).await?, random_id());
+        let decide = |tx: &mut Transaction| blobs::decide(tx, name, call, &file, &capacity);
+        if let Call::StatContainer(_) | Call::StatObject(_) | Call::ListObjects(_) = call {
+            return log::read(&store, decide).await;
+        }
+        let lock = &self.0.write_locks[self.0.hasher.hash_one(name) as usize % WRITE_LOCKS];
+        let Ok(_turn) = timeout(CALL_TIMEOUT / 5, lock.lock()).await else {
+            return Err(Error::Unavailable(format!(
+                "too many writes to {name} are waiting for a quorum of the servers"
+            )));
+        };
+        log::update(&store, decide).await
+    }
+
+    /// All databases.
+    ///
+    /// # Errors
+    /// A transient error, as for all methods below.
+    pub async fn list(&self) -> Result<Vec<Summary>, Error> {
+        match self.store_if_created().await? {
+            Some(store) => log::read(&store, summaries).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// One database.
+    pub async fn get(&self, name: &Name) -> Result<Option<Summary>, Error> {
+        let Some(store) = self.store_if_created().await? else {
+            return Ok(None);
+        };
+        let found = log::read(&store, |tx| tx.get(records::database(name))).await?;
+        Ok(found.map(|database| Summary::of(name.clone(), database, store.status().cluster_id)))
+    }
+
+    /// Deletes a database if it exists. Afterwards no node serves its data.
+    pub async fn delete(&self, name: &Name) -> Result<(), Error> {
+        let Some(store) = self.store_if_created().await? else {
+            return Ok(());
+        };
+        if log::update(&store, |tx| removal::begin_deletion(tx, name)).await? {
+            sleep(TAKEOVER_WAIT).await;
+        }
+        while log::update(&store, |tx| removal::continue_deletion(tx, name)).await? {}
+        Ok(())
+    }
+
+    /// Lets a node acquire a SQLite database for a minute, and creates that if necessary.
+    pub async fn grant(&self, name: &Name, node: &str) -> Result<(), Error> {
+        let store = self.open(name, Kind::SQLite).await?;
+        log::update(&store, |tx| sqlite::grant(tx, name, node)).await
+    }
+
+    /// The size and content of a SQLite database's file, with every commit that was acknowledged before the call.
+    pub async fn export(
+        &self,
+        name: &Name,
+    ) -> Result<(u64, BoxStream<'static, Result<Bytes, Error>>), Error> {
+        let missing = || Error::NotFound(format!("the database {name} does not exist"));
+        let store = self.store_if_created().await?.ok_or_else(missing)?;
+        transfer::export(&store, name).await
+    }
+
+    /// Creates or replaces a SQLite database atomically. Of the content, only the size and the header are checked.
+    pub async fn import(
+        &self,
+        name: &Name,
+        size: u64,
+        content: BoxStream<'static, Result<Bytes, Error>>,
+    ) -> Result<(), Error> {
+        let store = self.create_log().await?;
+        let capacity = self.capacity(&store, name).await?;
+        let exists = log::read(&store, |tx| {
+            let found = decide::find(tx, name, Kind::SQLite)?;
+            let before = found.as_ref().map_or(0, |database| database.size);
+            capacity.check(tx, name, before, size)?;
+            Ok(found.is_some())
+        })
+        .await?;
+        let file = random_id();
+        let replace = async {
+            let capacity_now = || self.capacity(&store, name);
+            transfer::upload(&store, name, &file, (size, content), capacity_now).await?;
+            if !exists {
+                self.0.catalog.admit(name, Kind::SQLite).await?;
+            }
+            log::update(&store, |tx| sqlite::replace(tx, name, &file, &capacity)).await
+        };
+        match replace.await {
+            Ok(true) => sleep(TAKEOVER_WAIT).await,
+            Ok(false) => {}
+            Err(error) => {
+                // Otherwise it expires.
+                drop(transfer::abort(&store, name, &file).await);
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// The whole log as of one moment, for [`crate::restore`]; `None` if the cluster has none.
+    pub async fn backup(&self) -> Result<Option<Backup>, Error> {
+        let Some(store) = self.store_if_created().await? else {
+            return Ok(None);
+        };
+        log::barrier(&store).await?;
+        Ok(Some(store.backup()))
+    }
+
+    /// Whether this server votes in the data log, or there is none. Only then may it vote in the control plane's store, so
+    /// that whatever failure the control plane survives, the data does too.
+    pub fn has_joined(&self) -> bool {
+        let votes = |store: Store| {
+            let (id, members) = (store.status().member_id, store.members());
+            members
+                .iter()
+                .any(|member| member.id == id && !member.learner)
+        };
+        !self.is_created() || self.running().is_some_and(votes)
+    }
+
+    /// Removes a server's member. Call it before the server is removed and exits: of two members, one alone could not.
+    pub async fn remove_server(&self, server: u64) -> Result<(), Error> {
+        let (Some(control), Some(store)) = (&self.0.control, self.store_if_created().await?) else {
+            return Ok(());
+        };
+        log::barrier(&store).await?;
+        let roster = Self::roster(control).await?;
+        match plan::member_of(&roster, &store.members(), server) {
+            Some(member) => store.member_remove(member).await.map_err(store_error),
+            None => Ok(()),
+        }
+    }
+
+    /// This server's metrics in Prometheus' text format; none before the log is created.
+    pub fn metrics(&self) -> String {
+        if !self.is_created() {
+            return String::new();
+        }
+        let store = self.running();
+        let has_leader = store.as_ref().is_some_and(|store| store.leader().is_some());
+        let members = store.iter().flat_map(Store::members);
+        let voters = members.filter(|member| !member.learner).count();
+        let all = store.and_then(|store| log::read_local(&store, summaries).ok());
+        let all = all.unwrap_or_default();
+        let gauges = [
+            (
+                "euston_data_log_has_leader",
+                "Whether this server's member of the data log runs and knows a leader.",
+                has_leader.into(),
+            ),
+            (
+                "euston_data_log_voters",
+                "Voting members of the data log.",
+                voters as u64,
+            ),
+            (
+                "euston_data_log_databases",
+                "SQLite databases and blob stores.",
+                all.len() as u64,
+            ),
+            (
+                "euston_data_log_size_bytes",
+                "Size of all databases and blobs.",
+                all.iter().map(|summary| summary.size).sum(),
+            ),
+            (
+                "euston_data_log_free_bytes",
+                "Disk space that data may still use on this server.",
+                self.0.free_bytes.load(Ordering::Relaxed),
+            ),
+        ];
+        self.0.metrics.encode(&gauges).unwrap_or_default()
+    }
+}
+
+fn summaries(tx: &mut Transaction) -> Result<Vec<Summary>, Error> {
+    let all = tx
+        .list(KeyRange::prefix(records::DATABASES), 0)?
+        .into_iter();
+    let summary = |(key, database): (Bytes, _)| {
+        records::name_of_database(&key).map(|name| Summary::of(name, database, tx.group))
+    };
+    Ok(all.filter_map(summary).collect())
+}

@@ -1,0 +1,262 @@
+//! Moves the content of files: reads, journals of large commits, export and import.
+
+use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use euston_data::log::{
+    self as calls, Append, CHUNK_BYTES, Commit, EXTENTS_MAX, Extent, READ_BYTES_MAX, Reply,
+};
+use euston_data::{Error, Kind, Name, journal};
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
+use raft_store::{FileId, Store};
+use tokio::time::timeout;
+
+use crate::decide::{self, Capacity, Transaction, sqlite, uploads};
+use crate::log::{self, blocking, file_error};
+use crate::records::{self, Database, Journal, Upload};
+
+/// How long an import may wait for its next bytes.
+const STALL_MAX: Duration = Duration::from_secs(60);
+const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
+
+type Content = BoxStream<'static, Result<Bytes, Error>>;
+
+async fn read_file(store: &Store, file: FileId, offset: u64, length: u32) -> io::Result<Reply> {
+    let store = store.clone();
+    let data = blocking(move || {
+        let mut file = store.open_file(file)?;
+        let left = file.metadata()?.len().saturating_sub(offset);
+        let length = left.min(length.into());
+        let mut data = Vec::with_capacity(length as usize);
+        if length > 0 {
+            file.seek(SeekFrom::Start(offset))?;
+            file.take(length).read_to_end(&mut data)?;
+        }
+        Ok(data)
+    });
+    Ok(Reply {
+        data: data.await?.into(),
+        ..Reply::default()
+    })
+}
+
+fn check_length(length: u32) -> Result<(), Error> {
+    match length as usize <= READ_BYTES_MAX {
+        true => Ok(()),
+        false => Err(Error::Invalid(format!(
+            "a call reads at most {READ_BYTES_MAX} bytes"
+        ))),
+    }
+}
+
+pub(crate) async fn read_database(
+    store: &Store,
+    name: &Name,
+    call: &calls::Read,
+) -> Result<Reply, Error> {
+    check_length(call.length)?;
+    let owned = |tx: &mut Transaction| sqlite::owned(tx, name, &call.token);
+    let database = log::read(store, owned).await?;
+    if database.journal.is_some() {
+        apply_journal(store, name).await?;
+    }
+    let file = records::file_id(&database.file)?;
+    let read = read_file(store, file, call.offset, call.length).await;
+    // Another owner may have changed the file meanwhile.
+    log::read_local(store, owned)?;
+    read.map_err(file_error)
+}
+
+pub(crate) async fn read_object(store: &Store, call: &calls::ReadObject) -> Result<Reply, Error> {
+    check_length(call.length)?;
+    let file = records::file_id(&call.content)?;
+    log::barrier(store).await?;
+    let read = read_file(store, file, call.offset, call.length).await;
+    read.map_err(|error| match error.kind() {
+        ErrorKind::NotFound => Error::NotFound("the object was replaced or deleted".into()),
+        _ => file_error(error),
+    })
+}
+
+/// Reads the header at `position` of a journal that has `size` bytes, for a database of `database_size` bytes.
+fn read_header(
+    input: &mut impl Read,
+    position: u64,
+    size: u64,
+    database_size: u64,
+) -> io::Result<Option<(u64, usize)>> {
+    let mut header = [0; journal::HEADER_BYTES];
+    let Some(left) = (size - position).checked_sub(header.len() as u64) else {
+        return Ok(None);
+    };
+    input.read_exact(&mut header)?;
+    let extent = journal::parse_header(&header, database_size);
+    Ok(extent.filter(|(_, length)| *length as u64 <= left))
+}
+
+/// Checks the upload of a commit, and returns its size. `None` if there is no such upload, as for a repeated commit.
+pub(crate) async fn check_journal(
+    store: &Store,
+    name: &Name,
+    call: &Commit,
+) -> Result<Option<u64>, Error> {
+    let (file, database_size) = (records::file_id(&call.upload)?, call.size);
+    let upload = |tx: &mut Transaction| tx.get::<Upload>(records::upload(name, &call.upload));
+    let Some(Upload { size, .. }) = log::read(store, upload).await? else {
+        return Ok(None);
+    };
+    let store = store.clone();
+    let is_valid = blocking(move || {
+        let (mut input, mut position) = (BufReader::new(store.open_file(file)?), 0);
+        while let Some((_, length)) = read_header(&mut input, position, size, database_size)? {
+            input.seek_relative(length as i64)?;
+            position += (journal::HEADER_BYTES + length) as u64;
+        }
+        Ok(position == size)
+    });
+    match is_valid.await.map_err(file_error)? {
+        true => Ok(Some(size)),
+        false => Err(Error::Invalid("the commit's journal is invalid".into())),
+    }
+}
+
+/// The next extents of a journal that fit into one transaction, and the position after them.
+fn next_extents(
+    store: &Store,
+    journal: &Journal,
+    database_size: u64,
+) -> io::Result<(Vec<Extent>, u64)> {
+    let file = records::file_id(&journal.file).map_err(io::Error::other)?;
+    let mut input = BufReader::with_capacity(CHUNK_BYTES / 4, store.open_file(file)?);
+    let (mut extents, mut bytes, mut position) = (Vec::new(), 0, journal.applied);
+    input.seek(SeekFrom::Start(position))?;
+    while position < journal.size && extents.len() < EXTENTS_MAX {
+        let header = read_header(&mut input, position, journal.size, database_size)?;
+        let (offset, length) = header.ok_or_else(|| io::Error::other("a journal is damaged"))?;
+        bytes += length;
+        if bytes > CHUNK_BYTES {
+            break;
+        }
+        let mut data = vec![0; length];
+        input.read_exact(&mut data)?;
+        let data = data.into();
+        extents.push(Extent { offset, data });
+        position += (journal::HEADER_BYTES + length) as u64;
+    }
+    Ok((extents, position))
+}
+
+/// Copies the rest of a database's journal into its file. Several servers may do so at once.
+pub(crate) async fn apply_journal(store: &Store, name: &Name) -> Result<(), Error> {
+    let pending = |tx: &mut Transaction| {
+        let database: Option<Database> = tx.get(records::database(name))?;
+        Ok(database.and_then(|database| Some((database.journal?, database.size))))
+    };
+    log::barrier(store).await?;
+    while let Some((journal, size)) = log::read_local(store, pending)? {
+        let (reader, read) = (store.clone(), journal.clone());
+        let (extents, end) = match blocking(move || next_extents(&reader, &read, size)).await {
+            Ok(next) => next,
+            Err(_) if log::read_local(store, pending)? != Some((journal.clone(), size)) => continue,
+            Err(error) => return Err(file_error(error)),
+        };
+        log::update(store, |tx| {
+            sqlite::apply_journal(tx, name, &journal, &extents, end)
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn export(store: &Store, name: &Name) -> Result<(u64, Content), Error> {
+    let view = loop {
+        apply_journal(store, name).await?;
+        log::read_local(store, |tx| decide::existing(tx, name, Kind::SQLite))?;
+        let select = |value: &Bytes| {
+            let database: Database = records::decode(value.clone()).ok()?;
+            let file = records::file_id(&database.file).ok();
+            file.filter(|_| database.journal.is_none())
+        };
+        let (store, key) = (store.clone(), records::database(name));
+        let view = blocking(move || store.view_file(key, select)).await;
+        if let Some(view) = view.map_err(file_error)? {
+            break view;
+        }
+    };
+    let size = view.size();
+    let chunks = stream::try_unfold(view, |mut view| async move {
+        let next = blocking(move || Ok(view.next().transpose()?.map(|chunk| (chunk, view))));
+        next.await.map_err(file_error)
+    });
+    Ok((size, chunks.boxed()))
+}
+
+/// Checks the first bytes of a file of `size` bytes. See <https://www.sqlite.org/fileformat2.html#the_database_header>.
+fn check_header(start: &[u8], size: u64) -> Result<(), Error> {
+    let page_size = match start
+        .strip_prefix(SQLITE_MAGIC)
+        .and_then(|rest| rest.first_chunk())
+    {
+        Some([0, 1]) => 1 << 16,
+        Some(bytes) => u64::from(u16::from_be_bytes(*bytes)),
+        None => 0,
+    };
+    match page_size >= 512 && page_size.is_power_of_two() && size.is_multiple_of(page_size) {
+        true => Ok(()),
+        false => Err(Error::Invalid(
+            "the file is not a complete SQLite database".into(),
+        )),
+    }
+}
+
+/// Stores a SQLite file of a known size as the upload `file`.
+pub(crate) async fn upload<F: Future<Output = Result<Capacity, Error>>>(
+    store: &Store,
+    name: &Name,
+    file: &Bytes,
+    (size, mut content): (u64, Content),
+    capacity: impl Fn() -> F,
+) -> Result<(), Error> {
+    log::update(store, |tx| uploads::begin(tx, name, file, Kind::SQLite)).await?;
+    let wrong_size = || Error::Invalid(format!("the file does not have the stated {size} bytes"));
+    let (mut buffer, mut offset, mut has_ended) = (BytesMut::new(), 0, false);
+    while !(has_ended && buffer.is_empty()) {
+        if !has_ended && buffer.len() < CHUNK_BYTES {
+            let next = timeout(STALL_MAX, content.next()).await;
+            match next.map_err(|_| Error::Invalid("the upload has stalled".into()))? {
+                Some(bytes) => buffer.extend_from_slice(&bytes?),
+                None => has_ended = true,
+            }
+            if offset + buffer.len() as u64 > size {
+                return Err(wrong_size());
+            }
+            continue;
+        }
+        let call = Append {
+            upload: file.clone(),
+            offset,
+            data: buffer.split_to(buffer.len().min(CHUNK_BYTES)).freeze(),
+        };
+        if offset == 0 {
+            check_header(&call.data, size)?;
+        }
+        let capacity = capacity().await?;
+        let append = |tx: &mut Transaction| uploads::append(tx, name, &call, &capacity);
+        // Once more, so that a change of the leader does not fail a long import.
+        match log::update(store, append).await {
+            Err(error) if error.is_transient() => log::update(store, append).await?,
+            appended => appended?,
+        }
+        offset += call.data.len() as u64;
+    }
+    (offset == size).then_some(()).ok_or_else(wrong_size)
+}
+
+pub(crate) async fn abort(store: &Store, name: &Name, file: &[u8]) -> Result<(), Error> {
+    log::update(store, |tx| {
+        uploads::abort(tx, records::upload(name, file), |_| false)
+    })
+    .await
+}

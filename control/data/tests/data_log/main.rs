@@ -1,0 +1,8 @@
+//! The data log on real stores, over loopback.
+
+#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+mod calls;
+mod cluster;
+mod members;
+mod simulation;
