@@ -160,8 +160,8 @@ async fn objects_are_created_read_listed_changed_and_deleted() {
             .delete(&named("one"), &DeleteParams::background().grace_period(0))
             .await;
         deleted.unwrap_or_else(|e| panic!("{kind}: {e}"));
-        // A namespace stays until its controller has emptied it; none runs here.
-        if kind != "Namespace" {
+        // These stay until their controller has emptied them; none runs here.
+        if kind != "Namespace" && kind != "Database" {
             let gone = api.get_opt(&named("one")).await.unwrap();
             assert!(gone.is_none(), "{kind}: {gone:?}");
         }

@@ -76,7 +76,10 @@ fn owner(of: &Value, blocks: bool) -> Value {
 async fn ownable(plane: &Plane) -> Vec<(ApiResource, bool)> {
     let mut kinds = every_kind(&plane.plane.client).await;
     kinds.retain(|(resource, namespaced)| {
-        *namespaced && resource.kind != "Event" && resource.group != "events.k8s.io"
+        // The controller that finalizes Databases does not run here.
+        *namespaced
+            && !["Event", "Database"].contains(&resource.kind.as_str())
+            && resource.group != "events.k8s.io"
     });
     kinds
 }

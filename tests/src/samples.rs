@@ -237,6 +237,10 @@ pub fn sample(kind: &str, name: &str) -> Value {
             "resource.k8s.io/v1",
             json!({ "spec": { "taint": { "key": "broken", "effect": "NoSchedule" } } }),
         ),
+        "Database" => (
+            "data.euston.dev/v1",
+            json!({ "spec": { "maxSize": "1Gi" } }),
+        ),
         "StorageVersionMigration" => (
             "storagemigration.k8s.io/v1",
             json!({ "spec": { "resource": { "group": "apps", "resource": "deployments" } } }),

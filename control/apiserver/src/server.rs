@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use euston_access::User;
+use euston_access::{Action, RequestAttributes, User};
 use euston_model::error::{ApiError, Result};
 use euston_tls::HttpsClient;
 use http::HeaderValue;
@@ -69,6 +69,7 @@ pub struct Options {
 #[derive(Clone)]
 pub struct ApiServer {
     router: Router,
+    access: Arc<Access>,
     metric_sources: MetricSources,
     audit: Option<Arc<AuditLog>>,
 }
@@ -243,12 +244,13 @@ impl ApiServer {
         tokio::spawn(config.shutdown.clone().run_until_cancelled_owned(pruning));
         tokio::spawn(maintenance::run(
             registry,
-            access,
+            access.clone(),
             api.published().clone(),
             basics,
             config.shutdown,
         ));
         Ok(ApiServer {
+            access,
             metric_sources: api.metric_sources.clone(),
             audit,
             router: api.router(config.images.router()),
@@ -258,6 +260,11 @@ impl ApiServer {
     /// Appends the metric families that `source` renders, in the Prometheus text format, to every `/metrics` response.
     pub fn add_metrics(&self, source: impl Fn() -> String + Send + 'static) {
         self.metric_sources.lock().push(Box::new(source));
+    }
+
+    /// Whether `user` is authorized for `action`, for routes that are served beside the API. It reads only caches.
+    pub fn allows(&self, user: &User, action: Action<'_>) -> bool {
+        self.access.may(user, &RequestAttributes::Resource(action))
     }
 
     /// Waits until the buffered audit events are written, for a few seconds at most.

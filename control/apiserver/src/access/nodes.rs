@@ -78,6 +78,8 @@ impl Access {
                     || what == Referred::Secret && self.certificates.now().0.need(space, name)
                     || what == Referred::Bucket
                         && self.standbys.now().0.has_bucket(node, space, name)
+                    || what == Referred::Database
+                        && self.standbys.now().0.has_database(node, space, name)
             }
             Verdict::IfOwnPod(name) => self.nodes.now().0.is_on(node, space, name),
             Verdict::IfVolume(name) => claim_of(self.volumes.as_ref(), name).is_some_and(|claim| {

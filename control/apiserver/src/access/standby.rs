@@ -1,6 +1,6 @@
 //! The standby grants, as the cache of Deployments has them.
 
-use euston_access::node::Standbys;
+use euston_access::node::{DataAnnotations, Standbys};
 use euston_api::standby::Grant;
 use serde::Deserialize;
 
@@ -26,6 +26,27 @@ struct Annotations {
     grant: Option<String>,
 }
 
+/// Decoded only for a Deployment with a grant.
+#[derive(Deserialize)]
+struct WithTemplate {
+    spec: Spec,
+}
+
+#[derive(Deserialize)]
+struct Spec {
+    template: Template,
+}
+
+#[derive(Deserialize)]
+struct Template {
+    metadata: TemplateMetadata,
+}
+
+#[derive(Deserialize)]
+struct TemplateMetadata {
+    annotations: Option<DataAnnotations>,
+}
+
 impl Derive for StandbyIndex {
     fn take(&mut self, _source: usize, key: &ObjectKey, object: Option<&Entry>) {
         let (namespace, name) = key.as_str().split_once('/').unwrap_or_default();
@@ -33,6 +54,11 @@ impl Derive for StandbyIndex {
             let deployment: Deployment = euston_json::from_slice(&entry.value).ok()?;
             Some(Grant::parse(&deployment.metadata.annotations?.grant?))
         });
-        self.0.set(namespace, name, grant.as_ref());
+        let data = object.filter(|_| grant.is_some()).and_then(|entry| {
+            let deployment: WithTemplate = euston_json::from_slice(&entry.value).ok()?;
+            deployment.spec.template.metadata.annotations?.bindings()
+        });
+        self.0
+            .set_with_data(namespace, name, grant.as_ref(), data.as_ref());
     }
 }

@@ -25,6 +25,7 @@ rules:
       - {group: events.k8s.io}
       - {group: coordination.k8s.io, resources: [leases]}
       - {group: keyvalue.euston.dev, resources: [buckets/data]}
+      - {group: data.euston.dev, resources: [databases/status]}
   - level: None
     users: *components
     resources: *periodic

@@ -170,6 +170,12 @@ pub fn application_of(name: &str) -> Option<&str> {
     name.split_once('.').map(|(application, _)| application)
 }
 
+/// Whether a Node with this `kubeletVersion` runs a release of Euston without replicated data.
+pub fn is_outdated_node(kubelet_version: &str) -> bool {
+    let version = kubelet_version.split_once("+euston-");
+    version.is_some_and(|(_, version)| version.starts_with("0.1."))
+}
+
 fn check_name(name: &str) -> Result<(), InvalidName> {
     if name.len() <= NAME_BYTES_MAX && name.split('.').all(is_name_part) {
         return Ok(());

@@ -18,6 +18,7 @@ mod certificates;
 pub mod common;
 mod coordination;
 pub mod core;
+pub mod data;
 mod discovery;
 mod events;
 mod flowcontrol;
@@ -70,6 +71,7 @@ pub fn builtin(x509: X509Validators) -> Vec<Kind> {
         storage::kinds(),
         storagemigration::kinds(),
         traffic::kinds(),
+        data::kinds(),
     ];
     groups.into_iter().flatten().collect()
 }

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 
 use euston_api::quantity::{Format, Quantity};
 use euston_api::selector::LabelSelector;
+use euston_data::names::{GROUP as DATA_GROUP, QUOTA_BYTES};
 use euston_kinds::common::pod_totals::{Amounts, Side, of_container, of_pod, parsed};
 use euston_kinds::core::{pod, volumes};
+use euston_kinds::data::Database;
 use euston_model::error::qualified;
 use euston_model::kind::Names;
 use euston_model::object::AnyObject;
@@ -64,8 +66,10 @@ pub(super) fn count_name(names: &Names) -> String {
 
 /// Whether all objects of the kind have the same usage, so that counting needs no decoding.
 pub(super) fn is_plain(names: &Names) -> bool {
-    !(names.group.is_empty()
-        && ["pods", "services", "persistentvolumeclaims"].contains(&names.plural.as_str()))
+    !matches!(
+        (names.group.as_str(), names.plural.as_str()),
+        ("", "pods" | "services" | "persistentvolumeclaims") | (DATA_GROUP, "databases")
+    )
 }
 
 /// The usage that every object of the kind has.
@@ -92,6 +96,11 @@ pub(super) fn measure(names: &Names, object: &dyn AnyObject) -> ObjectUsage {
         measure_service(service, &mut measured.usage);
     } else if let Some(claim) = any.downcast_ref::<PersistentVolumeClaim>() {
         measure_claim(claim, &mut measured);
+    } else if let Some(database) = any.downcast_ref::<Database>() {
+        // This only reports the usage. The data log enforces the limit on each commit.
+        let bytes = i64::try_from(database.size()).unwrap_or(i64::MAX);
+        let bytes = Quantity::from_value(bytes, Format::BinarySi);
+        measured.usage.insert(QUOTA_BYTES.to_owned(), bytes);
     }
     measured
 }

@@ -232,6 +232,7 @@ fn is_about(names: &Names, bounded: &str) -> bool {
     match bounded.strip_prefix("count/") {
         Some(_) => bounded == count_name(names),
         None => match names.plural.as_str() {
+            "databases" => bounded == euston_data::names::QUOTA_BYTES,
             "services" => bounded.starts_with("services"),
             "persistentvolumeclaims" => {
                 bounded.contains("persistentvolumeclaims") || bounded.contains("requests.storage")

@@ -172,7 +172,8 @@ mod tests {
     fn every_field_of_every_published_type_has_its_place_on_the_wire() {
         let mut lacking = Vec::new();
         let mut found = 0;
-        for of in types().iter() {
+        // Euston's own kinds are JSON only.
+        for of in types().iter().filter(|of| of.name().starts_with("io.k8s.")) {
             let Some(message) = Message::named(of.name()) else {
                 lacking.push(of.name().to_owned());
                 continue;
@@ -194,7 +195,10 @@ mod tests {
 
     #[test]
     fn every_kind_has_a_message() {
-        for (group, version, kind, _) in types().kinds() {
+        for (group, version, kind, _) in types()
+            .kinds()
+            .filter(|(group, ..)| !group.ends_with(".euston.dev"))
+        {
             assert!(
                 message(group, version, kind).is_some(),
                 "{group}/{version} {kind}"

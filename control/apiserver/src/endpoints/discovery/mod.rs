@@ -85,6 +85,9 @@ impl Discovery {
             let versions = groups.entry(&other.group).or_default();
             versions.entry(&other.version).or_default();
         }
+        // kubectl resolves a bare resource name to the first group that has it, and many operators define `databases`.
+        let mut groups = Vec::from_iter(&groups);
+        groups.sort_by_key(|(group, _)| **group == euston_data::names::GROUP);
         let mut classic = BTreeMap::new();
         let mut protobuf = BTreeMap::new();
         let mut add = |path: String, value: Value| {
@@ -98,7 +101,7 @@ impl Discovery {
             json!({ "kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": [] }),
         );
         let mut api_groups = Vec::new();
-        for (group, versions) in &groups {
+        for &(group, versions) in &groups {
             let order = sorted_versions(versions.keys().copied());
             for (version, kinds) in versions {
                 let (path, group_version) = if group.is_empty() {
@@ -136,7 +139,7 @@ impl Discovery {
             json!({ "kind": "APIGroupList", "apiVersion": "v1", "groups": api_groups }),
         );
         let (core, named): (Vec<_>, Vec<_>) =
-            groups.iter().partition(|(group, _)| group.is_empty());
+            groups.into_iter().partition(|(group, _)| group.is_empty());
         let aggregated = BTreeMap::from([
             ("/api", Document::new(&aggregated(&core, &[]), AGGREGATED)),
             (

@@ -104,6 +104,13 @@ pub(super) const CONTROLLERS: &[(&str, &[Grants])] = &[
         ],
     ),
     (
+        "database",
+        &[
+            On("create,get,patch", "data.euston.dev", "databases"),
+            On("update", "data.euston.dev", "databases/status"),
+        ],
+    ),
+    (
         "deployment",
         &[
             On("get", "apps", "deployments"),

@@ -102,12 +102,13 @@ pub(super) const ROLES: &[RoleRow] = &[
             ),
         ],
     ),
-    // Bucket data may be as sensitive as Secrets, so reading it requires `edit`.
+    // The content of buckets and databases may be as sensitive as Secrets, so reading it requires `edit`.
     part(
         "euston:aggregate-to-view",
         "view",
         &[
             On(READ, "keyvalue.euston.dev", "buckets"),
+            On(READ, "data.euston.dev", "databases,databases/status"),
             On(
                 "get,list",
                 "metrics.euston.dev",
@@ -125,6 +126,8 @@ pub(super) const ROLES: &[RoleRow] = &[
                 "keyvalue.euston.dev",
                 "buckets/data",
             ),
+            On(WRITE, "data.euston.dev", "databases"),
+            On("create,get,update", "data.euston.dev", "databases/data"),
         ],
     ),
     // The role that metrics-server installs.

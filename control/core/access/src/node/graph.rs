@@ -3,8 +3,11 @@
 use std::collections::{HashMap, HashSet};
 
 use euston_api::keyvalue;
+use euston_data::names::application_of;
 use k8s_openapi::api::core::v1::{Container, Volume};
 use serde::Deserialize;
+
+use super::DataAnnotations;
 
 /// The sorts of objects that pods refer to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -19,6 +22,10 @@ pub enum Referred {
     Account,
     /// Buckets of keys and values.
     Bucket,
+    /// Databases.
+    Database,
+    /// Applications, each of which stands for all databases with its prefix.
+    Application,
 }
 
 /// The fields of a pod that name its node and the objects that it references.
@@ -40,6 +47,8 @@ struct Meta {
 struct Annotations {
     #[serde(rename = "euston.dev/keyvalue")]
     buckets: Option<String>,
+    #[serde(flatten)]
+    data: DataAnnotations,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -67,7 +76,7 @@ impl References {
 
     /// Every object that the pod called `pod` refers to.
     fn all(&self, pod: &str) -> HashSet<(Referred, String)> {
-        use Referred::{Account, Bucket, Claim, ConfigMap, Secret};
+        use Referred::{Account, Application, Bucket, Claim, ConfigMap, Database, Secret};
         let mut all = HashSet::new();
         let mut add = |what, name: &str| {
             if !name.is_empty() {
@@ -78,6 +87,10 @@ impl References {
         add(Account, &spec.service_account_name);
         for bucket in keyvalue::declared(self.metadata.annotations.buckets.as_deref()) {
             add(Bucket, bucket);
+        }
+        if let Some(bindings) = self.metadata.annotations.data.bindings() {
+            add(Application, bindings.application());
+            bindings.shared().for_each(|name| add(Database, name));
         }
         for secret in &spec.image_pull_secrets {
             add(Secret, &secret.name);
@@ -216,10 +229,13 @@ impl Graph {
 
     /// True if a pod on `node` refers to the object.
     pub fn refers(&self, node: &str, what: Referred, namespace: &str, name: &str) -> bool {
-        self.referred
-            .get(node)
-            .and_then(|of_node| of_node.get(namespace))
-            .is_some_and(|counts| counts.contains_key(&(what, name.to_owned())))
+        let of_node = self.referred.get(node);
+        let Some(counts) = of_node.and_then(|of_node| of_node.get(namespace)) else {
+            return false;
+        };
+        let has = |what, name: &str| counts.contains_key(&(what, name.to_owned()));
+        let application = application_of(name).filter(|_| what == Referred::Database);
+        has(what, name) || application.is_some_and(|name| has(Referred::Application, name))
     }
 
     /// True if the pod is on `node`.

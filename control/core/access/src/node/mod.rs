@@ -2,6 +2,7 @@
 //! reference. Follows <https://kubernetes.io/docs/reference/access-authn-authz/node/>
 //! (`k8s.io/kubernetes/plugin/pkg/auth/authorizer/node`).
 
+mod data;
 mod graph;
 mod ingress;
 mod standby;
@@ -9,7 +10,9 @@ mod standby;
 use euston_api::keyvalue;
 use euston_api::labels::HOSTNAME;
 use euston_api::selector::{FieldSelector, LabelSelector, Operator};
+use euston_data::names;
 
+pub use data::DataAnnotations;
 pub use graph::{Graph, References, Referred};
 pub use ingress::Certificates;
 pub use standby::Standbys;
@@ -25,7 +28,7 @@ pub enum Verdict<'a> {
     /// Allowed.
     Allowed,
     /// Allowed if a pod on the node references this object in the action's namespace. A Secret is
-    /// also allowed if [`Certificates`] need it, and a bucket if [`Standbys`] have it.
+    /// also allowed if [`Certificates`] need it, and a bucket or database if [`Standbys`] have it.
     IfReferred(Referred, &'a str),
     /// Allowed if the pod of this name is on the node.
     IfOwnPod(&'a str),
@@ -85,6 +88,9 @@ pub fn verdict<'a>(node: &str, action: &Action<'a>) -> Verdict<'a> {
         // Guests read and write buckets through this one verb.
         (keyvalue::GROUP, keyvalue::BUCKETS, keyvalue::DATA) if action.verb == "create" => {
             IfReferred(Referred::Bucket, action.name)
+        }
+        (names::GROUP, names::DATABASES, names::DATA) if action.verb == "create" => {
+            IfReferred(Referred::Database, action.name)
         }
         ("coordination.k8s.io", "leases", "") => {
             let mine = action.verb == "create" || own;
@@ -237,6 +243,9 @@ mod tests {
         );
         check("get keyvalue.euston.dev buckets/data carts", "no");
         check("delete keyvalue.euston.dev buckets carts", "no");
+        check("create data.euston.dev databases/data a.b", "Database a.b");
+        check("get data.euston.dev databases/data a.b", "no");
+        check("delete data.euston.dev databases a.b", "no");
         check("create - nodes", "yes");
         check("update - nodes n", "yes");
         check("delete - nodes n", "no");

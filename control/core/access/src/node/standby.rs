@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use euston_api::standby::Grant;
+use euston_data::names::{Bindings, application_of};
 
 /// A grant with more rights is ignored.
 const RIGHTS_MAX: usize = 1_024;
@@ -15,6 +16,10 @@ enum Right {
     Token(Box<str>),
     /// `NAMESPACE/BUCKET/NODE`
     Bucket(Box<str>),
+    /// `NAMESPACE/DATABASE/NODE`
+    Database(Box<str>),
+    /// `NAMESPACE/APPLICATION/NODE`
+    Application(Box<str>),
 }
 
 impl Right {
@@ -24,6 +29,14 @@ impl Right {
 
     fn bucket(namespace: &str, bucket: &str, node: &str) -> Self {
         Self::Bucket(format!("{namespace}/{bucket}/{node}").into())
+    }
+
+    fn database(namespace: &str, database: &str, node: &str) -> Self {
+        Self::Database(format!("{namespace}/{database}/{node}").into())
+    }
+
+    fn application(namespace: &str, application: &str, node: &str) -> Self {
+        Self::Application(format!("{namespace}/{application}/{node}").into())
     }
 }
 
@@ -37,8 +50,19 @@ pub struct Standbys {
 }
 
 impl Standbys {
-    /// Replaces the grant of a Deployment.
+    /// Replaces the grant of a Deployment that has no replicated data.
     pub fn set(&mut self, namespace: &str, name: &str, grant: Option<&Grant>) {
+        self.set_with_data(namespace, name, grant, None);
+    }
+
+    /// Replaces the grant of a Deployment. `data` is that of its pod template.
+    pub fn set_with_data(
+        &mut self,
+        namespace: &str,
+        name: &str,
+        grant: Option<&Grant>,
+        data: Option<&Bindings>,
+    ) {
         let key = format!("{namespace}/{name}");
         for right in self.grants.remove(key.as_str()).unwrap_or_default() {
             if let Entry::Occupied(mut count) = self.rights.entry(right) {
@@ -54,6 +78,11 @@ impl Standbys {
             rights.push(Right::token(namespace, &pod.uid));
             let buckets = grant.buckets.iter();
             rights.extend(buckets.map(|bucket| Right::bucket(namespace, bucket, &pod.node)));
+            if let Some(data) = data {
+                rights.push(Right::application(namespace, data.application(), &pod.node));
+                let shared = data.shared();
+                rights.extend(shared.map(|name| Right::database(namespace, name, &pod.node)));
+            }
             // The annotation is not validated, and pods times buckets could be large.
             if rights.len() > RIGHTS_MAX {
                 return;
@@ -74,6 +103,14 @@ impl Standbys {
     pub fn has_bucket(&self, node: &str, namespace: &str, bucket: &str) -> bool {
         self.rights
             .contains_key(&Right::bucket(namespace, bucket, node))
+    }
+
+    /// Whether a standby on the node may use the database.
+    pub fn has_database(&self, node: &str, namespace: &str, database: &str) -> bool {
+        let has = |right| self.rights.contains_key(&right);
+        has(Right::database(namespace, database, node))
+            || application_of(database)
+                .is_some_and(|name| has(Right::application(namespace, name, node)))
     }
 }
 

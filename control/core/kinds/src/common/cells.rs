@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use euston_api::quantity::{self, Format};
 use euston_api::time;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Container;
@@ -80,9 +81,31 @@ pub(crate) fn labels(labels: Option<&BTreeMap<String, String>>) -> Value {
     or_none(Some(&pairs.join(",")))
 }
 
+/// A size in bytes, or rounded down to whole Ki or Mi.
+pub(crate) fn size(bytes: u64) -> String {
+    let (bytes, format) = match bytes {
+        0..1_024 => (bytes, Format::DecimalSi),
+        1_024..1_048_576 => (bytes >> 10 << 10, Format::BinarySi),
+        _ => (bytes >> 20 << 20, Format::BinarySi),
+    };
+    quantity::Quantity::from_value(bytes.try_into().unwrap_or(i64::MAX), format).to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sizes_are_short() {
+        for (bytes, expect) in [
+            (0, "0"),
+            (1_023, "1023"),
+            (1_500, "1Ki"),
+            (5 << 20 | 1, "5Mi"),
+        ] {
+            assert_eq!(size(bytes), expect);
+        }
+    }
 
     #[test]
     fn long_lists_are_cut() {

@@ -3,7 +3,6 @@
 
 use euston_api::field::ErrorList;
 use euston_api::keyvalue::{BUCKETS, GROUP, VERSION};
-use euston_api::quantity::{Format, Quantity};
 use euston_model::cluster_status::ClusterStatus;
 use euston_model::strategy::{Column, NAME, Strategy};
 use jiff::Timestamp;
@@ -106,34 +105,7 @@ impl Strategy for BucketStrategy {
         vec![
             cells::name(&bucket.metadata),
             bucket.status.keys.into(),
-            size(bucket.status.bytes).into(),
+            cells::size(bucket.status.bytes).into(),
         ]
-    }
-}
-
-/// A size in bytes, or rounded down to whole Ki or Mi.
-fn size(bytes: u64) -> String {
-    let (bytes, format) = match bytes {
-        0..1_024 => (bytes, Format::DecimalSi),
-        1_024..1_048_576 => (bytes >> 10 << 10, Format::BinarySi),
-        _ => (bytes >> 20 << 20, Format::BinarySi),
-    };
-    Quantity::from_value(bytes.try_into().unwrap_or(i64::MAX), format).to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_are_short() {
-        for (bytes, expect) in [
-            (0, "0"),
-            (1_023, "1023"),
-            (1_500, "1Ki"),
-            (5 << 20 | 1, "5Mi"),
-        ] {
-            assert_eq!(size(bytes), expect);
-        }
     }
 }

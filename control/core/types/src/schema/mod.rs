@@ -2,7 +2,7 @@
 //!
 //! Patches, server-side apply, OpenAPI and protobuf decoding all ask the same questions
 //! ("what is `spec.containers`, and which field tells its items apart?"). The answers are
-//! data, kept in `types.txt` (made by `generate.py`, see there) and parsed once, on first
+//! data, kept in `types.txt` (made by `generate.py`, see there) and `own.txt`, and parsed once, on first
 //! use, into a few flat arrays whose strings point into the program itself.
 //!
 //! ```text
@@ -175,7 +175,7 @@ pub fn types() -> &'static Types {
     })
 }
 
-const TEXT: &str = include_str!("types.txt");
+const TEXT: &str = concat!(include_str!("own.txt"), include_str!("types.txt"));
 
 impl Types {
     /// The type of a kind.

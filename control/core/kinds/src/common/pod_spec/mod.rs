@@ -47,6 +47,7 @@ pub(crate) fn validate_template(template: &PodTemplateSpec, path: &Path, errors:
         metadata::validate_labels(meta.labels.as_ref(), &path.child("labels"), errors);
         let annotations = path.child("annotations");
         metadata::validate_annotations(meta.annotations.as_ref(), &annotations, errors);
+        crate::data::annotations::validate(meta, &annotations, errors);
     }
     let default = PodSpec::default();
     let spec = template.spec.as_ref().unwrap_or(&default);

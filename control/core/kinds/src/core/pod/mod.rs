@@ -18,6 +18,7 @@ use serde_json::Value;
 
 use crate::common::macros::counts_spec_changes;
 use crate::common::pod_spec;
+use crate::data::annotations;
 pub use qos::class as quality;
 
 /// The rules of Pods.
@@ -57,6 +58,8 @@ impl Strategy for PodStrategy {
             let path = Path::new("spec").child("ephemeralContainers");
             errors.forbidden(path, "cannot be set on create");
         }
+        let path = Path::new("metadata").child("annotations");
+        annotations::validate(&pod.metadata, &path, &mut errors);
         errors
     }
 
@@ -73,7 +76,9 @@ impl Strategy for PodStrategy {
     }
 
     fn validate_update(&self, new: &Pod, old: &Pod) -> ErrorList {
-        update::validate(new, old)
+        let mut errors = update::validate(new, old);
+        annotations::validate_update(&new.metadata, &old.metadata, &mut errors);
+        errors
     }
 
     fn prepare_for_status_update(&self, new: &mut Pod, old: &Pod) {
@@ -87,7 +92,9 @@ impl Strategy for PodStrategy {
     }
 
     fn validate_status_update(&self, new: &Pod, old: &Pod) -> ErrorList {
-        update::validate_status(new, old)
+        let mut errors = update::validate_status(new, old);
+        annotations::validate_update(&new.metadata, &old.metadata, &mut errors);
+        errors
     }
 
     counts_spec_changes!();
