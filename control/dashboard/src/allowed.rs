@@ -18,6 +18,7 @@ fn methods(group: &str, resource: &str, subresource: Option<&str>) -> &'static [
         | ("serving.knative.dev", "revisions", None)
         | ("metrics.k8s.io", "nodes", None)
         | ("metrics.euston.dev", "workloadmetrics", None)
+        | ("data.euston.dev", "databases", None)
         | ("keyvalue.euston.dev", "buckets", None | Some("data")) => &["GET"],
         ("authorization.k8s.io", "selfsubjectaccessreviews", None)
         | ("authentication.k8s.io", "selfsubjectreviews", None) => &["POST"],
@@ -68,6 +69,8 @@ mod tests {
             ("GET /api/v1/namespaces/proxy/pods/proxy/log", true),
             ("PATCH /apis/apps/v1/namespaces/a/deployments/b/scale", true),
             ("DELETE /apis/apps/v1/namespaces/a/deployments/b", false),
+            ("GET /apis/data.euston.dev/v1/databases", true),
+            ("GET /euston/v1/databases/a/b/file", false),
             ("POST /euston/v1/members", false),
             ("GET /euston/v1/snapshot", false),
             ("GET /api/v1/namespaces/a/secrets", false),

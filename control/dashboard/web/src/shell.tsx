@@ -9,6 +9,7 @@ import { APP_KINDS } from "./model/apps";
 import { AppPage } from "./pages/app";
 import { AppsPage } from "./pages/apps";
 import { BucketPage, BucketsPage } from "./pages/buckets";
+import { DatabasesPage } from "./pages/databases";
 import { DeployDialog, type Deployed } from "./pages/deploy";
 import { ImagePage, ImagesPage } from "./pages/images";
 import { MapPage } from "./pages/map";
@@ -28,6 +29,12 @@ const PAGES = [
   { path: "nodes", title: "Nodes", Page: NodesPage, icon: "M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01" },
   { path: "images", title: "Images", Page: ImagesPage, icon: "M3 4h18v5H3zM5 9v11h14V9M10 13h4" },
   { path: "buckets", title: "Buckets", Page: BucketsPage, icon: "M4 6a8 3 0 0 0 16 0A8 3 0 0 0 4 6l2 13a6 2 0 0 0 12 0l2-13" },
+  {
+    path: "databases",
+    title: "Databases",
+    Page: DatabasesPage,
+    icon: "M4 6a8 3 0 0 0 16 0A8 3 0 0 0 4 6v12a8 3 0 0 0 16 0V6M4 12a8 3 0 0 0 16 0",
+  },
 ];
 
 function pageOf([path = "", first, second, third]: string[]): VNode {

@@ -78,6 +78,7 @@ const RESOURCES = {
   NodeMetrics: ["/apis/metrics.k8s.io/v1beta1", "nodes"],
   WorkloadMetrics: ["/apis/metrics.euston.dev/v1", "workloadmetrics"],
   Bucket: ["/apis/keyvalue.euston.dev/v1", "buckets"],
+  Database: ["/apis/data.euston.dev/v1", "databases"],
 } as const;
 
 export type Kind = keyof typeof RESOURCES;

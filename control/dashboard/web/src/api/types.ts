@@ -171,6 +171,11 @@ export interface WorkloadMetrics extends Resource, Rates {
   outbound?: (Ref & Rates)[];
 }
 
+export interface Database extends Resource {
+  spec: { type: string };
+  status: { size?: number; owner?: string; conditions?: Condition[] };
+}
+
 export interface Bucket extends Resource {
   status: { keys: number; bytes: number };
 }

@@ -1,6 +1,6 @@
-// The state of pods and nodes, and the reasons for it.
+// The state of pods, nodes and databases, and the reasons for it.
 
-import type { Condition, ContainerStatus, Node, Pod, Termination } from "../api/types";
+import type { Condition, ContainerStatus, Database, Node, Pod, Termination } from "../api/types";
 
 export interface Status {
   label: string;
@@ -37,6 +37,13 @@ export function podStatus(pod: Pod): Status {
   }
   if (phase === "Running") return isTrue(pod, "Ready") ? { label: phase, tone: "good" } : { label: "Not ready", tone: "warn" };
   return { label: phase, tone: phase === "Failed" ? "bad" : "warn" };
+}
+
+export function databaseStatus(database: Database): Status {
+  if (database.metadata.deletionTimestamp) return { label: "Terminating", tone: "idle" };
+  if (isTrue(database, "Ready")) return { label: "Ready", tone: "good" };
+  const reason = condition(database, "Ready")?.reason;
+  return reason ? { label: reason, tone: "bad" } : { label: "Pending", tone: "warn" };
 }
 
 export interface Problem {
