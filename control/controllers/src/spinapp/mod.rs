@@ -1,8 +1,9 @@
 //! SpinKube's SpinApp: a Deployment, a Service and, if needed, a Secret with the runtime configuration.
 //!
-//! [`plan`], [`runtime_config`] and [`status`] are pure. See docs/guides/spinkube.md.
+//! [`plan`], [`data`], [`runtime_config`] and [`status`] are pure. See docs/guides/spinkube.md.
 
 mod app;
+mod data;
 mod definitions;
 mod objects;
 mod plan;
@@ -19,12 +20,14 @@ use std::time::Duration;
 use euston_api::owners::is_controlled_by;
 use euston_api::time::whole_seconds;
 use euston_client::{Api, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue};
+use euston_data::names::is_outdated_node;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Secret, Service};
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
 use self::app::{App, text};
+use self::data::Situation;
 use self::objects::{FIELD_MANAGER, Failure, Objects, kind};
 use self::plan::Executor;
 use crate::error::Error;
@@ -33,6 +36,8 @@ use crate::run::{Reconcile, run_controller};
 use crate::{Shared, builtin};
 
 const WORKERS: usize = 4;
+/// On simulated nodes, which run no guests.
+const HOLLOW_LABEL: &str = "euston.dev/hollow";
 /// Some causes of a problem, such as a quota or a webhook, are not watched.
 const PROBLEM_RETRY: Duration = Duration::from_secs(30);
 
@@ -145,7 +150,7 @@ impl Controller {
             );
             return Ok(None);
         }
-        objects.check_owned(kind::<Deployment>(), app.name).await?;
+        let existing = objects.check_owned(kind::<Deployment>(), app.name).await?;
         let mut values = BTreeMap::new();
         for reference in runtime_config::references(app) {
             if let Some(value) = objects.value(reference).await? {
@@ -155,7 +160,9 @@ impl Controller {
         let config = runtime_config::render(app, &values)?;
         let secrets = &self.shared.informers.secrets;
         let ca_secret = executor.ca_secret(|name| secrets.get(app.namespace, name).is_some());
-        let deployment = plan::deployment(app, executor, &config, ca_secret)?;
+        let mut deployment = plan::deployment(app, executor, &config, ca_secret)?;
+        self.replicate_data(objects, &mut deployment, &existing)
+            .await?;
         if let Some(secret) = plan::secret(app, &config) {
             objects.apply(kind::<Secret>(), secret).await?;
         }
@@ -173,6 +180,57 @@ impl Controller {
             );
         }
         Ok(Some(deployment))
+    }
+
+    /// Annotates the planned Deployment, or records why not. `existing` is null if there is none.
+    async fn replicate_data(
+        &self,
+        objects: &Objects<'_>,
+        planned: &mut Value,
+        existing: &Value,
+    ) -> Result<(), Failure> {
+        let is_annotated = data::is_annotated(existing);
+        let outdated = (!is_annotated).then(|| self.outdated_node()).flatten();
+        let situation = match &outdated {
+            Some(node) => Situation::Outdated(node),
+            None if is_annotated || existing.is_null() => Situation::Open,
+            None => {
+                let mut deferred = planned.clone();
+                data::annotate(objects.app, &mut deferred, Situation::Unchanged)?;
+                let result = objects.dry_run(kind::<Deployment>(), deferred).await?;
+                match result["spec"]["template"] == existing["spec"]["template"] {
+                    true => Situation::Unchanged,
+                    false => Situation::Open,
+                }
+            }
+        };
+        if let Some((reason, message)) = data::annotate(objects.app, planned, situation)? {
+            let severity = match outdated {
+                Some(_) => EventType::Warning,
+                None => EventType::Normal,
+            };
+            self.recorder
+                .event(&objects.app.reference(), severity, reason, message);
+        }
+        Ok(())
+    }
+
+    /// A node that runs a release without replicated data.
+    fn outdated_node(&self) -> Option<String> {
+        let nodes = self.shared.informers.nodes.list();
+        let outdated = nodes.iter().filter(|node| {
+            let info = node
+                .status
+                .as_ref()
+                .and_then(|status| status.node_info.as_ref());
+            let is_hollow = node
+                .metadata
+                .labels
+                .as_ref()
+                .is_some_and(|labels| labels.contains_key(HOLLOW_LABEL));
+            !is_hollow && info.is_some_and(|info| is_outdated_node(&info.kubelet_version))
+        });
+        outdated.filter_map(|node| node.metadata.name.clone()).min()
     }
 
     /// Generated Secrets that no revision of the Deployment mounts.

@@ -75,25 +75,49 @@ impl Objects<'_> {
         }))
     }
 
-    /// Fails if an object of this name exists and is not the SpinApp's.
-    pub(super) async fn check_owned(&self, kind: ApiResource, name: &str) -> Result<(), Failure> {
+    /// Fails if an object of this name exists and is not the SpinApp's. Returns it, or null.
+    pub(super) async fn check_owned(
+        &self,
+        kind: ApiResource,
+        name: &str,
+    ) -> Result<Value, Failure> {
         let found = self.get(&kind, name).await?;
-        if found.is_some_and(|object| !is_controlled_by(&object.metadata, self.app.uid)) {
+        if found
+            .as_ref()
+            .is_some_and(|object| !is_controlled_by(&object.metadata, self.app.uid))
+        {
             let message = format!(
                 "{} {name:?} exists and is not owned by this SpinApp; delete it or rename the SpinApp",
                 kind.kind
             );
             return Err(Problem::new("NotOwned", message).into());
         }
-        Ok(())
+        Ok(json!(found))
     }
 
     /// Applies an object and returns its stored form.
     pub(super) async fn apply(&self, kind: ApiResource, object: Value) -> Result<Value, Failure> {
+        self.send(kind, object, false).await
+    }
+
+    /// What [`Self::apply`] would return.
+    pub(super) async fn dry_run(&self, kind: ApiResource, object: Value) -> Result<Value, Failure> {
+        self.send(kind, object, true).await
+    }
+
+    async fn send(
+        &self,
+        kind: ApiResource,
+        object: Value,
+        dry_run: bool,
+    ) -> Result<Value, Failure> {
         let name = text(&object["metadata"]["name"]).unwrap_or_default();
-        let params = PatchParams::apply(FIELD_MANAGER)
-            .force()
-            .validation_strict();
+        let params = PatchParams {
+            dry_run,
+            ..PatchParams::apply(FIELD_MANAGER)
+                .force()
+                .validation_strict()
+        };
         match self
             .api(&kind)
             .patch(name, &params, &Patch::Apply(&object))
