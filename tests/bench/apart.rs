@@ -1,5 +1,6 @@
 //! A server and agents in processes of their own.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -25,12 +26,25 @@ pub(crate) struct Apart {
 }
 
 /// A command of the binary that keeps its data in a folder of its name.
-fn command(at: &Setting<'_>, data: &Path, role: &str, name: &str) -> Command {
+pub(crate) fn command(
+    at: &Setting<'_>,
+    data: &Path,
+    role: &str,
+    name: &str,
+    address: Ipv4Addr,
+) -> Command {
     let mut command = Command::new(at.euston);
     command
         .env_clear()
         .env("HOME", at.scratch)
-        .args([role, "--name", name, "--address", "127.0.0.1", "--data-dir"])
+        .args([
+            role,
+            "--name",
+            name,
+            "--address",
+            &address.to_string(),
+            "--data-dir",
+        ])
         .arg(data.join(name));
     command
 }
@@ -42,7 +56,7 @@ fn agent(
     name: &str,
     port: u16,
 ) -> anyhow::Result<Process> {
-    let mut agent = command(at, data, "agent", name);
+    let mut agent = command(at, data, "agent", name, Ipv4Addr::LOCALHOST);
     agent
         .args(["--agent-port", &port.to_string()])
         .args(["--server", &format!("https://127.0.0.1:{server_port}")])
@@ -57,7 +71,7 @@ impl Apart {
         let data = at.scratch.join(name);
         std::fs::create_dir_all(&data).context("cannot make a folder")?;
         let (server_port, agent_port) = (free_port()?.to_string(), free_port()?);
-        let mut server = command(at, &data, "server", "server");
+        let mut server = command(at, &data, "server", "server", Ipv4Addr::LOCALHOST);
         server.args(["--no-agent", "--api-port", &server_port]);
         let mut server = Process::start(server, "`euston server`", &data.join("server.log"))?;
         let kubeconfig = data.join("server/kubeconfig");

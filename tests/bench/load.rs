@@ -21,7 +21,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// A request that takes longer is a failure, and its connection is given up.
 pub(crate) const REQUEST_MAX: Duration = Duration::from_secs(10);
 /// Not measured: the server's caches and pools fill, all connections open.
-const WARM_UP: Duration = Duration::from_secs(1);
+pub(crate) const WARM_UP: Duration = Duration::from_secs(1);
 /// Connections that one slot opens before its server is taken to be broken.
 const RECONNECTS_MAX: u32 = 100;
 /// The guest answers with one line, or a megabyte.
@@ -32,6 +32,9 @@ const SENT_BYTES: usize = 1_000_000;
 /// The path where the guest `fileserver` returns a request header, and the header that is sent to it.
 pub(crate) const HEADER_PATH: &str = "/?header=x-echo";
 pub(crate) const HEADER: (&str, &str) = ("x-echo", "200");
+
+/// The path where the guest `spin-bank` inserts a row. It takes POST.
+pub(crate) const INSERT_PATH: &str = "/note";
 
 /// The result for one number of connections.
 #[derive(Clone, Serialize)]
@@ -238,8 +241,13 @@ impl Connection {
     }
 
     /// The same, or POST where there is a body.
-    async fn send(&mut self, host: &str, path: &str, body: Bytes) -> anyhow::Result<Bytes> {
-        let method = if body.is_empty() {
+    pub(crate) async fn send(
+        &mut self,
+        host: &str,
+        path: &str,
+        body: Bytes,
+    ) -> anyhow::Result<Bytes> {
+        let method = if body.is_empty() && path != INSERT_PATH {
             Method::GET
         } else {
             Method::POST

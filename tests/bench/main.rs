@@ -15,6 +15,7 @@ mod cloud;
 mod cluster;
 mod code;
 mod counters;
+mod data;
 mod density;
 mod guests;
 mod hostile;
@@ -96,6 +97,9 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     selection: guests::Selection,
+
+    #[command(flatten)]
+    databases: data::Selection,
 
     /// Calls of the part `calls`
     #[arg(
@@ -192,6 +196,8 @@ enum Part {
     Calls,
     /// Requests with and without workload metrics
     Metrics,
+    /// SQLite on a claim and replicated, on three servers and two agents, beside dqlite
+    Data,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -358,6 +364,10 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
     if wants(Part::Updates) {
         progress("changes of a Service on three nodes");
         report.updates = Some(Box::pin(updates::measure(&at)).await.into());
+    }
+    if wants(Part::Data) {
+        let rows = Box::pin(data::measure(&at, &args.databases, seconds)).await;
+        report.data = Some(rows.into());
     }
     if wants(Part::Zero) {
         progress(&format!("first bytes of {} idle applications", args.apps));

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::call_costs;
 use crate::calls::Calls;
 use crate::code::Code;
+use crate::data;
 use crate::density::Density;
 use crate::guests;
 use crate::load::{Latency, Load};
@@ -73,6 +74,7 @@ pub(crate) struct Report {
     pub(crate) updates: Option<Outcome<Latency>>,
     pub(crate) metrics: Option<Outcome<crate::metrics::Overhead>>,
     pub(crate) cloud: Option<Outcome<crate::cloud::Cloud>>,
+    pub(crate) data: Option<Outcome<Vec<data::Row>>>,
 }
 
 /// Whether it was measured to its end, or not asked for.
@@ -100,6 +102,7 @@ impl Report {
             updates: None,
             metrics: None,
             cloud: None,
+            data: None,
         }
     }
 
@@ -123,6 +126,9 @@ impl Report {
             && whole(self.updates.as_ref(), |_| true)
             && whole(self.metrics.as_ref(), |_| true)
             && whole(self.cloud.as_ref(), |_| true)
+            && whole(self.data.as_ref(), |rows| {
+                rows.iter().all(|row| row.figure.ok().is_some())
+            })
     }
 
     pub(crate) fn text(&self) -> String {
@@ -251,7 +257,19 @@ impl Report {
                 }
             });
         }
+        if let Some(rows) = &self.data {
+            rows.row(&mut out, "data", |out, rows| show_data(out, rows));
+        }
         out.0
+    }
+}
+
+fn show_data(out: &mut Table, rows: &[data::Row]) {
+    for data::Row { name, figure } in rows {
+        figure.row(out, name, |out, figure| match figure {
+            data::Figure::Load(load) => out.row(name, load_line(load).trim_start()),
+            data::Figure::Latency(latency) => out.row(name, &show_latency(latency)),
+        });
     }
 }
 
