@@ -8,6 +8,7 @@ use crate::agent::AgentArgs;
 use crate::backup::BackupArgs;
 use crate::certificate::CertificateCommand;
 use crate::dashboard::DashboardArgs;
+use crate::db::DbArgs;
 use crate::deploy::DeployArgs;
 use crate::dev::DevArgs;
 use crate::encryption::EncryptionCommand;
@@ -66,6 +67,8 @@ pub(crate) enum Command {
     Backup(Box<BackupArgs>),
     /// Export, import and move the files of a PersistentVolumeClaim
     Volume(Box<VolumeArgs>),
+    /// List, query, export, import and delete replicated databases
+    Db(DbArgs),
     /// Save and restore the store alone, and recover from quorum loss
     #[command(subcommand)]
     Snapshot(SnapshotCommand),

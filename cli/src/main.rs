@@ -12,6 +12,7 @@ mod config_file;
 mod config_flag;
 mod dashboard;
 mod data_dir;
+mod db;
 mod deploy;
 mod dev;
 mod download;
@@ -139,6 +140,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Encryption(command) => Box::pin(encryption::run(command, &global)).await,
         Command::Backup(args) => Box::pin(backup::run(*args, &global)).await,
         Command::Volume(args) => Box::pin(volume::run(*args, &global)).await,
+        Command::Db(args) => Box::pin(db::run(args, &global)).await,
         Command::Snapshot(command) => snapshot::run(command, &global).await,
         Command::Store(options) => Box::pin(store::run(*options, global.output)).await,
         Command::Image(command) => image::run(command, &global).await,

@@ -1,19 +1,28 @@
-//! What the routes behind `euston certificate` and `euston encryption` share: access control, error responses, and
-//! requests from one machine to another.
+//! What the routes behind the management commands share: access control, responses, and requests from one machine to
+//! another.
 
+use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use axum::Json;
+use axum::body::Body;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use axum::{Json, Router};
+use bytes::Bytes;
 use euston_apiserver::MASTERS;
 use euston_tls::{HttpsClient, PeerIdentity, SendError};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use http::request::Parts;
 use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tower::ServiceExt;
 
 use crate::output;
 
@@ -23,6 +32,72 @@ const REPORT_BYTES_MAX: usize = 1 << 20;
 /// How long a command that changes something waits for a machine that may be restarting.
 pub(crate) const RESTART_WAIT: Duration = Duration::from_secs(10);
 const RESTART_POLL: Duration = Duration::from_millis(100);
+
+const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
+const REVIEW_BYTES_MAX: usize = 64 << 10;
+/// Between the line breaks that keep a load balancer from closing the connection of a long operation.
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
+
+/// The body of the response to a long operation, after any number of line breaks.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Reply<T> {
+    Done(T),
+    Failed(String),
+}
+
+/// Has the Kubernetes API `api` review a request's resource attributes with the credentials of `caller`.
+///
+/// # Errors
+/// The API's response if the caller is not authenticated.
+pub(crate) async fn is_allowed(
+    api: &Router,
+    caller: &Parts,
+    attributes: &Value,
+) -> Result<bool, Response> {
+    let review = json!({
+        "apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview",
+        "spec": {"resourceAttributes": attributes},
+    });
+    let request = Request::post(REVIEWS).header(CONTENT_TYPE, "application/json");
+    let request = request.body(Body::from(review.to_string()));
+    let mut request =
+        request.map_err(|error| failure(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))?;
+    for (name, value) in &caller.headers {
+        if [AUTHORIZATION, USER_AGENT].contains(name) || name.as_str().starts_with("impersonate-") {
+            request.headers_mut().append(name, value.clone());
+        }
+    }
+    if let Some(peer) = caller.extensions.get::<PeerIdentity>() {
+        request.extensions_mut().insert(peer.clone());
+    }
+    let Ok(response) = api.clone().oneshot(request).await;
+    if !response.status().is_success() {
+        return Err(response);
+    }
+    let body = axum::body::to_bytes(response.into_body(), REVIEW_BYTES_MAX).await;
+    let review: Value = serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
+    Ok(review["status"]["allowed"] == true)
+}
+
+/// Runs an operation to its end, also if the client leaves, and streams its [`Reply`].
+pub(crate) fn stream_reply<T: Serialize + Send + 'static>(
+    operation: BoxFuture<'static, anyhow::Result<T>>,
+) -> Response {
+    let chunks = futures::stream::unfold(Some(tokio::spawn(operation)), |task| async move {
+        let mut task = task?;
+        let Ok(joined) = tokio::time::timeout(KEEP_ALIVE, &mut task).await else {
+            return Some((Bytes::from_static(b"\n"), Some(task)));
+        };
+        let reply = match joined.unwrap_or_else(|panic| Err(panic.into())) {
+            Ok(result) => Reply::Done(result),
+            Err(error) => Reply::Failed(output::sentence(&error)),
+        };
+        Some((serde_json::to_vec(&reply).unwrap_or_default().into(), None))
+    });
+    let body = Body::from_stream(chunks.map(Ok::<_, Infallible>));
+    ([(CONTENT_TYPE, "application/json")], body).into_response()
+}
 
 /// Middleware that admits only administrators and servers.
 pub(crate) async fn only_masters(request: Request, next: Next) -> Response {

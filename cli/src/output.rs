@@ -4,6 +4,9 @@ use std::io::Write;
 
 use serde::Serialize;
 
+/// A wider cell shifts the rest of its own row, instead of padding every other row.
+const COLUMN_WIDTH_MAX: usize = 256;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
     /// Human-readable text
@@ -59,7 +62,8 @@ pub(crate) fn table(header: &[&str], rows: &[Vec<String>]) -> String {
                 .iter()
                 .filter_map(|r| r.get(column))
                 .map(|c| c.chars().count());
-            cells.chain([name.chars().count()]).max().unwrap_or(0)
+            let width = cells.chain([name.chars().count()]).max().unwrap_or(0);
+            width.min(COLUMN_WIDTH_MAX)
         })
         .collect();
     let mut text = String::new();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use futures::{StreamExt, TryStreamExt};
-use http::{Method, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, Empty, Limited, StreamBody};
 use kube::client::Body;
@@ -20,18 +20,44 @@ const ERROR_BYTES_MAX: usize = 64 << 10;
 /// With the server's message for any other status, or if the response does not begin within `limit`.
 pub(crate) async fn send(
     client: &kube::Client,
-    (method, path): (Method, &str),
+    request: (Method, &str),
     body: Option<Chunks>,
     limit: Duration,
 ) -> anyhow::Result<Option<Chunks>> {
+    let response = exchange(client, request, body, limit).await?;
+    Ok(response.map(|(_, chunks)| chunks))
+}
+
+/// The next chunk of a response.
+///
+/// # Errors
+/// If the response fails, or nothing arrives within `limit`.
+pub(crate) async fn next(
+    chunks: &mut Chunks,
+    limit: Duration,
+) -> anyhow::Result<Option<bytes::Bytes>> {
+    let chunk = tokio::time::timeout(limit, chunks.next()).await.ok();
+    Ok(chunk
+        .with_context(|| format!("no data arrived for {limit:?}"))?
+        .transpose()?)
+}
+
+/// As [`send`], with the response's headers.
+pub(crate) async fn exchange(
+    client: &kube::Client,
+    (method, path): (Method, &str),
+    body: Option<Chunks>,
+    limit: Duration,
+) -> anyhow::Result<Option<(HeaderMap, Chunks)>> {
     let exchange = async {
         let request = Request::builder().method(method).uri(path);
         let request = request.body(unrepeatable(body).await?)?;
         let (head, body) = client.send(request).await?.into_parts();
         match head.status {
-            StatusCode::OK => Ok(Some(
+            StatusCode::OK => Ok(Some((
+                head.headers,
                 body.into_data_stream().map_err(io::Error::other).boxed(),
-            )),
+            ))),
             StatusCode::NOT_FOUND => Ok(None),
             status => {
                 let text = Limited::new(body, ERROR_BYTES_MAX).collect().await;

@@ -149,14 +149,6 @@ fn with_node(path: &str, node: Option<&str>) -> String {
     query.extend_pairs(node.map(|node| ("node", node))).finish()
 }
 
-async fn next(chunks: &mut Chunks) -> anyhow::Result<Option<bytes::Bytes>> {
-    let chunk = tokio::time::timeout(STALL_TIMEOUT, chunks.next()).await;
-    let chunk = chunk.ok();
-    Ok(chunk
-        .with_context(|| format!("no data arrived for {STALL_TIMEOUT:?}"))?
-        .transpose()?)
-}
-
 /// Reads a whole archive.
 async fn check(path: &Path) -> anyhow::Result<Summary> {
     let path = path.to_owned();
@@ -197,7 +189,10 @@ impl Claim {
         let mut file = tokio::fs::File::from_std(partial.reopen()?);
         let mut chunks = self.send((Method::GET, "/files"), None).await?;
         let interrupted = "the export was interrupted; the server's log has the cause";
-        while let Some(chunk) = next(&mut chunks).await.context(interrupted)? {
+        while let Some(chunk) = streaming::next(&mut chunks, STALL_TIMEOUT)
+            .await
+            .context(interrupted)?
+        {
             file.write_all(&chunk).await?;
         }
         file.flush().await?;
@@ -240,7 +235,10 @@ impl Claim {
     ) -> anyhow::Result<()> {
         let (mut chunks, mut text) = (self.send(request, body).await?, Vec::new());
         let lost = "the connection was lost, and the server may still complete the operation";
-        while let Some(chunk) = next(&mut chunks).await.context(lost)? {
+        while let Some(chunk) = streaming::next(&mut chunks, STALL_TIMEOUT)
+            .await
+            .context(lost)?
+        {
             text.extend_from_slice(&chunk);
             ensure!(text.len() <= REPLY_BYTES_MAX, lost);
         }

@@ -7,6 +7,8 @@ use clap::{Args, value_parser};
 use euston_api::names;
 use euston_api::scaling::SANDBOX_REQUESTS_MAX;
 
+use super::data::DEFAULT_LABEL;
+
 #[derive(Args, Debug)]
 pub(crate) struct DeployArgs {
     /// A .wasm file, the spin.toml of a built Spin project, or its directory
@@ -51,6 +53,15 @@ pub(crate) struct DeployArgs {
     /// Allow a .wasm file to open this key-value bucket besides `default`; may be repeated
     #[arg(long, value_name = "NAME", value_parser = bucket)]
     pub(super) bucket: Vec<String>,
+    /// Run SQL before the rollout: a statement, @FILE, or @FILE:LABEL for another database than `default`; may be repeated
+    #[arg(long, value_name = "SQL", value_parser = sql, conflicts_with_all = ["dry_run", "local_data"])]
+    pub(super) sqlite: Vec<Sql>,
+    /// Use another database of the namespace for a label, as in default=shop.default; may be repeated
+    #[arg(long, value_name = "LABEL=NAME", value_parser = database, conflicts_with = "local_data")]
+    pub(super) database: Vec<(String, String)>,
+    /// Keep SQLite databases and blobs in each pod instead of replicating them
+    #[arg(long)]
+    pub(super) local_data: bool,
     /// Time limit for the push and the rollout
     #[arg(long, default_value = "5m", value_parser = duration)]
     pub(super) timeout: Duration,
@@ -63,6 +74,33 @@ pub(crate) struct DeployArgs {
     /// Arguments for the guest
     #[arg(last = true)]
     pub(super) args: Vec<String>,
+}
+
+/// The value of `--sqlite`.
+#[derive(Clone, Debug)]
+pub(super) enum Sql {
+    Statement(String),
+    File { path: PathBuf, label: String },
+}
+
+/// As in `spin up`, the first colon ends the file's name, and spaces around the parts do not count.
+fn sql(text: &str) -> Result<Sql, String> {
+    let Some(file) = text.strip_prefix('@') else {
+        return Ok(Sql::Statement(text.to_owned()));
+    };
+    let (path, label) = file.split_once(':').unwrap_or((file, DEFAULT_LABEL));
+    match (path.trim(), label.trim()) {
+        ("", _) | (_, "") => Err("expected a statement, @FILE or @FILE:LABEL".to_owned()),
+        (path, label) => Ok(Sql::File {
+            path: path.into(),
+            label: label.to_owned(),
+        }),
+    }
+}
+
+fn database(text: &str) -> Result<(String, String), String> {
+    let (label, name) = text.split_once('=').ok_or("expected LABEL=NAME")?;
+    Ok((label.to_owned(), checked(name, names::dns1123_subdomain)?))
 }
 
 fn checked(text: &str, check: fn(&str) -> names::Problems) -> Result<String, String> {

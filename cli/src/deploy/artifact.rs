@@ -1,16 +1,21 @@
 //! Reads and checks everything that a deployment needs from this machine.
 
+use std::fs::File;
 use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use euston_sandbox::{ImageInfo, inspect};
 
-use super::args::DeployArgs;
+use super::args::{DeployArgs, Sql};
+use super::data::{DEFAULT_LABEL, Script};
 use super::plan::{Guest, Plan};
+use crate::db::client::read_script;
 use crate::image::Source;
 
 /// Guests of this size contain an interpreter, whose memory is expensive to set up for each request.
 const LARGE_BYTES: u64 = 4 << 20;
+/// How much of a statement identifies it in an error.
+const ORIGIN_CHARS_MAX: usize = 60;
 
 pub(super) struct Artifact {
     pub(super) source: Source,
@@ -49,11 +54,14 @@ impl Artifact {
             None => (Guest::Command, vec![args.path.clone()]),
         };
         inputs.extend(args.runtime_config_file.clone());
+        let scripts = args.sqlite.iter().map(|sql| script(sql, &mut inputs));
+        let scripts = scripts.collect::<anyhow::Result<_>>()?;
         let plan = Plan::new(
             args,
-            guest,
+            (guest, &source.imports()),
             &source.package().digest().to_string(),
             config.transpose()?,
+            scripts,
         )?;
         Ok(Self {
             suggests_reuse: args.sandbox_requests.is_none() && has_large_p2_handler(&source),
@@ -82,6 +90,29 @@ impl Artifact {
             );
         }
     }
+}
+
+/// Adds its file, if it has one, to `inputs`.
+fn script(sql: &Sql, inputs: &mut Vec<PathBuf>) -> anyhow::Result<Script> {
+    Ok(match sql {
+        Sql::Statement(sql) => Script {
+            label: DEFAULT_LABEL.to_owned(),
+            origin: format!(
+                "{:?}",
+                sql.chars().take(ORIGIN_CHARS_MAX).collect::<String>()
+            ),
+            sql: sql.clone(),
+        },
+        Sql::File { path, label } => {
+            inputs.push(path.clone());
+            let sql = File::open(path).map_err(Into::into).and_then(read_script);
+            Script {
+                label: label.clone(),
+                origin: format!("@{}", path.display()),
+                sql: sql.with_context(|| format!("--sqlite: cannot read {}", path.display()))?,
+            }
+        }
+    })
 }
 
 fn has_large_p2_handler(source: &Source) -> bool {

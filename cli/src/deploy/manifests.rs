@@ -1,6 +1,6 @@
 //! The Kubernetes objects for a plan. No I/O.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use euston_api::keyvalue;
@@ -20,8 +20,13 @@ pub(super) fn selector(name: &str) -> String {
     format!("{NAME_LABEL}={name}")
 }
 
-/// The objects in the order in which they are applied. The workload is last.
-pub(super) fn render(plan: &Plan, args: &DeployArgs, replicas: i32) -> Vec<Value> {
+/// The objects in the order in which they are applied. The workload is last, and its pods have the annotations `data`.
+pub(super) fn render(
+    plan: &Plan,
+    args: &DeployArgs,
+    replicas: i32,
+    data: &BTreeMap<String, String>,
+) -> Vec<Value> {
     let selector = json!({NAME_LABEL: plan.name});
     let labels = json!({NAME_LABEL: plan.name, "app": plan.name});
     let object = |api_version: &str, kind: &str, name: &str, field: &str, content: Value| {
@@ -58,6 +63,9 @@ pub(super) fn render(plan: &Plan, args: &DeployArgs, replicas: i32) -> Vec<Value
         "metadata": {"labels": labels, "annotations": {keyvalue::ANNOTATION: buckets}},
         "spec": pod_spec(plan, args),
     });
+    for (key, value) in data {
+        template["metadata"]["annotations"][key] = json!(value);
+    }
     if let Some(requests) = args.sandbox_requests {
         template["metadata"]["annotations"][SANDBOX_REQUESTS] = json!(requests.to_string());
     }

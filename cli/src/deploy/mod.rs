@@ -3,9 +3,11 @@
 mod args;
 mod artifact;
 mod changes;
+mod data;
 mod json;
 mod logs;
 mod manifests;
+mod migrate;
 mod plan;
 mod progress;
 mod rollout;
@@ -18,6 +20,7 @@ use serde_json::{Value, json};
 
 pub(crate) use self::args::DeployArgs;
 use self::artifact::Artifact;
+use self::data::Migrations;
 use self::target::Target;
 use crate::global::Global;
 use crate::output::Format;
@@ -33,7 +36,12 @@ pub(crate) async fn run(args: &DeployArgs, global: &Global) -> anyhow::Result<()
     if args.dry_run {
         artifact.print_warnings();
         return print(
-            &manifests::render(&artifact.plan, args, args.replicas.unwrap_or(1)),
+            &manifests::render(
+                &artifact.plan,
+                args,
+                args.replicas.unwrap_or(1),
+                &artifact.plan.data.annotations,
+            ),
             global.output,
         );
     }
@@ -47,9 +55,15 @@ pub(crate) async fn run(args: &DeployArgs, global: &Global) -> anyhow::Result<()
         };
     }
     artifact.print_warnings();
-    rollout::run(&target, args, &artifact.source, &artifact.plan)
-        .await?
-        .print(global.output)
+    rollout::run(
+        &target,
+        args,
+        &artifact.source,
+        &artifact.plan,
+        &mut Migrations::new(),
+    )
+    .await?
+    .print(global.output)
 }
 
 fn print(objects: &[Value], format: Format) -> anyhow::Result<()> {

@@ -6,11 +6,13 @@ use std::path::Path;
 use anyhow::{anyhow, bail, ensure};
 use euston_api::keyvalue::DEFAULT_BUCKET;
 use euston_api::names;
+use euston_interfaces::{Provider, uses};
 use euston_spin::{
     AllowedHosts, App, ENV_LISTEN_ADDR, RuntimeConfig, Variables, variable_env_name,
 };
 
 use super::args::DeployArgs;
+use super::data::{DEFAULT_LABEL, Data, Script, Store};
 
 /// The key of the runtime configuration in the Secret.
 pub(super) const CONFIG_KEY: &str = "runtime-config.toml";
@@ -52,15 +54,18 @@ pub(super) struct Plan {
     /// Environment variables and [`CONFIG_KEY`].
     pub(super) secrets: BTreeMap<String, String>,
     pub(super) buckets: BTreeSet<String>,
+    pub(super) data: Data,
     pub(super) warnings: Vec<String>,
 }
 
 impl Plan {
+    /// `imports` are those of all components.
     pub(super) fn new(
         args: &DeployArgs,
-        guest: Guest,
+        (guest, imports): (Guest, &[String]),
         digest: &str,
         config: Option<String>,
+        scripts: Vec<Script>,
     ) -> anyhow::Result<Self> {
         let name = args
             .name
@@ -79,8 +84,10 @@ impl Plan {
             env: args.env.iter().cloned().chain(variables).collect(),
             secrets: BTreeMap::new(),
             buckets: BTreeSet::new(),
+            data: Data::default(),
             warnings: Vec::new(),
         };
+        let mut stores = Vec::new();
         if let Guest::Spin(app) = guest {
             ensure!(
                 args.args.is_empty(),
@@ -91,7 +98,7 @@ impl Plan {
                 "--bucket does not apply to a Spin application; set key_value_stores in spin.toml"
             );
             plan.spin_variables(args, app)?;
-            plan.spin_stores(args, app, config)?;
+            stores = plan.spin_stores(app, config)?;
         } else {
             ensure!(
                 config.is_none(),
@@ -99,7 +106,13 @@ impl Plan {
             );
             plan.buckets.insert(DEFAULT_BUCKET.to_owned());
             plan.buckets.extend(args.bucket.iter().cloned());
+            if uses(imports, Provider::Sqlite) {
+                stores.push(database(&RuntimeConfig::default(), DEFAULT_LABEL));
+            }
         }
+        stores.extend(uses(imports, Provider::Blobstore).then(Store::blobs));
+        plan.data = Data::new(args, &plan.name, &stores, scripts)?;
+        plan.warnings.append(&mut plan.data.warnings);
         Ok(plan)
     }
 
@@ -133,34 +146,25 @@ impl Plan {
         Ok(())
     }
 
-    fn spin_stores(
-        &mut self,
-        args: &DeployArgs,
-        app: &App,
-        file: Option<String>,
-    ) -> anyhow::Result<()> {
+    /// Returns the SQLite databases.
+    fn spin_stores(&mut self, app: &App, file: Option<String>) -> anyhow::Result<Vec<Store>> {
         let config = RuntimeConfig::parse(file.as_deref().unwrap_or_default(), app)?;
         self.secrets
             .extend(file.map(|text| (CONFIG_KEY.to_owned(), text)));
         let stores = app.key_value_stores().into_iter();
         self.buckets
             .extend(stores.filter_map(|label| config.key_value_store(label).bucket()));
-        for label in app.databases() {
-            let path = config.database_path(label);
-            let directory = Path::new(&path).parent().unwrap_or(Path::new("/"));
-            if !args
-                .volume
-                .iter()
-                .any(|(_, mount)| directory.starts_with(mount))
-            {
-                self.warnings.push(format!(
-                    "SQLite database {label:?} is separate in each pod and is lost with it; keep it with --volume CLAIM:{}",
-                    directory.display()
-                ));
-            }
-        }
+        let labels = app.databases().into_iter();
+        let databases = labels.map(|label| database(&config, label)).collect();
         self.warnings.extend(config.warnings);
-        Ok(())
+        Ok(databases)
+    }
+}
+
+fn database(config: &RuntimeConfig, label: &str) -> Store {
+    Store {
+        label: label.to_owned(),
+        path: config.database_path(label),
     }
 }
 

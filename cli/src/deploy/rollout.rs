@@ -1,23 +1,27 @@
 //! Pushes the image, applies the objects and waits for the result.
 
+use std::collections::BTreeMap;
 use std::mem::discriminant;
 use std::time::{Duration, Instant};
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use euston_api::labels::SERVICE_NAME;
 use euston_api::scaling::REPLICAS_AWAKE;
+use euston_data::names::APPLICATION_ANNOTATION;
 use euston_images::ImageClient;
 use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::args::DeployArgs;
+use super::data::Migrations;
 use super::json::{items, number, text};
 use super::manifests::{self, NAME_LABEL};
 use super::plan::{Plan, Workload};
 use super::progress::{self, Progress};
 use super::target::Target;
-use super::url;
+use super::{migrate, url};
+use crate::db::client::why_disabled;
 use crate::image::Source;
 use crate::output::{self, Format};
 
@@ -36,10 +40,16 @@ pub(super) struct Deployed {
     replicas: i32,
     url: Option<String>,
     seconds: f64,
+    /// Why the data is not replicated.
+    #[serde(skip)]
+    pub(super) warning: Option<String>,
 }
 
 impl Deployed {
     pub(super) fn print(&self, format: Format) -> anyhow::Result<()> {
+        if let Some(warning) = &self.warning {
+            eprintln!("warning: {warning}");
+        }
         if format == Format::Json {
             return output::text(&format!("{}\n", serde_json::to_string(self)?));
         }
@@ -61,11 +71,13 @@ impl Deployed {
     }
 }
 
+/// `migrated` has the scripts that ran before, which are skipped. Those that succeed are added.
 pub(super) async fn run(
     target: &Target,
     args: &DeployArgs,
     source: &Source,
     plan: &Plan,
+    migrated: &mut Migrations,
 ) -> anyhow::Result<Deployed> {
     let started = Instant::now();
     // Drawn only on a terminal, and not between log lines.
@@ -76,7 +88,7 @@ pub(super) async fn run(
     };
     let work = async {
         spinner.set_message(format!("pushing to {}", target.server));
-        let replicas = apply(target, args, source, plan).await?;
+        let (replicas, warning) = apply(target, args, source, plan, migrated).await?;
         wait(target, plan, &spinner).await?;
         Ok(Deployed {
             kind: kind(plan),
@@ -86,6 +98,7 @@ pub(super) async fn run(
             replicas,
             url: url::find(target, plan).await?,
             seconds: started.elapsed().as_secs_f64(),
+            warning,
         })
     };
     let result = tokio::time::timeout(args.timeout, Box::pin(work)).await;
@@ -102,18 +115,22 @@ fn kind(plan: &Plan) -> &'static str {
     }
 }
 
-/// Returns the number of replicas. Nothing is written until the server has validated every object.
+/// Returns the number of replicas, and a warning. Nothing is written until the server has validated every object.
 async fn apply(
     target: &Target,
     args: &DeployArgs,
     source: &Source,
     plan: &Plan,
-) -> anyhow::Result<i32> {
+    migrated: &mut Migrations,
+) -> anyhow::Result<(i32, Option<String>)> {
     let name = &plan.name;
     let mut replicas = args.replicas;
     let mut obsolete = Vec::new();
+    let mut was_replicated = false;
     for existing_kind in ["Deployment", "Job", "Service"] {
         let existing = target.get(existing_kind, name).await?;
+        let annotations = &existing["spec"]["template"]["metadata"]["annotations"];
+        was_replicated |= annotations[APPLICATION_ANNOTATION].is_string();
         let is_wanted = existing_kind == kind(plan)
             || (existing_kind == "Service" && plan.workload.port().is_some());
         if existing["metadata"]["labels"][NAME_LABEL] != *name {
@@ -136,7 +153,16 @@ async fn apply(
         );
     }
     let replicas = replicas.unwrap_or(1).max(1);
-    let objects = manifests::render(plan, args, replicas);
+    let mut warning = None;
+    if plan.data.is_replicated() && !was_replicated {
+        let why = why_disabled(&target.client).await;
+        let why = why.context("cannot find out whether the cluster replicates data")?;
+        warning = why.map(|why| plan.data.fall_back(&why)).transpose()?;
+    }
+    let objects = match warning {
+        Some(_) => manifests::render(plan, args, replicas, &BTreeMap::new()),
+        None => manifests::render(plan, args, replicas, &plan.data.annotations),
+    };
     for mut object in objects.iter().cloned() {
         if obsolete.contains(&text(&object["kind"])) {
             object["metadata"]["name"] = format!("{name:.55}-dry-run").into();
@@ -150,6 +176,7 @@ async fn apply(
         format!("{}:deploy", plan.repository),
     );
     images.push_untagged(&tag, source.package()).await?;
+    migrate::run(target, &plan.data.migrations, migrated).await?;
     for kind in obsolete {
         target.delete(kind, name).await?;
     }
@@ -157,7 +184,7 @@ async fn apply(
         target.apply(object, false).await?;
     }
     images.push_tag(&tag, source.package()).await?;
-    Ok(replicas)
+    Ok((replicas, warning))
 }
 
 fn current_replicas(deployment: &Value) -> Option<i32> {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::args::DeployArgs;
 use super::artifact::Artifact;
+use super::data::Migrations;
 use super::rollout;
 use super::target::Target;
 use crate::output;
@@ -43,7 +44,9 @@ pub(crate) async fn run(
         anyhow!(output::sentence(&error).replace(&prefix, ""))
     })?;
     let target = Target::new(client, server, args.namespace.as_deref());
-    let mut deployed = json!(rollout::run(&target, &args, &artifact.source, &artifact.plan).await?);
-    deployed["warnings"] = artifact.warnings().collect();
+    let (source, plan) = (&artifact.source, &artifact.plan);
+    let result = rollout::run(&target, &args, source, plan, &mut Migrations::new()).await?;
+    let mut deployed = json!(result);
+    deployed["warnings"] = artifact.warnings().chain(result.warning).collect();
     Ok(deployed)
 }

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use super::args::DeployArgs;
 use super::artifact::Artifact;
 use super::changes::Snapshot;
+use super::data::Migrations;
 use super::target::Target;
 use super::{logs, manifests, rollout};
 use crate::output::{self, Format};
@@ -28,6 +29,7 @@ pub(super) async fn run(
     tokio::time::timeout(args.timeout, target.get("Deployment", &first.plan.name)).await??;
     let (mut logs, mut logs_of) = (JoinSet::new(), String::new());
     let (mut deployed, mut last_error) = (Vec::new(), String::new());
+    let mut migrated = Migrations::new();
     loop {
         // Taken before the files are read, so that no change is missed.
         let snapshot = Snapshot::take(&inputs);
@@ -60,12 +62,12 @@ pub(super) async fn run(
                 format,
             ));
         }
-        let objects = manifests::render(plan, args, 1);
-        if objects != deployed {
+        let objects = manifests::render(plan, args, 1, &plan.data.annotations);
+        if objects != deployed || plan.data.migrations != migrated {
             deployed.clear();
             artifact.print_warnings();
             let result = tokio::select! {
-                result = rollout::run(target, args, source, plan) => result,
+                result = rollout::run(target, args, source, plan, &mut migrated) => result,
                 () = snapshot.changed() => continue,
             };
             match result {

@@ -83,6 +83,15 @@ impl Source {
         self.verdict.warnings.clone()
     }
 
+    /// The imports of all its components.
+    pub(crate) fn imports(&self) -> Vec<String> {
+        let components = self.spin.iter().flat_map(|spin| &spin.components);
+        let binaries = components.filter_map(|component| component.binary.as_ref());
+        let of_project = binaries.flat_map(|binary| &binary.contents.imports);
+        let of_file = self.info.iter().flat_map(|info| &info.imports);
+        of_project.chain(of_file).cloned().collect()
+    }
+
     /// Has the registry remove the image once it is untagged and unused.
     pub(crate) fn auto_pruned(mut self) -> Self {
         self.package = self.package.auto_pruned();

@@ -1,45 +1,30 @@
 //! The routes behind `euston volume`. Callers are authenticated and authorized by the Kubernetes API.
 
-use std::convert::Infallible;
-use std::time::Duration;
-
 use anyhow::Context;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Query, Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use bytes::Bytes;
-use euston_tls::PeerIdentity;
 use futures::{StreamExt, TryStreamExt};
 use http::StatusCode;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
 use tokio::sync::Semaphore;
-use tower::ServiceExt;
 
 use super::{Outcome, Transfers};
-use crate::management::failure;
+use crate::management::{self, failure, is_allowed, stream_reply};
 use crate::output;
 
-const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-const REVIEW_BYTES_MAX: usize = 64 << 10;
-/// Between the line breaks that keep a load balancer from closing the connection of a long operation.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Imports and moves at a time on one server. Further ones are refused.
 const OPERATIONS_MAX: usize = 16;
 
 static OPERATIONS: Semaphore = Semaphore::const_new(OPERATIONS_MAX);
 
-/// The body of the response to an import or a move, after any number of line breaks.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) enum Reply {
-    Done(Outcome),
-    Failed(String),
-}
+/// The body of the response to an import or a move.
+pub(crate) type Reply = management::Reply<Outcome>;
 
 /// Below this, `/files` is read and written, and `/move` is posted to.
 pub(crate) fn claim_path(namespace: &str, claim: &str) -> String {
@@ -93,31 +78,7 @@ impl Service {
                     json!({"verb": verb, "resource": resource, "namespace": namespace, "name": claim})
                 }
             };
-            let review = json!({
-                "apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview",
-                "spec": {"resourceAttributes": attributes},
-            });
-            let request = Request::post(REVIEWS).header(CONTENT_TYPE, "application/json");
-            let request = request.body(Body::from(review.to_string()));
-            let mut request = request.map_err(|error| refused(&error.into()))?;
-            for (name, value) in &caller.headers {
-                if [AUTHORIZATION, USER_AGENT].contains(name)
-                    || name.as_str().starts_with("impersonate-")
-                {
-                    request.headers_mut().append(name, value.clone());
-                }
-            }
-            if let Some(peer) = caller.extensions.get::<PeerIdentity>() {
-                request.extensions_mut().insert(peer.clone());
-            }
-            let Ok(response) = self.api.clone().oneshot(request).await;
-            if !response.status().is_success() {
-                return Err(response);
-            }
-            let body = axum::body::to_bytes(response.into_body(), REVIEW_BYTES_MAX).await;
-            let review: Value =
-                serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
-            if review["status"]["allowed"] != true {
+            if !is_allowed(&self.api, caller, &attributes).await? {
                 let why = match attributes.get("namespace") {
                     Some(_) => format!(
                         "this requires the right to {verb} {resource} in the namespace {namespace:?}"
@@ -205,29 +166,17 @@ async fn relocate(
     })))
 }
 
-/// Runs an operation to its end, also if the client leaves, and streams its [`Reply`].
+/// Streams the [`Reply`] of an operation, unless too many are in progress.
 fn detach(operation: futures::future::BoxFuture<'static, anyhow::Result<Outcome>>) -> Response {
     let Ok(permit) = OPERATIONS.try_acquire() else {
         let why = "this server has too many volume transfers in progress";
         return failure(StatusCode::TOO_MANY_REQUESTS, why);
     };
-    let task = tokio::spawn(async move {
+    stream_reply(Box::pin(async move {
         let _permit = permit;
-        operation.await.map_err(|error| {
-            let why = output::sentence(&error);
+        operation.await.inspect_err(|error| {
+            let why = output::sentence(error);
             tracing::warn!("an import or move of a volume failed: {why}");
-            why
         })
-    });
-    let chunks = futures::stream::unfold(Some(task), |task| async move {
-        let mut task = task?;
-        let Ok(joined) = tokio::time::timeout(KEEP_ALIVE, &mut task).await else {
-            return Some((Bytes::from_static(b"\n"), Some(task)));
-        };
-        let result = joined.unwrap_or_else(|panic| Err(panic.to_string()));
-        let reply = result.map_or_else(Reply::Failed, Reply::Done);
-        Some((json!(reply).to_string().into(), None))
-    });
-    let body = Body::from_stream(chunks.map(Ok::<_, Infallible>));
-    ([(CONTENT_TYPE, "application/json")], body).into_response()
+    }))
 }

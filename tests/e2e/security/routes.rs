@@ -47,6 +47,17 @@ const SERVER: &[(&str, &str, Open)] = &[
     ("POST", "/euston/v1/certificates/local/sync", Administrator),
     ("POST", "/euston/v1/certificates/rotate", Administrator),
     ("GET POST", "/euston/v1/code/HEX/HEX", Node),
+    ("GET", "/euston/v1/databases", Account),
+    (
+        "POST",
+        "/euston/v1/databases/default/victim.default/execute",
+        Administrator,
+    ),
+    (
+        "GET PUT",
+        "/euston/v1/databases/default/victim.default/file",
+        Administrator,
+    ),
     ("GET", "/euston/v1/encryption", Administrator),
     ("POST", "/euston/v1/encryption/enable", Administrator),
     ("GET", "/euston/v1/encryption/local", Administrator),

@@ -1,0 +1,146 @@
+//! Requests of `euston db` and `euston deploy` to a server.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use bytes::Bytes;
+use euston_client::errors;
+use euston_data::Name;
+use euston_data::execute::{self, MESSAGE_BYTES_MAX};
+use futures::StreamExt;
+use http::Method;
+use http::header::CONTENT_LENGTH;
+use serde::de::DeserializeOwned;
+use tokio::io::AsyncWriteExt;
+use tokio_util::io::ReaderStream;
+
+use super::protocol::{Availability, DATABASES};
+use crate::management::Reply;
+use crate::streaming;
+use crate::volume_transfer::Chunks;
+
+/// For the response to begin, and for each further chunk.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+const CHUNK_BYTES: usize = 256 << 10;
+/// A node's response, with room for the server's line breaks.
+const REPLY_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (1 << 20);
+const OLD_SERVER: &str = "the server runs a version of Euston without replicated data";
+
+/// Why the cluster does not offer replicated data; `None` if it does.
+///
+/// # Errors
+/// If the cluster cannot tell.
+pub(crate) async fn why_disabled(client: &kube::Client) -> anyhow::Result<Option<String>> {
+    let request = http::Request::get(DATABASES).body(Vec::new())?;
+    match client.request::<Availability>(request).await {
+        Ok(availability) => Ok(availability.disabled),
+        Err(error) => match errors::status(&error) {
+            // An older server authorizes the unknown path before it looks for it.
+            Some(status) if matches!(status.code, 403 | 404) => Ok(Some(OLD_SERVER.to_owned())),
+            Some(status) => bail!("{}", status.message),
+            None => Err(error.into()),
+        },
+    }
+}
+
+/// Runs scripts as one transaction. With `create`, the database need not exist.
+///
+/// # Errors
+/// With SQLite's message if a statement fails.
+pub(crate) async fn execute(
+    client: &kube::Client,
+    name: &Name,
+    scripts: Vec<String>,
+    create: bool,
+) -> anyhow::Result<execute::Response> {
+    let body = serde_json::to_vec(&execute::Request { scripts })?;
+    ensure!(body.len() <= MESSAGE_BYTES_MAX, too_large());
+    let body = futures::stream::iter([Ok(Bytes::from(body))]).boxed();
+    let path = format!("{DATABASES}/{name}/execute?create={create}");
+    change(client, (Method::POST, &path), body).await
+}
+
+/// Reads a script from a file.
+///
+/// # Errors
+/// If it is not text, or too large for a request.
+pub(crate) fn read_script(file: impl std::io::Read) -> anyhow::Result<String> {
+    let mut bytes = Vec::new();
+    std::io::Read::read_to_end(&mut file.take(MESSAGE_BYTES_MAX as u64 + 1), &mut bytes)?;
+    ensure!(bytes.len() <= MESSAGE_BYTES_MAX, too_large());
+    String::from_utf8(bytes)
+        .ok()
+        .context("it is not UTF-8 text")
+}
+
+fn too_large() -> String {
+    format!(
+        "the statements exceed {} MiB; split them, or use `euston db import`",
+        MESSAGE_BYTES_MAX >> 20
+    )
+}
+
+/// Replaces the database with a checked file, and returns its size.
+pub(super) async fn import(
+    client: &kube::Client,
+    name: &Name,
+    path: &Path,
+    replace: bool,
+) -> anyhow::Result<u64> {
+    let file = tokio::fs::File::open(path).await?;
+    let size = file.metadata().await?.len();
+    let body = ReaderStream::with_capacity(file, CHUNK_BYTES).boxed();
+    let path = format!("{DATABASES}/{name}/file?size={size}&replace={replace}");
+    change::<()>(client, (Method::PUT, &path), body).await?;
+    Ok(size)
+}
+
+/// Writes the database to `file`, and returns its size.
+pub(super) async fn export(
+    client: &kube::Client,
+    name: &Name,
+    file: &mut tokio::fs::File,
+) -> anyhow::Result<u64> {
+    let path = format!("{DATABASES}/{name}/file");
+    let sent = streaming::exchange(client, (Method::GET, &path), None, STALL_TIMEOUT);
+    let (headers, mut chunks) = sent.await?.context(OLD_SERVER)?;
+    let size = headers
+        .get(CONTENT_LENGTH)
+        .and_then(|size| size.to_str().ok()?.parse().ok());
+    let size: u64 = size.context("the response has no length")?;
+    let mut received = 0;
+    let interrupted = "the export was interrupted; the server's log may have the cause";
+    while let Some(chunk) = streaming::next(&mut chunks, STALL_TIMEOUT)
+        .await
+        .context(interrupted)?
+    {
+        received += chunk.len() as u64;
+        file.write_all(&chunk).await?;
+    }
+    ensure!(received == size, "{received} of {size} bytes arrived");
+    file.flush().await?;
+    file.sync_all().await?;
+    Ok(size)
+}
+
+async fn change<T: DeserializeOwned>(
+    client: &kube::Client,
+    request: (Method, &str),
+    body: Chunks,
+) -> anyhow::Result<T> {
+    let sent = streaming::send(client, request, Some(body), STALL_TIMEOUT);
+    let (mut chunks, mut text) = (sent.await?.context(OLD_SERVER)?, Vec::new());
+    let lost = "the connection was lost, and the server may still complete the operation";
+    while let Some(chunk) = streaming::next(&mut chunks, STALL_TIMEOUT)
+        .await
+        .context(lost)?
+    {
+        text.extend_from_slice(&chunk);
+        ensure!(text.len() <= REPLY_BYTES_MAX, "the response is too large");
+    }
+    match serde_json::from_slice(&text).context(lost)? {
+        Reply::Done(result) => Ok(result),
+        Reply::Failed(why) => bail!(why),
+    }
+}

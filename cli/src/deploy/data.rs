@@ -1,0 +1,240 @@
+//! Decides where a guest's SQLite databases and blobs are kept, and which databases `--sqlite` addresses. No I/O.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use euston_data::names::{
+    APPLICATION_ANNOTATION, BLOBSTORE_LABEL, Bindings, LOCAL_ANNOTATION, SHARED_ANNOTATION,
+};
+
+use super::args::DeployArgs;
+
+pub(super) const DEFAULT_LABEL: &str = "default";
+
+/// A SQLite database or the blob store of a guest.
+pub(super) struct Store {
+    pub(super) label: String,
+    /// Where it is in the container unless it is replicated.
+    pub(super) path: String,
+}
+
+impl Store {
+    pub(super) fn blobs() -> Self {
+        Self {
+            label: BLOBSTORE_LABEL.to_owned(),
+            path: "/blobstore".to_owned(),
+        }
+    }
+}
+
+/// One `--sqlite`, with its file read.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Script {
+    pub(super) label: String,
+    /// The file, or the start of the statement.
+    pub(super) origin: String,
+    pub(super) sql: String,
+}
+
+/// Scripts in order, by the name of their database.
+pub(super) type Migrations = BTreeMap<String, Vec<Script>>;
+
+#[derive(Debug, Default)]
+pub(super) struct Data {
+    /// For the pods. Empty if nothing is to be replicated or kept local.
+    pub(super) annotations: BTreeMap<String, String>,
+    pub(super) migrations: Migrations,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Data {
+    pub(super) fn new(
+        args: &DeployArgs,
+        application: &str,
+        stores: &[Store],
+        scripts: Vec<Script>,
+    ) -> anyhow::Result<Self> {
+        let is_on_volume = |store: &Store| {
+            let mut mounts = args.volume.iter();
+            mounts.any(|(_, mount)| Path::new(&store.path).starts_with(mount))
+        };
+        let check = |flag: &str, label: &str| {
+            let Some(store) = stores.iter().find(|store| store.label == label) else {
+                let known = Vec::from_iter(stores.iter().map(|store| &store.label));
+                bail!("{flag}: the guest has no database with the label {label:?}, only {known:?}");
+            };
+            ensure!(
+                !is_on_volume(store),
+                "{flag} needs a replicated database, but {label:?} is on a volume"
+            );
+            Ok(())
+        };
+        let mut data = Self::default();
+        let mut annotate =
+            |key: &str, value: &str| data.annotations.insert(key.to_owned(), value.to_owned());
+        let without_volume = Vec::from_iter(stores.iter().filter(|store| !is_on_volume(store)));
+        if args.local_data {
+            annotate(LOCAL_ANNOTATION, "true");
+        } else if !without_volume.is_empty() {
+            annotate(APPLICATION_ANNOTATION, application);
+        }
+        let mut shared = Vec::new();
+        for (label, name) in &args.database {
+            check("--database", label)?;
+            shared.push(format!("{label}={name}"));
+        }
+        if !shared.is_empty() {
+            annotate(SHARED_ANNOTATION, &shared.join(","));
+        }
+        let bindings = Bindings::of(&data.annotations).context("--database")?;
+        for script in scripts {
+            check("--sqlite", &script.label)?;
+            ensure!(
+                script.label != BLOBSTORE_LABEL,
+                "--sqlite: {BLOBSTORE_LABEL} is not a SQLite database"
+            );
+            let bindings = bindings
+                .as_ref()
+                .context("--sqlite needs a replicated database")?;
+            let name = bindings.sqlite(&script.label);
+            data.migrations.entry(name).or_default().push(script);
+        }
+        if args.local_data {
+            let labels = Vec::from_iter(without_volume.iter().map(|store| &store.label));
+            data.warnings.push(match labels.is_empty() {
+                true => "--local-data has no effect: the guest has no database or blob store outside a volume".to_owned(),
+                false => format!("with --local-data, the data of {labels:?} is separate in each pod and is lost with it"),
+            });
+        }
+        Ok(data)
+    }
+
+    /// Whether the pods ask for replicated data.
+    pub(super) fn is_replicated(&self) -> bool {
+        self.annotations.contains_key(APPLICATION_ANNOTATION)
+    }
+
+    /// The warning for deploying without replication, which is disabled for the reason `why`.
+    ///
+    /// # Errors
+    /// If a flag depends on replication.
+    pub(super) fn fall_back(&self, why: &str) -> anyhow::Result<String> {
+        ensure!(
+            self.migrations.is_empty(),
+            "--sqlite needs replicated data, which is off: {why}"
+        );
+        let is_shared = self.annotations.contains_key(SHARED_ANNOTATION);
+        ensure!(
+            !is_shared,
+            "--database needs replicated data, which is off: {why}"
+        );
+        Ok(format!(
+            "replicated data is off: {why}. SQLite databases and blobs are separate in each pod and are lost with it, unless they are on a --volume. Deploy again after the upgrade"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::super::args::Sql;
+    use super::*;
+
+    #[derive(Parser)]
+    #[command(no_binary_name = true)]
+    struct Flags {
+        #[command(flatten)]
+        args: DeployArgs,
+    }
+
+    /// For a guest with the databases `default` and `logs`. A file's content is its name.
+    fn plan(flags: &str) -> anyhow::Result<Data> {
+        let Flags { args } = Flags::try_parse_from(flags.split_whitespace())?;
+        let stores =
+            [("default", "/.spin/sqlite_db.db"), ("logs", "/logs/a.db")].map(|(label, path)| {
+                Store {
+                    label: label.to_owned(),
+                    path: path.to_owned(),
+                }
+            });
+        let scripts = args.sqlite.iter().map(|sql| {
+            let (label, sql) = match sql {
+                Sql::Statement(sql) => (DEFAULT_LABEL, sql.clone()),
+                Sql::File { path, label } => (label.as_str(), path.display().to_string()),
+            };
+            Script {
+                label: label.to_owned(),
+                origin: String::new(),
+                sql,
+            }
+        });
+        Data::new(&args, "shop", &stores, scripts.collect())
+    }
+
+    #[test]
+    fn data_is_replicated_unless_all_of_it_is_on_volumes_or_local() {
+        for (flags, expected, warnings) in [
+            ("", true, 0),
+            ("--volume c:/.spin", true, 0),
+            ("--volume c:/.spin --volume d:/log", true, 0),
+            ("--volume c:/.spin --volume d:/logs", false, 0),
+            ("--local-data", false, 1),
+        ] {
+            let data = plan(flags).unwrap();
+            assert_eq!(
+                (data.is_replicated(), data.warnings.len()),
+                (expected, warnings),
+                "{flags}"
+            );
+        }
+    }
+
+    #[test]
+    fn scripts_are_grouped_by_database_in_order() {
+        let data = plan(
+            "--sqlite @b.sql --sqlite @c.sql:logs --sqlite VACUUM --database logs=audit.default",
+        )
+        .unwrap();
+        let found = data.migrations.iter().map(|(name, scripts)| {
+            let scripts = Vec::from_iter(scripts.iter().map(|script| script.sql.as_str()));
+            format!("{name}: {}", scripts.join(" "))
+        });
+        assert_eq!(
+            Vec::from_iter(found),
+            ["audit.default: c.sql", "shop.default: b.sql VACUUM"]
+        );
+    }
+
+    #[test]
+    fn flags_that_cannot_take_effect_are_errors() {
+        for (flags, why) in [
+            (
+                "--sqlite @a.sql:orders",
+                "no database with the label \"orders\"",
+            ),
+            ("--sqlite @a.sql:", "expected"),
+            ("--sqlite @:logs", "expected"),
+            ("--sqlite @a.sql --volume c:/.spin", "is on a volume"),
+            ("--sqlite @a.sql --local-data", "cannot be used with"),
+            ("--sqlite @a.sql --dry-run", "cannot be used with"),
+            ("--database orders=a", "no database with the label"),
+            ("--database logs=a --database logs=b", "listed twice"),
+            ("--database logs=other/a", "invalid value"),
+        ] {
+            let error = format!("{:#}", plan(flags).unwrap_err());
+            assert!(error.contains(why), "{flags}: {error}");
+        }
+        assert!(
+            plan("")
+                .unwrap()
+                .fall_back("an upgrade")
+                .unwrap()
+                .contains("an upgrade")
+        );
+        for flags in ["--sqlite @a.sql", "--database logs=a"] {
+            assert!(plan(flags).unwrap().fall_back("").is_err(), "{flags}");
+        }
+    }
+}
