@@ -55,6 +55,20 @@ pub(crate) enum KvCommand {
         #[arg(required = true)]
         keys: Vec<String>,
     },
+    /// Show or set how long the bucket's entries live after each write
+    Ttl {
+        /// Such as 90s, 30m or 24h; 0 turns expiry off. Applies to later writes
+        #[arg(value_parser = ttl_seconds)]
+        duration: Option<u32>,
+    },
+}
+
+fn ttl_seconds(text: &str) -> Result<u32, String> {
+    const SECOND: i64 = 1_000_000_000;
+    let nanoseconds = euston_api::duration::parse(text)?;
+    let seconds = u32::try_from(nanoseconds / SECOND).ok();
+    let seconds = seconds.filter(|_| nanoseconds % SECOND == 0);
+    seconds.ok_or_else(|| format!("use 0 to {} whole seconds", u32::MAX))
 }
 
 /// A page of keys.
@@ -62,6 +76,8 @@ pub(crate) enum KvCommand {
 struct Page {
     keys: Vec<String>,
     more: bool,
+    #[serde(default, rename = "ttlSeconds")]
+    ttl_seconds: u32,
 }
 
 /// One bucket of the cluster.
@@ -154,6 +170,19 @@ pub(crate) async fn run(options: KvArgs, global: &Global) -> anyhow::Result<()> 
             }
             said(format, "deleted", &keys)
         }
+        KvCommand::Ttl { duration } => {
+            let seconds = bucket.ttl(duration).await.with_context(|| {
+                let (namespace, name) = (&bucket.namespace, &bucket.name);
+                format!("cannot access the time to live of the bucket {namespace}/{name}")
+            })?;
+            match (format, seconds) {
+                (Format::Json, _) => output::json(&json!({ "ttlSeconds": seconds })),
+                (Format::Text, 0) => output::text("new entries do not expire\n"),
+                (Format::Text, _) => {
+                    output::text(&format!("new entries expire after {seconds}s\n"))
+                }
+            }
+        }
     }
 }
 
@@ -185,6 +214,24 @@ impl Bucket {
             namespace, name, ..
         } = self;
         format!("cannot {verb} {key:?} in the bucket {namespace}/{name}")
+    }
+
+    /// Sets the time to live if there is a new one, and returns it.
+    async fn ttl(&self, new: Option<u32>) -> anyhow::Result<u32> {
+        let Some(seconds) = new else {
+            let page = self
+                .send(Method::GET, &[("limit", "1")], Vec::new())
+                .await?;
+            return Ok(serde_json::from_slice::<Page>(&page)?.ttl_seconds);
+        };
+        let text = seconds.to_string();
+        match self.send(Method::PUT, &[("ttl", &text)], Vec::new()).await {
+            // A server of release 0.1.0 takes the request for a write.
+            Err(error) if error.to_string().contains("key is required") => {
+                bail!("entries can expire only when every server is upgraded")
+            }
+            result => result.map(|_| seconds),
+        }
     }
 
     async fn send(

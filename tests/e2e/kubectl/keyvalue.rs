@@ -190,10 +190,24 @@ async fn replicas_on_all_nodes_keep_one_count_and_no_more_than_they_may() {
         "{said}"
     );
 
-    // A new namespace of the same name does not inherit the data.
+    // A guest's writes expire, whereas earlier ones stay.
+    assert!(!kv(&cluster, "ttl 1500ms").0);
+    assert!(kv(&cluster, "ttl 1s").0);
+    assert_eq!(kv(&cluster, "ttl").1, "new entries expire after 1s\n");
+    check(&client, "one", "/?key=brief", "1\n").await;
+    until("the entry expires", || async {
+        let keys = ask(&client, "two", "/keys").await?;
+        (keys == "added\nswapped\n").then_some(()).ok_or(keys)
+    })
+    .await;
+
+    // A new namespace of the same name inherits neither data nor a time to live.
+    assert!(kv(&cluster, "-n other -b empty ttl 1h").0);
     run("delete namespace other --timeout=60s", "", "deleted");
     run("create namespace other", "", "created");
     assert_eq!(kv(&cluster, "-n other list"), (true, String::new()));
+    let (_, ttl) = kv(&cluster, "-n other -b empty ttl");
+    assert_eq!(ttl, "new entries do not expire\n");
 
     let cluster = cluster.kill_and_restart();
     until("the count outlives the cluster's process", || async {

@@ -1,5 +1,5 @@
-//! Periodic tasks: compaction, event expiry, quota recalculation, signing key refresh, pruning of images, and repair of
-//! built-in objects and IPAddresses.
+//! Periodic tasks: compaction, expiry of events and of buckets' entries, quota recalculation, signing key refresh, pruning
+//! of images, and repair of built-in objects and IPAddresses.
 
 mod images;
 mod ip_addresses;
@@ -32,6 +32,9 @@ const COMPACT_EVERY: Duration = Duration::from_secs(60);
 const EVENT_TTL_SECONDS: i64 = 3600;
 const EVENTS_EVERY: Duration = Duration::from_secs(60);
 
+/// How often expired entries of buckets are removed. Until then they count towards the quota.
+const ENTRIES_EVERY: Duration = Duration::from_secs(10);
+
 /// How often quota usage is recounted. Writes keep it exact; this catches those that were in flight
 /// when a quota was created.
 const QUOTAS_EVERY: Duration = Duration::from_secs(60);
@@ -63,6 +66,8 @@ pub async fn run(
     let mut compact = tokio::time::interval(COMPACT_EVERY);
     let mut events = tokio::time::interval(EVENTS_EVERY);
     events.reset();
+    let mut entries = tokio::time::interval(ENTRIES_EVERY);
+    entries.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut quotas = tokio::time::interval(QUOTAS_EVERY);
     let mut addresses = tokio::time::interval(ADDRESSES_EVERY);
     quotas.reset();
@@ -99,6 +104,15 @@ pub async fn run(
             _ = keys.tick() => {
                 if let Err(error) = access.tokens().look(registry.storage()).await {
                     tracing::debug!(%error, "failed to read the token signing keys; retrying");
+                }
+            }
+            _ = entries.tick() => {
+                if registry.storage().leads() {
+                    let guard = |namespace: &str| registry.admission().namespace_key(namespace);
+                    let sweep = Box::pin(registry.storage().key_value().remove_expired(guard));
+                    if let Some(Err(error)) = shutdown.run_until_cancelled(sweep).await {
+                        tracing::warn!(%error, "failed to remove the expired entries of buckets; retrying");
+                    }
                 }
             }
             _ = quotas.tick() => {

@@ -5,9 +5,10 @@
 //!
 //! ```text
 //! GET    .../buckets/NAME/data?key=K             the value as it is
-//! GET    .../buckets/NAME/data?prefix=P&after=K  {"keys": [...], "more": false}
+//! GET    .../buckets/NAME/data?prefix=P&after=K  {"keys": [...], "more": false}, and "ttlSeconds" if the bucket has one
 //! PUT    .../buckets/NAME/data?key=K             the body becomes the value
 //! DELETE .../buckets/NAME/data?key=K
+//! PUT    .../buckets/NAME/data?ttl=SECONDS       later writes expire after this time; 0 turns that off
 //! ```
 
 use std::time::Duration;
@@ -79,8 +80,8 @@ enum Form {
     Answer,
     /// The value of one key.
     Value(String),
-    /// Keys as JSON.
-    Keys,
+    /// Keys as JSON, with the bucket's time to live.
+    Keys(Option<u32>),
     /// An acknowledgement only.
     Done,
 }
@@ -100,10 +101,21 @@ pub async fn answer(
 ) -> Result<Response> {
     let _slot = slots.acquire().await?;
     let work = async {
-        let (verb, form) = read(method, query, body).await?;
         let (namespace, bucket) = (namespace_of(key).unwrap_or_default(), name_of(key));
+        let buckets = registry.storage().key_value();
+        if let Some(seconds) = ttl(method, query)? {
+            check_name(bucket)?;
+            check_namespace(registry, resource, namespace, bucket)?;
+            let guard = registry.admission().namespace_key(namespace);
+            buckets.set_ttl(namespace, bucket, seconds, &guard).await?;
+            return done(bucket);
+        }
+        let (verb, mut form) = read(method, query, body).await?;
         let call = Admitted::new(registry, resource, namespace, bucket, verb)?;
-        let mut reader = registry.storage().key_value().reader();
+        if let Form::Keys(ttl) = &mut form {
+            *ttl = buckets.ttl(namespace, bucket).await?;
+        }
+        let mut reader = buckets.reader();
         respond(resource, key, form, call.finish(&mut reader).await?)
     };
     let result = tokio::time::timeout(CALL_TIMEOUT, work).await;
@@ -123,6 +135,48 @@ pub fn decode(call: Bytes) -> Result<Verb> {
     })
 }
 
+/// The time to live that the request sets, if any.
+fn ttl(method: &http::Method, query: &Query) -> Result<Option<u32>> {
+    let Some(text) = query.get("ttl") else {
+        return Ok(None);
+    };
+    if method != http::Method::PUT || query.get("key").is_some() {
+        return Err(ApiError::bad_request(
+            "ttl applies to a whole bucket: send it with PUT and without a key",
+        ));
+    }
+    text.parse().map(Some).map_err(|_| {
+        ApiError::bad_request(format!(
+            "invalid ttl {text:?}: use 0 to {} seconds",
+            u32::MAX
+        ))
+    })
+}
+
+fn check_name(bucket: &str) -> Result<()> {
+    match names::dns1123_subdomain(bucket).into_iter().next() {
+        Some(problem) => Err(ApiError::bad_request(format!(
+            "invalid bucket name {bucket:?}: {problem}"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Checks that the namespace accepts new data.
+fn check_namespace(
+    registry: &Registry,
+    resource: Resource<'_>,
+    namespace: &str,
+    bucket: &str,
+) -> Result<()> {
+    let meta = ObjectMeta {
+        name: Some(bucket.to_owned()),
+        namespace: Some(namespace.to_owned()),
+        ..ObjectMeta::default()
+    };
+    registry.admission().namespace(resource, &meta).map(drop)
+}
+
 async fn read(method: &http::Method, query: &Query, body: Body) -> Result<(Verb, Form)> {
     let text = |name: &str| query.get(name).unwrap_or_default().to_owned();
     let key = text("key");
@@ -139,7 +193,7 @@ async fn read(method: &http::Method, query: &Query, body: Body) -> Result<(Verb,
                     .try_into()
                     .unwrap_or(u32::MAX),
             };
-            (Verb::List(list), Form::Keys)
+            (Verb::List(list), Form::Keys(None))
         }
         "GET" | "HEAD" => {
             let get = Get {
@@ -189,11 +243,7 @@ impl<'a> Admitted<'a> {
         verb: Verb,
     ) -> Result<Self> {
         verb.check().map_err(ApiError::bad_request)?;
-        if let Some(problem) = names::dns1123_subdomain(bucket).into_iter().next() {
-            return Err(ApiError::bad_request(format!(
-                "invalid bucket name {bucket:?}: {problem}"
-            )));
-        }
+        check_name(bucket)?;
         let operation = match verb {
             Verb::Get(get) => Operation::Get(get),
             Verb::List(list) => Operation::List(list),
@@ -201,12 +251,7 @@ impl<'a> Admitted<'a> {
                 let admission = registry.admission();
                 // A terminating namespace allows reads and deletions, but no new data.
                 if !matches!(verb, Verb::Delete(_)) {
-                    let meta = ObjectMeta {
-                        name: Some(bucket.to_owned()),
-                        namespace: Some(namespace.to_owned()),
-                        ..ObjectMeta::default()
-                    };
-                    admission.namespace(resource, &meta)?;
+                    check_namespace(registry, resource, namespace, bucket)?;
                 }
                 let guard = admission.namespace_key(namespace);
                 let limits = admission.limits_of_buckets(namespace);
@@ -257,8 +302,11 @@ fn respond(
                 Err(ApiError::not_found(GROUP, &what, &key))
             }
         },
-        Form::Keys => {
-            let keys = json!({ "keys": answer.keys, "more": answer.more });
+        Form::Keys(ttl) => {
+            let mut keys = json!({ "keys": answer.keys, "more": answer.more });
+            if let Some(seconds) = ttl {
+                keys["ttlSeconds"] = seconds.into();
+            }
             Ok(respond::json(StatusCode::OK, keys.to_string()))
         }
         Form::Done => done(name_of(bucket)),

@@ -10,13 +10,14 @@
 //! key. The next winner sees that key and pauses briefly, so a server near the leader cannot starve
 //! a distant one.
 
+mod expiry;
 mod plan;
 mod read;
 #[cfg(test)]
 mod tests;
 
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -31,6 +32,7 @@ use raft_store::{
 use tokio::sync::oneshot;
 
 use super::{removal, unchanged};
+use expiry::{Millis, TTLS, deadline, deadline_path, has_passed, read_ttls};
 use plan::{BucketKey, Outcome, Plan, Refusal, Write};
 
 pub use plan::Limits;
@@ -43,8 +45,8 @@ const LEDGERS: &str = "/euston/keyvalue/ledger/";
 /// The prefix of the keys in which servers record a conflict, followed by the namespace.
 const WAITING: &str = "/euston/keyvalue/waiting/";
 
-/// Keys that are written together. The store takes 1,024 steps in a transaction.
-const BATCH_KEYS_MAX: usize = 900;
+/// Keys that are written together. The store takes 1,024 steps in a transaction, and a key with a deadline needs two.
+const BATCH_KEYS_MAX: usize = 500;
 /// Bytes that are written together. The store takes 3 MiB in a transaction, with the keys in full length.
 const BATCH_BYTES_MAX: usize = CALL_BYTES_MAX + (CALL_BYTES_MAX >> 2);
 /// The allowance for the prefix of each key in the store.
@@ -57,6 +59,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_mi
 #[derive(Clone)]
 pub struct KeyValue {
     store: Store,
+    clock: fn() -> Millis,
     /// Queued writes by namespace. The caller that creates an entry starts the task that commits
     /// them.
     lanes: Arc<Mutex<HashMap<String, VecDeque<Waiting>>>>,
@@ -89,7 +92,7 @@ impl Waiting {
         let sizes = self.write.verb.sizes();
         let bytes = sizes
             .iter()
-            .map(|(key, value)| KEY_OVERHEAD + key.len() + value);
+            .map(|(key, value)| 2 * (KEY_OVERHEAD + key.len()) + value);
         (sizes.len(), bytes.sum())
     }
 
@@ -104,13 +107,14 @@ impl KeyValue {
     pub fn new(store: Store) -> Self {
         KeyValue {
             store,
+            clock: expiry::system_clock,
             lanes: Arc::default(),
         }
     }
 
     /// A reader for calls that have already arrived.
     pub fn reader(&self) -> Reader<'_> {
-        Reader::new(&self.store)
+        Reader::new(&self.store, self.clock)
     }
 
     /// Queues a linearizable and atomic write, which requires that the store key `guard` exists.
@@ -145,25 +149,40 @@ impl KeyValue {
         PendingWrite(answer)
     }
 
-    /// What the buckets of every namespace hold, or those of one.
+    /// What the buckets of every namespace hold, or those of one. An empty bucket is listed if it has a time to live.
     ///
     /// # Errors
     /// The store's.
     pub async fn ledgers(&self, namespace: Option<&str>) -> Result<Vec<(String, NamespaceUsage)>> {
-        let range = match namespace {
-            Some(namespace) => KeyRange::key(format!("{LEDGERS}{namespace}")),
-            None => KeyRange::prefix(LEDGERS),
+        let request = |prefix: &'static str, consistency| RangeRequest {
+            consistency,
+            ..RangeRequest::new(match namespace {
+                Some(namespace) => KeyRange::key(format!("{prefix}{namespace}")),
+                None => KeyRange::prefix(prefix),
+            })
         };
-        let found = self.store.range(RangeRequest::new(range)).await?;
-        let ledgers = found.kvs.iter().map(|kv| {
+        let namespace_of = |kv: &Stored| {
             let key = String::from_utf8_lossy(&kv.key);
-            let namespace = key.strip_prefix(LEDGERS).unwrap_or_default().to_owned();
-            Ok((namespace, read_ledger(Some(kv))?))
-        });
-        ledgers.collect()
+            key.rsplit('/').next().unwrap_or_default().to_owned()
+        };
+        let mut ledgers = BTreeMap::new();
+        let found = self
+            .store
+            .range(request(LEDGERS, Consistency::Linearizable));
+        for kv in &found.await?.kvs {
+            ledgers.insert(namespace_of(kv), read_ledger(Some(kv))?);
+        }
+        let found = self.store.range(request(TTLS, Consistency::Local));
+        for kv in &found.await?.kvs {
+            let ledger = ledgers.entry(namespace_of(kv)).or_default();
+            for bucket in read_ttls(Some(kv))?.into_keys() {
+                ledger.entry(bucket).or_default();
+            }
+        }
+        Ok(ledgers.into_iter().collect())
     }
 
-    /// Removes what a bucket holds, key by key: what others write meanwhile may stay.
+    /// Removes a bucket's keys, and then its time to live. What others write meanwhile may stay.
     ///
     /// # Errors
     /// The store's.
@@ -176,17 +195,17 @@ impl KeyValue {
                 limit,
                 ..List::default()
             };
-            let Answer { keys, more, .. } = self.reader().list(namespace, bucket, list).await?;
+            // With this clock, expired keys are listed too.
+            let mut reader = Reader::new(&self.store, || 0);
+            let Answer { keys, more, .. } = reader.list(namespace, bucket, list).await?;
             after = keys.last().cloned();
             if !keys.is_empty() {
                 let verb = Verb::Delete(Delete { keys });
-                // Deletions add no usage, so the limits do not apply.
-                let limits = Limits { keys: 0, bytes: 0 };
-                let write = self.write(namespace, bucket, verb, limits, guard.to_owned());
+                let write = self.write(namespace, bucket, verb, Limits::NONE, guard.to_owned());
                 write.result().await?;
             }
             if !more {
-                return Ok(());
+                return self.set_ttl(namespace, bucket, 0, guard).await;
             }
         }
     }
@@ -314,20 +333,34 @@ impl Lane {
         if self.local(guard.clone(), at).await?.kvs.is_empty() {
             return Err(ApiError::not_found("", "namespaces", &self.namespace));
         }
+        let ttls_key = format!("{TTLS}{}", self.namespace);
+        let stored = self.local(ttls_key.clone(), at).await?.kvs.pop();
+        let ttls_seen = stored.as_ref().map_or(0, |kv| kv.mod_revision);
+        let (ttls, now) = (read_ttls(stored.as_ref())?, (self.all.clock)());
         let mut values: HashMap<BucketKey, Found> = HashMap::new();
+        // The keys that have a deadline, and whether it has passed.
+        let mut deadlines: HashMap<BucketKey, bool> = HashMap::new();
         for Waiting { write, .. } in batch.iter() {
             for (key, _) in write.verb.sizes() {
                 let place = (write.bucket.clone(), key.to_owned());
                 if let Entry::Vacant(empty) = values.entry(place) {
                     let path = path(&self.namespace, &write.bucket, key);
-                    if let Some(kv) = self.local(path, at).await?.kvs.pop() {
-                        empty.insert(found(kv));
+                    let Some(kv) = self.local(path, at).await?.kvs.pop() else {
+                        continue;
+                    };
+                    let path = deadline_path(&self.namespace, &write.bucket, key);
+                    if let Some(deadline) = self.local(path, at).await?.kvs.first() {
+                        deadlines.insert(empty.key().clone(), has_passed(deadline, now));
                     }
+                    empty.insert(found(kv));
                 }
             }
         }
         let before = ledger.clone();
         let mut plan = Plan::new(values, ledger);
+        for (place, _) in deadlines.iter().filter(|(_, passed)| **passed) {
+            plan.expire(place);
+        }
         let outcomes: Vec<Outcome> = batch.iter().map(|w| plan.add(&w.write)).collect();
         let (changes, ledger) = plan.finish();
         let attempt = if changes.is_empty() {
@@ -344,16 +377,21 @@ impl Lane {
                 true => Quota::Exempt,
                 false => Quota::Enforced,
             };
-            let mut success: Vec<Op> = changes
-                .into_iter()
-                .map(|((bucket, key), value)| {
-                    let path = path(&self.namespace, &bucket, &key);
-                    match value {
-                        Some(value) => Op::put(path, value),
-                        None => removal(path),
-                    }
-                })
-                .collect();
+            let mut success = Vec::new();
+            for (place, value) in changes {
+                let (bucket, key) = &place;
+                let deadline_path = || deadline_path(&self.namespace, bucket, key);
+                if let Some(ttl) = ttls.get(bucket).filter(|_| value.is_some()) {
+                    success.push(Op::put(deadline_path(), deadline(now, *ttl)));
+                } else if deadlines.contains_key(&place) {
+                    success.push(removal(deadline_path()));
+                }
+                let path = path(&self.namespace, bucket, key);
+                success.push(match value {
+                    Some(value) => Op::put(path, value),
+                    None => removal(path),
+                });
+            }
             if !ledger.is_empty() {
                 let text = serde_json::to_vec(&ledger).map_err(ApiError::internal)?;
                 success.push(Op::put(ledger_key.clone(), text));
@@ -365,6 +403,7 @@ impl Lane {
             let txn = Txn {
                 compare: vec![
                     unchanged(&ledger_key, seen),
+                    unchanged(&ttls_key, ttls_seen),
                     Compare::mod_revision(guard, CompareOp::Greater, 0),
                 ],
                 success,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use euston_api::keyvalue::{Answer, Found, QUOTA_BYTES, QUOTA_KEYS, Verb};
+use euston_api::keyvalue::{Answer, Delete, Found, QUOTA_BYTES, QUOTA_KEYS, Verb};
 use euston_model::buckets::{BucketUsage, NamespaceUsage, total};
 
 /// What the buckets of a namespace may hold together.
@@ -13,6 +13,11 @@ pub struct Limits {
     pub keys: u64,
     /// Bytes of keys and values.
     pub bytes: u64,
+}
+
+impl Limits {
+    /// For writes that add nothing, to which limits do not apply.
+    pub(super) const NONE: Self = Limits { keys: 0, bytes: 0 };
 }
 
 /// A write to a bucket.
@@ -70,6 +75,16 @@ impl Plan {
     /// What is to be written, and what the buckets hold then.
     pub fn finish(self) -> (BTreeMap<BucketKey, Option<Bytes>>, NamespaceUsage) {
         (self.changes, self.ledger)
+    }
+
+    /// Deletes an entry that has expired. Call it before adding writes.
+    pub fn expire(&mut self, (bucket, key): &BucketKey) {
+        let keys = vec![key.clone()];
+        self.add(&Write {
+            bucket: bucket.clone(),
+            verb: Verb::Delete(Delete { keys }),
+            limits: Limits::NONE,
+        });
     }
 
     /// Adds a write, as a whole or not at all.
@@ -215,7 +230,7 @@ fn add(key: &str, now: Option<&[u8]>, delta: i64) -> Result<i64, String> {
 
 #[cfg(test)]
 mod tests {
-    use euston_api::keyvalue::{Delete, Increment, Pair, Set, Swap};
+    use euston_api::keyvalue::{Increment, Pair, Set, Swap};
 
     use super::*;
 

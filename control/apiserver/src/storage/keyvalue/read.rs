@@ -1,9 +1,12 @@
 //! Linearizable reads of buckets.
 
+use std::collections::HashSet;
+
 use euston_api::keyvalue::{Answer, CALL_BYTES_MAX, Get, List, PAGE_KEYS_MAX};
 use euston_model::error::{ApiError, Result};
 use raft_store::{Consistency, KeyRange, RangeRequest, Revision, Store};
 
+use super::expiry::{Millis, deadline_path, has_passed};
 use super::{found, path};
 use crate::storage::from;
 
@@ -11,13 +14,18 @@ use crate::storage::from;
 /// that arrived before that read.
 pub struct Reader<'a> {
     store: &'a Store,
+    clock: fn() -> Millis,
     barrier: Option<Result<Revision>>,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(store: &'a Store) -> Self {
+    pub(super) fn new(store: &'a Store, clock: fn() -> Millis) -> Self {
         let barrier = None;
-        Reader { store, barrier }
+        Reader {
+            store,
+            clock,
+            barrier,
+        }
     }
 
     async fn revision(&mut self) -> Result<Revision> {
@@ -26,6 +34,26 @@ impl<'a> Reader<'a> {
         }
         let result = self.store.read_index().await.map_err(ApiError::from);
         self.barrier.insert(result).clone()
+    }
+
+    /// Those of a bucket's keys from `first` to `last` that have expired.
+    async fn expired(
+        &self,
+        (namespace, bucket): (&str, &str),
+        (first, last): (&str, &str),
+        revision: Revision,
+    ) -> Result<HashSet<Vec<u8>>> {
+        let start = deadline_path(namespace, bucket, first);
+        let prefix_bytes = start.len() - first.len();
+        let end = deadline_path(namespace, bucket, last) + "\0";
+        let request = RangeRequest {
+            at_revision: Some(revision),
+            consistency: Consistency::Local,
+            ..RangeRequest::new(KeyRange::between(start, end))
+        };
+        let deadlines = self.store.range(request).await?.kvs;
+        let passed = deadlines.iter().filter(|kv| has_passed(kv, (self.clock)()));
+        Ok(passed.map(|kv| kv.key[prefix_bytes..].to_vec()).collect())
     }
 
     /// Reads keys atomically.
@@ -43,7 +71,13 @@ impl<'a> Reader<'a> {
                 consistency: Consistency::Local,
                 ..RangeRequest::new(KeyRange::key(path(namespace, bucket, key)))
             };
-            let stored = self.store.range(request).await?.kvs.pop();
+            let mut stored = self.store.range(request).await?.kvs.pop();
+            if stored.is_some() {
+                let expired = self.expired((namespace, bucket), (key, key), revision);
+                if !expired.await?.is_empty() {
+                    stored = None;
+                }
+            }
             let found = stored.map(found).unwrap_or_default();
             bytes += found.value.len();
             if bytes > CALL_BYTES_MAX {
@@ -70,21 +104,36 @@ impl<'a> Reader<'a> {
             0 => PAGE_KEYS_MAX,
             limit => limit.min(PAGE_KEYS_MAX),
         };
-        let request = RangeRequest {
-            limit,
-            keys_only: true,
-            consistency: Consistency::Local,
-            ..RangeRequest::new(range)
-        };
-        let page = self.store.range(request).await?;
-        let keys = page.kvs.iter().filter_map(|kv| {
-            let key = std::str::from_utf8(&kv.key).ok()?;
-            Some(key.strip_prefix(&within)?.to_owned())
-        });
-        Ok(Answer {
-            keys: keys.collect(),
-            more: page.more,
-            ..Answer::default()
-        })
+        let mut answer = Answer::default();
+        // Expired keys leave room in a page, which is filled from the next.
+        for page_keys in std::iter::once(limit).chain(std::iter::repeat(PAGE_KEYS_MAX)) {
+            let request = RangeRequest {
+                limit: page_keys,
+                keys_only: true,
+                consistency: Consistency::Local,
+                ..RangeRequest::new(range.clone())
+            };
+            let page = self.store.range(request).await?;
+            let keys = page.kvs.iter();
+            let keys =
+                keys.filter_map(|kv| std::str::from_utf8(&kv.key).ok()?.strip_prefix(&within));
+            let keys: Vec<&str> = keys.collect();
+            let (Some(&first), Some(&last)) = (keys.first(), keys.last()) else {
+                break;
+            };
+            let expired = self.expired((namespace, bucket), (first, last), page.revision);
+            let expired = expired.await?;
+            let live = keys
+                .into_iter()
+                .filter(|key| !expired.contains(key.as_bytes()));
+            answer.keys.extend(live.map(str::to_owned));
+            if answer.keys.len() >= limit || !page.more {
+                answer.more = page.more || answer.keys.len() > limit;
+                answer.keys.truncate(limit);
+                break;
+            }
+            range = from(range, format!("{within}{last}\0"));
+        }
+        Ok(answer)
     }
 }

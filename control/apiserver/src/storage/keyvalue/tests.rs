@@ -160,3 +160,92 @@ async fn keys_come_in_pages() {
     check("c", None, 0, &[], false).await;
     store.shutdown().await;
 }
+
+/// A server whose clock stands at `NOW` milliseconds.
+fn at<const NOW: Millis>(store: &Store) -> KeyValue {
+    KeyValue {
+        clock: || NOW,
+        ..KeyValue::new(store.clone())
+    }
+}
+
+async fn keys(server: &KeyValue, limit: u32) -> (String, bool) {
+    let list = List {
+        limit,
+        ..List::default()
+    };
+    let page = call(server, "b", Verb::List(list)).await.unwrap();
+    (page.keys.join(" "), page.more)
+}
+
+async fn usage(server: &KeyValue) -> (u64, u64) {
+    let all = total(&server.ledgers(Some("a")).await.unwrap()[0].1);
+    (all.keys, all.bytes)
+}
+
+#[tokio::test]
+async fn an_expired_entry_is_absent_for_every_call() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = servers(dir.path()).await;
+    let (start, before, after) = (at::<0>(&store), at::<9_999>(&store), at::<10_000>(&store));
+    call(&start, "b", increment("older")).await.unwrap();
+    start.set_ttl("a", "b", 10, GUARD).await.unwrap();
+    for key in ["a", "b", "c", "renewed"] {
+        call(&start, "b", increment(key)).await.unwrap();
+    }
+    call(&before, "b", increment("renewed")).await.unwrap();
+    let last = value(&before, "b").await;
+    assert_eq!(last.value, "1");
+
+    assert_eq!(value(&after, "b").await, Found::default());
+    assert_eq!(keys(&after, 1).await, ("older".to_owned(), true));
+    assert_eq!(keys(&after, 2).await, ("older renewed".to_owned(), false));
+    assert_eq!(call(&after, "b", increment("a")).await.unwrap().number, 1);
+    for (key, version, moved) in [("b", last.version, true), ("c", 0, false)] {
+        let swap = Swap {
+            key: key.to_owned(),
+            version,
+            value: "x".into(),
+        };
+        let answer = call(&after, "b", Verb::Swap(swap)).await.unwrap();
+        assert_eq!(answer.moved, moved, "{key}");
+    }
+    assert_eq!(keys(&after, 0).await.0, "a c older renewed");
+    assert_eq!(usage(&after).await, (4, 2 + 2 + 6 + 8));
+
+    // Without a time to live, a write removes the entry's deadline.
+    after.set_ttl("a", "b", 0, GUARD).await.unwrap();
+    call(&after, "b", increment("a")).await.unwrap();
+    assert_eq!(keys(&at::<99_000>(&store), 0).await.0, "a older");
+    store.shutdown().await;
+}
+
+#[tokio::test]
+async fn expired_entries_and_deleted_buckets_leave_nothing_in_the_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = servers(dir.path()).await;
+    let (start, later) = (at::<0>(&store), at::<1_000>(&store));
+    start.set_ttl("a", "b", 1, GUARD).await.unwrap();
+    assert_eq!(usage(&start).await, (0, 0), "the empty bucket is listed");
+    // The largest transactions: full batches of the longest keys.
+    let writes = (0..2 * BATCH_KEYS_MAX + 1).map(|i| {
+        let (keys, bytes) = (u64::MAX, u64::MAX);
+        let verb = set(format!("{i:/>1024}"), 2_800);
+        start.write("a", "b", verb, Limits { keys, bytes }, GUARD.to_owned())
+    });
+    for write in writes.collect::<Vec<_>>() {
+        write.result().await.unwrap();
+    }
+    let guard = |_: &str| GUARD.to_owned();
+    start.remove_expired(guard).await.unwrap();
+    let refused = call(&later, "b", increment("n")).await.unwrap_err();
+    assert_eq!(refused.code, 403);
+    later.remove_expired(guard).await.unwrap();
+    call(&later, "b", increment("n")).await.unwrap();
+    assert_eq!(usage(&later).await, (1, 2));
+
+    at::<9_000>(&store).empty("a", "b", GUARD).await.unwrap();
+    let left = store.range(RangeRequest::new(KeyRange::prefix("/euston/keyvalue/")));
+    assert_eq!(left.await.unwrap().kvs, []);
+    store.shutdown().await;
+}
