@@ -4,8 +4,10 @@
 mod access;
 mod apps;
 mod batch;
+mod blobs;
 mod conformance;
 mod custom;
+mod databases;
 mod deletion;
 mod deploy;
 mod drain;

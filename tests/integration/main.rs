@@ -8,6 +8,7 @@ mod aggregated;
 mod allowed_values;
 mod apply;
 mod bad_input;
+mod blobs;
 mod callee;
 mod cluster_objects;
 mod conversion;

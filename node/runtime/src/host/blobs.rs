@@ -19,6 +19,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 use tokio_util::io::StreamReader;
+use tokio_util::task::AbortOnDropHandle;
 
 /// A call is not repeated after this time, which allows for an election.
 const RETRY_FOR: Duration = Duration::from_secs(10);
@@ -30,7 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub struct ReplicatedBlobs {
     log: Arc<dyn DataLog>,
     name: Name,
-    /// Aborts the uploads that guests drop.
+    /// Runs the calls, also those for uploads that guests have dropped.
     runtime: Handle,
 }
 
@@ -62,7 +63,13 @@ impl ReplicatedBlobs {
         Self { log, name, runtime }
     }
 
+    /// Runs in a task, so that a guest which stops polling its stream does not keep one of the node's concurrent calls.
     async fn call(&self, call: Call) -> io::Result<Reply> {
+        let task = self.runtime.spawn(self.clone().call_with_retries(call));
+        AbortOnDropHandle::new(task).await?
+    }
+
+    async fn call_with_retries(self, call: Call) -> io::Result<Reply> {
         let deadline = Instant::now() + RETRY_FOR;
         let mut is_unknown = false;
         let error = loop {
