@@ -139,6 +139,7 @@ pub(crate) async fn measure(
     Box::pin(group.create(bank, SCHEMA)).await?;
     let owner = Box::pin(group.serve(BANK, Agent::First, bank)).await?;
     let remote = Box::pin(group.serve(BANK, Agent::Second, bank)).await?;
+    Box::pin(move_to_first(&group, owner)).await?;
     for (operation, path) in operations.into_iter().filter(|_| wants(Case::Owner)) {
         let load = async {
             let load = flood(owner, path).await?;
@@ -177,6 +178,16 @@ pub(crate) async fn measure(
             .await;
     }
     Ok(rows.0)
+}
+
+/// Reads from the first agent until it owns the bank's database. Ownership follows demand.
+async fn move_to_first(group: &Group, first: SocketAddr) -> anyhow::Result<()> {
+    group::until("the first agent to own the database", async || {
+        load::get_once(first, READ_PATH).await?;
+        let owner = group.owner("bank").await.unwrap_or_default();
+        Ok(owner.as_deref() == Some(Agent::First.name()))
+    })
+    .await
 }
 
 fn latency(times: &[Duration]) -> anyhow::Result<Figure> {
@@ -218,18 +229,11 @@ async fn first_queries(group: &Group, idle: &[(String, SocketAddr)]) -> anyhow::
 }
 
 /// From SIGKILL of the owner's process until an insert on the other agent is acknowledged.
-async fn failover(group: &mut Group, [first, second]: [SocketAddr; 2]) -> anyhow::Result<Figure> {
-    // Long enough for the Database's status to name the owner.
-    let seconds = Duration::from_secs(10);
-    load::run(first, INSERT_PATH, 1, seconds, Some(OWNER_PACE)).await?;
-    let (victim, survivor) = match group.owner("bank").await? {
-        Some(owner) if owner == Agent::First.name() => (Agent::First, second),
-        Some(_) => (Agent::Second, first),
-        None => anyhow::bail!("the database has no owner"),
-    };
+async fn failover(group: &mut Group, [first, survivor]: [SocketAddr; 2]) -> anyhow::Result<Figure> {
+    move_to_first(group, first).await?;
     load::get_once(survivor, INSERT_PATH).await?;
     let killed = Instant::now();
-    group.kill(victim).await?;
+    group.kill(Agent::First).await?;
     while let Err(error) = load::get_once(survivor, INSERT_PATH).await {
         ensure!(
             killed.elapsed() < FAILOVER_MAX,
