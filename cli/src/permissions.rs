@@ -12,6 +12,8 @@ use rustix::fs::Mode;
 /// The entries of a data directory that Euston creates. Others are left alone: `--data-dir .` is possible.
 pub(crate) const OF_CLUSTER: &[&str] = &[
     "code",
+    "data-log",
+    "data-log.old",
     "images",
     "kubeconfig",
     "nodes",

@@ -9,6 +9,7 @@ mod code;
 mod comeback;
 mod compat;
 mod convergence;
+mod databases;
 mod encryption;
 mod failure;
 mod limits;

@@ -5,6 +5,7 @@
 //! pki/ca.*                  the CA
 //! tokens/{server,agent}     the initial join tokens, if the server has them
 //! store/000000, ...         a snapshot of the store in pieces, since tar needs each size in advance
+//! data/000000, ...          a snapshot of the data log in pieces, if the cluster has one. Since format 2
 //! images/blobs/sha256/HEX   the registry's content
 //! volumes/N/...             each claim's files; see `volume_entries`. Since format 2
 //! checksum                  the SHA-256 of all bytes before its content; last
@@ -23,12 +24,14 @@ use sha2::{Digest, Sha256};
 use super::files::create;
 use super::volume_entries::{self, Destination, Volume};
 
-/// The newest format. An archive without volumes is written in format 1, which older versions read.
+/// The newest format. An archive without volumes and databases is written in format 1, which older versions read.
 pub(super) const FORMAT: u32 = 2;
 pub(super) const TOKENS: [&str; 2] = ["server", "agent"];
 pub(super) const BLOBS: &str = "images/blobs/sha256";
 /// The file in which the pieces of the snapshot are joined.
 pub(super) const SNAPSHOT: &str = "snapshot.db";
+/// The same for the data log.
+pub(super) const DATA_SNAPSHOT: &str = "data-log.db";
 const MANIFEST: &str = "backup.json";
 pub(super) const MANIFEST_BYTES_MAX: u64 = 64 << 10;
 const CHECKSUM: &str = "checksum";
@@ -46,6 +49,9 @@ pub(super) struct Manifest {
     pub(super) version: String,
     pub(super) cluster_id: String,
     pub(super) image_blobs: usize,
+    /// Whether it has the data log: replicated databases and blobs.
+    #[serde(default)]
+    pub(super) databases: bool,
 }
 
 /// What a verified archive holds.
@@ -183,6 +189,11 @@ pub(super) fn piece(index: usize) -> String {
     format!("store/{index:06}")
 }
 
+/// The name of a piece of the data log's snapshot.
+pub(super) fn data_piece(index: usize) -> String {
+    format!("data/{index:06}")
+}
+
 /// Whether a file with these first 100 bytes is a backup.
 pub(crate) fn is_archive(start: &[u8]) -> bool {
     start.split(|byte| *byte == 0).next() == Some(MANIFEST.as_bytes())
@@ -216,7 +227,11 @@ pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
         Extract::Claim(claim, file) => Destination::Claim(claim, file),
         Extract::Nothing | Extract::Snapshot(_) => Destination::Discard,
     });
-    let (mut pieces, mut blobs, mut ca_files) = (0, 0, 0);
+    let mut data = match extract {
+        Extract::All(dir) if manifest.databases => Some(create(&dir.join(DATA_SNAPSHOT))?),
+        _ => None,
+    };
+    let (mut pieces, mut data_pieces, mut blobs, mut ca_files) = (0, 0, 0, 0);
     loop {
         let entry = entries.next().context(TRUNCATED)?;
         let mut entry = entry.context("the archive is damaged or truncated")?;
@@ -225,6 +240,13 @@ pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
             break;
         }
         if manifest.format >= 2 && volumes.read(&name, &mut entry)? {
+            continue;
+        }
+        if manifest.databases && name == data_piece(data_pieces) {
+            data_pieces += 1;
+            if let Some(file) = &mut data {
+                io::copy(&mut entry, file).with_context(|| format!("cannot extract {name}"))?;
+            }
             continue;
         }
         let is_hex = |text: &str| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit());
@@ -274,6 +296,10 @@ pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
         pieces > 0 && ca_files == 2 && blobs == manifest.image_blobs,
         "the archive is incomplete: it lacks the store, the CA or images"
     );
+    ensure!(
+        manifest.databases == (data_pieces > 0),
+        "the archive is incomplete: it lacks the databases"
+    );
     let bytes = input.borrow().bytes;
     Ok(Contents {
         manifest,
@@ -311,6 +337,7 @@ mod tests {
             version: "1".to_owned(),
             cluster_id: "c".to_owned(),
             image_blobs: 1,
+            databases: false,
         }
     }
 

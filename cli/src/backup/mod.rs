@@ -248,11 +248,16 @@ fn show(archive: &str, contents: &Contents, format: Format) -> anyhow::Result<()
                 .map(|one| format!("  lacks     {one}\n"))
                 .collect();
             output::text(&format!(
-                "{archive}: verified, {}\n  created   {:.0} by Euston {}\n  cluster   {}\n  holds     all objects, the CA, {} image blobs, the files of {} of {} claims\n{lacks}",
+                "{archive}: verified, {}\n  created   {:.0} by Euston {}\n  cluster   {}\n  holds     all objects{}, the CA, {} image blobs, the files of {} of {} claims\n{lacks}",
                 output::size(contents.bytes),
                 manifest.created,
                 manifest.version,
                 manifest.cluster_id,
+                if manifest.databases {
+                    " and databases"
+                } else {
+                    ""
+                },
                 manifest.image_blobs,
                 saved.len(),
                 contents.volumes.len(),

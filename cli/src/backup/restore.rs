@@ -22,7 +22,15 @@ use crate::data_dir::DataDir;
 /// Inside the data directory, which may be a mount point, so that its entries can be renamed into place.
 const STAGING: &str = ".restore";
 /// What a restore creates. The store is last: until it is in place, the restore can be repeated.
-const ENTRIES: [&str; 6] = [Marker::FILE, "pki", "tokens", "images", STAGED, "store"];
+const ENTRIES: [&str; 7] = [
+    Marker::FILE,
+    "pki",
+    "tokens",
+    "images",
+    STAGED,
+    euston_data_log::DIRECTORY,
+    "store",
+];
 
 pub(crate) struct Restore<'a> {
     /// An archive, or a location whose newest archive is taken.
@@ -137,6 +145,10 @@ impl Restore<'_> {
                 &config,
                 revisions_to_skip(),
             )?;
+            if contents.manifest.databases {
+                let data = File::open(staging.join(archive::DATA_SNAPSHOT))?;
+                euston_data_log::restore(data, &staging).context("cannot restore the databases")?;
+            }
             marker.revision = group.revision;
             marker.write(&staging)?;
             install(&staging, &dir)?;

@@ -26,6 +26,7 @@ use crate::volume_transfer::Chunks;
 #[derive(Clone)]
 pub(crate) struct Source {
     pub(crate) store: Store,
+    pub(crate) data: euston_data_log::Service,
     pub(crate) images: Registry,
     pub(crate) authority: Arc<Authority>,
     /// The directory of the initial join tokens.
@@ -52,8 +53,13 @@ impl Source {
             true => (self.volumes.list().await).context("cannot list the claims")?,
             false => Vec::new(),
         };
+        anyhow::ensure!(
+            with_volumes || !self.data.is_created(),
+            "this cluster has replicated databases, which your release of `euston` cannot back up; upgrade it"
+        );
+        let data = (self.data.backup().await).context("cannot read the databases")?;
         let manifest = Manifest {
-            format: if volumes.is_empty() {
+            format: if volumes.is_empty() && data.is_none() {
                 1
             } else {
                 archive::FORMAT
@@ -62,13 +68,14 @@ impl Source {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_id: self.cluster_id(),
             image_blobs: blobs.len(),
+            databases: data.is_some(),
         };
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
         let source = self.clone();
         tokio::task::spawn_blocking(move || {
             let out = BufWriter::with_capacity(CHUNK_BYTES, ChannelWriter(&sender));
             let written = Writer::new(out, &manifest)
-                .and_then(|writer| source.write(writer, &ca, snapshot, &blobs, volumes));
+                .and_then(|writer| source.write(writer, &ca, (snapshot, data), &blobs, volumes));
             if let Err(error) = written {
                 tracing::warn!(%error, "a backup was aborted");
                 // The reader may be gone.
@@ -86,7 +93,7 @@ impl Source {
         &self,
         mut writer: Writer<impl Write>,
         ca: &[(&str, String)],
-        snapshot: Backup,
+        (snapshot, data): (Backup, Option<Backup>),
         blobs: &BTreeSet<Digest>,
         volumes: Vec<Volume>,
     ) -> io::Result<()> {
@@ -101,6 +108,9 @@ impl Source {
         }
         for (index, piece) in snapshot.enumerate() {
             writer.add_bytes(&archive::piece(index), &piece?)?;
+        }
+        for (index, piece) in data.into_iter().flatten().enumerate() {
+            writer.add_bytes(&archive::data_piece(index), &piece?)?;
         }
         for digest in blobs {
             let (file, size) = Handle::current().block_on(async {

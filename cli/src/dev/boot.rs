@@ -64,10 +64,12 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
     )?;
     let cloud = super::cloud::build(args, &place, &pki)?;
     // The nodes of a cloud are separate processes, which join with a token and can fail alone.
-    let group = cloud.is_some().then(|| Arc::new(StoreGroup(store.clone())));
+    let group = cloud.is_some().then(|| store.clone());
     let mut parts = Parts::default();
     let config = plane::Config {
         store,
+        data_dir: place.path(),
+        peer_port: None,
         images,
         pki: &pki,
         listener,
@@ -81,7 +83,8 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
             .as_ref()
             .map_or_else(HeartbeatConfig::one_process, |_| HeartbeatConfig::default()),
     };
-    let routes = |api: &ApiServer| {
+    let routes = |api: &ApiServer, data: &euston_data_log::Service| {
+        let group = group.map(|store| Arc::new(StoreGroup(store, data.clone())));
         let client = api.client("system:euston:join", &[MASTERS]);
         let service = group.map(|group| JoinService::new(pki.authority.clone(), client, group));
         service.map_or_else(Router::new, |service| service.router())

@@ -1,5 +1,6 @@
 //! A control plane in this process: the API server on its port, and controllers and scheduler where the store leads.
 
+mod data_log;
 mod heartbeat;
 mod leading;
 mod parts;
@@ -40,6 +41,10 @@ const PART_STOP: Duration = Duration::from_secs(5);
 /// What a control plane is made of.
 pub(crate) struct Config<'a> {
     pub(crate) store: Store,
+    /// Where the data log keeps its files.
+    pub(crate) data_dir: &'a Path,
+    /// The port of `store`'s peers, if it can have any.
+    pub(crate) peer_port: Option<raft_store_peer::SharedPort>,
     pub(crate) images: Registry,
     pub(crate) pki: &'a Pki,
     pub(crate) listener: TcpListener,
@@ -61,6 +66,7 @@ pub(crate) struct Config<'a> {
 pub(crate) struct Plane {
     pub(crate) api: ApiServer,
     pub(crate) store: Store,
+    pub(crate) data: euston_data_log::Service,
     /// Ends controllers and scheduler.
     working: CancellationToken,
     /// Ends watches, and then the server.
@@ -75,7 +81,7 @@ impl Plane {
     pub(crate) async fn start(
         config: Config<'_>,
         parts: &mut Parts,
-        routes: impl FnOnce(&ApiServer) -> Router,
+        routes: impl FnOnce(&ApiServer, &euston_data_log::Service) -> Router,
     ) -> anyhow::Result<Self> {
         let (working, serving) = (CancellationToken::new(), CancellationToken::new());
         let ca_pem = config.pki.authority.ca_pem();
@@ -120,6 +126,15 @@ impl Plane {
             store: config.store.clone(),
             peers: node_client.clone(),
         };
+        let data_config = euston_data_log::Config {
+            control: config.store.clone(),
+            data_dir: config.data_dir.to_owned(),
+            port: config.peer_port,
+        };
+        let data = Box::pin(data_log::start(data_config, &api, parts, &working)).await;
+        let databases = crate::db::router(&api, data.clone(), node_client.clone());
+        let measured = data.clone();
+        api.add_metrics(move || measured.metrics());
         let transfers = Transfers::new(&api, node_client.clone());
         let volumes = volume_transfer::router(api.router(), transfers);
         let certificates = crate::certificate::Service {
@@ -132,9 +147,13 @@ impl Plane {
         api.add_metrics(move || renewer.metrics());
         api.add_metrics(euston_scheduler::metrics);
         api.add_metrics(euston_client::work_queue_metrics);
-        let router = api.router().merge(heartbeats.router()).merge(routes(&api));
+        let router = api
+            .router()
+            .merge(heartbeats.router())
+            .merge(routes(&api, &data));
         let router = router.merge(certificates.router()).merge(at_rest.router());
-        let router = router.merge(volumes);
+        let router = router.merge(volumes).merge(databases);
+        let router = router.merge(data_log::router(data.clone()));
         parts.spawn(
             "API server",
             euston_tls::serve(config.listener, tls, router, limits, serving.clone()),
@@ -164,6 +183,7 @@ impl Plane {
         Ok(Self {
             api,
             store: config.store,
+            data,
             working,
             serving,
         })

@@ -123,6 +123,8 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     let mut parts = Parts::default();
     let config = plane::Config {
         store: member.store.clone(),
+        data_dir: place.path(),
+        peer_port: Some(member.shared_port()),
         images: images.clone(),
         pki: &pki,
         listener,
@@ -158,8 +160,8 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
             ),
         }
     }
-    let plane = Box::pin(Plane::start(config, &mut parts, |api| {
-        operations.routes(api).merge(code)
+    let plane = Box::pin(Plane::start(config, &mut parts, |api, data| {
+        operations.routes(api, data).merge(code)
     }))
     .await?;
     operations.start(&plane, &mut parts)?;
@@ -168,11 +170,11 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         let retired = ending.run_until_cancelled(watch.retired()).await;
         retired.map_or(Ok(()), Err)
     });
-    let (store, ending) = (member.store.clone(), plane.ending());
+    let (store, data, ending) = (member.store.clone(), plane.data.clone(), plane.ending());
     let (peer_url, client_url) = (format!("https://{peer}"), url);
     parts.spawn("membership", async move {
         tokio::select! {
-            settled = member::settle(store, peer_url, client_url) => settled?,
+            settled = member::settle(store, data, peer_url, client_url) => settled?,
             () = ending.cancelled() => return anyhow::Ok(()),
         }
         ending.cancelled().await;

@@ -12,8 +12,8 @@ const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
 /// Between checks of whether a compaction has freed its memory.
 const SWEEP_POLL: Duration = Duration::from_millis(10);
 
-/// The group that `store` is a member of.
-pub(crate) struct StoreGroup(pub(crate) Store);
+/// The group that a store is a member of, and the data log, whose members follow it.
+pub(crate) struct StoreGroup(pub(crate) Store, pub(crate) euston_data_log::Service);
 
 impl StoreGroup {
     /// Brings the local state up to date if the group responds in time, and returns whether it did.
@@ -130,6 +130,16 @@ impl Group for StoreGroup {
     }
 
     async fn remove(&self, id: GroupId) -> Result<(), GroupError> {
+        let voters = self.0.members().into_iter().filter(|one| !one.learner);
+        let voters: Vec<_> = voters.map(|one| one.id).collect();
+        // Of more than two, the others have a quorum to remove its member later.
+        if voters.len() > 1
+            && let Err(error) = self.1.remove_server(id.0).await
+            && voters.len() == 2
+            && voters.contains(&id.0)
+        {
+            return Err(GroupError::Unavailable(error.to_string()));
+        }
         self.0.member_remove(id.0).await.map_err(group_error)
     }
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use euston_data_log::Service;
 use euston_tls::{ClientAuth, PeerIdentity};
 use raft_store::{Error, Start, Store};
-use raft_store_peer::{Caller, PeerConfig, PeerNetwork, PeerTls};
+use raft_store_peer::{Caller, PeerConfig, PeerNetwork, PeerTls, SharedPort};
 
 use crate::data_dir::DataDir;
 use crate::plane::{Pki, SERVERS};
@@ -63,6 +64,11 @@ impl Member {
             .with_context(|| format!("cannot open the store in {}", dir.display()))?;
         network.serve(store.inbox())?;
         Ok(Self { store, network })
+    }
+
+    /// The peer port, for the data log.
+    pub(crate) fn shared_port(&self) -> SharedPort {
+        self.network.shared_port()
     }
 
     /// Waits until the group has a leader, and says what it waits for.
@@ -126,12 +132,13 @@ fn is_a_server(caller: &Caller<'_>) -> Result<(), String> {
 /// When the store has stopped, or this member has been removed from the group.
 pub(crate) async fn settle(
     store: Store,
+    data: Service,
     peer_url: String,
     client_url: String,
 ) -> anyhow::Result<()> {
     let id = store.status().member_id;
     loop {
-        match try_settle(&store, id, &peer_url, &client_url).await {
+        match try_settle(&store, &data, id, &peer_url, &client_url).await {
             Ok(()) => return Ok(()),
             Err(error @ (Error::Stopped { .. } | Error::MemberNotFound { .. })) => {
                 return Err(error).context("cannot become a member of the cluster");
@@ -142,7 +149,13 @@ pub(crate) async fn settle(
     }
 }
 
-async fn try_settle(store: &Store, id: u64, peer_url: &str, client_url: &str) -> Result<(), Error> {
+async fn try_settle(
+    store: &Store,
+    data: &Service,
+    id: u64,
+    peer_url: &str,
+    client_url: &str,
+) -> Result<(), Error> {
     store.read_index().await?;
     let me = store.members().into_iter().find(|member| member.id == id);
     let me = me.ok_or(Error::MemberNotFound { id })?;
@@ -153,6 +166,10 @@ async fn try_settle(store: &Store, id: u64, peer_url: &str, client_url: &str) ->
         store.publish(vec![client_url.to_owned()]).await?;
     }
     if me.learner {
+        if !data.has_joined() {
+            let what = "this server is still receiving the data log";
+            return Err(Error::Unavailable { what });
+        }
         store.member_promote(id).await?;
     }
     Ok(())

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use euston_apiserver::{ApiServer, MASTERS};
+use euston_data_log::Service;
 use euston_images::Registry;
 use euston_join::JoinService;
 
@@ -73,24 +74,24 @@ pub(super) struct Operations<'a> {
 
 impl Operations<'_> {
     /// The routes that are served on the API's port.
-    pub(super) fn routes(&self, api: &ApiServer) -> Router {
+    pub(super) fn routes(&self, api: &ApiServer, data: &Service) -> Router {
         let client = api.client("system:euston:join", &[MASTERS]);
         let store = &self.member.store;
-        let group = Arc::new(StoreGroup(store.clone()));
+        let group = Arc::new(StoreGroup(store.clone(), data.clone()));
         JoinService::new(self.pki.authority.clone(), client, group)
             .router()
             .merge(retirement::service::router(
                 store.clone(),
                 self.pki.authority.clone(),
             ))
-            .merge(backup::router(store.clone(), self.source(api)))
+            .merge(backup::router(store.clone(), self.source(api, data)))
             .merge(self.images.peer_router(may_everything))
     }
 
     /// Starts the background tasks.
     pub(super) fn start(&self, plane: &Plane, parts: &mut Parts) -> anyhow::Result<()> {
         let options = self.options;
-        let source = self.source(&plane.api);
+        let source = self.source(&plane.api, &plane.data);
         let recovery = Recovery::pending(self.place.path(), source.volumes.clone())?;
         let schedule = Schedule::new(&options.schedule, &options.s3, source)?;
         if let Some(schedule) = schedule {
@@ -103,10 +104,11 @@ impl Operations<'_> {
         Ok(())
     }
 
-    fn source(&self, api: &ApiServer) -> Source {
+    fn source(&self, api: &ApiServer, data: &Service) -> Source {
         let transfers = Transfers::new(api, self.peers.clone());
         Source {
             store: self.member.store.clone(),
+            data: data.clone(),
             images: self.images.clone(),
             authority: self.pki.authority.clone(),
             tokens: self.place.tokens(),

@@ -1,0 +1,107 @@
+//! Starts this server's part of the data log, and serves its route for nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use euston_access::user::{NODE_PREFIX, NODES};
+use euston_apiserver::ApiServer;
+use euston_data::log::{self, CALL_TIMEOUT, Reply};
+use euston_data::{Error, Name};
+use euston_data_log::{Config, Service, Supervisor};
+use euston_tls::PeerIdentity;
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use prost::Message;
+use raft_store::Store;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::Parts;
+use crate::db::{self, ApiCatalog};
+
+/// Calls in progress, each with up to some megabytes. Further ones wait for [`SLOT_WAIT`], and then fail.
+const CALLS_MAX: usize = 256;
+const SLOT_WAIT: Duration = Duration::from_secs(1);
+
+/// Starts the member and the controller of Database objects, which run until `stop`.
+pub(super) async fn start(
+    config: Config,
+    api: &ApiServer,
+    parts: &mut Parts,
+    stop: &CancellationToken,
+) -> Service {
+    let control = config.control.clone();
+    let supervisor = Supervisor::new(config).await;
+    let service = Service::new(&supervisor, Arc::new(ApiCatalog::new(api, stop.clone())));
+    let member = supervisor.run(stop.clone());
+    parts.spawn("data log", async {
+        member.await;
+        anyhow::Ok(())
+    });
+    let controller = control_while_leading(control, service.clone(), db::api_client(api));
+    let (controller, stop) = (Box::pin(controller), stop.clone());
+    parts.spawn("database controller", async move {
+        stop.run_until_cancelled(controller).await;
+        stop.cancelled().await;
+        anyhow::Ok(())
+    });
+    service
+}
+
+async fn control_while_leading(store: Store, service: Service, client: kube::Client) {
+    let mut leadership = store.leadership();
+    while leadership.wait_for(|now| now.here).await.is_ok() {
+        let controller = Box::pin(db::controller::run(service.clone(), client.clone()));
+        tokio::select! {
+            () = controller => return,
+            _ = leadership.wait_for(|now| !now.here) => {}
+        }
+    }
+}
+
+/// The route of [`euston_data::log`].
+pub(super) fn router(service: Service) -> Router {
+    let slots = Arc::new(Semaphore::new(CALLS_MAX));
+    Router::new().route(log::PATH, post(serve).with_state((service, slots)))
+}
+
+async fn serve(
+    State((service, slots)): State<(Service, Arc<Semaphore>)>,
+    request: Request,
+) -> Response {
+    let result = Box::pin(call(&service, &slots, request)).await;
+    let status = match &result {
+        Err(error) if error.is_transient() => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::OK,
+    };
+    let body = log::Response::from(result).encode_to_vec();
+    (status, [(CONTENT_TYPE, log::MEDIA_TYPE)], body).into_response()
+}
+
+async fn call(service: &Service, slots: &Semaphore, request: Request) -> Result<Reply, Error> {
+    let peer = request.extensions().get::<PeerIdentity>();
+    let peer = peer.filter(|peer| peer.organizations.iter().any(|group| group == NODES));
+    let Some(node) = peer.and_then(|peer| peer.common_name.strip_prefix(NODE_PREFIX)) else {
+        return Err(Error::Forbidden(
+            "this route needs a node's certificate".into(),
+        ));
+    };
+    let log = service.for_node(node);
+    let Ok(_slot) = timeout(SLOT_WAIT, slots.acquire()).await else {
+        return Err(Error::Unavailable("the server is overloaded".into()));
+    };
+    let body = axum::body::to_bytes(request.into_body(), log::REQUEST_BYTES_MAX);
+    let body = timeout(CALL_TIMEOUT, body).await;
+    let body = body.map_err(|_| Error::Unavailable("the request did not arrive in time".into()))?;
+    let invalid = |why: &dyn std::fmt::Display| Error::Invalid(format!("invalid request: {why}"));
+    let request = log::Request::decode(body.map_err(|error| invalid(&error))?);
+    let request = request.map_err(|error| invalid(&error))?;
+    let name = Name::new(&request.namespace, &request.name).map_err(|error| invalid(&error))?;
+    let unknown = || Error::Disabled("this server's release does not have that call".into());
+    log.call(&name, request.call.ok_or_else(unknown)?).await
+}

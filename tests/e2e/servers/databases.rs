@@ -1,0 +1,179 @@
+//! A bank on replicated SQLite, through the loss of its owner, of a server and of the whole cluster.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::failure::signal;
+use super::*;
+use crate::cloud::repository;
+use crate::web;
+
+/// A request to a paused node is abandoned after this time.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Transfers through two nodes, and remembers the acknowledged ones.
+#[derive(Default)]
+struct Clients {
+    next_id: AtomicUsize,
+    acknowledged: Mutex<BTreeSet<String>>,
+    /// Per node.
+    successes: [AtomicUsize; 2],
+    violations: Mutex<Vec<String>>,
+}
+
+impl Clients {
+    async fn run(self: Arc<Self>, node: usize, url: String) {
+        let http = web::client();
+        let deadline = Instant::now() + 4 * PATIENCE;
+        while Instant::now() < deadline {
+            let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+            let (from, to) = (id % 10 + 1, id / 3 % 10 + 1);
+            let transfer = format!("{url}/transfer?from={from}&to={to}&amount=7&id={id}");
+            let request = http::Request::post(transfer).body(Default::default());
+            let response = timeout(REQUEST_TIMEOUT, http.request(request.unwrap())).await;
+            if response.is_ok_and(|response| response.is_ok_and(|one| one.status() == 200)) {
+                self.acknowledged.lock().unwrap().insert(id.to_string());
+                self.successes[node].fetch_add(1, Ordering::Relaxed);
+            }
+            let at_least = self.acknowledged.lock().unwrap().len() as u64;
+            let balance = format!("{url}/balance");
+            if let Ok(Ok(text)) = timeout(REQUEST_TIMEOUT, web::get(&http, &balance)).await {
+                let found: Value = serde_json::from_str(&text).unwrap();
+                if found["total"] != 10_000 || found["transfers"].as_u64() < Some(at_least) {
+                    let violation = format!("after {at_least} transfers, {url} shows {text}");
+                    self.violations.lock().unwrap().push(violation);
+                }
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Waits for further transfers through a node.
+    async fn progress(&self, what: &str, node: usize) {
+        let count = || self.successes[node].load(Ordering::Relaxed);
+        let (before, began) = (count(), Instant::now());
+        until(what, || async {
+            let done = count() - before;
+            (done >= 6).then_some(()).ok_or(format!("{done} transfers"))
+        })
+        .await;
+        eprintln!("{what}: {:?}", began.elapsed());
+    }
+}
+
+impl Site {
+    fn deploy_bank(&self) {
+        let (example, project) = (
+            repository().join("wasm-examples/spin-bank"),
+            self.data("bank"),
+        );
+        fs::create_dir(&project).unwrap();
+        let manifest = fs::read_to_string(example.join("spin.toml")).unwrap();
+        fs::write(project.join("spin.toml"), manifest.replace("../dist/", "")).unwrap();
+        fs::copy(guest("spin-bank.wasm"), project.join("spin-bank.wasm")).unwrap();
+        let schema = format!("@{}", example.join("schema.sql").display());
+        let deploy = ["deploy", project.to_str().unwrap(), "--sqlite", &schema];
+        let flags = ["--name", "bank", "--replicas", "2", "--node-port", "30080"];
+        self.ask("s1", &[&deploy[..], &flags].concat());
+    }
+
+    /// The index of the agent that owns the database.
+    async fn owner(&self, server: &str) -> usize {
+        let get = "get database bank.default -o jsonpath={.status.owner}";
+        let kubectl = self.kubectl(server);
+        usize::from(
+            kubectl
+                .until(get, |owner| owner.starts_with('w'))
+                .await
+                .contains("w2"),
+        )
+    }
+
+    async fn query(&self, server: &str, sql: &str) -> Vec<Value> {
+        let rows = until(sql, || async {
+            let out = self.euston(server, &["db", "execute", "bank", sql]);
+            let result = serde_json::from_slice::<Value>(&out.stdout).unwrap_or_default();
+            let error = String::from_utf8_lossy(&out.stderr).into_owned();
+            result["rows"].as_array().cloned().ok_or(error)
+        });
+        rows.await.iter().map(|row| row[0].clone()).collect()
+    }
+
+    async fn has_transfers(&self, server: &str, acknowledged: &BTreeSet<String>) {
+        let ids = self.query(server, "SELECT id FROM transfers").await;
+        let lost = acknowledged.iter().filter(|id| !ids.contains(&json!(id)));
+        assert_eq!(lost.collect::<Vec<_>>(), Vec::<&String>::new());
+        assert_eq!(
+            self.query(server, "SELECT sum(balance) FROM accounts")
+                .await,
+            [10_000]
+        );
+        assert_eq!(self.query(server, "PRAGMA integrity_check").await, ["ok"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_acknowledged_transfer_is_lost_and_no_read_is_stale() {
+    let site = Site::new(246);
+    let s1 = site.server(1, None, &["--no-agent"]);
+    let mut agents = vec![site.agent(1), site.agent(2)];
+    site.deploy_bank();
+    // They join a data log that has content.
+    let others = [2, 3].map(|number| site.server(number, Some(1), &["--no-agent"]));
+    site.voters("s1", 3).await;
+
+    let (clients, mut tasks) = (Arc::new(Clients::default()), JoinSet::new());
+    for node in [0, 0, 1, 1] {
+        let url = format!("http://{}:30080", site.address(101 + node as u8));
+        tasks.spawn(clients.clone().run(node, url));
+    }
+    for node in 0..2 {
+        clients.progress("transfers succeed", node).await;
+    }
+
+    let owner = site.owner("s1").await;
+    signal(&agents[owner], Signal::STOP);
+    clients
+        .progress("the other node takes over from a paused owner", 1 - owner)
+        .await;
+    signal(&agents[owner], Signal::CONT);
+    clients
+        .progress("the former owner serves again", owner)
+        .await;
+
+    let backed_up = clients.acknowledged.lock().unwrap().clone();
+    assert_eq!(site.back_up()["databases"], true);
+    drop(s1);
+    clients
+        .progress("transfers continue without a server", owner)
+        .await;
+
+    let owner = site.owner("s2").await;
+    agents[owner].kill();
+    fs::remove_dir_all(site.data(&format!("w{}", owner + 1))).unwrap();
+    clients
+        .progress("the other node takes over from a lost owner", 1 - owner)
+        .await;
+    tasks.shutdown().await;
+    assert_eq!(*clients.violations.lock().unwrap(), Vec::<String>::new());
+    let acknowledged = clients.acknowledged.lock().unwrap().clone();
+    site.has_transfers("s2", &acknowledged).await;
+
+    drop((others, agents));
+    fs::remove_dir_all(site.data("s1")).unwrap();
+    let flags = [
+        "--restore-from",
+        &site.backups(),
+        "--restore-node-grace",
+        "1s",
+    ];
+    let _restored = site.server(1, None, &flags);
+    site.has_transfers("s1", &backed_up).await;
+}
