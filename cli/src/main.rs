@@ -2,6 +2,7 @@
 
 mod acme;
 mod agent;
+mod allocator;
 mod api_options;
 mod args;
 mod backup;
@@ -57,10 +58,8 @@ use std::process::ExitCode;
 use args::{Cli, Command};
 use clap::{CommandFactory, Parser};
 
-/// glibc's allocator keeps a heap per thread, and returns little memory after a burst of pods with
-/// many small allocations on many threads.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
     // The internal compiler mode. It is not a subcommand, because it must run before any thread

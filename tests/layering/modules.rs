@@ -75,6 +75,7 @@ fn the_command_line_imports_only_lower_layers() {
                 "scheduling",
             ],
             &[
+                "allocator",
                 "download",
                 "machine",
                 "output",
