@@ -1,6 +1,7 @@
 //! Serves HTTP on incoming connections, in front of the pod network.
 
 mod accept;
+mod head_timer;
 mod timeouts;
 
 pub(crate) use accept::ConnectionLimit;
@@ -10,6 +11,7 @@ use crate::body::{Body, empty, plain};
 use crate::error::{SendError, failure_status};
 use crate::message::{self, HEAD_BYTES_MAX};
 use euston_tls::ResponseBody;
+use head_timer::HeadTimer;
 use http::uri::Authority;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
@@ -48,7 +50,7 @@ pub(crate) async fn serve<S>(
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
-        .timer(TokioTimer::new())
+        .timer(HeadTimer::default())
         .half_close(half_close)
         .header_read_timeout(HEADER_READ_TIMEOUT);
     builder
@@ -139,4 +141,41 @@ pub(crate) fn failure(error: &SendError) -> Response<Body> {
             .insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::time::{Instant, sleep, timeout};
+
+    #[tokio::test(start_paused = true)]
+    async fn each_request_head_has_its_own_timeout() {
+        let service = service_fn(|request: Request<Incoming>| async move {
+            if request.uri().path() == "/slow" {
+                sleep(HEADER_READ_TIMEOUT * 2).await;
+            }
+            Ok(Response::new(empty()))
+        });
+        let (mut client, io) = tokio::io::duplex(4096);
+        let never = CancellationToken::new();
+        tokio::spawn(serve(io, service, false, never, Duration::ZERO));
+        let mut buffer = [0; 4096];
+        for path in ["/", "/", "/slow", "/", "/"] {
+            sleep(HEADER_READ_TIMEOUT * 2 / 3).await;
+            let head = format!("GET {path} HTTP/1.1\r\nhost: a.example\r\n\r\n");
+            client.write_all(head.as_bytes()).await.unwrap();
+            let length = client.read(&mut buffer).await.unwrap();
+            assert!(buffer[..length].starts_with(b"HTTP/1.1 200"), "{path}");
+        }
+        let idle_since = Instant::now();
+        client.write_all(b"GET / HT").await.unwrap();
+        let mut rest = Vec::new();
+        let closed = timeout(HEADER_READ_TIMEOUT * 2, client.read_to_end(&mut rest));
+        closed.await.unwrap().unwrap();
+        assert_eq!(
+            idle_since.elapsed().as_secs(),
+            HEADER_READ_TIMEOUT.as_secs()
+        );
+    }
 }
