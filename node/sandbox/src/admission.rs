@@ -40,6 +40,8 @@ struct State {
     expected: u64,
     /// Running sandboxes that wait to grow.
     paused: usize,
+    /// Requests in the queue.
+    queued: usize,
     /// The component whose request waits at the head of the queue.
     blocked: Weak<Estimate>,
 }
@@ -74,8 +76,11 @@ pub(crate) struct Demand<'a> {
 impl Admission {
     /// Admits a sandbox whether or not it fits.
     pub(crate) fn bypass(self: &Arc<Self>, demand: &Demand<'_>) -> Ticket {
+        self.ticket(&mut self.state.lock(), demand)
+    }
+
+    fn ticket(self: &Arc<Self>, state: &mut State, demand: &Demand<'_>) -> Ticket {
         let bytes = demand.estimate.bytes();
-        let mut state = self.state.lock();
         state.running += 1;
         state.expected += bytes;
         Ticket {
@@ -92,20 +97,39 @@ impl Admission {
         demand: &Demand<'_>,
         memory: impl Fn() -> Memory,
     ) -> Ticket {
+        let fits =
+            |state: &State| state.admits(demand.estimate.bytes() + demand.reserve_bytes, memory());
+        let _queued = {
+            let mut state = self.state.lock();
+            // Under load, requests that all took `head` would keep waiting for each other although memory is free.
+            if state.queued == 0 && fits(&state) {
+                return self.ticket(&mut state, demand);
+            }
+            state.queued += 1;
+            Queued(self)
+        };
         let _head = Head {
             admission: self,
             _lock: self.head.lock().await,
         };
         loop {
             let released = self.released.notified();
-            let bytes = demand.estimate.bytes() + demand.reserve_bytes;
-            if self.state.lock().admits(bytes, memory()) {
+            if fits(&self.state.lock()) {
                 return self.bypass(demand);
             }
             self.state.lock().blocked = Arc::downgrade(demand.estimate);
             self.pressure.notify_waiters();
             released.await;
         }
+    }
+}
+
+/// Held by each request in the queue.
+struct Queued<'a>(&'a Admission);
+
+impl Drop for Queued<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().queued -= 1;
     }
 }
 
@@ -198,6 +222,30 @@ mod tests {
     use super::*;
     use std::pin::pin;
     use std::sync::atomic::AtomicBool;
+
+    #[tokio::test]
+    async fn a_request_that_fits_waits_only_behind_queued_ones() {
+        let admission = Arc::new(Admission::default());
+        let (small, large) = (Estimate::new(1), Estimate::new(100));
+        let [small, large] = [&small, &large].map(|estimate| Demand {
+            estimate,
+            reserve_bytes: 0,
+            patience: Duration::ZERO,
+        });
+        let admit = |demand| {
+            Box::pin(admission.admit(demand, || Memory {
+                used: 0,
+                limit: 100,
+            }))
+        };
+        let _running = admit(&small).await;
+        let mut queued = admit(&large);
+        assert!(futures::poll!(&mut queued).is_pending());
+        assert!(futures::poll!(admit(&small)).is_pending());
+        drop(queued);
+        let _head = admission.head.lock().await;
+        assert!(futures::poll!(admit(&small)).is_ready());
+    }
 
     #[tokio::test]
     async fn of_sandboxes_that_wait_for_each_other_the_last_fails() {
