@@ -9,6 +9,9 @@ const RATE: u32 = 10;
 /// The maximum credit and the maximum debt. A request may use this much CPU time before it has to
 /// share. A container is light again after idling for `2 * BURST * RATE`.
 const BURST: Duration = Duration::from_millis(10);
+/// The credit for computations also accrues at one CPU second per this many seconds of short requests. An interpreter's occasional
+/// start or garbage collection then does not move its whole server to other threads.
+const SHORT_RATE: u32 = 4;
 /// How long contention is remembered.
 const CONTENTION_MEMORY: Duration = Duration::from_secs(1);
 /// How long starvation is remembered.
@@ -20,7 +23,7 @@ pub(super) enum Class {
     Light,
     /// It uses more, for many short requests.
     Busy,
-    /// It uses more than a tenth of a CPU for long computations or commands.
+    /// Its long computations or commands use more than a tenth of a CPU, plus a quarter of the time of its short requests.
     Computing,
 }
 
@@ -104,6 +107,7 @@ impl Classifier {
         let is_contended = state.contended_at.is_some_and(is_recent);
         let computed = sample.used * u32::from(sample.is_computation);
         state.all.update(earned, sample.used, is_contended);
+        let earned = earned + (sample.used - computed) / SHORT_RATE;
         state.computations.update(earned, computed, is_contended);
         let class = match (state.computations.is_exceeded, state.all.is_exceeded) {
             (true, _) => Class::Computing,
@@ -221,6 +225,21 @@ mod tests {
             assert_ne!(class, Class::Computing, "{slice}");
         }
         assert_eq!(classifier.class(), Class::Busy);
+    }
+
+    #[test]
+    fn a_server_may_compute_in_proportion_to_its_short_requests() {
+        for (long_percent, expect) in [(15, Class::Busy), (30, Class::Computing)] {
+            let mut now = Instant::now();
+            let classifier = Classifier::new(now);
+            for slice in 0..10_000 {
+                // It keeps four CPUs busy.
+                now += ms(1) / 4;
+                let is_long = slice * long_percent % 100 < long_percent;
+                classifier.record(now, contended(ms(1), is_long));
+            }
+            assert_eq!(classifier.class(), expect, "{long_percent}");
+        }
     }
 
     #[test]
