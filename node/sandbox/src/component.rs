@@ -32,6 +32,7 @@ impl Component {
     ) -> Result<http::Response<Body>, HandleError> {
         let response = serve::handle(&self.0, request, Origin::External).await;
         self.0.host.tally.request(&response);
+        serve::finish_batch(&self.0).await;
         response
     }
 

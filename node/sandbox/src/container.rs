@@ -13,7 +13,7 @@ use crate::http::gate::{Gate, Origin};
 use crate::http::p2::idle::IdleInstances;
 use crate::http::reuse::warm::Warm;
 use crate::http::serve;
-use crate::image::{Image, Linked};
+use crate::image::{Http, Image, Linked};
 use crate::limits::{MemoryAccount, MemoryAccounts};
 use crate::pool::Holder;
 use crate::runtime::Host;
@@ -95,7 +95,7 @@ pub(crate) struct Shared {
     pub(crate) request_timeout: Duration,
     pub(crate) response_bytes_max: u64,
     pub(crate) requests: AtomicU64,
-    /// No new requests.
+    /// No new requests. Set before `kill` is cancelled.
     pub(crate) closing: AtomicBool,
     /// Ends every sandbox at its next turn.
     pub(crate) kill: CancellationToken,
@@ -303,6 +303,7 @@ impl Container {
     ) -> Result<http::Response<Body>, HandleError> {
         let answer = serve::handle(&self.shared, request, Origin::External).await;
         self.shared.host.tally.request(&answer);
+        serve::finish_batch(&self.shared).await;
         answer
     }
 
@@ -479,7 +480,9 @@ impl Shared {
         if self.exit.borrow().is_some() || self.verdict.set(exit).is_err() {
             return;
         }
-        self.closing.store(true, Ordering::SeqCst);
+        for component in self.components() {
+            component.closing.store(true, Ordering::SeqCst);
+        }
         self.kill.cancel();
         self.guests.close();
         let shared = Arc::clone(self);
@@ -516,7 +519,8 @@ impl Shared {
     pub(crate) async fn unless_killed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let (mut work, mut killed) = (pin!(work), pin!(self.kill.cancelled()));
         poll_fn(|cx| {
-            if self.kill.is_cancelled() {
+            // The token takes a lock, so the flag is read first.
+            if self.closing.load(Ordering::SeqCst) && self.kill.is_cancelled() {
                 return Poll::Ready(None);
             }
             match work.as_mut().poll(cx) {
@@ -535,5 +539,13 @@ impl Shared {
 
     pub(crate) fn linked(&self) -> &Linked {
         &self.image.code
+    }
+
+    /// The export that handles requests, if this is an HTTP server.
+    pub(crate) fn http_handler(&self) -> Option<&Http> {
+        match self.linked() {
+            Linked::Component { http, .. } if self.entry == Entry::Http => http.as_ref(),
+            _ => None,
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Polls a guest's future: waits until its container may run, measures the slice, and charges it.
 
 use super::account::CpuAccount;
+use super::batch;
 use super::class::{Class, Sample};
 use super::rounds::{Wait, Work};
 use super::scheduler::Ticket;
@@ -139,6 +140,7 @@ impl<F: Future> Future for Metered<F> {
         };
         let elapsed = slice.end();
         let (now, used) = (elapsed.end, elapsed.cpu);
+        batch::record(account, used);
         let is_interrupted = result.is_pending() && slice::was_interrupted();
         let unbroken = this.unbroken + used;
         this.unbroken = unbroken * u32::from(is_interrupted);

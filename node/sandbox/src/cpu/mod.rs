@@ -12,6 +12,7 @@
 //! low-priority threads, and one scheduler orders both.
 
 pub(crate) mod account;
+pub(crate) mod batch;
 mod budget;
 mod class;
 pub(crate) mod meter;

@@ -8,11 +8,10 @@
 //! neighbour never waits.
 
 use super::scheduler::Share;
+use super::task::requeue;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
@@ -219,19 +218,6 @@ fn refill(balances: &mut [Balance], round: i64) -> bool {
         balance.idle_rounds += u32::from(!balance.is_active);
     }
     true
-}
-
-/// Goes to the back of this thread's run queue. Unlike with tokio's `yield_now`, an idle thread can steal the task there.
-async fn requeue() {
-    let mut is_queued = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut is_queued, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use super::account::CpuAccount;
 use super::{slice, threads};
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,6 +33,19 @@ pub(crate) fn may_run_inline(cpu: &CpuAccount) -> bool {
 /// tokio's timers and channels would then never be ready.
 pub(crate) fn watchdog<F: Future>(watch: F) -> impl Future<Output = F::Output> {
     unconstrained(watch)
+}
+
+/// Goes to the back of this thread's run queue. Unlike with tokio's `yield_now`, an idle thread can steal the task there.
+pub(crate) async fn requeue() {
+    let mut is_queued = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut is_queued, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// The outcome of polling a guest's future in another task.

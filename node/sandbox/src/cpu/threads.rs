@@ -1,5 +1,6 @@
 //! The threads that run guests: the request threads, which also serve applications' connections, and a set of lower priority.
 
+use super::batch;
 use super::class::Contention;
 use super::rounds::Rounds;
 use super::scheduler::FairScheduler;
@@ -74,6 +75,7 @@ impl Threads {
                 .global_queue_interval(GLOBAL_QUEUE_INTERVAL)
                 .thread_name(name)
                 .on_thread_start(on_start)
+                .on_thread_park(batch::end)
                 .enable_all()
                 .build()
                 .map_err(|source| SandboxError::Threads { source })

@@ -1,14 +1,14 @@
 //! Dispatches a request by the guest's version of WASI, and what both versions share.
 
 use crate::container::Shared;
+use crate::cpu::{batch, task};
 use crate::error::HandleError;
 use crate::http::body::{Body, BoxError};
 use crate::http::gate::{Origin, RETRY_AFTER};
 use crate::http::{p2, reuse};
-use crate::image::{Http, Linked};
+use crate::image::Http;
 use crate::limits::Limits;
 use crate::runtime::FOREVER;
-use crate::spec::Entry;
 use crate::trap::Failure;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -29,14 +29,17 @@ pub(crate) fn handle(
     let token = shared.guests.token();
     // A request that is being drained may still call other components.
     let closed = origin == Origin::External && shared.closing.load(Ordering::SeqCst);
-    let handler = match shared.linked() {
-        Linked::Component { http, .. } if !closed && shared.entry == Entry::Http => http.as_ref(),
-        _ => None,
-    };
-    match handler {
-        Some(Http::P2(pre)) => Box::pin(p2::handle(shared, pre, token, request, origin)),
+    match shared.http_handler().filter(|_| !closed) {
+        Some(Http::P2(_)) => Box::pin(p2::handle(shared, token, request, origin)),
         Some(Http::P3(pre)) => Box::pin(reuse::handle(shared, pre, token, request, origin)),
         None => Box::pin(async { Err(HandleError::Stopped) }),
+    }
+}
+
+/// Lets the other requests of a [`batch`] run before this one's response is written.
+pub(crate) async fn finish_batch(shared: &Shared) {
+    if batch::is_running(&shared.cpu) {
+        task::requeue().await;
     }
 }
 

@@ -1,7 +1,10 @@
 //! HTTP containers whose guests misbehave; those that behave are in examples.rs.
 
-use crate::common::{LONG, Recorder, ended, get, image, small_runtime, spec, start, wat};
+use crate::common::{
+    LONG, Recorder, ended, example, get, image, small_runtime, spec, start, until, wat,
+};
 use euston_sandbox::{ContainerSpec, Entry, ExitReason, HandleError, Queue};
+use http_body_util::BodyExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -232,4 +235,29 @@ async fn containers_that_take_all_they_can_leave_room_for_others() {
         let expected = matches!(answer, Err(HandleError::Stopped | HandleError::Busy { .. }));
         assert!(expected, "{answer:?}");
     }
+}
+
+#[tokio::test]
+async fn a_guest_can_flush_a_body_that_was_read_up_to_its_length_and_dropped() {
+    let Some(hello) = example("hello").await else {
+        return;
+    };
+    let output = Arc::new(Recorder::default());
+    let mut spec = spec(&hello, Entry::Http, &output);
+    // The response fills the send buffer, so the guest pauses in its flush.
+    spec.env = vec![("A".to_owned(), "a".repeat((2 << 20) - 1000))];
+    let container = start(spec).await;
+    for _ in 0..20 {
+        let response = container.handle(get("/env")).await.unwrap();
+        let length = response.headers()["content-length"].to_str().unwrap();
+        let mut unread: usize = length.parse().unwrap();
+        let mut body = response.into_body();
+        while unread > 0 {
+            let frame = body.frame().await.unwrap().unwrap();
+            unread -= frame.into_data().unwrap().len();
+        }
+        drop(body);
+        until("the guest ends", || container.usage().in_flight == 0).await;
+    }
+    assert_eq!(output.stderr(), "");
 }

@@ -14,11 +14,12 @@ use crate::error::HandleError;
 use crate::http::body::Body;
 use crate::http::gate::{Counted, Origin};
 use crate::http::serve::{broken_off, deadline, refused, with_authority};
+use crate::image::Http;
 use crate::pool::Room;
 use crate::state::{Guest, Limited};
 use http_body_util::BodyExt;
 use request_body::BodyGuard;
-use response::{Head, HeadRelay};
+use response::{Head, HeadRelay, Outcome};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -52,7 +53,6 @@ enum Placement {
 /// Handles a request. `token` keeps the container from ending meanwhile.
 pub(crate) async fn handle(
     shared: &Arc<Shared>,
-    pre: &ProxyPre<Guest>,
     token: TaskTrackerToken,
     request: http::Request<Body>,
     origin: Origin,
@@ -66,12 +66,13 @@ pub(crate) async fn handle(
     let (head_sender, mut head) = oneshot::channel::<Head>();
     // Dropped with this future, which ends a sandbox whose response is no longer awaited.
     let (caller, caller_left) = oneshot::channel::<()>();
-    let failure = Arc::new(OnceLock::new());
+    let outcome = Arc::new(Outcome::default());
     let task = {
-        let (shared, failure, pre) = (Arc::clone(shared), Arc::clone(&failure), pre.clone());
+        let (shared, outcome) = (Arc::clone(shared), Arc::clone(&outcome));
         Box::pin(async move {
             let _held = (entered, token);
-            let guest = run(&shared, &pre, request, placement, head_sender, &failure);
+            let failure = &outcome.failure;
+            let guest = run(&shared, request, placement, head_sender, failure);
             let mut guest = Metered::new(guest, Arc::clone(&shared.cpu)).serving(start);
             let ended = shared.unless_killed(async {
                 tokio::select! {
@@ -85,7 +86,7 @@ pub(crate) async fn handle(
             });
             if let Some(error) = ended.await.unwrap_or(Some(HandleError::Stopped)) {
                 // Before the sandbox is dropped, so that the reader of its body finds the reason.
-                fail(&shared, &failure, error);
+                fail(&shared, failure, error);
             }
         })
     };
@@ -100,7 +101,7 @@ pub(crate) async fn handle(
     });
     let Some(head) = head.await else {
         let panicked = task.panicked().await;
-        return Err(match failure.get() {
+        return Err(match outcome.failure.get() {
             Some(error) => error.clone(),
             None if panicked => HandleError::BadResponse(
                 "the host failed on this request; see the node's log".to_owned(),
@@ -114,7 +115,7 @@ pub(crate) async fn handle(
     // The guest may go on after its response.
     let _ = caller.send(());
     match head {
-        Ok(head) => Ok(head.map(|body| response::body(body, shared, failure))),
+        Ok(head) => Ok(response::for_caller(head, shared, outcome)),
         Err(code) => Err(bad_response(
             shared,
             format!("the guest responded with an error: {code}"),
@@ -159,12 +160,15 @@ async fn left(caller: oneshot::Receiver<()>) {
 
 async fn run(
     shared: &Arc<Shared>,
-    pre: &ProxyPre<Guest>,
     mut request: http::Request<Body>,
     placement: Placement,
     head: oneshot::Sender<Head>,
     failure: &OnceLock<HandleError>,
 ) {
+    // Borrowed here, because a clone would update several reference counts that all threads share.
+    let Some(Http::P2(pre)) = shared.http_handler() else {
+        return;
+    };
     let may_reuse = shared.p2_requests > 1;
     let _counted = (!may_reuse).then(|| Counted::new(&shared.host.answering, usize::MAX));
     let mut instance = match placement {
@@ -232,7 +236,8 @@ impl Instance {
         let proxy = match &mut self.proxy {
             Some(proxy) => proxy,
             none => {
-                let proxy = pre.instantiate_async(&mut *store).await?;
+                // Boxed, because it would be most of every request's future.
+                let proxy = Box::pin(pre.instantiate_async(&mut *store)).await?;
                 self.wear = Wear::new(store.data().limits.memory().held);
                 none.insert(proxy)
             }

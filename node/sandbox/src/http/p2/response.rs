@@ -6,8 +6,10 @@ use crate::http::body::{Body, BoxError};
 use crate::http::gather::Gathered;
 use crate::http::serve::Allowance;
 use bytes::Bytes;
+use http::header::CONTENT_LENGTH;
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
+use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
@@ -63,27 +65,50 @@ impl HeadRelay {
     }
 }
 
-/// The body for the caller. It ends in an error if `failure` is set before its end.
-pub(super) fn body(
-    body: HyperOutgoingBody,
+/// What a request's guest and its response body share. It lives until both have ended.
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) failure: OnceLock<HandleError>,
+    /// A body that was read up to its `Content-Length`. hyper drops it at that point, which would fail the guest's last flush.
+    delivered: Mutex<Option<HyperOutgoingBody>>,
+}
+
+/// The response for the caller. Its body ends in an error if a failure is set before its end.
+pub(super) fn for_caller(
+    response: http::Response<HyperOutgoingBody>,
     shared: &Arc<Shared>,
-    failure: Arc<OnceLock<HandleError>>,
-) -> Body {
-    let body = GuestBody {
-        body,
-        left: Allowance::new(shared),
-        shared: Arc::clone(shared),
-        failure,
-    };
-    Gathered::begin(body).boxed_unsync()
+    outcome: Arc<Outcome>,
+) -> http::Response<Body> {
+    let length = response.headers().get(CONTENT_LENGTH);
+    let unread = length.and_then(|length| length.to_str().ok()?.parse().ok());
+    response.map(|body| {
+        let body = GuestBody {
+            body,
+            left: Allowance::new(shared),
+            shared: Arc::clone(shared),
+            outcome,
+            unread,
+        };
+        Gathered::begin(body).boxed_unsync()
+    })
 }
 
 /// wasmtime ends a body in the same way whether the guest finished it or failed. This tells the two apart.
 struct GuestBody {
     body: HyperOutgoingBody,
     shared: Arc<Shared>,
-    failure: Arc<OnceLock<HandleError>>,
+    outcome: Arc<Outcome>,
     left: Allowance,
+    /// The bytes that remain of its `Content-Length`, if it has one.
+    unread: Option<u64>,
+}
+
+impl Drop for GuestBody {
+    fn drop(&mut self) {
+        if self.unread == Some(0) {
+            *self.outcome.delivered.lock() = Some(std::mem::take(&mut self.body));
+        }
+    }
 }
 
 impl http_body::Body for GuestBody {
@@ -97,14 +122,18 @@ impl http_body::Body for GuestBody {
         let this = self.get_mut();
         match Pin::new(&mut this.body).poll_frame(cx) {
             Poll::Ready(Some(Ok(frame))) => match this.left.count(&frame, &this.shared) {
-                Ok(()) => Poll::Ready(Some(Ok(frame))),
+                Ok(()) => {
+                    let bytes = frame.data_ref().map_or(0, |data| data.len() as u64);
+                    this.unread = this.unread.and_then(|unread| unread.checked_sub(bytes));
+                    Poll::Ready(Some(Ok(frame)))
+                }
                 Err(error) => {
-                    let _ = this.failure.set(error.clone());
+                    let _ = this.outcome.failure.set(error.clone());
                     Poll::Ready(Some(Err(Box::new(error))))
                 }
             },
             Poll::Ready(Some(Err(error))) => Poll::Ready(Some(Err(error.into()))),
-            Poll::Ready(None) => match this.failure.get() {
+            Poll::Ready(None) => match this.outcome.failure.get() {
                 Some(error) => Poll::Ready(Some(Err(Box::new(error.clone())))),
                 None => Poll::Ready(None),
             },
