@@ -59,12 +59,12 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-data-log",
-        &["euston-data", "raft-store"],
+        &["euston-data", "raft-store", "raft-store-peer"],
         "the data log gets its authorization and limits through a trait",
     ),
     (
         "euston-access",
-        &["euston-api"],
+        &["euston-api", "euston-data"],
         "authorization is a pure function of its inputs",
     ),
     (
@@ -142,6 +142,7 @@ const ALLOWED: &[Rule] = &[
             "euston-api",
             "euston-json",
             "euston-custom",
+            "euston-data",
             "euston-model",
         ],
         "defaults and validation are independent of the store and the network",
@@ -154,6 +155,7 @@ const ALLOWED: &[Rule] = &[
             "euston-json",
             "euston-access",
             "euston-custom",
+            "euston-data",
             "euston-fields",
             "euston-interfaces",
             "euston-kinds",
@@ -195,6 +197,7 @@ const ALLOWED: &[Rule] = &[
             "euston-json",
             "euston-access",
             "euston-client",
+            "euston-data",
             "euston-heartbeat",
             "euston-knative",
             "euston-spin",
@@ -233,6 +236,16 @@ const ALLOWED: &[Rule] = &[
         "database clients get their network and limits through traits",
     ),
     (
+        "euston-data-node",
+        &[
+            "euston-data",
+            "euston-databases",
+            "euston-platform",
+            "fuzz-support",
+        ],
+        "a database's owner reaches the servers and other nodes through traits",
+    ),
+    (
         "euston-sandbox",
         &[
             "euston-databases",
@@ -267,6 +280,9 @@ const ALLOWED: &[Rule] = &[
         "euston-runtime",
         &[
             "euston-api",
+            "euston-data",
+            "euston-data-node",
+            "euston-databases",
             "euston-interfaces",
             "euston-network",
             "euston-sandbox",
@@ -283,6 +299,8 @@ const ALLOWED: &[Rule] = &[
             "euston-json",
             "euston-client",
             "euston-code",
+            "euston-data",
+            "euston-data-node",
             "euston-volumes",
             "euston-heartbeat",
             "euston-tls",
@@ -310,6 +328,11 @@ const ALLOWED: &[Rule] = &[
 
 /// A crate, and further workspace crates that it may have as dev-dependencies.
 const ALLOWED_IN_TESTS: &[Rule] = &[
+    (
+        "euston-data-node",
+        &["euston-data-log", "raft-store"],
+        "its tests use the real data log",
+    ),
     (
         "euston-kinds",
         &["euston-tls"],

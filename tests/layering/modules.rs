@@ -52,7 +52,7 @@ fn the_command_line_imports_only_lower_layers() {
             &["agent", "cloud", "store"],
             &["dashboard", "plane", "volume"],
             &["backup", "certificate", "deploy", "encryption"],
-            &["data_dir", "image", "kv", "token", "version"],
+            &["data_dir", "db", "image", "kv", "token", "version"],
             &["kubeconfig", "streaming"],
             // Flags and helpers that commands share.
             &["global", "volume_transfer"],
@@ -157,6 +157,21 @@ fn the_runtime_imports_only_lower_layers() {
             &["triggers", "config"],
             &["backends", "host", "image"],
             &["capabilities", "annotations", "fencing", "disk", "error"],
+        ],
+    );
+}
+
+#[test]
+fn the_database_owner_imports_only_lower_layers() {
+    check(
+        "node/data/src",
+        &[
+            &["manager", "fuzz"],
+            &["connection", "serve"],
+            &["routes"],
+            &["owner", "remote"],
+            &["retry"],
+            &["budget", "config", "metrics"],
         ],
     );
 }

@@ -1,9 +1,14 @@
-//! The paths of pods' files in the data directory.
+//! The paths of pods' files and database copies in the data directory.
 
 use std::path::{Path, PathBuf};
 
 /// The subdirectory for a pod's volumes. No container can have this name.
 pub(crate) const VOLUMES: &str = "volumes~";
+
+/// The directory for copies of the replicated databases that the node owns.
+pub(crate) fn database_cache(data_dir: &Path) -> PathBuf {
+    data_dir.join("database-cache")
+}
 
 /// The directory of a pod's files.
 pub(crate) fn pod_dir(data_dir: &Path, namespace: &str, name: &str, uid: &str) -> PathBuf {

@@ -107,7 +107,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::context::TokioContext;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Concurrent connections to all node ports together. A low limit on open files allows fewer.
 const NODE_PORT_CONNECTIONS_MAX: usize = 16_384;
@@ -121,6 +121,8 @@ pub struct Agent {
     manager: Manager,
     node_ports: NodePorts,
     network_sync: NetworkSync,
+    databases: euston_data_node::Manager,
+    _abort_databases: DropGuard,
     /// Cancels the parts that outlive the pods at shutdown.
     feeds: CancellationToken,
     tasks: JoinSet<()>,
@@ -205,6 +207,14 @@ impl Agent {
             }),
             transport.clone(),
         ));
+        let databases = euston_data_node::Config::new(
+            Arc::new(DataLogClient::new(config.client.clone())),
+            transport.clone(),
+            address.to_string(),
+            layout::database_cache(&config.data_dir),
+        );
+        let (databases, _abort_databases) =
+            euston_data_node::Manager::new(databases).map_err(data_dir)?;
         net.traffic().set_enabled(config.workload_metrics);
         // External traffic goes to guests, so it is served on their threads.
         let beside_guests = runtime.threads().clone();
@@ -252,12 +262,13 @@ impl Agent {
             shutdown: shutdown.clone(),
             config: config.clone(),
         });
-        let workers = Arc::new(worker_context(&node, &net, &runtime)?);
+        let workers = Arc::new(worker_context(&node, &net, &runtime, &databases)?);
         let metrics = Arc::new(NodeMetrics {
             machine: Machine::new(),
             counters: workers.counters.clone(),
             sandboxes: runtime.clone(),
             net: net.clone(),
+            databases: databases.clone(),
         });
 
         let feeds = CancellationToken::new();
@@ -310,7 +321,14 @@ impl Agent {
             shutdown: shutdown.clone(),
         };
         tasks.spawn(pressure::run(monitor, manager.clone()));
-        let router = server::router(config, net, manager.clone(), metrics, shutdown);
+        let router = server::router(
+            config,
+            net,
+            manager.clone(),
+            databases.clone(),
+            metrics,
+            shutdown,
+        );
         let stop_serving = feeds.clone();
         let serve = async move {
             let served =
@@ -326,6 +344,8 @@ impl Agent {
             manager,
             node_ports,
             network_sync,
+            databases,
+            _abort_databases,
             feeds,
             tasks,
             address,
@@ -383,6 +403,7 @@ impl Agent {
             self.node.shutdown.cancel();
             self.manager.tasks.close();
             self.manager.tasks.wait().await;
+            self.databases.stop().await;
             self.feeds.cancel();
             let gateway = self.network_sync.gateway.shutdown(timeout);
             self.manager.links.close();
@@ -405,6 +426,7 @@ fn worker_context(
     node: &LocalNode,
     net: &Arc<PodNet>,
     sandboxes: &Runtime,
+    databases: &euston_data_node::Manager,
 ) -> Result<WorkerContext, AgentError> {
     let (config, clock) = (&node.config, Clock::start());
     let client = || config.client.clone();
@@ -428,10 +450,9 @@ fn worker_context(
         events.clone(),
         node.shutdown.clone(),
     ));
-    let data_log = Arc::new(DataLogClient::new(client()));
     let launcher = Launcher {
         config: config.clone(),
-        runtime: ContainerRuntime::new(sandboxes.clone(), net.clone(), client(), data_log),
+        runtime: ContainerRuntime::new(sandboxes.clone(), net.clone(), client(), databases.clone()),
         capabilities: Arc::default(),
         images: node.images.clone(),
         configs,

@@ -112,4 +112,17 @@ impl Pools {
         let slot = self.sqlite.acquire().await?;
         sqlite::Connection::open(location, limits, slot, &self.sqlite_threads).await
     }
+
+    /// Connects to a SQLite database that is not a file of the container.
+    pub async fn sqlite_service(
+        &self,
+        service: &dyn sqlite::Service,
+        limits: Arc<dyn Limits>,
+    ) -> Result<sqlite::Connection, Error> {
+        let slot = self.sqlite.acquire().await?;
+        Ok(sqlite::Connection::to_service(
+            service.connect(limits),
+            slot,
+        ))
+    }
 }

@@ -28,6 +28,7 @@ pub(crate) struct Parts {
     /// `None` for a command.
     pub(crate) listener: Option<Arc<Listener>>,
     pub(crate) ports: Option<OpenPorts>,
+    pub(crate) is_replicated: bool,
     pub(crate) _triggers: Vec<AbortOnDropHandle<()>>,
 }
 
@@ -158,6 +159,11 @@ impl Application {
     /// Why the capability policy no longer allows it, if so. Completes the sentence "the container ...".
     pub fn violation(&self) -> Option<String> {
         self.0.confinement.violation()
+    }
+
+    /// Whether its SQLite databases and its blob store, if it has any, are all replicated.
+    pub fn is_replicated(&self) -> bool {
+        self.0.is_replicated
     }
 
     /// Its HTTP server; `None` for a command.

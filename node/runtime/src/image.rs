@@ -78,12 +78,12 @@ impl ApplicationImage {
         self.manifest.is_none() && self.uses(Provider::Config)
     }
 
-    /// What a warm standby of it needs from its pod.
-    pub fn standby_needs(&self) -> StandbyNeeds {
+    /// What a warm standby of it needs from its pod. `is_replicated` is [`crate::Application::is_replicated`].
+    pub fn standby_needs(&self, is_replicated: bool) -> StandbyNeeds {
         if self.triggers.iter().any(|trigger| trigger.needs_pod) {
             return StandbyNeeds::Pod;
         }
-        match &self.manifest {
+        let needs = match &self.manifest {
             // Some SDKs import SQLite whether or not the manifest allows a database.
             Some(app) if app.databases().is_empty() && !self.uses(Provider::Blobstore) => {
                 StandbyNeeds::Grant
@@ -92,6 +92,10 @@ impl ApplicationImage {
             None => {
                 (self.imports().map(StandbyNeeds::of_imports)).fold(StandbyNeeds::Nothing, Ord::max)
             }
+        };
+        match is_replicated {
+            true => needs.min(StandbyNeeds::Grant),
+            false => needs,
         }
     }
 
@@ -198,10 +202,23 @@ mod tests {
             (plain, Capabilities::NONE, StandbyNeeds::Nothing),
         ] {
             assert_eq!(
-                (image.capabilities(), image.standby_needs()),
+                (image.capabilities(), image.standby_needs(false)),
                 (capabilities, needs)
             );
             assert!(!image.is_command());
         }
+    }
+
+    #[test]
+    fn only_a_replicated_database_allows_a_standby() {
+        let app = json!({
+            "spin_lock_version": 1,
+            "triggers": [{"id": "t", "trigger_type": "http", "trigger_config": {"component": "c", "route": "/"}}],
+            "components": [{"id": "c", "source": {"inline": ""}, "metadata": {"databases": ["default"]}}],
+        });
+        let app = App::from_json(app.to_string().as_bytes()).unwrap();
+        let image = ApplicationImage::spin(app, Vec::new());
+        assert_eq!(image.standby_needs(false), StandbyNeeds::Pod);
+        assert_eq!(image.standby_needs(true), StandbyNeeds::Grant);
     }
 }

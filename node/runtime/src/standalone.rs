@@ -12,7 +12,6 @@ use euston_sandbox::databases::Databases;
 use euston_sandbox::sockets::Sockets;
 use euston_sandbox::{Blobstore, KeyValue, Mount, OutboundHttp};
 use euston_spin::RuntimeConfig;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const VARIABLE_PREFIX: &str = "SPIN_VARIABLE_";
@@ -85,11 +84,9 @@ impl BackendFactory for Factory<'_> {
             return Ok(None);
         }
         let path = RuntimeConfig::default().database_path(DEFAULT_DATABASE);
-        Ok(Some(Arc::new(Databases {
-            pools: self.resources.pools(),
-            allow: Arc::new(|_, _, _| true),
-            sqlite: BTreeMap::from([(DEFAULT_DATABASE.to_owned(), self.resources.sqlite(&path))]),
-        })))
+        let labels = [(DEFAULT_DATABASE, path)];
+        let databases = (self.resources).databases(Arc::new(|_, _, _| true), labels, false)?;
+        Ok(Some(databases))
     }
 
     fn mounts(&self) -> Arc<[Mount]> {

@@ -14,7 +14,7 @@ use crate::listener::{Listener, ResponseTimeouts};
 use crate::plan::ComponentPlan;
 use crate::triggers::Components;
 use crate::{spin, standalone};
-use euston_data::DataLog;
+use euston_data_node::Manager;
 use euston_interfaces::{Provider, uses};
 use euston_network::PodNet;
 use euston_sandbox::{ContainerSpec, Entry, Extensions, Image, Input, Queue, Runtime, SharedEnv};
@@ -36,22 +36,17 @@ pub struct ContainerRuntime {
     sandboxes: Runtime,
     net: Arc<PodNet>,
     key_value: Arc<Calls>,
-    data_log: Arc<dyn DataLog>,
+    data: Manager,
 }
 
 impl ContainerRuntime {
-    /// `client` reaches the cluster's key-value buckets, and `data_log` its replicated data.
-    pub fn new(
-        sandboxes: Runtime,
-        net: Arc<PodNet>,
-        client: kube::Client,
-        data_log: Arc<dyn DataLog>,
-    ) -> Self {
+    /// `client` reaches the cluster's key-value buckets, and `data` its replicated data.
+    pub fn new(sandboxes: Runtime, net: Arc<PodNet>, client: kube::Client, data: Manager) -> Self {
         Self {
             sandboxes,
             net,
             key_value: Calls::new(client),
-            data_log,
+            data,
         }
     }
 
@@ -87,7 +82,9 @@ impl ContainerRuntime {
             mounts,
             output,
             key_value: &self.key_value,
-            data_log: &self.data_log,
+            data_log: self.data.log(),
+            replicated_sqlite: &self.data,
+            has_local_data: false.into(),
             bindings: resources::bindings(config.pod)?,
             is_supplied: config.is_supplied,
             buckets: OnceLock::new(),
@@ -147,6 +144,7 @@ impl ContainerRuntime {
             mounts,
             listener,
             ports,
+            is_replicated: resources.is_replicated(),
             _triggers: tasks,
         })))
     }

@@ -167,7 +167,8 @@ impl Launcher {
         };
         let application = self.run(pod, desired, &image, setup, connections).await?;
         let programs = image.launch.as_ref().map(|launch| launch.programs.clone());
-        let standby_needs = standby::needs(spec, image.application.standby_needs());
+        let program_needs = image.application.standby_needs(application.is_replicated());
+        let standby_needs = standby::needs(spec, program_needs);
         let id = std::mem::take(&mut image.id);
         let running = Running {
             live: LiveContainer {

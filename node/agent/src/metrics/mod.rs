@@ -44,6 +44,7 @@ pub(crate) struct NodeMetrics {
     pub(crate) counters: Arc<Counters>,
     pub(crate) sandboxes: Runtime,
     pub(crate) net: Arc<PodNet>,
+    pub(crate) databases: euston_data_node::Manager,
 }
 
 /// Advances the windows of recent usage until `shutdown`. `mark_pods` does so for the containers.

@@ -126,6 +126,7 @@ pub(crate) fn text(node: &NodeMetrics, pods: &[PodMetrics]) -> prometheus::Resul
         0,
         code.map(|(from, count)| Sample::new(&[("from", from)], count as f64)),
     )?;
+    text.families(&node.databases.metrics())?;
     super::traffic::write(&mut text, &node.net.traffic_totals())?;
     let exports = euston_telemetry::counts();
     text.counter(

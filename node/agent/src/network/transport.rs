@@ -1,8 +1,9 @@
-//! Transport to pods on other nodes: connections to their agent, over mutual TLS.
+//! Transport to pods and databases on other nodes: connections to their agent, over mutual TLS.
 
 use ahash::AHashMap;
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use euston_data_node::Dialer;
 use euston_network::sockets::{LINK_PATH, LINK_PROTOCOL, Wire};
 use euston_network::tunnel::{self, Connector, Tunnel, WireError};
 use euston_network::{Body, RemoteTransport, Undelivered};
@@ -104,6 +105,18 @@ impl RemoteTransport for Transport {
             Ok(Ok(wire)) => Ok(wire),
             Ok(Err(status)) => Err(unreachable(format!("it responded with {status}"))),
             Err(error) => Err(unreachable(error.to_string())),
+        }
+    }
+}
+
+#[async_trait]
+impl Dialer for Transport {
+    async fn dial(&self, address: &str) -> io::Result<Box<dyn euston_data_node::Wire>> {
+        let (client, address) = (self.client.clone(), address.to_owned());
+        let (path, protocol) = (euston_data_node::LINK_PATH, euston_data_node::LINK_PROTOCOL);
+        match (Agent { client, address }).open(path, protocol).await? {
+            Ok(wire) => Ok(Box::new(wire)),
+            Err(status) => Err(io::Error::other(format!("it responded with {status}"))),
         }
     }
 }

@@ -2,6 +2,7 @@
 //! nodes.
 
 mod certificates;
+mod databases;
 mod demand;
 mod metrics;
 mod remote;
@@ -44,6 +45,7 @@ struct ApiState {
     config: Arc<AgentConfig>,
     net: Arc<PodNet>,
     manager: Manager,
+    databases: euston_data_node::Manager,
     metrics: Arc<NodeMetrics>,
     sessions: Sessions,
     shutdown: CancellationToken,
@@ -54,6 +56,7 @@ pub(crate) fn router(
     config: Arc<AgentConfig>,
     net: Arc<PodNet>,
     manager: Manager,
+    databases: euston_data_node::Manager,
     metrics: Arc<NodeMetrics>,
     shutdown: CancellationToken,
 ) -> Router {
@@ -61,6 +64,8 @@ pub(crate) fn router(
         .route("/healthz", get(|| async { "ok" }))
         .route("/containerLogs/{namespace}/{pod}/{container}", get(logs))
         .route(LINK_PATH, get(tunnels::socket_link))
+        .route(euston_data_node::LINK_PATH, get(tunnels::database_link))
+        .route(euston_data::execute::ROUTE, post(databases::execute))
         .merge(remote::routes())
         .merge(metrics::routes())
         .merge(demand::routes())
@@ -75,6 +80,7 @@ pub(crate) fn router(
             config,
             net,
             manager,
+            databases,
             metrics,
             sessions: Sessions::default(),
             shutdown,

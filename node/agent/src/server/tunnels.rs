@@ -1,4 +1,4 @@
-//! Requests and connections that other nodes send to pods of this one.
+//! Requests and connections that other nodes send to pods and databases of this one.
 
 use super::{Api, NODES, refusal};
 use axum::body::Body as AxumBody;
@@ -56,6 +56,24 @@ pub(super) async fn socket_link(State(api): State<Api>, peer: Peer, request: Req
                 net.serve_link(wire).await;
             }
         }));
+    }
+    response
+}
+
+/// Accepts a link for calls to the databases that this node owns.
+pub(super) async fn database_link(
+    State(api): State<Api>,
+    peer: Peer,
+    request: Request,
+) -> Response {
+    let (response, upgrade) = accept(&peer, request, euston_data_node::LINK_PROTOCOL);
+    if let Some(upgrade) = upgrade {
+        let databases = api.databases.clone();
+        tokio::spawn(async move {
+            if let Some(wire) = upgraded(upgrade).await {
+                databases.serve(Box::new(wire)).await;
+            }
+        });
     }
     response
 }

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// The longest sleep before checking whether the caller still waits.
 const SLEEP_MAX: Duration = Duration::from_millis(10);
-const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this much CPU time of a connection, its thread gets the low priority of CPU-bound guests.
 const LOW_PRIORITY_AFTER: Duration = Duration::from_millis(250);
 const NICENESS: i32 = 10;
 
 pub(super) struct Throttle {
-    limits: Arc<dyn Limits>,
+    pub(super) limits: Arc<dyn Limits>,
     pub(super) caller: Weak<Charge>,
     pub(super) lock_timeout: Duration,
     /// The CPU time of the thread, up to which it has been charged.
@@ -48,6 +48,16 @@ impl Throttle {
             process::set_thread_niceness(NICENESS);
         }
         self.charged = total;
+    }
+
+    /// Charges further CPU time to another caller.
+    pub(super) fn charge_to(&mut self, limits: Arc<dyn Limits>) {
+        self.limits = limits;
+        self.low_priority_at = self.charged + LOW_PRIORITY_AFTER;
+    }
+
+    pub(super) fn has_low_priority(&self) -> bool {
+        self.charged > self.low_priority_at
     }
 
     /// Waits while the caller is over its CPU limit. `false` if it no longer waits for the result.

@@ -22,10 +22,12 @@ const PROGRESS_INSTRUCTIONS: i32 = 200;
 pub(super) static CONFIGURED: LazyLock<bool> =
     LazyLock::new(|| memory::install() && vfs::register());
 
+/// Runs one prepared statement, by way of [`Database::run`].
+type Run<'r> = &'r mut dyn FnMut(&mut Statement<'_>, &[Value]) -> Result<Rows, Error>;
+
 pub(super) struct Database {
-    connection: Connection,
-    throttle: Arc<Mutex<Throttle>>,
-    limits: Arc<dyn Limits>,
+    pub(super) connection: Connection,
+    pub(super) throttle: Arc<Mutex<Throttle>>,
     /// The connection's path refers to this descriptor, so it is dropped after the connection.
     _parent: Dir,
 }
@@ -62,7 +64,7 @@ impl Database {
             return Err(failed("the file is read-only"));
         }
         policy::configure(&connection)?;
-        let throttle = Arc::new(Mutex::new(Throttle::new(limits.clone(), cpu_start)));
+        let throttle = Arc::new(Mutex::new(Throttle::new(limits, cpu_start)));
         let [progress, busy, pragmas] = [(); 3].map(|()| throttle.clone());
         connection.progress_handler(
             PROGRESS_INSTRUCTIONS,
@@ -75,7 +77,6 @@ impl Database {
         Ok(Self {
             connection,
             throttle,
-            limits,
             _parent: parent,
         })
     }
@@ -87,12 +88,30 @@ impl Database {
         }
     }
 
+    /// Charges further work to another caller.
+    pub(super) fn charge_to(&self, limits: &Arc<dyn Limits>) {
+        memory::transfer_thread_to(limits);
+        self.throttle.lock().charge_to(limits.clone());
+    }
+
     pub(super) fn execute<'a>(
         &'a self,
         cache: &mut StatementCache<'a>,
         sql: &str,
-        parameters: Vec<Value>,
+        parameters: &[Value],
         caller: Weak<Charge>,
+    ) -> Result<Rows, Error> {
+        let run: Run<'_> = &mut |statement, parameters| self.run(statement, parameters);
+        self.execute_with(cache, sql, parameters, caller, run)
+    }
+
+    pub(super) fn execute_with<'a>(
+        &'a self,
+        cache: &mut StatementCache<'a>,
+        sql: &str,
+        parameters: &[Value],
+        caller: Weak<Charge>,
+        run: Run<'_>,
     ) -> Result<Rows, Error> {
         // SQLite would ignore the rest.
         if sql.contains('\0') {
@@ -101,7 +120,7 @@ impl Database {
             ));
         }
         self.throttle.lock().caller = caller;
-        let result = self.run_all(cache, sql, parameters);
+        let result = self.run_all(cache, sql, parameters, run);
         if matches!(result, Err(Error::Memory(_))) {
             cache.clear();
         }
@@ -113,12 +132,13 @@ impl Database {
         &'a self,
         cache: &mut StatementCache<'a>,
         sql: &str,
-        parameters: Vec<Value>,
+        parameters: &[Value],
+        run: Run<'_>,
     ) -> Result<Rows, Error> {
         let mut batch = Batch::new(&self.connection, sql);
         let mut statement = match cache.take(sql) {
             Some(statement) => statement,
-            None if parameters.is_empty() => return self.run_script(cache, sql),
+            None if parameters.is_empty() => return self.run_script(cache, sql, run),
             None => match (batch.next()?, batch.next()) {
                 (Some(statement), Ok(None)) => statement,
                 _ => {
@@ -128,18 +148,23 @@ impl Database {
                 }
             },
         };
-        let result = self.run(&mut statement, parameters)?;
+        let result = run(&mut statement, parameters)?;
         cache.put(sql, statement);
         Ok(result)
     }
 
     /// Prepares each statement after the previous one has run, because it may depend on that.
-    fn run_script<'a>(&'a self, cache: &mut StatementCache<'a>, sql: &str) -> Result<Rows, Error> {
+    fn run_script<'a>(
+        &'a self,
+        cache: &mut StatementCache<'a>,
+        sql: &str,
+        run: Run<'_>,
+    ) -> Result<Rows, Error> {
         let mut batch = Batch::new(&self.connection, sql);
-        let mut result = Rows::new(Charge::for_result(&self.limits));
+        let mut result = self.empty_result();
         let (mut count, mut only) = (0, None);
         while let Some(mut statement) = batch.next()? {
-            result = self.run(&mut statement, Vec::new())?;
+            result = run(&mut statement, &[])?;
             count += 1;
             only = (count == 1).then_some(statement);
         }
@@ -149,12 +174,20 @@ impl Database {
         Ok(result)
     }
 
-    fn run(&self, statement: &mut Statement<'_>, parameters: Vec<Value>) -> Result<Rows, Error> {
+    fn empty_result(&self) -> Rows {
+        Rows::new(Charge::for_result(&self.throttle.lock().limits))
+    }
+
+    pub(super) fn run(
+        &self,
+        statement: &mut Statement<'_>,
+        parameters: &[Value],
+    ) -> Result<Rows, Error> {
         Error::check_parameter_count(statement.parameter_count(), parameters.len())?;
         if !self.throttle.lock().proceed() {
             return Err(Error::Query("interrupted".into()));
         }
-        let mut result = Rows::new(Charge::for_result(&self.limits));
+        let mut result = self.empty_result();
         let mut rows = statement.query(params_from_iter(parameters))?;
         while let Some(row) = rows.next()? {
             result.charge.grow(size_of::<Vec<Value>>())?;

@@ -27,6 +27,8 @@ static DEFAULT: OnceLock<Allocator> = OnceLock::new();
 
 struct Account {
     charge: Charge,
+    /// Bytes that were allocated for earlier callers.
+    inherited: usize,
     stack_start: usize,
     refusal: Option<Error>,
     must_succeed: bool,
@@ -52,10 +54,24 @@ fn stack_position() -> usize {
 pub(super) fn charge_thread_to(limits: &Arc<dyn Limits>) {
     ACCOUNT.set(Some(Account {
         charge: Charge::new(limits, usize::MAX),
+        inherited: 0,
         stack_start: stack_position(),
         refusal: None,
         must_succeed: false,
     }));
+}
+
+/// Releases the calling thread's charge, and charges its further allocations to `limits`.
+pub(super) fn transfer_thread_to(limits: &Arc<dyn Limits>) {
+    with_account(|account| {
+        account.inherited += account.charge.bytes();
+        account.charge = Charge::new(limits, usize::MAX);
+    });
+}
+
+/// The memory of the calling thread's connection.
+pub(super) fn thread_bytes() -> usize {
+    with_account(|account| account.inherited + account.charge.bytes()).unwrap_or(0)
 }
 
 /// Releases the calling thread's charge. Its connection must be closed.
@@ -81,6 +97,8 @@ fn resize(from: c_int, to: c_int) -> bool {
     let bytes = from.abs_diff(to) as usize;
     let allowed = with_account(|account| {
         if to <= from {
+            let uncharged = bytes.saturating_sub(account.charge.bytes());
+            account.inherited = account.inherited.saturating_sub(uncharged);
             account.charge.shrink(bytes);
             return true;
         }

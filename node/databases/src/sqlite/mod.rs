@@ -2,17 +2,20 @@
 //!
 //! Each connection has its own thread, so that a throttled or blocked statement delays no other pod, and
 //! so that SQLite's process-wide hooks can tell connections apart: `memory` charges its allocations and
-//! `vfs` confines its file access. `policy` rejects SQL that affects the process.
+//! `vfs` confines its file access. `policy` rejects SQL that affects the process. [`replica`] builds replicated databases on these.
 
 mod cpu;
 mod database;
 mod memory;
 mod policy;
+pub mod replica;
+mod service;
 mod statements;
 mod threads;
 mod vfs;
 
 pub use rusqlite::types::Value;
+pub use service::{Service, ServiceConnection};
 pub(crate) use threads::Threads;
 
 use crate::pool::{CALL_TIMEOUT, CONNECT_TIMEOUT, bounded};
@@ -50,7 +53,17 @@ pub struct Counters {
 }
 
 /// A connection. Dropping it rolls back an open transaction.
-pub struct Connection {
+pub struct Connection(Backend);
+
+enum Backend {
+    File(FileConnection),
+    Service {
+        connection: Box<dyn ServiceConnection>,
+        _slot: OwnedSemaphorePermit,
+    },
+}
+
+struct FileConnection {
     jobs: mpsc::Sender<Job>,
     limits: Arc<dyn Limits>,
     counters: Arc<Mutex<Counters>>,
@@ -74,7 +87,7 @@ impl Connection {
         let stack = Charge::of(&limits, THREAD_BYTES)?;
         let (jobs, mut queue) = mpsc::channel::<Job>(1);
         let (report, opened) = oneshot::channel();
-        let connection = Self {
+        let connection = FileConnection {
             jobs,
             limits: limits.clone(),
             counters: Arc::default(),
@@ -88,7 +101,8 @@ impl Connection {
             if let Ok(database) = database {
                 let mut cache = StatementCache::default();
                 while let Some(job) = queue.blocking_recv() {
-                    let result = database.execute(&mut cache, &job.sql, job.parameters, job.caller);
+                    let result =
+                        database.execute(&mut cache, &job.sql, &job.parameters, job.caller);
                     *counters.lock() = database.counters();
                     let _ = job.reply.send(result);
                 }
@@ -100,7 +114,14 @@ impl Connection {
             Box::pin(async { opened.await.map_err(closed)? }),
         )
         .await?;
-        Ok(connection)
+        Ok(Self(Backend::File(connection)))
+    }
+
+    pub(crate) fn to_service(
+        connection: Box<dyn ServiceConnection>,
+        _slot: OwnedSemaphorePermit,
+    ) -> Self {
+        Self(Backend::Service { connection, _slot })
     }
 
     /// Runs a statement. Without parameters, `sql` may hold several; the result is that of the last.
@@ -109,6 +130,23 @@ impl Connection {
     /// # Errors
     /// [`Error::Query`], [`Error::Memory`], [`Error::Full`] or [`Error::Conversion`].
     pub async fn execute(&self, sql: String, parameters: Vec<Value>) -> Result<Rows, Error> {
+        match &self.0 {
+            Backend::File(file) => file.execute(sql, parameters).await,
+            Backend::Service { connection, .. } => connection.execute(sql, parameters).await,
+        }
+    }
+
+    /// The counters after the last finished call.
+    pub fn counters(&self) -> Counters {
+        match &self.0 {
+            Backend::File(file) => *file.counters.lock(),
+            Backend::Service { connection, .. } => connection.counters(),
+        }
+    }
+}
+
+impl FileConnection {
+    async fn execute(&self, sql: String, parameters: Vec<Value>) -> Result<Rows, Error> {
         let bytes: usize = parameters
             .iter()
             .map(|value| database::size(value.into()))
@@ -126,11 +164,6 @@ impl Connection {
             result.await.map_err(closed)?
         };
         bounded(CALL_TIMEOUT, Box::pin(call)).await
-    }
-
-    /// The counters after the last finished call.
-    pub fn counters(&self) -> Counters {
-        *self.counters.lock()
     }
 }
 

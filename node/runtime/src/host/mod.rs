@@ -8,6 +8,7 @@
 //! | [`keyvalue`], [`bucket_client`] | `wasi:keyvalue`, and its requests to the API server |
 //! | [`data_log`] | Requests to the servers for replicated databases and blobs |
 //! | [`blobs`] | `wasi:blobstore` on the data log |
+//! | [`sqlite`] | Replicated SQLite databases |
 //! | [`trace`] | Spans for store calls |
 
 pub(crate) mod blobs;
@@ -17,5 +18,6 @@ pub(crate) mod keyvalue;
 pub(crate) mod outbound;
 pub(crate) mod resources;
 mod sockets;
+mod sqlite;
 pub(crate) mod trace;
 pub(crate) mod trust;

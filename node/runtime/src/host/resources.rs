@@ -5,15 +5,20 @@ use crate::host::blobs::ReplicatedBlobs;
 use crate::host::bucket_client::Calls;
 use crate::host::keyvalue;
 use crate::host::outbound::Outbound;
+use crate::host::sqlite::ReplicatedSqlite;
 use euston_data::names::Bindings;
 use euston_data::{DataLog, Name};
+use euston_data_node::Manager;
+use euston_databases::Allow;
 use euston_interfaces::policy::Capabilities;
 use euston_interfaces::{Provider, uses};
-use euston_sandbox::databases::{DatabasePools, SqliteFile};
+use euston_sandbox::databases::{DatabasePools, Databases, SqliteFile, SqliteServices};
 use euston_sandbox::sockets::{NoSockets, Sockets};
 use euston_sandbox::{Blobstore, KeyValue, Mount, Output};
 use k8s_openapi::api::core::v1::Pod;
+use std::collections::BTreeMap;
 use std::path::{Component, Path};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// The path in the container at which `wasi:blobstore` keeps its objects.
@@ -48,10 +53,13 @@ pub(crate) struct PodResources<'a> {
     pub(crate) network: Arc<Outbound>,
     pub(crate) key_value: &'a Arc<Calls>,
     pub(crate) data_log: &'a Arc<dyn DataLog>,
+    pub(crate) replicated_sqlite: &'a Manager,
     /// `None` if the pod's data is not replicated.
     pub(crate) bindings: Option<Bindings>,
     /// Whether a volume or a file of the image is at a path.
     pub(crate) is_supplied: &'a (dyn Fn(&str) -> bool + Sync),
+    /// Set once a database or the blob store is found to be in files of the container.
+    pub(crate) has_local_data: AtomicBool,
     /// Created on first use.
     pub(crate) buckets: OnceLock<Arc<dyn KeyValue>>,
     pub(crate) pools: OnceLock<DatabasePools>,
@@ -88,14 +96,55 @@ impl PodResources<'_> {
         select: impl FnOnce(&Bindings) -> String,
     ) -> ConfigResult<Option<Name>> {
         let Some(bindings) = self.bindings.as_ref().filter(|_| !(self.is_supplied)(path)) else {
+            self.has_local_data.store(true, Ordering::Relaxed);
             return Ok(None);
         };
         let namespace = self.pod.metadata.namespace.as_deref().unwrap_or_default();
         Ok(Some(Name::new(namespace, &select(bindings))?))
     }
 
+    /// Whether the backends that were built so far keep all their data in replicated databases.
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.bindings.is_some() && !self.has_local_data.load(Ordering::Relaxed)
+    }
+
+    /// The databases of a component that may connect to what `allow` accepts, and has these SQLite labels and paths. A
+    /// label without storage is an error if `is_required`.
+    pub(crate) fn databases<'l>(
+        &self,
+        allow: Arc<Allow>,
+        labels: impl IntoIterator<Item = (&'l str, String)>,
+        is_required: bool,
+    ) -> ConfigResult<Arc<Databases>> {
+        let (mut sqlite, mut services) = (BTreeMap::new(), SqliteServices::new());
+        for (label, path) in labels {
+            let mut file = None;
+            if let Some(name) = self.replicated(&path, |bindings| bindings.sqlite(label))? {
+                let service = ReplicatedSqlite {
+                    manager: self.replicated_sqlite.clone(),
+                    name,
+                    permission: self.network.permission.clone(),
+                };
+                services.insert(label.to_owned(), Arc::new(service));
+            } else {
+                file = self.sqlite_file(&path);
+                if file.is_none() && is_required {
+                    let why =
+                        format!("the SQLite database {label:?} at {path} needs a writable volume");
+                    return Err(why.into());
+                }
+            }
+            sqlite.insert(label.to_owned(), file);
+        }
+        Ok(Arc::new(Databases {
+            pools: self.pools().with_sqlite(services),
+            allow,
+            sqlite,
+        }))
+    }
+
     /// The file of a SQLite database; `None` if the path is not writable.
-    pub(crate) fn sqlite(&self, path: &str) -> Option<SqliteFile> {
+    fn sqlite_file(&self, path: &str) -> Option<SqliteFile> {
         let (mount, path) = locate(&self.mounts, path).filter(|(mount, _)| !mount.read_only)?;
         Some(SqliteFile {
             dir: mount.host.clone(),

@@ -145,19 +145,15 @@ impl BackendFactory for Factory<'_> {
     }
 
     fn databases(&self) -> ConfigResult<Option<Arc<Databases>>> {
-        let database = |label: &String| {
-            let path = self.config.runtime.database_path(label);
-            let file = self.resources.sqlite(&path).ok_or_else(|| {
-                format!("the SQLite database {label:?} at {path} needs a writable volume")
-            })?;
-            Ok((label.clone(), Some(file)))
-        };
-        let (labels, policy) = (self.component.databases.iter(), self.policy.clone());
-        Ok(Some(Arc::new(Databases {
-            pools: self.resources.pools(),
-            allow: Arc::new(move |scheme, host, port| policy.hosts.allows(scheme, host, port)),
-            sqlite: labels.map(database).collect::<ConfigResult<_>>()?,
-        })))
+        let labels = self.component.databases.iter();
+        let labels = labels.map(|label| (label.as_str(), self.config.runtime.database_path(label)));
+        let policy = self.policy.clone();
+        let allow = move |scheme: &str, host: &str, port| policy.hosts.allows(scheme, host, port);
+        Ok(Some(self.resources.databases(
+            Arc::new(allow),
+            labels,
+            true,
+        )?))
     }
 
     fn mounts(&self) -> Arc<[Mount]> {

@@ -3,6 +3,7 @@
 use super::network::PodNetwork;
 use crate::sockets::Sockets;
 use crate::{HostDir, Output};
+use euston_databases::sqlite::Service;
 use euston_databases::{Allow, Error, Pools, Unlimited, redis};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,7 +11,10 @@ use std::sync::Arc;
 
 /// The database connections of one container. Clones share them.
 #[derive(Clone)]
-pub struct DatabasePools(pub(super) Arc<Pools>);
+pub struct DatabasePools(pub(super) Arc<Pools>, pub(super) SqliteServices);
+
+/// SQLite databases that are not files of the container, by label.
+pub type SqliteServices = BTreeMap<String, Arc<dyn Service>>;
 
 impl DatabasePools {
     /// Empty pools that connect through `sockets`, verify servers with `tls`, and log denied addresses
@@ -20,10 +24,14 @@ impl DatabasePools {
         tls: Arc<rustls::ClientConfig>,
         output: Arc<dyn Output>,
     ) -> Self {
-        Self(Arc::new(Pools::new(
-            Arc::new(PodNetwork { sockets, output }),
-            tls,
-        )))
+        let pools = Pools::new(Arc::new(PodNetwork { sockets, output }), tls);
+        Self(Arc::new(pools), SqliteServices::new())
+    }
+
+    /// The same pools, which connect to `services` for labels that [`Databases::sqlite`] lists without a file.
+    #[must_use]
+    pub fn with_sqlite(self, services: SqliteServices) -> Self {
+        Self(self.0, services)
     }
 
     /// A pooled Redis connection for the node's own use. No allow-list applies.
@@ -56,7 +64,7 @@ pub struct Databases {
     pub pools: DatabasePools,
     /// The servers that it may use. The scheme is `postgres`, `mysql`, `redis` or `rediss`.
     pub allow: Arc<Allow>,
-    /// The SQLite labels that it may open. A label without a file gives `no-such-database`.
+    /// The SQLite labels that it may open. A label without a file or a service gives `no-such-database`.
     pub sqlite: BTreeMap<String, Option<SqliteFile>>,
 }
 

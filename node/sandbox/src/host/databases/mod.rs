@@ -12,5 +12,5 @@ mod row_stream;
 mod sql_types;
 pub(crate) mod sqlite;
 
-pub use config::{DatabasePools, Databases, SqliteFile};
+pub use config::{DatabasePools, Databases, SqliteFile, SqliteServices};
 pub use euston_databases::Error;

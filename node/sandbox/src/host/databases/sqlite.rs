@@ -4,7 +4,7 @@ use super::bindings::fermyon::spin::sqlite as v2;
 use super::bindings::spin::sqlite::sqlite as v3;
 use super::bindings::{Outcome, Sqlite, convert_all, convert_enum, outcome};
 use super::caller::{Caller, begin_span, get, insert, remove, with_guest};
-use super::config::SqliteFile;
+use super::config::{DatabasePools, SqliteFile};
 use super::row_stream::{Streamed, stream};
 use crate::LogLevel;
 use crate::host::HasGuest;
@@ -35,16 +35,17 @@ async fn open(caller: Caller, label: &str) -> Result<Connection, v3::Error> {
             .log(LogLevel::Warn, "database", &message);
         return Err(v3::Error::AccessDenied);
     };
-    let SqliteFile { dir, path } = file.clone().ok_or(v3::Error::NoSuchDatabase)?;
+    let DatabasePools(pools, services) = &databases.pools;
+    let limits = caller.limits.clone();
+    let Some(SqliteFile { dir, path }) = file.clone() else {
+        let service = services.get(label).ok_or(v3::Error::NoSuchDatabase)?;
+        return Ok(pools.sqlite_service(&**service, limits).await?);
+    };
     let location = Location {
         directory: Box::new(move || Ok(dir.ready()?.to_owned())),
         path,
     };
-    Ok(databases
-        .pools
-        .0
-        .sqlite(location, caller.limits.clone())
-        .await?)
+    Ok(pools.sqlite(location, limits).await?)
 }
 
 convert_enum!(v3::Error => v2::Error,

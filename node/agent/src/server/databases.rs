@@ -1,0 +1,75 @@
+//! The route by which servers run SQL on a replicated database, for `euston db execute` and migrations.
+
+use super::{Api, MASTERS, refusal};
+use axum::body::{Body, to_bytes};
+use axum::extract::{Extension, Path, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use euston_data::Name;
+use euston_data::execute::MESSAGE_BYTES_MAX;
+use euston_data_node::Error;
+use euston_tls::PeerIdentity;
+use std::fmt::Display;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+/// Requests at a time, each of up to [`MESSAGE_BYTES_MAX`]. Further ones wait.
+const REQUESTS_MAX: usize = 8;
+/// For a request's turn and its body together.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
+
+type Failure = (StatusCode, String);
+
+pub(super) async fn execute(
+    State(api): State<Api>,
+    peer: Option<Extension<PeerIdentity>>,
+    Path((namespace, name)): Path<(String, String)>,
+    body: Body,
+) -> Response {
+    if let Some(refusal) = refusal(peer.as_ref(), MASTERS) {
+        return refusal;
+    }
+    match run(&api, &namespace, &name, body).await {
+        Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
+        Err(failure) => failure.into_response(),
+    }
+}
+
+async fn run(api: &Api, namespace: &str, name: &str, body: Body) -> Result<Vec<u8>, Failure> {
+    let name = Name::new(namespace, name).map_err(invalid)?;
+    // The semaphore is never closed.
+    let start = async {
+        (
+            REQUESTS.acquire().await,
+            to_bytes(body, MESSAGE_BYTES_MAX).await,
+        )
+    };
+    let (_permit, body) = timeout(START_TIMEOUT, start).await.map_err(|_| {
+        let why = format!("the node could not start the request within {START_TIMEOUT:?}");
+        (StatusCode::SERVICE_UNAVAILABLE, why)
+    })?;
+    let request = serde_json::from_slice(&body.map_err(invalid)?).map_err(invalid)?;
+    let response = api.databases.execute(name, request).await;
+    let response = response.map_err(|error| (status(&error), error.to_string()))?;
+    let json = serde_json::to_vec(&response).ok();
+    json.filter(|json| json.len() <= MESSAGE_BYTES_MAX)
+        .ok_or_else(|| {
+            let max = MESSAGE_BYTES_MAX >> 20;
+            let why = format!("the statements were committed, but their result exceeds {max} MiB");
+            (StatusCode::PAYLOAD_TOO_LARGE, why)
+        })
+}
+
+fn invalid(error: impl Display) -> Failure {
+    (StatusCode::BAD_REQUEST, format!("invalid request: {error}"))
+}
+
+fn status(error: &Error) -> StatusCode {
+    match error {
+        Error::Connection(_) | Error::TooManyConnections => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::UNPROCESSABLE_ENTITY,
+    }
+}

@@ -1,0 +1,9 @@
+//! Nodes in one process, against the real data log.
+
+#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+mod cluster;
+mod failures;
+mod scripts;
+mod sessions;
+mod storage;
