@@ -182,8 +182,9 @@ mod tests {
     fn a_bin_is_bounded_and_returns_the_block_that_was_freed_last() {
         for (size, expect) in [(24, BIN_BLOCKS_MAX), (BLOCK_BYTES_MAX, 2)] {
             let mut blocks: Vec<_> = (0..100).map(|_| black_box(vec![1_u8; size])).collect();
-            let freed = blocks.pop().unwrap().as_ptr().addr();
-            assert_eq!(black_box(vec![2_u8; size]).as_ptr().addr(), freed);
+            let free = |block: Vec<u8>| block.as_ptr().addr();
+            let freed = free(blocks.pop().unwrap());
+            assert_eq!(free(black_box(vec![2_u8; size])), freed);
             drop(blocks);
             let kept = CACHE.with(|cache| cache.0[Class::of_size(size).index].blocks.get());
             assert_eq!(kept, expect);
