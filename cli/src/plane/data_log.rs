@@ -10,7 +10,7 @@ use axum::routing::post;
 use euston_access::user::{NODE_PREFIX, NODES};
 use euston_apiserver::ApiServer;
 use euston_data::log::{self, CALL_TIMEOUT, Reply};
-use euston_data::{Error, Name};
+use euston_data::{DataLog, Error, Name};
 use euston_data_log::{Config, Service, Supervisor};
 use euston_tls::PeerIdentity;
 use http::StatusCode;
@@ -20,9 +20,11 @@ use raft_store::Store;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
 
 use super::Parts;
 use crate::db::{self, ApiCatalog};
+use crate::management::failure;
 
 /// Calls in progress, each with up to some megabytes. Further ones wait for [`SLOT_WAIT`], and then fail.
 const CALLS_MAX: usize = 256;
@@ -39,6 +41,8 @@ pub(super) async fn start(
     let supervisor = Supervisor::new(config).await;
     let service = Service::new(&supervisor, Arc::new(ApiCatalog::new(api, stop.clone())));
     let member = supervisor.run(stop.clone());
+    // Distinguishes its messages from those of the control plane's store.
+    let member = member.instrument(tracing::error_span!("data_log"));
     parts.spawn("data log", async {
         member.await;
         anyhow::Ok(())
@@ -74,7 +78,16 @@ async fn serve(
     State((service, slots)): State<(Service, Arc<Semaphore>)>,
     request: Request,
 ) -> Response {
-    let result = Box::pin(call(&service, &slots, request)).await;
+    let peer = request.extensions().get::<PeerIdentity>();
+    let peer = peer.filter(|peer| peer.organizations.iter().any(|group| group == NODES));
+    let Some(node) = peer.and_then(|peer| peer.common_name.strip_prefix(NODE_PREFIX)) else {
+        return failure(
+            StatusCode::FORBIDDEN,
+            "this route needs a node's certificate",
+        );
+    };
+    let log = service.for_node(node);
+    let result = Box::pin(call(&*log, &slots, request)).await;
     let status = match &result {
         Err(error) if error.is_transient() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::OK,
@@ -83,15 +96,7 @@ async fn serve(
     (status, [(CONTENT_TYPE, log::MEDIA_TYPE)], body).into_response()
 }
 
-async fn call(service: &Service, slots: &Semaphore, request: Request) -> Result<Reply, Error> {
-    let peer = request.extensions().get::<PeerIdentity>();
-    let peer = peer.filter(|peer| peer.organizations.iter().any(|group| group == NODES));
-    let Some(node) = peer.and_then(|peer| peer.common_name.strip_prefix(NODE_PREFIX)) else {
-        return Err(Error::Forbidden(
-            "this route needs a node's certificate".into(),
-        ));
-    };
-    let log = service.for_node(node);
+async fn call(log: &dyn DataLog, slots: &Semaphore, request: Request) -> Result<Reply, Error> {
     let Ok(_slot) = timeout(SLOT_WAIT, slots.acquire()).await else {
         return Err(Error::Unavailable("the server is overloaded".into()));
     };

@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tracing::{Instrument, Span};
 
 use crate::address::{Address, URLS_MAX};
 use crate::config::PeerConfig;
@@ -46,6 +47,8 @@ pub(crate) struct Network {
     pub(crate) force: CancellationToken,
     pub(crate) tasks: TaskTracker,
     runtime: Handle,
+    /// That of its creator, for the log.
+    span: Span,
     /// Empty until serving begins, and again when it has ended: the inbox keeps the store alive.
     inbox: watch::Sender<Option<Inbox>>,
     table: RwLock<Table>,
@@ -76,6 +79,7 @@ impl Network {
             force: CancellationToken::new(),
             tasks: TaskTracker::new(),
             runtime: Handle::current(),
+            span: Span::current(),
             inbox: watch::Sender::new(None),
             table: RwLock::default(),
             refusals_said: Mutex::new(LogDeduplicator::new(REFUSALS_SAID_MAX)),
@@ -96,7 +100,8 @@ impl Network {
         let task = async move {
             force.run_until_cancelled(task).await;
         };
-        self.tasks.spawn_on(task, &self.runtime);
+        self.tasks
+            .spawn_on(task.instrument(self.span.clone()), &self.runtime);
     }
 
     pub(crate) fn set_inbox(self: &Arc<Self>, inbox: Inbox) {

@@ -54,12 +54,13 @@ pub(crate) async fn open(
 ) -> Result<Opened, OpenError> {
     let (report, opened) = oneshot::channel();
     let (ending, ended) = watch::channel(());
-    let data_dir = config.data_dir.clone();
+    let (data_dir, span) = (config.data_dir.clone(), tracing::Span::current());
     thread::Builder::new()
         .name("raft-store".to_owned())
         .spawn(move || {
             // Dropped last, after the driver and with it the data directory.
             let _ending = ending;
+            let _span = span.enter();
             match recover(&config, transport, &requests, inbox) {
                 Ok((mut driver, inbox)) => {
                     let opened = Opened {

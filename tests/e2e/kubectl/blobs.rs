@@ -35,7 +35,7 @@ fn an_applications_pods_share_blobs_across_nodes_and_restarts() {
     };
     session.cluster.push_guests(&["wasmcloud-probe"]);
     run(&session, "jar", "node-1", false);
-    let session = session.restart();
+    let session = session.restart(&["--nodes", "2"]);
     run(&session, "jar", "node-2", true);
     run(&session, "other", "node-2", false);
     session.prints(

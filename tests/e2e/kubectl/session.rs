@@ -42,8 +42,8 @@ impl Session {
         Some(Self { cluster, kubectl })
     }
 
-    pub fn restart(self) -> Self {
-        let cluster = self.cluster.kill_and_restart();
+    pub fn restart(self, args: &[&str]) -> Self {
+        let cluster = self.cluster.kill_and_restart_with(args);
         Self { cluster, ..self }
     }
 

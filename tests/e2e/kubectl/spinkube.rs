@@ -147,7 +147,7 @@ fn mistakes_are_reported_and_executors_and_definitions_can_be_replaced() {
     session.apply(USER_DEFINITION);
     session.apply(&app("replicas: 1"));
     session.prints(READY, "1");
-    let session = session.restart();
+    let session = session.restart(&[]);
     session.apply(&app("replicas: 3"));
     session.prints(READY, "3");
     session.prints(

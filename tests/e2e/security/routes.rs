@@ -47,6 +47,7 @@ const SERVER: &[(&str, &str, Open)] = &[
     ("POST", "/euston/v1/certificates/local/sync", Administrator),
     ("POST", "/euston/v1/certificates/rotate", Administrator),
     ("GET POST", "/euston/v1/code/HEX/HEX", Node),
+    ("POST", "/euston/v1/data", Node),
     ("GET", "/euston/v1/databases", Account),
     (
         "POST",
@@ -104,6 +105,12 @@ const SERVER: &[(&str, &str, Open)] = &[
 const NODE: &[(&str, &str, Open)] = &[
     ("GET POST", "/attach/default/victim/a", Administrator),
     ("GET", "/containerLogs/default/victim/a", Administrator),
+    (
+        "POST",
+        "/databases/default/victim.default/execute",
+        Administrator,
+    ),
+    ("GET", "/databases/link", Node),
     ("GET", "/demand", Administrator),
     ("GET", "/euston/v1/certificates/local", Administrator),
     (

@@ -123,11 +123,10 @@ impl Site {
 async fn no_acknowledged_transfer_is_lost_and_no_read_is_stale() {
     let site = Site::new(246);
     let s1 = site.server(1, None, &["--no-agent"]);
-    let mut agents = vec![site.agent(1), site.agent(2)];
-    site.deploy_bank();
-    // They join a data log that has content.
     let others = [2, 3].map(|number| site.server(number, Some(1), &["--no-agent"]));
     site.voters("s1", 3).await;
+    let mut agents = vec![site.agent(1), site.agent(2)];
+    site.deploy_bank();
 
     let (clients, mut tasks) = (Arc::new(Clients::default()), JoinSet::new());
     for node in [0, 0, 1, 1] {
@@ -176,4 +175,25 @@ async fn no_acknowledged_transfer_is_lost_and_no_read_is_stale() {
     ];
     let _restored = site.server(1, None, &flags);
     site.has_transfers("s1", &backed_up).await;
+
+    // A second server gets the data, and the first is left with a quorum when that is removed.
+    fs::remove_dir_all(site.data("s2")).unwrap();
+    let second = site.server(2, Some(1), &["--no-agent"]);
+    site.voters("s1", 2).await;
+    assert!(
+        site.data("s2/data-log/store/files")
+            .read_dir()
+            .unwrap()
+            .count()
+            > 0
+    );
+    until("the second server is removed", || async {
+        let out = site.euston("s1", &["member", "remove", "s2"]);
+        let error = String::from_utf8_lossy(&out.stderr).into_owned();
+        out.status.success().then_some(()).ok_or(error)
+    })
+    .await;
+    drop(second);
+    site.query("s1", "INSERT INTO notes (text) VALUES ('alone')")
+        .await;
 }

@@ -325,7 +325,7 @@ pub struct Reply {
     /// What was read.
     #[prost(bytes = "bytes", tag = "4")]
     pub data: Bytes,
-    /// A random ID, which also authorizes calls for the upload.
+    /// A random ID, which also authorizes calls for the upload. It becomes the [`Info::content`] of an object.
     #[prost(bytes = "bytes", tag = "5")]
     pub upload: Bytes,
     /// A container or object.

@@ -21,7 +21,7 @@ pub(super) const TTLS: &str = "/euston/keyvalue/ttl/";
 const DEADLINES: &str = "/euston/keyvalue/deadline/";
 
 /// Servers of a lower level would return expired entries, and write values without deadlines.
-const SINCE_FEATURE_LEVEL: u32 = 4;
+const SINCE_FEATURE_LEVEL: u32 = 5;
 /// Buckets of a namespace with a time to live. Every write reads all of them; one more is refused.
 const TTLS_MAX: usize = 256;
 /// Deadlines that a sweep reads at a time.

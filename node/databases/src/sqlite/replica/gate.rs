@@ -75,13 +75,13 @@ impl Gate {
         self.begun
     }
 
-    /// Records the end of the WAL after a statement. Returns the number of its commit, if it made one.
+    /// Records the end of the WAL after a statement. Returns the number of its commit, if that changed anything.
     pub(super) fn settle(&mut self, end: Position) -> Option<u64> {
-        if self.is_settled() && end == self.settled.1 {
-            return None;
+        let has_changed = end != self.settled.1;
+        if has_changed || !self.is_settled() {
+            self.settled = (self.begin(), end);
         }
-        self.settled = (self.begin(), end);
-        Some(self.begun)
+        has_changed.then_some(self.begun)
     }
 
     /// Settles a commit that wrote nothing.

@@ -100,8 +100,9 @@ impl Replica {
 
     /// See [`Gate::settle`].
     pub(super) fn settle(&self, end: Position) -> Option<u64> {
-        let commit = self.output.lock().gate.settle(end);
-        if commit.is_some() {
+        let gate = &mut self.output.lock().gate;
+        let commit = gate.settle(end);
+        if !gate.is_durable() {
             self.has_batch.notify_one();
         }
         commit
