@@ -31,6 +31,8 @@ use super::protocol::{Availability, DATABASES};
 use crate::management::{failure, is_allowed, stream_reply};
 use crate::output;
 
+/// How long an export waits for its client to read on. The response then ends short of its length.
+const EXPORT_STALL_MAX: Duration = Duration::from_secs(60);
 /// Requests at a time on one server, each of which may hold two messages. Further ones are refused.
 const OPERATIONS_MAX: usize = 32;
 /// For the body of a request to execute.
@@ -225,10 +227,20 @@ async fn export(
         // It was never opened. SQLite reads an empty file as an empty database.
         None => (0, futures::stream::empty().boxed()),
     };
-    let chunks = chunks.inspect_err(move |error| {
-        let _held = &permit;
-        tracing::warn!(database = %name, %error, "an export failed");
+    // On a task, so that a client that stops reading holds neither the permit nor a view of the file for long.
+    let (sender, received) = tokio::sync::mpsc::channel(1);
+    tokio::spawn(async move {
+        let (_permit, mut chunks) = (permit, chunks);
+        while let Some(chunk) = chunks.next().await {
+            if let Err(error) = &chunk {
+                tracing::warn!(database = %name, %error, "an export failed");
+            }
+            if sender.send_timeout(chunk, EXPORT_STALL_MAX).await.is_err() {
+                break;
+            }
+        }
     });
+    let chunks = tokio_stream::wrappers::ReceiverStream::new(received);
     let headers = [
         (CONTENT_TYPE, "application/vnd.sqlite3".to_owned()),
         (CONTENT_LENGTH, size.to_string()),
@@ -257,7 +269,7 @@ async fn import(
         );
         routes
             .service
-            .import(&name, options.size, chunks.boxed())
+            .import(&name, options.replace, options.size, chunks.boxed())
             .await?;
         tracing::info!(database = %name, bytes = options.size, "imported a database");
         Ok(())

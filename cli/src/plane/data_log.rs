@@ -89,7 +89,10 @@ async fn serve(
     let log = service.for_node(node);
     let result = Box::pin(call(&*log, &slots, request)).await;
     let status = match &result {
-        Err(error) if error.is_transient() => StatusCode::SERVICE_UNAVAILABLE,
+        // This makes the node move all its connections to another server.
+        Err(error) if error.is_transient() && !service.has_leader() => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         _ => StatusCode::OK,
     };
     let body = log::Response::from(result).encode_to_vec();

@@ -24,6 +24,15 @@ impl StoreGroup {
         )
     }
 
+    /// Before a server is removed and exits, because the data log may need it for a quorum until then.
+    async fn leave_data_log(&self, server: GroupId) -> Result<(), GroupError> {
+        if !self.1.is_created() {
+            return Ok(());
+        }
+        let removed = self.1.remove_server(server.0).await;
+        removed.map_err(|error| GroupError::Unavailable(error.to_string()))
+    }
+
     /// Compacts all history if the store exceeds its quota: deleted objects count until then.
     async fn fit_quota(&self) -> Result<(), GroupError> {
         let (store, quota) = (&self.0, self.0.quota_bytes());
@@ -126,25 +135,21 @@ impl Group for StoreGroup {
     }
 
     async fn promote(&self, id: GroupId) -> Result<(), GroupError> {
+        if !self.1.has_joined(id.0) {
+            let why = "the server is still receiving the data log: try again when it has it";
+            return Err(GroupError::Refused(why.to_owned()));
+        }
         self.0.member_promote(id.0).await.map_err(group_error)
     }
 
     async fn remove(&self, id: GroupId) -> Result<(), GroupError> {
-        let voters = self.0.members().into_iter().filter(|one| !one.learner);
-        let voters: Vec<_> = voters.map(|one| one.id).collect();
-        // Of more than two, the others have a quorum to remove its member later.
-        if voters.len() > 1
-            && let Err(error) = self.1.remove_server(id.0).await
-            && voters.len() == 2
-            && voters.contains(&id.0)
-        {
-            return Err(GroupError::Unavailable(error.to_string()));
-        }
+        self.leave_data_log(id).await?;
         self.0.member_remove(id.0).await.map_err(group_error)
     }
 
     async fn replace(&self, gone: GroupId, peer_url: &str) -> Result<Member, GroupError> {
         let urls = vec![peer_url.to_owned()];
+        self.leave_data_log(gone).await?;
         let replaced = self.0.member_replace(gone.0, urls).await;
         replaced.map(member).map_err(group_error)
     }

@@ -166,7 +166,7 @@ async fn try_settle(
         store.publish(vec![client_url.to_owned()]).await?;
     }
     if me.learner {
-        if !data.has_joined() {
+        if !data.has_joined(id) {
             let what = "this server is still receiving the data log";
             return Err(Error::Unavailable { what });
         }

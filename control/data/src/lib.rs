@@ -8,7 +8,7 @@
 //! | Modules | Responsibility |
 //! | --- | --- |
 //! | `service`, `transfer` | Calls from nodes and administration; export and import |
-//! | `supervisor` | Runs this server's member of the group |
+//! | `supervisor`, `inbox` | Runs this server's member of the group |
 //! | `log`, `space`, `metrics` | Runs decisions against the store; free disk space; metrics |
 //! | `decide`, `membership` | Pure decisions about databases, and about the group's members |
 //! | `records`, `catalog`, `directory` | The stored records; what is needed from the API; the files on a server |
@@ -16,6 +16,7 @@
 mod catalog;
 mod decide;
 mod directory;
+mod inbox;
 mod log;
 mod membership;
 mod metrics;

@@ -46,6 +46,9 @@ pub(crate) struct Database {
     pub(crate) grants: Vec<Grant>,
     #[prost(bool, tag = "10")]
     pub(crate) is_deleting: bool,
+    /// The number of containers and objects.
+    #[prost(uint64, tag = "11")]
+    pub(crate) entries: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -407,6 +407,7 @@ impl Service {
     pub async fn import(
         &self,
         name: &Name,
+        may_replace: bool,
         size: u64,
         content: BoxStream<'static, Result<Bytes, Error>>,
     ) -> Result<(), Error> {
@@ -426,7 +427,10 @@ impl Service {
             if !exists {
                 self.0.catalog.admit(name, Kind::SQLite).await?;
             }
-            log::update(&store, |tx| sqlite::replace(tx, name, &file, &capacity)).await
+            log::update(&store, |tx| {
+                sqlite::replace(tx, name, &file, may_replace, &capacity)
+            })
+            .await
         };
         match replace.await {
             Ok(true) => sleep(TAKEOVER_WAIT).await,
@@ -449,16 +453,21 @@ impl Service {
         Ok(Some(store.backup()))
     }
 
-    /// Whether this server votes in the data log, or there is none. Only then may it vote in the control plane's store, so
-    /// that whatever failure the control plane survives, the data does too.
-    pub fn has_joined(&self) -> bool {
-        let votes = |store: Store| {
-            let (id, members) = (store.status().member_id, store.members());
-            members
-                .iter()
-                .any(|member| member.id == id && !member.learner)
+    /// Whether a server votes in the data log, or there is none. Only then may it vote in the control plane's store, so that
+    /// whatever failure the control plane survives, the data does too.
+    pub fn has_joined(&self, server: u64) -> bool {
+        let votes = || {
+            let roster = Roster::local(self.0.control.as_ref()?).ok()?;
+            let members = self.running()?.members();
+            let id = plan::member_of(&roster, &members, server)?;
+            Some(members.iter().any(|one| one.id == id && !one.learner))
         };
-        !self.is_created() || self.running().is_some_and(votes)
+        !self.is_created() || votes() == Some(true)
+    }
+
+    /// Whether this server's member runs and knows a leader.
+    pub fn has_leader(&self) -> bool {
+        self.running().is_some_and(|store| store.leader().is_some())
     }
 
     /// Removes a server's member. Call it before the server is removed and exits: of two members, one alone could not.
@@ -480,7 +489,6 @@ impl Service {
             return String::new();
         }
         let store = self.running();
-        let has_leader = store.as_ref().is_some_and(|store| store.leader().is_some());
         let members = store.iter().flat_map(Store::members);
         let voters = members.filter(|member| !member.learner).count();
         let all = store.and_then(|store| log::read_local(&store, summaries).ok());
@@ -489,7 +497,7 @@ impl Service {
             (
                 "euston_data_log_has_leader",
                 "Whether this server's member of the data log runs and knows a leader.",
-                has_leader.into(),
+                self.has_leader().into(),
             ),
             (
                 "euston_data_log_voters",

@@ -9,12 +9,17 @@ use crate::records;
 
 /// What stays free: for the logs of both groups, and for what is written between two checks.
 const RESERVED_BYTES: u64 = 512 << 20;
+const RESERVED_INODES: u64 = 10_000;
 /// The records of databases and objects are in memory. Beyond this size, nothing grows.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 
 /// The bytes that may still be written to the file system of `dir`.
 pub(crate) fn free_bytes(dir: &Path) -> std::io::Result<u64> {
     let found = rustix::fs::statvfs(dir)?;
+    // Each object is a file. Some file systems have no limit, and report 0.
+    if found.f_files > 0 && found.f_favail < RESERVED_INODES {
+        return Ok(0);
+    }
     let free = found.f_bavail.saturating_mul(found.f_frsize);
     Ok(free.saturating_sub(RESERVED_BYTES))
 }

@@ -18,7 +18,7 @@ use crate::directory::{Directory, Identity};
 use crate::log::{self, blocking};
 use crate::membership::plan::{self, Change, Step};
 use crate::membership::{self, Group, Roster, Stage};
-use crate::space;
+use crate::{inbox, space};
 
 /// Between checks of the membership, the disk and expired files.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -184,7 +184,7 @@ impl Supervisor {
                     if roster.seat(me.server).stage() == Stage::Started {
                         tracing::warn!(
                             "this server has no copy of the data log, and gets one from the others; if they have no \
-                             quorum, restore a backup"
+                             quorum, restore a backup, or start without the data by `euston snapshot force-new`"
                         );
                     }
                     let txn = roster.set_seat(me.server, stage, 0, 0);
@@ -194,12 +194,17 @@ impl Supervisor {
                 Step::SetAside => self.set_aside().await?,
                 Step::Adopt => {
                     let name = identity.map(|identity| identity.name).unwrap_or_default();
-                    blocking(move || {
-                        raft_store::force_new_group(&directory.store())
-                            .map_err(io::Error::other)?;
-                        directory.set_identity(&Identity { of: me, name })
-                    })
-                    .await?;
+                    let adopt = move || match raft_store::force_new_group(&directory.store()) {
+                        Ok(_) => directory
+                            .set_identity(&Identity { of: me, name })
+                            .map(|()| true),
+                        // The member had joined, but received nothing.
+                        Err(OpenError::Config { .. }) => Ok(false),
+                        Err(error) => Err(io::Error::other(error)),
+                    };
+                    if !blocking(adopt).await? {
+                        self.set_aside().await?;
+                    }
                 }
                 Step::Open(start) => {
                     if let Some(identity) = identity {
@@ -239,7 +244,8 @@ impl Supervisor {
         if let Err(failure) = self.take_seat(store).await {
             return failure;
         }
-        if let Some(Err(error)) = network.map(|network| network.serve(store.inbox())) {
+        let inbox = inbox::within_free_space(store.inbox(), self.directory.store());
+        if let Some(Err(error)) = network.map(|network| network.serve(inbox)) {
             return error.into();
         }
         self.measure_disk().await;

@@ -15,6 +15,9 @@ use crate::records::{self, Container, Database, Object};
 
 /// How long the content of a replaced or deleted object can still be read.
 const READABLE_SECONDS: u64 = 60;
+/// A store has one container or object for this much of its size limit, and at least [`ENTRIES_MIN`].
+const ENTRY_BYTES: u64 = 4096;
+const ENTRIES_MIN: u64 = 64;
 
 /// Decides a call to a blob store. `file` is random.
 pub(crate) fn decide(
@@ -97,26 +100,35 @@ impl BlobStore<'_, '_> {
     /// Accounts for an object whose key is deleted or overwritten.
     fn discard(&mut self, object: &Object) {
         self.database.size = self.database.size.saturating_sub(object.size);
+        self.database.entries = self.database.entries.saturating_sub(1);
         let until = self.tx.now + READABLE_SECONDS;
         self.tx.put(records::garbage(until, &object.file), &());
     }
 
-    /// Names and empty objects have no size, but take space.
-    fn check_space(&self, capacity: &Capacity) -> Result<(), Error> {
-        match capacity.disk_bytes {
-            0 => Err(Error::Full(format!(
-                "the database {} is full: the servers have no free space",
-                self.name
-            ))),
-            _ => Ok(()),
-        }
+    /// Counts a container or object. Names and empty objects have no size, but take space.
+    fn add_entry(&mut self, is_new: bool, capacity: &Capacity) -> Result<(), Error> {
+        let limits = capacity.limits;
+        let allowed = limits.database_bytes.min(limits.namespace_bytes) / ENTRY_BYTES;
+        let allowed = allowed.max(ENTRIES_MIN);
+        let why = if capacity.disk_bytes == 0 {
+            "the servers have no free space".to_owned()
+        } else if is_new && self.database.entries >= allowed {
+            format!("its limit allows {allowed} containers and objects")
+        } else {
+            self.database.entries += 1;
+            return Ok(());
+        };
+        Err(Error::Full(format!(
+            "the database {} is full: {why}",
+            self.name
+        )))
     }
 
     fn create_container(&mut self, container: &str, capacity: &Capacity) -> Result<Info, Error> {
         if let Some(info) = self.container(container)? {
             return Ok(info);
         }
-        self.check_space(capacity)?;
+        self.add_entry(true, capacity)?;
         let (key, created_at) = (records::container(self.name, container), self.tx.now);
         self.tx.put(key, &Container { created_at });
         self.save();
@@ -140,6 +152,7 @@ impl BlobStore<'_, '_> {
             self.tx.delete(KeyRange::Key(key));
         }
         if call.delete && !more {
+            self.database.entries = self.database.entries.saturating_sub(1);
             let key = records::container(self.name, &call.container);
             self.tx.delete(KeyRange::Key(key));
         }
@@ -174,7 +187,6 @@ impl BlobStore<'_, '_> {
         let (file, size) = if call.upload.is_empty() && call.data.len() <= CHUNK_BYTES {
             let size = call.data.len() as u64;
             let used = self.database.size + uploads::size(self.tx, self.name)?;
-            self.check_space(capacity)?;
             capacity.check(
                 self.tx,
                 self.name,
@@ -193,6 +205,7 @@ impl BlobStore<'_, '_> {
             let upload = uploads::take(self.tx, self.name, &call.upload)?;
             (call.upload.clone(), upload.size)
         };
+        self.add_entry(old.is_none(), capacity)?;
         old.iter().for_each(|old| self.discard(old));
         self.database.size += size;
         let object = Object {

@@ -192,11 +192,17 @@ pub(crate) fn replace(
     tx: &mut Transaction,
     name: &Name,
     upload: &Bytes,
+    may_replace: bool,
     limits: &Capacity,
 ) -> Result<bool, Error> {
     let mut database = find(tx, name, Kind::SQLite)?.unwrap_or_default();
     if database.file == upload {
         return Ok(database.is_leased);
+    }
+    if database.size > 0 && !may_replace {
+        return Err(Error::Invalid(format!(
+            "the database {name} has content; use --replace to overwrite that"
+        )));
     }
     let size = uploads::take(tx, name, upload)?.size;
     limits.check(tx, name, database.size, size)?;

@@ -10,6 +10,8 @@ use crate::records::{self, Upload};
 
 /// Per database. Further ones fail.
 const UPLOADS_MAX: usize = 256;
+/// What a database may upload while a disk is nearly full, so that large deletions are still possible.
+const FULL_DISK_BYTES_MAX: u64 = 64 << 20;
 
 fn get(tx: &mut Transaction, name: &Name, file: &[u8]) -> Result<Upload, Error> {
     let missing = || Error::NotFound("the upload does not exist; it may have expired".into());
@@ -74,7 +76,7 @@ pub(crate) fn append(
         .size;
         let used = stored + size(tx, name)?;
         capacity.check(tx, name, used, used + length)?;
-    } else if length > capacity.disk_bytes {
+    } else if length > capacity.disk_bytes && size(tx, name)? + length > FULL_DISK_BYTES_MAX {
         return Err(Error::Full(format!(
             "the database {name} is full: the servers have no free disk space"
         )));

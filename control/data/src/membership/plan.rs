@@ -43,6 +43,8 @@ pub(crate) fn next_step(roster: &Roster, directory: Option<&Identity>) -> Step {
         (None, None) if roster.seats.contains_key(&me.server) => Step::Wait,
         (None, None) => Step::SetStage(Stage::Unused),
         (None, Some(group)) => match seat.stage() {
+            // Its directory had no data.
+            Stage::Unused if group.adopter == me.server => Step::Open(Start::Alone),
             Stage::Unused if is_founder(roster, me.server) => {
                 let member = |one: &Founder| (member_name(one.server), one.peer_urls.clone());
                 Step::Open(Start::Group {

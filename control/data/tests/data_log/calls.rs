@@ -98,7 +98,7 @@ async fn invalid_commits_and_imports_change_nothing() {
     file.resize(1024, 9);
     let import = |size, content: &[u8]| {
         let content = stream::iter([Ok(Bytes::copy_from_slice(content))]);
-        server.data.import(&name, size, content.boxed())
+        server.data.import(&name, true, size, content.boxed())
     };
     for (size, content) in [
         (1024, &file[..512]),
@@ -111,6 +111,9 @@ async fn invalid_commits_and_imports_change_nothing() {
             Err(Error::Invalid(_))
         ));
     }
+    let content = stream::iter([Ok(file.clone().into())]).boxed();
+    let refused = server.data.import(&name, false, 1024, content).await;
+    assert!(matches!(refused, Err(Error::Invalid(why)) if why.contains("has content")));
     owner.append(&server, b"!").await.unwrap();
     assert_eq!(server.export(&name).await, b"data!");
 
@@ -186,6 +189,12 @@ async fn objects_are_stored_listed_moved_and_deleted() {
         server.data.get(&name).await.unwrap().unwrap().size,
         NAMES_MAX as u64 + 1
     );
+
+    // Two containers and 257 objects, however small.
+    server.catalog.limits.lock().unwrap().database_bytes = 260 * 4096;
+    put(object("a", "last"), "", Bytes::new()).await.unwrap();
+    let full = put(object("a", "more"), "", Bytes::new()).await;
+    assert!(matches!(full, Err(Error::Full(_))), "{full:?}");
 
     server.data.delete(&name).await.unwrap();
     // Only the replaced content is left, until it expires.

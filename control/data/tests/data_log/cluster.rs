@@ -190,7 +190,10 @@ impl Server {
 
     pub async fn joined(&self) {
         until("a vote", async || {
-            self.data.has_joined().then_some(()).ok_or(())
+            self.data
+                .has_joined(self.control.status().member_id)
+                .then_some(())
+                .ok_or(())
         })
         .await;
     }

@@ -77,7 +77,7 @@ async fn a_file_in_rollback_mode_can_be_imported() {
     let content = stream::iter([Ok(file.into())]).boxed();
     cluster
         .service
-        .import(&name("copy"), size, content)
+        .import(&name("copy"), true, size, content)
         .await
         .unwrap();
     a.open("copy").run("INSERT INTO t VALUES (2)").await;
