@@ -154,7 +154,8 @@ async fn no_acknowledged_transfer_is_lost_and_no_read_is_stale() {
         .progress("transfers continue without a server", owner)
         .await;
 
-    let owner = site.owner("s2").await;
+    // The status may not show the takeover yet.
+    let owner = 1 - owner;
     agents[owner].kill();
     fs::remove_dir_all(site.data(&format!("w{}", owner + 1))).unwrap();
     clients
