@@ -233,7 +233,7 @@ step("a crash's reason is shown, and markup stays text", async () => {
   await screenshot("overview");
 });
 
-step("capabilities, images and buckets are shown", async () => {
+step("capabilities, images, buckets and databases are shown", async () => {
   await api("PATCH", "/api/v1/namespaces/default", {
     metadata: { annotations: { "euston.dev/capabilities": "files,outgoing-http", "euston.dev/capabilities-mode": "warn" } },
   });
@@ -258,6 +258,9 @@ step("capabilities, images and buckets are shown", async () => {
   await role("button", "greeting").click();
   await see(MARKUP, role("region", "Value"));
   await screenshot("bucket");
+  await euston(["db", "execute", "shop", "--create", "CREATE TABLE orders (id)", "--kubeconfig", cluster.kubeconfig]);
+  await role("link", "Databases").click();
+  await see("shop.default");
 });
 
 step("the keyboard selects pages, filters and the theme", async () => {

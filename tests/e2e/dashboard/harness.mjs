@@ -75,7 +75,9 @@ export function writeKubeconfig(name, cluster, token, namespace) {
 export async function startCluster(...flags) {
   // Addresses of its own, so that its node ports collide with those of no other test.
   const address = (host) => `127.122.${ports[0] % 256}.${host}`;
-  const node = (name, host) => ["--name", name, "--data-dir", join(dir, name), "--address", address(host), "--agent-port", ports[2]];
+  // The default thresholds would make the test depend on how full the machine's disk is.
+  const shared = ["--agent-port", ports[2], "--eviction-hard", "memory.available<100Mi,nodefs.available<100Mi"];
+  const node = (name, host) => ["--name", name, "--data-dir", join(dir, name), "--address", address(host), ...shared];
   const { child } = await euston(["server", ...node("server-1", 1), "--api-port", ports[0], "--peer-port", ports[1], ...flags]);
   const server = `https://${address(1)}:${ports[0]}`;
   const kubeconfig = join(dir, "server-1/kubeconfig");
