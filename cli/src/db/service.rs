@@ -81,7 +81,7 @@ pub(crate) fn router(api: &ApiServer, service: Service, nodes: HttpsClient) -> R
 /// Clients take 404 to mean that the server lacks the route.
 fn refused(error: Error) -> Response {
     let status = match error {
-        Error::NotFound(_) => None,
+        Error::NotFound(_) | Error::Disabled(_) => None,
         _ => StatusCode::from_u16(error.code()).ok(),
     };
     failure(

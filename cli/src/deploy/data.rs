@@ -120,17 +120,11 @@ impl Data {
     /// # Errors
     /// If a flag depends on replication.
     pub(super) fn fall_back(&self, why: &str) -> anyhow::Result<String> {
-        ensure!(
-            self.migrations.is_empty(),
-            "--sqlite needs replicated data, which is off: {why}"
-        );
+        ensure!(self.migrations.is_empty(), "cannot use --sqlite: {why}");
         let is_shared = self.annotations.contains_key(SHARED_ANNOTATION);
-        ensure!(
-            !is_shared,
-            "--database needs replicated data, which is off: {why}"
-        );
+        ensure!(!is_shared, "cannot use --database: {why}");
         Ok(format!(
-            "replicated data is off: {why}. SQLite databases and blobs are separate in each pod and are lost with it, unless they are on a --volume. Deploy again after the upgrade"
+            "{why}. SQLite databases and blobs are separate in each pod and are lost with it, unless they are on a --volume. Deploy again after the upgrade"
         ))
     }
 }

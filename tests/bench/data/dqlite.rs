@@ -31,7 +31,9 @@ pub(super) async fn measure(
     };
     let mut nodes = Vec::new();
     for address in &addresses {
-        let mut command = Command::new(program);
+        // It reports on its standard output, and only the standard error is logged.
+        let mut command = Command::new("sh");
+        command.args(["-c", r#"exec "$0" "$@" >&2"#]).arg(program);
         command.args(["--db", address, "--dir"]).arg(&dir);
         if address == leader {
             command.args([
