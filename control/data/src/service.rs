@@ -12,7 +12,7 @@ use euston_data::{DataLog, Error, Kind, Name};
 use futures::stream::BoxStream;
 use raft_store::{Backup, FileId, KeyRange, Store};
 use tokio::sync::{Mutex, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::catalog::Catalog;
 use crate::decide::{self, Capacity, Transaction, blobs, removal, sqlite, uploads};
@@ -25,6 +25,7 @@ use crate::{space, transfer};
 
 /// How long a call waits for this server's member to start.
 const START_WAIT: Duration = Duration::from_secs(2);
+const REPORT_WAIT: Duration = Duration::from_secs(1);
 /// Writes to one blob store conflict, so each server makes one at a time. Stores share this many locks.
 const WRITE_LOCKS: usize = 64;
 
@@ -141,8 +142,16 @@ impl Service {
         let Some(control) = self.0.control.as_ref().filter(|_| !self.is_created()) else {
             return Ok(());
         };
-        let roster = Roster::local(control).map_err(store_error)?;
-        let servers = plan::outdated_servers(&roster, &control.member_statuses());
+        // A server that has just started has not reported its release yet.
+        let deadline = Instant::now() + REPORT_WAIT;
+        let servers = loop {
+            let roster = Roster::local(control).map_err(store_error)?;
+            let servers = plan::outdated_servers(&roster, &control.member_statuses());
+            if servers.is_empty() || Instant::now() >= deadline {
+                break servers;
+            }
+            sleep(REPORT_WAIT / 20).await;
+        };
         let nodes = self.0.catalog.outdated_nodes().await?;
         let (kind, names) = match (servers.is_empty(), nodes.is_empty()) {
             (true, true) => return Ok(()),

@@ -82,9 +82,11 @@ pub(crate) fn founders(roster: &Roster) -> Vec<Founder> {
 pub(crate) fn outdated_servers(roster: &Roster, statuses: &[MemberStatus]) -> Vec<String> {
     let is_outdated = |server: &&Member| {
         let status = statuses.iter().find(|status| status.id == server.id);
-        match status.filter(|status| status.reachable) {
-            Some(status) => status.feature_level < FEATURE_LEVEL,
-            None => !server.learner && !roster.seats.contains_key(&server.id),
+        match status {
+            Some(status) if status.reachable && status.version.is_some() => {
+                status.feature_level < FEATURE_LEVEL
+            }
+            _ => !server.learner && !roster.seats.contains_key(&server.id),
         }
     };
     let others = roster

@@ -11,7 +11,7 @@ use euston_data::log::*;
 use euston_data::{Error, Kind, Name, journal};
 use euston_data_log::{Catalog, Config, Limits, Service, Supervisor};
 use futures::TryStreamExt;
-use raft_store::{Start, Store};
+use raft_store::{KeyRange, RangeRequest, Start, Store};
 use raft_store_peer::{PeerConfig, PeerNetwork};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -114,6 +114,14 @@ impl Site {
         let mut servers = Vec::new();
         for number in 0..count {
             servers.push(self.open(number, start.clone()).await);
+        }
+        for server in &servers {
+            until("all servers have written their seats", async || {
+                let seats = RangeRequest::new(KeyRange::prefix("/euston/data-log/servers/"));
+                let found = server.control.range(seats).await;
+                found.ok().filter(|found| found.count == count).ok_or(())
+            })
+            .await;
         }
         servers
     }

@@ -54,15 +54,6 @@ async fn without_quorum_calls_fail_and_a_survivor_continues_with_the_data() {
     let (site, name) = (Site::new(3), name("app.default"));
     let mut servers = site.start(3).await;
     // The log is created although a server is down.
-    until("all have reported", async || {
-        let range = raft_store::KeyRange::prefix("/euston/data-log/servers/");
-        let found = servers[0]
-            .control
-            .range(raft_store::RangeRequest::new(range))
-            .await;
-        found.ok().filter(|found| found.count == 3).ok_or(())
-    })
-    .await;
     servers.pop().unwrap().stop().await;
     let mut owner = Owner::take(&servers[0], "a", &name).await;
     owner.append(&servers[0], b"acknowledged").await.unwrap();
