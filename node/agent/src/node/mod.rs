@@ -97,8 +97,10 @@ pub(crate) async fn keep_registered(node: Arc<LocalNode>, pods: Informer<BoundPo
         tokio::join!(renew_lease(&node), async {
             loop {
                 let now = *health.borrow_and_update();
-                retry("write the node's status", || {
-                    write_status(&node, &api, now, &times)
+                let write = || write_status(&node, &api, now, &times);
+                // Another agent may have taken over while an attempt hung.
+                retry_after("write the node's status", write, || {
+                    exclusive::confirm(&node)
                 })
                 .await;
                 tokio::select! {
@@ -177,9 +179,22 @@ async fn write_stopping(node: &LocalNode) {
 }
 
 /// Tries until it works: without it the node is of no use, and the API server may just be starting.
-async fn retry<T, F>(what: &'static str, mut attempt: impl FnMut() -> F) -> T
+async fn retry<T, F>(what: &'static str, attempt: impl FnMut() -> F) -> T
 where
     F: Future<Output = Result<T, kube::Error>>,
+{
+    retry_after(what, attempt, || std::future::ready(())).await
+}
+
+/// As [`retry`], and completes `check` before each further attempt.
+async fn retry_after<T, F, C>(
+    what: &'static str,
+    mut attempt: impl FnMut() -> F,
+    check: impl Fn() -> C,
+) -> T
+where
+    F: Future<Output = Result<T, kube::Error>>,
+    C: Future<Output = ()>,
 {
     let mut quiet = false;
     loop {
@@ -193,6 +208,7 @@ where
             quiet = true;
         }
         tokio::time::sleep(RETRY).await;
+        check().await;
     }
 }
 

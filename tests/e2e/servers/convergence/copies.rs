@@ -49,6 +49,8 @@ async fn one_agent_at_a_time_runs_with_a_node_identity() {
     is_at(&site, 101).await;
 
     // The copy takes over from an original that hangs, which exits when it continues.
+    let images = "get node w1 -o jsonpath={.status.images}";
+    site.kubectl("s1").shows(images, "toolbox").await;
     signal(&original.machine, Signal::STOP);
     let mut second = Machine::spawn(&mut w1(&site, "copy", 102));
     is_at(&site, 102).await;
