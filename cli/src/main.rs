@@ -34,6 +34,7 @@ mod node_images;
 mod node_options;
 mod output;
 mod parse;
+mod partial_file;
 mod permissions;
 mod plane;
 mod proxy;

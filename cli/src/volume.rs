@@ -18,6 +18,7 @@ use tokio_util::io::ReaderStream;
 use crate::backup::{self, S3Options};
 use crate::global::Global;
 use crate::output::Format;
+use crate::partial_file::PartialFile;
 use crate::volume_transfer::{Chunks, Reply, claim_path};
 use crate::{cluster, output, streaming};
 
@@ -178,15 +179,8 @@ impl Claim {
         (sent.await?).context("the server runs an older version of Euston")
     }
 
-    /// The file gets its name only when it is complete.
     async fn export(&self, path: &Path) -> anyhow::Result<()> {
-        ensure!(!path.exists(), "it exists; choose another name");
-        let dir = std::path::absolute(path)?;
-        let dir = dir.parent().unwrap_or(&dir);
-        let partial = tempfile::Builder::new()
-            .prefix(".euston-partial-")
-            .tempfile_in(dir)?;
-        let mut file = tokio::fs::File::from_std(partial.reopen()?);
+        let (partial, mut file) = PartialFile::create(path)?;
         let mut chunks = self.send((Method::GET, "/files"), None).await?;
         let interrupted = "the export was interrupted; the server's log has the cause";
         while let Some(chunk) = streaming::next(&mut chunks, STALL_TIMEOUT)
@@ -198,8 +192,7 @@ impl Claim {
         file.flush().await?;
         file.sync_all().await?;
         let summary = check(partial.path()).await?;
-        partial.persist_noclobber(path)?;
-        File::open(dir)?.sync_all()?;
+        partial.persist()?;
         match self.format {
             Format::Json => output::json(&json!({
                 "namespace": self.namespace, "claim": self.name, "archive": path, "files": summary.files, "bytes": summary.bytes,

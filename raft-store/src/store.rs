@@ -1,7 +1,7 @@
 //! The public handle of a store member.
 
-use std::fs::File;
-use std::io;
+mod files;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,6 @@ use tokio::time::timeout;
 use crate::command::Command;
 use crate::config::Config;
 use crate::error::{Error, OpenError, StopCause};
-use crate::file::{FileId, FileOp};
 use crate::kv::{KeyRange, Revision};
 use crate::lessor::{LeaseGranted, LeaseTtl};
 use crate::member::{Alarm, DiskSpace, FEATURE_LEVEL_FIRST, Member, MemberStatus, Quota};
@@ -20,8 +19,8 @@ use crate::metrics::Scrape;
 use crate::mvcc;
 use crate::mvcc::{Outcome, StateHash};
 use crate::node::{
-    self, Backup, DiskHealth, FileView, LeaderQuery, LeaderResponse, Leadership, MemberChange,
-    Request, Requests, Shared,
+    self, Backup, DiskHealth, LeaderQuery, LeaderResponse, Leadership, MemberChange, Request,
+    Requests, Shared,
 };
 use crate::transport::{Inbox, Transport};
 use crate::txn::{Consistency, RangeRequest, RangeResponse, Txn, TxnResponse};
@@ -37,7 +36,6 @@ const HAND_OVER_MIN: Duration = Duration::from_secs(1);
 const SCRUB_TIMEOUT: Duration = Duration::from_secs(240);
 /// The feature level of the first version that applies [`Command::ExemptTxn`].
 const EXEMPT_TXN_SINCE: u32 = 4;
-const NO_FILES: &str = "this store has no files";
 /// What a request takes beside its keys and values.
 const REQUEST_OVERHEAD_BYTES: usize = 256;
 
@@ -187,69 +185,6 @@ impl Store {
             Outcome::Txn(outcome) => outcome,
             other => Err(misanswered(&other)),
         }
-    }
-
-    /// As [`Store::txn`], and applies `ops` in order if the transaction's conditions hold. The quota does not cover files, and
-    /// a member stops if its disk has no space for them, so the caller must limit both.
-    ///
-    /// # Errors
-    /// As there, and [`Error::Unavailable`] without [`Config::files`].
-    pub async fn txn_with_files(&self, txn: Txn, ops: Vec<FileOp>) -> Result<TxnResponse, Error> {
-        let config = &self.inner.config;
-        if !config.files {
-            return Err(Error::Unavailable { what: NO_FILES });
-        }
-        let bytes = FileOp::check_all(&ops)?
-            + txn.check_bounds(config.txn_ops_max, config.request_bytes_max)?;
-        if bytes > config.request_bytes_max {
-            return Err(Error::TooLarge {
-                what: "a transaction's size in bytes",
-                size: bytes,
-                max: config.request_bytes_max,
-            });
-        }
-        mvcc::check_txn(&txn)?;
-        let command = Command::FileTxn(txn, ops);
-        match self.propose("a transaction", bytes, &command).await? {
-            Outcome::Txn(outcome) => outcome,
-            other => Err(misanswered(&other)),
-        }
-    }
-
-    /// Opens a file for reading. It has at least the changes of every transaction that a read of the keys has shown, and
-    /// continues to change. Read only after [`Store::read_index`]: after a restart, files can be incomplete until then. Blocks.
-    ///
-    /// # Errors
-    /// If the file does not exist, or cannot be read.
-    pub fn open_file(&self, id: FileId) -> io::Result<File> {
-        self.files()?.lock().open(id)
-    }
-
-    /// Reads a key and a file as of one moment. `select` gets the key's value and chooses the file. Use it only after
-    /// [`Store::read_index`]. Blocks.
-    ///
-    /// # Errors
-    /// As [`Store::open_file`].
-    pub fn view_file(
-        &self,
-        key: Bytes,
-        select: impl FnOnce(&Bytes) -> Option<FileId>,
-    ) -> io::Result<Option<FileView>> {
-        let mut files = self.files()?.lock();
-        let found = self.read_local(&RangeRequest::new(KeyRange::key(key)));
-        let found = found.map_err(io::Error::other)?.kvs;
-        let Some(id) = found.first().and_then(|kv| select(&kv.value)) else {
-            return Ok(None);
-        };
-        let view = files.view(Some(id));
-        drop(files);
-        view.open(id).map(Some)
-    }
-
-    fn files(&self) -> io::Result<&node::Files> {
-        self.check_running().map_err(io::Error::other)?;
-        let files = self.inner.shared.files.as_deref();
-        files.ok_or_else(|| io::Error::other(NO_FILES))
     }
 
     /// Reads a range as this member has applied it, whatever the request's consistency. Never waits.

@@ -80,6 +80,7 @@ fn the_command_line_imports_only_lower_layers() {
                 "machine",
                 "output",
                 "parse",
+                "partial_file",
                 "permissions",
                 "proxy",
                 "sessions",

@@ -16,6 +16,7 @@ use serde_json::json;
 use super::{client, file};
 use crate::global::Global;
 use crate::output::Format;
+use crate::partial_file::PartialFile;
 use crate::{cluster, output};
 
 /// For a request to the Kubernetes API, and for a deletion to finish.
@@ -212,18 +213,10 @@ impl Session {
         ))
     }
 
-    /// The file gets its name only when it is complete.
     async fn export(&self, name: &Name, path: &Path) -> anyhow::Result<()> {
-        ensure!(!path.exists(), "it exists; choose another name");
-        let dir = std::path::absolute(path)?;
-        let dir = dir.parent().unwrap_or(&dir);
-        let partial = tempfile::Builder::new()
-            .prefix(".euston-partial-")
-            .tempfile_in(dir)?;
-        let mut file = tokio::fs::File::from_std(partial.reopen()?);
+        let (partial, mut file) = PartialFile::create(path)?;
         let size = client::export(&self.client, name, &mut file).await?;
-        partial.persist_noclobber(path)?;
-        File::open(dir)?.sync_all()?;
+        partial.persist()?;
         self.print_transfer(name, ("Exported", "to"), path, size)
     }
 

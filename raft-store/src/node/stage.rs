@@ -111,7 +111,7 @@ fn remove_file(file: &Path) -> io::Result<()> {
 }
 
 /// Treats "not found" as success.
-fn absent(removed: io::Result<()>) -> io::Result<()> {
+pub(super) fn absent(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,

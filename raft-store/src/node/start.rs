@@ -199,7 +199,8 @@ pub(super) struct Recovered {
 /// Reads a member's snapshot and opens the log behind it, finishing the installation of a snapshot that was interrupted.
 pub(super) fn read_member(dir: &DataDir, identity: &Identity) -> Result<Recovered, OpenError> {
     let (loaded, opening) = load(dir, identity)?;
-    let files = Files::exist(dir.path()).then(|| Files::open(dir.path(), opening == Opening::Anew));
+    let files =
+        Files::exist(dir.path()).then(|| Files::open(dir.path(), opening == Opening::Reset));
     let files = files.transpose();
     let files = files.map_err(OpenError::io("opening the files in", dir.path()))?;
     let health = Arc::new(DiskHealth::new(dir.path()));
@@ -210,7 +211,7 @@ pub(super) fn read_member(dir: &DataDir, identity: &Identity) -> Result<Recovere
         loaded.meta.conf_state.clone(),
         opening,
     )?;
-    if opening == Opening::Anew
+    if opening == Opening::Reset
         && let Some(interrupted) = snapshot::interrupted(&dir.snapshots())?
     {
         snapshot::finish_keeping(&interrupted).map_err(OpenError::Stopped)?;
@@ -287,7 +288,7 @@ fn check_identity(identity: &Identity, config: &Config) -> Result<(), OpenError>
 fn load(dir: &DataDir, identity: &Identity) -> Result<(Loaded, Opening), OpenError> {
     let snapshots = dir.snapshots();
     let (path, opening) = match snapshot::interrupted(&snapshots)? {
-        Some(path) => (Some(path), Opening::Anew),
+        Some(path) => (Some(path), Opening::Reset),
         None => (snapshot::newest(&snapshots)?, Opening::Continue),
     };
     let Some(path) = path else {

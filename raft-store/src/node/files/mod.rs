@@ -29,6 +29,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::dir::sync_dir;
+use super::stage::absent;
 use crate::command::Command;
 use crate::file::{FileId, FileOp};
 use crate::mvcc::Outcome;
@@ -257,12 +258,4 @@ fn discard(root: &Path, dir: &str) -> io::Result<()> {
     // What is left is removed at the next start.
     drop(thread::Builder::new().spawn(move || fs::remove_dir_all(moved)));
     Ok(())
-}
-
-/// Treats "not found" as success.
-fn absent(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }

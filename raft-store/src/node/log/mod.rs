@@ -84,7 +84,7 @@ pub(super) enum Opening {
     /// It holds what followed the snapshot.
     Continue,
     /// The snapshot came from another member and takes the place of whatever is in the log.
-    Anew,
+    Reset,
 }
 
 impl RaftLog {
@@ -187,8 +187,8 @@ impl RaftLog {
             hard_state,
             conf_state,
         };
-        if opening == Opening::Anew {
-            log.begin_anew(snapshot).map_err(OpenError::Stopped)?;
+        if opening == Opening::Reset {
+            log.reset(snapshot).map_err(OpenError::Stopped)?;
             return Ok(log);
         }
         let known = [truncated, snapshot]
@@ -221,7 +221,7 @@ impl RaftLog {
     }
 
     /// Resets the log to continue after a snapshot.
-    fn begin_anew(&mut self, snapshot: Position) -> Result<(), StopCause> {
+    fn reset(&mut self, snapshot: Position) -> Result<(), StopCause> {
         self.hard_state.commit = snapshot.index;
         self.hard_state.term = self.hard_state.term.max(snapshot.term);
         let truncated = Entry {
@@ -466,7 +466,7 @@ impl Disk for RaftLog {
     }
 
     fn install(&mut self, snapshot: &Meta) -> Result<(), StopCause> {
-        self.begin_anew(snapshot.position)
+        self.reset(snapshot.position)
     }
 }
 

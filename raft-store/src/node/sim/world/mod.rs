@@ -511,9 +511,9 @@ impl World {
                         meta,
                         state,
                         bytes: 0,
-                        keep: Box::new(move |begin_anew| {
+                        keep: Box::new(move |reset| {
                             install(&disk, &kept.0, &kept.1);
-                            begin_anew()
+                            reset()
                         }),
                     };
                     self.drive(to, |core| core.snapshot_arrived(arrived).map(drop));
