@@ -52,9 +52,9 @@ pub use lessor::{LEASE_TTL_MAX_SECONDS, LEASE_TTL_MIN_SECONDS, LeaseGranted, Lea
 pub use member::{Alarm, DiskSpace, FEATURE_LEVEL, Member, MemberStatus, Quota};
 pub use mvcc::StateHash;
 pub use node::{
-    Backup, FileView, Leadership, NewGroup, SKIPPED_REVISIONS, SnapshotFormat, SnapshotStatus,
-    force_new_group, force_new_group_with, restore, restore_with_files, revisions_to_skip,
-    snapshot_status,
+    Backup, FileReader, FileView, Leadership, NewGroup, SKIPPED_REVISIONS, SnapshotFormat,
+    SnapshotStatus, force_new_group, force_new_group_with, restore, restore_with_files,
+    revisions_to_skip, snapshot_status,
 };
 pub use store::{Status, Store};
 pub use transport::{

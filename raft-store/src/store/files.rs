@@ -1,7 +1,7 @@
 //! The handle's methods for replicated files.
 
-use std::fs::File;
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::file::{FileId, FileOp};
 use crate::kv::KeyRange;
 use crate::mvcc::{self, Outcome};
-use crate::node::{self, FileView};
+use crate::node::{self, FileReader, FileView};
 use crate::txn::{RangeRequest, Txn, TxnResponse};
 
 const NO_FILES: &str = "this store has no files";
@@ -49,8 +49,8 @@ impl Store {
     ///
     /// # Errors
     /// If the file does not exist, or cannot be read.
-    pub fn open_file(&self, id: FileId) -> io::Result<File> {
-        self.files()?.lock().open(id)
+    pub fn open_file(&self, id: FileId) -> io::Result<FileReader> {
+        FileReader::open(self.files()?, id)
     }
 
     /// Reads a key and a file as of one moment. `select` gets the key's value and chooses the file. Use it only after
@@ -74,9 +74,9 @@ impl Store {
         view.open(id).map(Some)
     }
 
-    fn files(&self) -> io::Result<&node::Files> {
+    fn files(&self) -> io::Result<&Arc<node::Files>> {
         self.check_running().map_err(io::Error::other)?;
-        let files = self.inner.shared.files.as_deref();
+        let files = self.inner.shared.files.as_ref();
         files.ok_or_else(|| io::Error::other(NO_FILES))
     }
 }

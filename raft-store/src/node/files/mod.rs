@@ -5,12 +5,14 @@
 //! change depends on a file's content.
 //!
 //! ```text
-//! files/             one file per ID
+//! files/             one file per ID, and its checksums
 //! files.incoming/    those of a snapshot that is being received
 //! files.installing/  those of the snapshot that is being installed
 //! files.tmp/         what views need, and directories that are being removed; emptied at the start
 //! ```
 
+mod checksums;
+mod reader;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -19,7 +21,6 @@ mod view;
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -34,6 +35,7 @@ use crate::command::Command;
 use crate::file::{FileId, FileOp};
 use crate::mvcc::Outcome;
 
+pub use reader::FileReader;
 pub(super) use stream::{Unpacker, pack};
 pub use view::FileView;
 pub(crate) use view::View;
@@ -114,7 +116,10 @@ impl Files {
                 if cancelled.load(Ordering::Relaxed) {
                     return Err(ErrorKind::Interrupted.into());
                 }
-                absent(File::open(path(&self.root, id)).and_then(|file| file.sync_data()))?;
+                let data = path(&self.root, id);
+                for path in [checksums::path(&data), data] {
+                    absent(File::open(path).and_then(|file| file.sync_data()))?;
+                }
             }
             absent(sync_dir(&self.root.join(FILES)))
         };
@@ -169,38 +174,31 @@ impl Locked<'_> {
     fn apply(&mut self, ops: &[FileOp]) -> io::Result<()> {
         self.inner.views.retain(|view| view.strong_count() > 0);
         let views: Vec<_> = self.inner.views.iter().filter_map(Weak::upgrade).collect();
-        let mut open: Option<(FileId, File)> = None;
+        let mut open: Option<(FileId, checksums::Writer)> = None;
         for op in ops {
             let id = op.file();
             views.iter().for_each(|view| view.preserve(op));
             if let FileOp::Remove(_) = op {
                 open = None;
                 self.inner.dirty.remove(&id);
-                absent(remove(&path(self.root, id)))?;
+                let data = path(self.root, id);
+                absent(fs::remove_file(checksums::path(&data)))?;
+                absent(remove(&data))?;
                 continue;
             }
             let file = match open.take() {
                 Some((known, file)) if known == id => file,
-                _ => {
-                    let mut options = File::options();
-                    let options = options.write(true).create(true).truncate(false);
-                    options.open(path(self.root, id))?
-                }
+                _ => checksums::Writer::open(&path(self.root, id))?,
             };
             self.inner.dirty.insert(id);
             match op {
-                FileOp::Write(_, offset, data) => file.write_all_at(data, *offset)?,
-                FileOp::Resize(_, size) => file.set_len(*size)?,
+                FileOp::Write(_, offset, data) => file.write(*offset, data)?,
+                FileOp::Resize(_, size) => file.resize(*size)?,
                 FileOp::Remove(_) => {}
             }
             open = Some((id, file));
         }
         Ok(())
-    }
-
-    /// Opens a file, whose content continues to change.
-    pub(crate) fn open(&self, id: FileId) -> io::Result<File> {
-        File::open(path(self.root, id))
     }
 
     /// A view of one file, or of all, that later changes do not affect. Does no I/O.

@@ -7,11 +7,11 @@
 //! ```
 //! Numbers are little endian. Files are in the order of their IDs, and each has at least one block.
 
-use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::checksums::Writer;
 use super::view::{CHUNK_BYTES, View};
 use crate::file::FileId;
 use crate::node::dir::sync_dir;
@@ -64,7 +64,7 @@ pub(in crate::node) struct Unpacker {
     has_magic: bool,
     blocks: u128,
     /// The file that is being written, and its size so far.
-    current: Option<(FileId, File, u64)>,
+    current: Option<(FileId, Writer, u64)>,
     is_complete: bool,
 }
 
@@ -137,11 +137,11 @@ impl Unpacker {
     }
 
     fn take_block(&mut self, id: FileId, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut file = match self.current.take() {
+        let file = match self.current.take() {
             Some((known, file, size)) if (known, size) == (id, offset) => file,
             previous => {
                 if let Some((_, file, _)) = &previous {
-                    file.sync_data()?;
+                    file.sync()?;
                 }
                 if (id.0, offset) == (self.blocks, END) {
                     self.is_complete = true;
@@ -150,13 +150,13 @@ impl Unpacker {
                 if offset != 0 || previous.is_some_and(|(known, ..)| known >= id) {
                     return Err(invalid("a block is missing or out of order"));
                 }
-                File::create_new(self.dir.join(id.to_string()))?
+                Writer::open(&self.dir.join(id.to_string()))?
             }
         };
-        file.write_all(data)?;
+        file.write(offset, data)?;
         let size = offset + data.len() as u64;
         if size / UNSYNCED_BYTES > offset / UNSYNCED_BYTES {
-            file.sync_data()?;
+            file.sync()?;
         }
         self.blocks += 1;
         self.current = Some((id, file, size));

@@ -1,6 +1,8 @@
 //! Seeded comparisons of the files with a model.
 
 use std::collections::BTreeMap;
+use std::io::{Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -64,13 +66,22 @@ fn empty() -> (tempfile::TempDir, Files) {
     (root, files)
 }
 
+/// The files in `root`, as checked readers see them.
 fn on_disk(root: &Path) -> Model {
-    let entries = fs::read_dir(root.join(FILES)).unwrap().map(Result::unwrap);
-    let read = entries.map(|entry| {
-        let id = u128::from_str_radix(entry.file_name().to_str().unwrap(), 16).unwrap();
-        (FileId(id), fs::read(entry.path()).unwrap())
+    let files = Arc::new(Files {
+        root: root.to_owned(),
+        inner: Mutex::default(),
     });
-    read.collect()
+    let ids = files.lock().view(None).list().unwrap();
+    assert_eq!(root.join(FILES).read_dir().unwrap().count(), 2 * ids.len());
+    let read = |id| (id, read_from(&files, id, 0).unwrap());
+    ids.into_iter().map(read).collect()
+}
+
+fn read_from(files: &Arc<Files>, id: FileId, offset: u64) -> io::Result<Vec<u8>> {
+    let (mut reader, mut content) = (FileReader::open(files, id)?, Vec::new());
+    reader.seek(SeekFrom::Start(offset))?;
+    reader.read_to_end(&mut content).map(|_| content)
 }
 
 fn packed(view: &Arc<View>) -> Vec<u8> {
@@ -133,11 +144,54 @@ fn replaying_the_log_repairs_any_part_of_it_that_a_power_cut_left() {
                 *data = vec![0xee; changes.random.random_range(1..=data.len())].into();
             }
         }
-        for ops in [&synced, &survivors, &log] {
-            after_cut.lock().apply(ops).unwrap();
+        after_cut.lock().apply(&synced).unwrap();
+        // The checksums and the data survive independently.
+        for op in survivors {
+            let data = path(root.path(), op.file());
+            let lost = [checksums::path(&data), data][changes.random.random_range(0..2)].clone();
+            let before = fs::read(&lost).ok().filter(|_| changes.random.random());
+            after_cut.lock().apply(&[op]).unwrap();
+            if let Some(before) = before {
+                fs::write(lost, before).unwrap();
+            }
         }
+        after_cut.lock().apply(&log).unwrap();
         assert!(on_disk(root.path()) == changes.model, "seed {seed}");
     }
+}
+
+#[test]
+fn a_damaged_block_is_neither_read_nor_transferred() {
+    let ((root, files), id) = (empty(), FileId(1));
+    let (files, data) = (Arc::new(files), path(root.path(), id));
+    let write = |offset, length| {
+        let ops = [FileOp::Write(id, offset, vec![7; length].into())];
+        files.lock().apply(&ops).unwrap();
+    };
+    let damage = |at| {
+        let file = File::options().write(true).open(&data).unwrap();
+        file.write_all_at(&[8], at).unwrap();
+    };
+    write(0, 10_000);
+    for at in [9_999, 4_095] {
+        damage(at);
+        let view = files.lock().view(None);
+        let errors = [
+            read_from(&files, id, 0).unwrap_err(),
+            pack(&view, &mut Vec::new()).unwrap_err(),
+        ];
+        assert_eq!(errors.map(|e| e.kind()), [ErrorKind::InvalidData; 2]);
+        write(8_192, 1_808);
+    }
+    assert_eq!(read_from(&files, id, 4_100).unwrap(), [7; 5_900]);
+
+    // A file without checksums is valid, and gets them as it changes.
+    fs::remove_file(checksums::path(&data)).unwrap();
+    assert_eq!(read_from(&files, id, 0).unwrap()[4_095], 8);
+    write(5_000, 1);
+    assert_eq!(read_from(&files, id, 0).unwrap().len(), 10_000);
+    damage(6_000);
+    assert!(read_from(&files, id, 0).is_err());
 }
 
 #[test]

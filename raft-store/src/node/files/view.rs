@@ -13,10 +13,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::checksums::{self, BLOCK_BYTES, read_available};
 use super::{FILES, path, temporary_path};
 use crate::file::{FileId, FileOp};
 
-const BLOCK_BYTES: u64 = 4096;
 /// The size of the chunks in which a file is read.
 pub(super) const CHUNK_BYTES: usize = 1 << 20;
 
@@ -104,12 +104,12 @@ impl View {
         saved.check()?;
         let original = saved.files.get(&id);
         let file = match original.and_then(|original| original.link.as_ref()) {
-            Some(link) => File::open(link)?,
-            None => File::open(path(&self.root, id))?,
+            Some(link) => checksums::Reader::open(link)?,
+            None => checksums::Reader::open(&path(&self.root, id))?,
         };
         let size = match original {
             Some(original) => original.size.ok_or(ErrorKind::NotFound)?,
-            None => file.metadata()?.len(),
+            None => file.size()?,
         };
         Ok(FileView {
             view: self.clone(),
@@ -189,11 +189,12 @@ impl Saved {
     }
 }
 
-/// A file's content at one moment, in chunks of 1 MiB. Getting the next one blocks.
+/// A file's content at one moment, in chunks of 1 MiB. Getting the next one blocks, and fails with
+/// [`ErrorKind::InvalidData`] if it is damaged.
 pub struct FileView {
     view: Arc<View>,
     id: FileId,
-    file: File,
+    file: checksums::Reader,
     size: u64,
     offset: u64,
 }
@@ -206,11 +207,21 @@ impl FileView {
 
     /// `offset` is at the start of a block.
     fn read(&self, offset: u64, length: usize) -> io::Result<Bytes> {
-        let mut data = vec![0; length];
-        read_available(&self.file, &mut data, offset)?;
+        let count = length.div_ceil(BLOCK_BYTES as usize);
+        let (mut data, differing) = self.file.read(offset / BLOCK_BYTES, count)?;
+        data.truncate(length);
         // After the read: a block that changed before or during it has a copy by now.
         let saved = self.view.saved.lock();
         saved.check()?;
+        // The last block also changes without a copy, when the file grows.
+        let has_changed = |block: &u64| {
+            saved.files.get(&self.id).is_some_and(|original| {
+                original.blocks.contains_key(block) || *block == self.size / BLOCK_BYTES
+            })
+        };
+        if let Some(block) = differing.into_iter().find(|block| !has_changed(block)) {
+            return Err(self.file.damage(block));
+        }
         let (Some(original), Some(copies)) = (saved.files.get(&self.id), saved.blocks.clone())
         else {
             return Ok(data.into());
@@ -237,19 +248,6 @@ impl Iterator for FileView {
         self.offset += length;
         (length > 0).then(|| self.read(offset, length as usize))
     }
-}
-
-/// Fills `data` up to the end of the file.
-fn read_available(file: &File, mut data: &mut [u8], mut offset: u64) -> io::Result<()> {
-    while !data.is_empty() {
-        match file.read_at(data, offset) {
-            Ok(0) => break,
-            Ok(read) => (data, offset) = (&mut data[read..], offset + read as u64),
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }
 
 fn unlinked_file(root: &Path) -> io::Result<File> {
