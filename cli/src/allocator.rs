@@ -10,6 +10,7 @@ use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ptr;
+use std::time::Duration;
 
 /// The largest cached block: the size of hyper's read buffer.
 const BLOCK_BYTES_MAX: usize = 8 << 10;
@@ -20,6 +21,20 @@ const CLASSES: usize = Class::of_size(BLOCK_BYTES_MAX).index + 1;
 const BIN_BLOCKS_MAX: usize = 32;
 /// And at most this many bytes of a class, which makes less than 400 KiB in total.
 const BIN_BYTES_MAX: usize = 16 << 10;
+const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
+
+unsafe extern "C" {
+    /// mimalloc's, which has no precondition.
+    safe fn mi_collect(force: bool);
+}
+
+/// Returns free pages to the system at intervals. mimalloc does so only while it allocates, so an idle process would keep them.
+pub(crate) async fn release_free_pages() {
+    loop {
+        tokio::time::sleep(RELEASE_INTERVAL).await;
+        mi_collect(true);
+    }
+}
 
 thread_local! {
     static CACHE: Cache = const { Cache([const { Bin::new() }; CLASSES]) };
@@ -114,6 +129,7 @@ pub(crate) struct Allocator;
 // It belongs either to one caller or to one bin. Nothing here panics or calls the global allocator, and the standard library's
 // thread-local storage does not call it either. Once a thread's cache is destroyed, its calls go to mimalloc directly.
 unsafe impl GlobalAlloc for Allocator {
+    #[inline(always)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let Some(class) = Class::of(layout) else {
             return unsafe { MiMalloc.alloc(layout) };
@@ -128,6 +144,7 @@ unsafe impl GlobalAlloc for Allocator {
         unsafe { MiMalloc.alloc_zeroed(Class::of(layout).map_or(layout, Class::layout)) }
     }
 
+    #[inline(always)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         let Some(class) = Class::of(layout) else {
             return unsafe { MiMalloc.dealloc(block, layout) };

@@ -103,6 +103,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    runtime.spawn(allocator::release_free_pages());
     let result = runtime.block_on(run(cli));
     // Blocking work that is left (a compilation, a name lookup) must not hold up the exit.
     runtime.shutdown_background();

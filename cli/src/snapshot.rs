@@ -208,7 +208,7 @@ async fn restore(file: &Path, name: &str, data_dir: &Path, format: Format) -> an
                 data_dir.display()
             )
         })?;
-    begun("server", &name, data_dir, (&group, skipped), format)
+    begun("server", &name, data_dir, (&group, skipped), None, format)
 }
 
 /// A new cluster of the one server that is left of another.
@@ -241,6 +241,12 @@ async fn force_new(data_dir: &Path, format: Format) -> anyhow::Result<()> {
     let group = tokio::task::spawn_blocking(force)
         .await?
         .with_context(|| format!("cannot create a new cluster from {}", data_dir.display()))?;
+    let directory = data_dir.to_owned();
+    let data_log = tokio::task::spawn_blocking(move || euston_data_log::force_new(&directory));
+    let data_log = data_log.await?.unwrap_or_else(|error| {
+        tracing::warn!(%error, "this server's copy of the databases and blobs cannot be read");
+        None
+    });
     let name = group.members.first().map(|m| m.name.clone());
     let command = if alone { "store" } else { "server" };
     begun(
@@ -248,19 +254,23 @@ async fn force_new(data_dir: &Path, format: Format) -> anyhow::Result<()> {
         &name.unwrap_or_default(),
         data_dir,
         (&group, skipped),
+        data_log,
         format,
     )
 }
 
 /// `command` is what runs the new cluster's first server, and `skipped` the number of revisions that it has left out.
+/// `data_log` is the revision of the server's data log.
 fn begun(
     command: &str,
     name: &str,
     data_dir: &Path,
     (group, skipped): (&NewGroup, u64),
+    data_log: Option<u64>,
     format: Format,
 ) -> anyhow::Result<()> {
     let previous = group.revision - skipped;
+    let data = data_log.map(|revision| format!("Its data log is at revision {revision}.\n"));
     match format {
         Format::Json => output::json(&json!({
             "name": name,
@@ -269,12 +279,14 @@ fn begun(
             "memberId": format!("{:x}", group.member_id),
             "revision": group.revision,
             "previousRevision": previous,
+            "dataLogRevision": data_log,
             "uncommittedEntriesKept": group.uncommitted,
         })),
         Format::Text => output::text(&format!(
-            "A new cluster {:x} of one server, at revision {} (previous revision {previous}).\nStart it, then let the others join with data directories that have nothing but `nodes`:\n\n  euston {command} --name {name} --data-dir {}\n",
+            "A new cluster {:x} of one server, at revision {} (previous revision {previous}).\n{}Start it, then let the others join with data directories that have nothing but `nodes`:\n\n  euston {command} --name {name} --data-dir {}\n",
             group.cluster_id,
             group.revision,
+            data.unwrap_or_default(),
             data_dir.display(),
         )),
     }

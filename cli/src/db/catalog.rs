@@ -24,7 +24,7 @@ const API_TIMEOUT: Duration = Duration::from_secs(10);
 const DENIAL_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(450)];
 
 /// A client with the rights of the Database controller.
-pub(crate) fn api_client(api: &ApiServer) -> kube::Client {
+pub(super) fn api_client(api: &ApiServer) -> kube::Client {
     api.client(
         "system:kube-controller-manager",
         &[&controller_group("database")],
@@ -37,7 +37,7 @@ pub(crate) struct ApiCatalog {
     client: kube::Client,
     stop: CancellationToken,
     /// Started at the first commit.
-    informers: OnceLock<(Informer<Database>, Informer<ResourceQuota>)>,
+    quotas: OnceLock<Informer<ResourceQuota>>,
 }
 
 impl ApiCatalog {
@@ -47,7 +47,7 @@ impl ApiCatalog {
             api: api.clone(),
             client: api_client(api),
             stop,
-            informers: OnceLock::new(),
+            quotas: OnceLock::new(),
         }
     }
 }
@@ -93,20 +93,16 @@ impl Catalog for ApiCatalog {
     }
 
     async fn limits(&self, name: &Name) -> Result<Limits, Error> {
-        let (databases, quotas) = self.informers.get_or_init(|| {
-            let (client, stop) = (&self.client, &self.stop);
-            (
-                Informer::start(client.clone(), Selection::all(), stop.clone()),
-                Informer::start(client.clone(), Selection::all(), stop.clone()),
-            )
-        });
-        if !(databases.is_synced() && quotas.is_synced()) {
-            let synced = async { databases.synced().await && quotas.synced().await };
-            if tokio::time::timeout(API_TIMEOUT, synced).await != Ok(true) {
-                return Err(Error::Unavailable("the quotas cannot be read".to_owned()));
-            }
+        let start = || Informer::start(self.client.clone(), Selection::all(), self.stop.clone());
+        let quotas = self.quotas.get_or_init(start);
+        if !quotas.is_synced()
+            && tokio::time::timeout(API_TIMEOUT, quotas.synced()).await != Ok(true)
+        {
+            return Err(Error::Unavailable("the quotas cannot be read".to_owned()));
         }
+        let databases = self.api.cached(GROUP, DATABASES);
         let database = databases.get(name.namespace(), name.name());
+        let database = database.map(|json| decode(&json)).transpose()?;
         let quota = namespace_bytes_max(&quotas.list_namespace(name.namespace()));
         Ok(Limits {
             database_bytes: database.and_then(|one| one.bytes_max()).unwrap_or(u64::MAX),
@@ -119,6 +115,12 @@ impl Catalog for ApiCatalog {
         let outdated = nodes.filter(is_outdated);
         Ok(outdated.filter_map(|node| node.metadata.name).collect())
     }
+}
+
+/// Decodes an object of [`ApiServer::cached`].
+pub(super) fn decode(json: &[u8]) -> Result<Database, Error> {
+    let invalid = |error| Error::Invalid(format!("a Database cannot be decoded: {error}"));
+    serde_json::from_slice(json).map_err(invalid)
 }
 
 /// Whether the log may start an empty database for this object.

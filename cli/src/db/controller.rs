@@ -1,8 +1,12 @@
 //! The Database controller. It reads the whole data log's summary in each pass, because the log has no watch.
+//!
+//! Objects are decoded from the server's watch cache in each pass. An informer would keep 1 KiB for every idle database.
 
 use std::time::{Duration, Instant};
 
+use euston_apiserver::{ApiServer, CachedObjects};
 use euston_client::{Api, Informer, Selection, errors};
+use euston_data::names::{DATABASES, GROUP};
 use euston_data::{Error, Name};
 use euston_data_log::Service;
 use euston_kinds::data::{Database, FINALIZER};
@@ -13,7 +17,7 @@ use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::catalog::call;
+use super::catalog::{api_client, call, decode};
 use super::limits::namespace_bytes_max;
 use super::plan::{self, History, Log, Step};
 
@@ -23,33 +27,41 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_PER_DATABASE: Duration = Duration::from_micros(400);
 /// Between passes without work while objects exist and the log does not, when each pass lists the nodes.
 const PAUSE_WITHOUT_LOG: Duration = Duration::from_secs(3);
-/// Writes in one pass. The rest waits for the next.
-const STEPS_MAX: usize = 100;
 const STEPS_AT_ONCE: usize = 8;
 const LOG_TIMEOUT: Duration = Duration::from_secs(10);
 /// An outage of the log is reported after this time, so that an election causes no writes.
 const OUTAGE_GRACE: Duration = Duration::from_secs(10);
 
-/// Runs until it is dropped. `client` needs the rights of [`super::api_client`].
-pub(crate) async fn run(service: Service, client: kube::Client) {
-    let stop = CancellationToken::new();
+/// Runs until it is dropped.
+pub(crate) async fn run(service: Service, api: ApiServer) {
+    let (client, stop) = (api_client(&api), CancellationToken::new());
     let _stop = stop.clone().drop_guard();
-    let databases = Informer::<Database>::start(client.clone(), Selection::all(), stop.clone());
     let quotas = Informer::<ResourceQuota>::start(client.clone(), Selection::all(), stop);
     // False only after `stop`.
-    let _ = databases.synced().await && quotas.synced().await;
+    let _ = quotas.synced().await;
     let (mut history, mut responded) = (History::default(), Instant::now());
-    let mut pause = PAUSE;
+    // The inputs of the last pass, if nothing is due until they change.
+    let (mut pause, mut settled) = (PAUSE, None);
     loop {
         tokio::time::sleep(pause).await;
         pause = PAUSE;
         // Before the log is read, so that the log is at least as new as each status.
-        let objects = databases.list();
-        if objects.is_empty() && !service.is_created() {
+        let objects = api.cached(GROUP, DATABASES);
+        let (count, revision) = objects.count_and_revision();
+        if count == 0 && !service.is_created() {
             responded = Instant::now();
             continue;
         }
-        let log = match within_limit(read(&service)).await {
+        let mut inputs = None;
+        let read_if_changed = async {
+            let position = service.position().await?;
+            inputs = position.map(|position| (position, count, revision, quotas.revision()));
+            match inputs.is_some() && inputs == settled {
+                true => Ok(None),
+                false => read(&service).await.map(Some),
+            }
+        };
+        let log = match within_limit(read_if_changed).await {
             Ok(log) => {
                 responded = Instant::now();
                 log
@@ -59,23 +71,24 @@ pub(crate) async fn run(service: Service, client: kube::Client) {
                 if responded.elapsed() < OUTAGE_GRACE {
                     continue;
                 }
-                Log::Unavailable
+                inputs = None;
+                Some(Log::Unavailable)
             }
         };
+        let Some(log) = log else { continue };
         let now = Timestamp::now();
-        history.prune(&objects, now);
-        let quota = |namespace: &str| namespace_bytes_max(&quotas.list_namespace(namespace));
-        let mut steps = plan::steps(&objects, &log, quota, &history, now);
+        history.prune(now);
+        let steps;
+        (steps, history) = decide(objects, log, quotas.clone(), history, now).await;
+        settled = inputs.filter(|_| steps.is_empty() && !history.delays_steps());
         if steps.is_empty() {
             pause = if service.is_created() {
                 PAUSE
             } else {
                 PAUSE_WITHOUT_LOG
             };
-            pause +=
-                PAUSE_PER_DATABASE.saturating_mul(objects.len().try_into().unwrap_or(u32::MAX));
+            pause += PAUSE_PER_DATABASE.saturating_mul(count.try_into().unwrap_or(u32::MAX));
         }
-        steps.truncate(STEPS_MAX);
         let writes = steps.into_iter().map(|(name, step)| {
             let (service, client) = (service.clone(), client.clone());
             async move { (perform(&service, client, &name, &step).await, name, step) }
@@ -89,6 +102,25 @@ pub(crate) async fn run(service: Service, client: kube::Client) {
             history.record(name, &step, result.is_ok(), now);
         }
     }
+}
+
+/// Plans on a thread that may block, because its time grows with the number of objects.
+async fn decide(
+    objects: CachedObjects,
+    log: Log,
+    quotas: Informer<ResourceQuota>,
+    history: History,
+    now: Timestamp,
+) -> (Vec<(Name, Step)>, History) {
+    let plan = move || {
+        let skip = |error: &Error| tracing::warn!(%error, "skipping an object");
+        let objects = objects.iter();
+        let objects = objects.filter_map(|json| decode(&json).inspect_err(skip).ok());
+        let quota = |namespace: &str| namespace_bytes_max(&quotas.list_namespace(namespace));
+        (plan::steps(objects, &log, quota, &history, now), history)
+    };
+    // Fails only if the runtime is shutting down.
+    tokio::task::spawn_blocking(plan).await.unwrap_or_default()
 }
 
 async fn read(service: &Service) -> Result<Log, Error> {
@@ -127,14 +159,13 @@ async fn perform(
     match step {
         Step::Purge(cached) => {
             // The cache may still show an object whose name now belongs to a new database.
-            let live = call(api.get_opt(name.name())).await?;
-            if live.is_some_and(|live| {
-                live.metadata.uid == cached.metadata.uid && plan::needs_purge(&live)
-            }) {
-                within_limit(service.delete(name)).await?;
-                tracing::info!(database = %name, "deleted the content of a deleted Database");
-            }
-            Ok(())
+            let is_deleted = async {
+                let live = call(api.get_opt(name.name())).await?;
+                Ok(live.is_some_and(|live| {
+                    live.metadata.uid == cached.metadata.uid && plan::needs_purge(&live)
+                }))
+            };
+            within_limit(service.delete_if(name, is_deleted)).await
         }
         Step::Release(object) => {
             let finalizers = object.metadata.finalizers.iter().flatten();

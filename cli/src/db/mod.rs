@@ -19,6 +19,6 @@ mod plan;
 mod protocol;
 mod service;
 
-pub(crate) use catalog::{ApiCatalog, api_client};
+pub(crate) use catalog::ApiCatalog;
 pub(crate) use command::{DbArgs, run};
 pub(crate) use service::router;

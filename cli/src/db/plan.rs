@@ -1,7 +1,6 @@
 //! Compares Database objects with the data log, and decides what to write. No I/O.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::collections::HashMap;
 
 use euston_api::time::whole_seconds;
 use euston_data::names::QUOTA_BYTES;
@@ -13,6 +12,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 /// The least time between two reports of one database's size or owner, and before a failed step is repeated.
 const INTERVAL: SignedDuration = SignedDuration::from_secs(10);
+/// After this time, a deleted object's content is deleted again.
+const PURGE_LIFETIME: SignedDuration = SignedDuration::from_mins(10);
+/// Writes in one pass. The rest waits for the next.
+const STEPS_MAX: usize = 100;
 /// A database is full if it cannot grow by one page.
 const PAGE_BYTES: u64 = 4096;
 
@@ -29,20 +32,20 @@ pub(super) enum Log {
 #[derive(Debug, PartialEq)]
 pub(super) enum Step {
     /// Delete the content of a deleted object.
-    Purge(Arc<Database>),
+    Purge(Box<Database>),
     /// Remove the finalizer.
-    Release(Arc<Database>),
+    Release(Box<Database>),
     /// Create the object for a database that has none.
     Adopt(Kind),
     /// Replace the status.
-    Report(Arc<Database>, Box<DatabaseStatus>),
+    Report(Box<Database>, Box<DatabaseStatus>),
 }
 
 /// What earlier passes did.
 #[derive(Default)]
 pub(super) struct History {
     /// The UIDs of objects whose content was deleted.
-    purged: HashSet<String>,
+    purged: HashMap<String, Timestamp>,
     reported: HashMap<Name, Timestamp>,
     failed: HashMap<Name, Timestamp>,
 }
@@ -51,20 +54,26 @@ impl History {
     pub(super) fn record(&mut self, name: Name, step: &Step, succeeded: bool, now: Timestamp) {
         match step {
             _ if !succeeded => drop(self.failed.insert(name, now)),
-            Step::Purge(object) => self.purged.extend(object.metadata.uid.clone()),
+            Step::Purge(object) => self
+                .purged
+                .extend(object.metadata.uid.clone().zip(Some(now))),
             Step::Report(..) => drop(self.reported.insert(name, now)),
             Step::Release(_) | Step::Adopt(_) => {}
         }
     }
 
     /// Forgets what no longer matters.
-    pub(super) fn prune(&mut self, objects: &[Arc<Database>], now: Timestamp) {
-        let deleted = objects.iter().filter(|object| needs_purge(object));
-        let deleted: HashSet<_> = deleted.flat_map(|object| &object.metadata.uid).collect();
-        self.purged.retain(|uid| deleted.contains(uid));
+    pub(super) fn prune(&mut self, now: Timestamp) {
+        self.purged
+            .retain(|_, at| now.duration_since(*at).abs() < PURGE_LIFETIME);
         for times in [&mut self.reported, &mut self.failed] {
             times.retain(|_, at| now.duration_since(*at).abs() < INTERVAL);
         }
+    }
+
+    /// Whether a step may become due only because time passes.
+    pub(super) fn delays_steps(&self) -> bool {
+        !(self.reported.is_empty() && self.failed.is_empty())
     }
 }
 
@@ -82,9 +91,9 @@ pub(super) fn data_lost(name: &Name) -> String {
     )
 }
 
-/// The steps, with the most urgent first. `quota` returns the limit of a namespace.
+/// The most urgent steps, in that order. `quota` returns the limit of a namespace.
 pub(super) fn steps(
-    objects: &[Arc<Database>],
+    objects: impl Iterator<Item = Database>,
     log: &Log,
     quota: impl Fn(&str) -> Option<u64>,
     history: &History,
@@ -102,7 +111,16 @@ pub(super) fn steps(
     used.retain(|namespace, bytes| is_full(*bytes, quota(namespace)));
     let mut unclaimed: HashMap<_, _> = summaries.iter().map(|one| (&one.name, one)).collect();
     let mut steps = Vec::new();
+    let mut add = |name: Name, step| {
+        if !history.failed.contains_key(&name) {
+            steps.push((name, step));
+        }
+        if steps.len() == 2 * STEPS_MAX {
+            keep_most_urgent(&mut steps);
+        }
+    };
     for object in objects {
+        let object = &object;
         let meta = &object.metadata;
         let [namespace, name] =
             [&meta.namespace, &meta.name].map(|text| text.as_deref().unwrap_or_default());
@@ -117,13 +135,20 @@ pub(super) fn steps(
             let status = status(object, summary, readiness, now);
             let is_due = !history.reported.contains_key(&name) || is_urgent(object, &status);
             (is_due && object.status.as_ref() != Some(&status))
-                .then(|| Step::Report(object.clone(), Box::new(status)))
+                .then(|| Step::Report(Box::new(object.clone()), Box::new(status)))
         };
-        steps.extend(step.map(|step| (name, step)));
+        if let Some(step) = step {
+            add(name, step);
+        }
     }
-    let orphans = unclaimed.into_values();
-    steps.extend(orphans.map(|orphan| (orphan.name.clone(), Step::Adopt(orphan.kind))));
-    steps.retain(|(name, _)| !history.failed.contains_key(name));
+    for orphan in unclaimed.into_values() {
+        add(orphan.name.clone(), Step::Adopt(orphan.kind));
+    }
+    keep_most_urgent(&mut steps);
+    steps
+}
+
+fn keep_most_urgent(steps: &mut Vec<(Name, Step)>) {
     // Among routine reports, the object that was written longest ago is first, so that none starves.
     steps.sort_by_key(|(_, step)| match step {
         Step::Purge(_) | Step::Release(_) | Step::Adopt(_) => (0, 0),
@@ -136,12 +161,12 @@ pub(super) fn steps(
             )
         }
     });
-    steps
+    steps.truncate(STEPS_MAX);
 }
 
 /// The finalizer stays until a later pass finds no content: a pod that was admitted just before the deletion may still create it.
 fn deletion(
-    object: &Arc<Database>,
+    object: &Database,
     log: &Log,
     summary: Option<&Summary>,
     history: &History,
@@ -151,9 +176,9 @@ fn deletion(
     }
     let uid = object.metadata.uid.as_ref();
     Some(
-        match uid.is_some_and(|uid| history.purged.contains(uid)) && summary.is_none() {
-            true => Step::Release(object.clone()),
-            false => Step::Purge(object.clone()),
+        match uid.is_some_and(|uid| history.purged.contains_key(uid)) && summary.is_none() {
+            true => Step::Release(Box::new(object.clone())),
+            false => Step::Purge(Box::new(object.clone())),
         },
     )
 }
@@ -250,7 +275,7 @@ mod tests {
 
     /// One object, and the controller's memory.
     struct World {
-        object: Arc<Database>,
+        object: Database,
         history: History,
         quota: Option<u64>,
         now: Timestamp,
@@ -262,7 +287,7 @@ mod tests {
             object.metadata.uid = Some("u".to_owned());
             object.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
             Self {
-                object: Arc::new(object),
+                object,
                 history: History::default(),
                 quota: None,
                 now: Timestamp::UNIX_EPOCH,
@@ -272,9 +297,9 @@ mod tests {
         /// Runs a pass one second later, and describes its step.
         fn pass(&mut self, log: &Log) -> String {
             self.now += SignedDuration::from_secs(1);
-            let objects = [self.object.clone()];
-            self.history.prune(&objects, self.now);
-            let mut steps = steps(&objects, log, |_| self.quota, &self.history, self.now);
+            let objects = [self.object.clone()].into_iter();
+            self.history.prune(self.now);
+            let mut steps = steps(objects, log, |_| self.quota, &self.history, self.now);
             let Some((name, step)) = steps.pop() else {
                 return String::new();
             };
@@ -282,7 +307,7 @@ mod tests {
             self.history.record(name, &step, true, self.now);
             match step {
                 Step::Report(_, status) => {
-                    Arc::make_mut(&mut self.object).status = Some(*status);
+                    self.object.status = Some(*status);
                     format!("{} {}", self.object.readiness(), self.object.size())
                 }
                 Step::Purge(_) => "purge".to_owned(),
@@ -324,26 +349,45 @@ mod tests {
     #[test]
     fn the_finalizer_stays_until_a_later_pass_finds_no_content() {
         let (mut world, empty) = (World::new(), Log::Listed(Vec::new()));
-        Arc::make_mut(&mut world.object).metadata.deletion_timestamp = Some(world.now.into());
+        world.object.metadata.deletion_timestamp = Some(world.now.into());
         assert_eq!(world.pass(&Log::Unavailable), "");
         assert_eq!(world.pass(&empty), "purge");
         assert_eq!(world.pass(&listed(0)), "purge");
         assert_eq!(world.pass(&Log::Unavailable), "");
         assert_eq!(world.pass(&empty), "release");
         // Another finalizer may keep the object.
-        Arc::make_mut(&mut world.object).metadata.finalizers = None;
+        world.object.metadata.finalizers = None;
         assert_eq!(world.pass(&listed(1)), "");
+    }
+
+    #[test]
+    fn a_deletion_is_first_among_any_number_of_reports() {
+        let World {
+            object,
+            history,
+            now,
+            ..
+        } = World::new();
+        let objects = (0..5 * STEPS_MAX).map(|number| {
+            let mut object = object.clone();
+            object.metadata.name = Some(format!("db{number}"));
+            object.metadata.deletion_timestamp = (number == 250).then(|| now.into());
+            object
+        });
+        let steps = steps(objects, &Log::Listed(Vec::new()), |_| None, &history, now);
+        assert_eq!((steps.len(), steps[0].0.name()), (STEPS_MAX, "db250"));
     }
 
     #[test]
     fn content_without_an_object_is_adopted_and_a_failure_delays_the_next_attempt() {
         let (mut history, now) = (History::default(), Timestamp::UNIX_EPOCH);
-        let plan = |history: &History| steps(&[], &listed(1), |_| None, history, now);
+        let plan =
+            |history: &History| steps(std::iter::empty(), &listed(1), |_| None, history, now);
         let adopt = [(name(), Step::Adopt(Kind::SQLite))];
         assert_eq!(plan(&history), adopt);
         history.record(name(), &adopt[0].1, false, now);
         assert_eq!(plan(&history), []);
-        history.prune(&[], now + INTERVAL);
+        history.prune(now + INTERVAL);
         assert_eq!(plan(&history), adopt);
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn start(
         member.await;
         anyhow::Ok(())
     });
-    let controller = control_while_leading(control, service.clone(), db::api_client(api));
+    let controller = control_while_leading(control, service.clone(), api.clone());
     let (controller, stop) = (Box::pin(controller), stop.clone());
     parts.spawn("database controller", async move {
         stop.run_until_cancelled(controller).await;
@@ -57,10 +57,10 @@ pub(super) async fn start(
     service
 }
 
-async fn control_while_leading(store: Store, service: Service, client: kube::Client) {
+async fn control_while_leading(store: Store, service: Service, api: ApiServer) {
     let mut leadership = store.leadership();
     while leadership.wait_for(|now| now.here).await.is_ok() {
-        let controller = Box::pin(db::controller::run(service.clone(), client.clone()));
+        let controller = Box::pin(db::controller::run(service.clone(), api.clone()));
         tokio::select! {
             () = controller => return,
             _ = leadership.wait_for(|now| !now.here) => {}
@@ -90,9 +90,7 @@ async fn serve(
     let result = Box::pin(call(&*log, &slots, request)).await;
     let status = match &result {
         // This makes the node move all its connections to another server.
-        Err(error) if error.is_transient() && !service.has_leader() => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
+        Err(error) if service.is_local_failure(error) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::OK,
     };
     let body = log::Response::from(result).encode_to_vec();

@@ -46,4 +46,4 @@ pub use euston_access::user::MASTERS;
 pub use euston_model::error::ApiError;
 pub use fairness::FlowControl;
 pub use server::{ApiServer, Config, Options};
-pub use storage::{ImageCatalog, encryption};
+pub use storage::{CachedObjects, ImageCatalog, encryption};

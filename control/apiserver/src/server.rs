@@ -27,8 +27,8 @@ use crate::outbound::webhook::Caller;
 use crate::registry::Registry;
 use crate::resources::builtin;
 use crate::resources::table::Table;
-use crate::storage::Storage;
 use crate::storage::encryption::Encryption;
+use crate::storage::{CachedObjects, Storage};
 use crate::{custom, maintenance, servers};
 
 /// The dependencies of an API server.
@@ -70,6 +70,7 @@ pub struct Options {
 pub struct ApiServer {
     router: Router,
     access: Arc<Access>,
+    table: Arc<Table>,
     metric_sources: MetricSources,
     audit: Option<Arc<AuditLog>>,
 }
@@ -250,6 +251,7 @@ impl ApiServer {
             config.shutdown,
         ));
         Ok(ApiServer {
+            table,
             access,
             metric_sources: api.metric_sources.clone(),
             audit,
@@ -265,6 +267,12 @@ impl ApiServer {
     /// Whether `user` is authorized for `action`, for routes that are served beside the API. It reads only caches.
     pub fn allows(&self, user: &User, action: Action<'_>) -> bool {
         self.access.may(user, &RequestAttributes::Resource(action))
+    }
+
+    /// The objects of a built-in kind in this server's watch cache, without authorization. None if the kind is not served.
+    pub fn cached(&self, group: &str, plural: &str) -> CachedObjects {
+        let row = self.table.row_of(group, plural);
+        CachedObjects(row.map(|row| row.cache.snapshot()).unwrap_or_default())
     }
 
     /// Waits until the buffered audit events are written, for a few seconds at most.

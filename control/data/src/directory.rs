@@ -11,6 +11,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use raft_store::OpenError;
+
 /// The name of the directory in a server's data directory.
 pub const DIRECTORY: &str = "data-log";
 const IDENTITY: &str = "SERVER";
@@ -86,6 +88,15 @@ impl Directory {
         self.sync_parent()
     }
 
+    /// See [`force_new`].
+    pub(crate) fn force_new(&self) -> Result<Option<u64>, OpenError> {
+        match raft_store::force_new_group(&self.store()) {
+            // There is no member, or it has received nothing since it joined.
+            Err(OpenError::Config { .. }) => Ok(None),
+            forced => forced.map(|group| Some(group.revision)),
+        }
+    }
+
     /// Moves the directory away, and returns where it is now.
     pub(crate) fn set_aside(&self) -> io::Result<PathBuf> {
         let old = self.0.with_extension("old");
@@ -118,4 +129,13 @@ pub fn restore(backup: impl Read, data_dir: &Path) -> io::Result<()> {
     let config = raft_store::Config::new(identity.name, directory.store());
     raft_store::restore_with_files(backup, &config).map_err(io::Error::other)?;
     Ok(())
+}
+
+/// Makes the data log in `data_dir` a group of its own, and returns its revision; `None` if the server has no copy. Of two servers
+/// of one cluster, that with the higher revision has the newer data. Blocks.
+///
+/// # Errors
+/// If the log is in use or damaged.
+pub fn force_new(data_dir: &Path) -> Result<Option<u64>, OpenError> {
+    Directory::in_data_dir(data_dir).force_new()
 }

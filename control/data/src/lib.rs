@@ -8,12 +8,14 @@
 //! | Modules | Responsibility |
 //! | --- | --- |
 //! | `service`, `transfer` | Calls from nodes and administration; export and import |
-//! | `supervisor`, `inbox` | Runs this server's member of the group |
+//! | `supervisor`, `inbox`, `usage` | Runs this server's member of the group; the bytes of each namespace |
 //! | `log`, `space`, `metrics` | Runs decisions against the store; free disk space; metrics |
 //! | `decide`, `membership` | Pure decisions about databases, and about the group's members |
+//! | `content` | Handles of objects' content |
 //! | `records`, `catalog`, `directory` | The stored records; what is needed from the API; the files on a server |
 
 mod catalog;
+mod content;
 mod decide;
 mod directory;
 mod inbox;
@@ -25,8 +27,9 @@ mod service;
 mod space;
 mod supervisor;
 mod transfer;
+mod usage;
 
 pub use catalog::{Catalog, Limits};
-pub use directory::{DIRECTORY, restore};
+pub use directory::{DIRECTORY, force_new, restore};
 pub use service::{Service, Summary};
 pub use supervisor::{Config, Supervisor};

@@ -14,6 +14,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(2);
 /// Leaves time to respond within [`CALL_TIMEOUT`].
 const DECISION_TIMEOUT: Duration = CALL_TIMEOUT.saturating_sub(Duration::from_secs(1));
 
+const UNREADABLE: &str = "cannot read a file of the data log";
 const NO_QUORUM: &str = "the data log has no quorum: a majority of the servers must be running";
 
 /// Applies `decide` atomically, or returns its result for a current state if it changes nothing.
@@ -146,5 +147,10 @@ pub(crate) async fn blocking<T: Send + 'static>(
 }
 
 pub(crate) fn file_error(error: std::io::Error) -> Error {
-    Error::Unavailable(format!("cannot read a file of the data log: {error}"))
+    Error::Unavailable(format!("{UNREADABLE}: {error}"))
+}
+
+/// Whether the error is one of this server's disk, so that another server can succeed.
+pub(crate) fn is_file_error(error: &Error) -> bool {
+    matches!(error, Error::Unavailable(why) if why.starts_with(UNREADABLE))
 }

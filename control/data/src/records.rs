@@ -18,7 +18,7 @@ use raft_store::FileId;
 pub(crate) const DATABASES: &str = "d/";
 pub(crate) const UPLOADS: &str = "u/";
 pub(crate) const GARBAGE: &str = "g/";
-const ID_BYTES: usize = size_of::<u128>();
+pub(crate) const ID_BYTES: usize = size_of::<u128>();
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Database {
@@ -49,6 +49,9 @@ pub(crate) struct Database {
     /// The number of containers and objects.
     #[prost(uint64, tag = "11")]
     pub(crate) entries: u64,
+    /// The secret of [`crate::content`]. It is created with the first handle.
+    #[prost(bytes = "bytes", tag = "12")]
+    pub(crate) content_key: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -157,9 +160,10 @@ pub(crate) fn name_of_database(key: &[u8]) -> Option<Name> {
     Name::new(namespace, name).ok()
 }
 
-/// The prefix of the keys of one kind in a database's namespace.
-pub(crate) fn in_namespace(kind: &str, name: &Name) -> Bytes {
-    format!("{kind}{}/", name.namespace()).into()
+/// `NAMESPACE/NAME` in the key of an upload.
+pub(crate) fn name_of_upload(key: &[u8]) -> Option<&[u8]> {
+    let rest = key.strip_prefix(UPLOADS.as_bytes())?;
+    rest.get(..rest.len().checked_sub(ID_BYTES + 1)?)
 }
 
 pub(crate) fn containers(name: &Name) -> Bytes {

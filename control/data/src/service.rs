@@ -1,8 +1,8 @@
 //! Calls from nodes, and the administration of databases. Every server can serve all of them.
 
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,6 +21,7 @@ use crate::membership::{Group, Roster, plan};
 use crate::metrics::Metrics;
 use crate::records::{self, Database, random_id};
 use crate::supervisor::{Member, Supervisor};
+use crate::usage::Usage;
 use crate::{space, transfer};
 
 /// How long a call waits for this server's member to start.
@@ -41,6 +42,7 @@ struct Inner {
     catalog: Arc<dyn Catalog>,
     write_locks: [Mutex<()>; WRITE_LOCKS],
     hasher: RandomState,
+    usage: std::sync::Mutex<Usage>,
     metrics: Metrics,
 }
 
@@ -119,6 +121,7 @@ impl Service {
             catalog,
             write_locks: std::array::from_fn(|_| Mutex::new(())),
             hasher: RandomState::new(),
+            usage: std::sync::Mutex::default(),
             metrics: Metrics::new(),
         }))
     }
@@ -238,8 +241,14 @@ impl Service {
     }
 
     async fn capacity(&self, store: &Store, name: &Name) -> Result<Capacity, Error> {
+        let limits = self.0.catalog.limits(name).await?;
+        let usage = || self.0.usage.lock().unwrap_or_else(PoisonError::into_inner);
         Ok(Capacity {
-            limits: self.0.catalog.limits(name).await?,
+            limits,
+            used_by_others: match limits.namespace_bytes {
+                u64::MAX => 0,
+                _ => usage().of_others(store, name)?,
+            },
             disk_bytes: space::usable_bytes(store, self.0.free_bytes.load(Ordering::Relaxed)),
         })
     }
@@ -255,7 +264,7 @@ impl Service {
                 let capacity = self.capacity(&store, name).await?;
                 let confirm = |tx: &mut Transaction| {
                     let database = sqlite::owned(tx, name, &call.token)?;
-                    sqlite::confirmation(tx, name, &database, &capacity)
+                    Ok(sqlite::confirmation(&database, &capacity))
                 };
                 log::read(&store, confirm).await
             }
@@ -290,7 +299,7 @@ impl Service {
             }
             Call::ReadObject(call) => {
                 self.0.catalog.authorize(node, name).await?;
-                transfer::read_object(&self.store().await?, call).await
+                transfer::read_object(&self.store().await?, name, call).await
             }
             _ => self.call_blob_store(node, name, &call).await,
         }
@@ -326,11 +335,11 @@ impl Service {
     async fn commit(&self, name: &Name, call: &calls::Commit) -> Result<Reply, Error> {
         sqlite::check_commit(call)?;
         let store = self.store().await?;
-        let capacity = self.capacity(&store, name).await?;
         let journal_size = match call.upload.is_empty() {
             true => None,
             false => transfer::check_journal(&store, name, call).await?,
         };
+        let capacity = self.capacity(&store, name).await?;
         let commit = |tx: &mut Transaction| sqlite::commit(tx, name, call, journal_size, &capacity);
         let reply = loop {
             match log::update(&store, commit).await? {
@@ -352,8 +361,13 @@ impl Service {
         let store = self.open(name, Kind::Blobs).await?;
         let (capacity, file) = (self.capacity(&store, name).await?, random_id());
         let decide = |tx: &mut Transaction| blobs::decide(tx, name, call, &file, &capacity);
-        if let Call::StatContainer(_) | Call::StatObject(_) | Call::ListObjects(_) = call {
-            return log::read(&store, decide).await;
+        match call {
+            Call::StatContainer(_) | Call::ListObjects(_) => {
+                return log::read(&store, decide).await;
+            }
+            // Only a store's first one writes.
+            Call::StatObject(_) => return log::update(&store, decide).await,
+            _ => {}
         }
         let lock = &self.0.write_locks[self.0.hasher.hash_one(name) as usize % WRITE_LOCKS];
         let Ok(_turn) = timeout(CALL_TIMEOUT / 5, lock.lock()).await else {
@@ -375,6 +389,15 @@ impl Service {
         }
     }
 
+    /// The log's group and revision, which change with any database; `None` if the cluster has no log.
+    pub async fn position(&self) -> Result<Option<(u64, u64)>, Error> {
+        let Some(store) = self.store_if_created().await? else {
+            return Ok(None);
+        };
+        log::barrier(&store).await?;
+        Ok(Some((store.status().cluster_id, store.revision())))
+    }
+
     /// One database.
     pub async fn get(&self, name: &Name) -> Result<Option<Summary>, Error> {
         let Some(store) = self.store_if_created().await? else {
@@ -384,12 +407,22 @@ impl Service {
         Ok(found.map(|database| Summary::of(name.clone(), database, store.status().cluster_id)))
     }
 
-    /// Deletes a database if it exists. Afterwards no node serves its data.
-    pub async fn delete(&self, name: &Name) -> Result<(), Error> {
+    /// Deletes a database if it exists and `confirm` then returns true. Afterwards no node serves its data. One that is created
+    /// after `confirm` has begun is not deleted, however long the caller is paused.
+    pub async fn delete_if(
+        &self,
+        name: &Name,
+        confirm: impl Future<Output = Result<bool, Error>>,
+    ) -> Result<(), Error> {
         let Some(store) = self.store_if_created().await? else {
             return Ok(());
         };
-        if log::update(&store, |tx| removal::begin_deletion(tx, name)).await? {
+        let created = log::read(&store, |tx| tx.created_at(records::database(name))).await?;
+        let (Some(created), true) = (created, confirm.await?) else {
+            return Ok(());
+        };
+        tracing::info!(database = %name, "deleting the content of a database");
+        if log::update(&store, |tx| removal::begin_deletion(tx, name, created)).await? {
             sleep(TAKEOVER_WAIT).await;
         }
         while log::update(&store, |tx| removal::continue_deletion(tx, name)).await? {}
@@ -425,7 +458,7 @@ impl Service {
         let exists = log::read(&store, |tx| {
             let found = decide::find(tx, name, Kind::SQLite)?;
             let before = found.as_ref().map_or(0, |database| database.size);
-            capacity.check(tx, name, before, size)?;
+            capacity.check(name, before, size)?;
             Ok(found.is_some())
         })
         .await?;
@@ -436,6 +469,7 @@ impl Service {
             if !exists {
                 self.0.catalog.admit(name, Kind::SQLite).await?;
             }
+            let capacity = capacity_now().await?;
             log::update(&store, |tx| {
                 sqlite::replace(tx, name, &file, may_replace, &capacity)
             })
@@ -474,8 +508,13 @@ impl Service {
         !self.is_created() || votes() == Some(true)
     }
 
+    /// Whether a call that failed here with this error should go to another server.
+    pub fn is_local_failure(&self, error: &Error) -> bool {
+        (error.is_transient() && !self.has_leader()) || log::is_file_error(error)
+    }
+
     /// Whether this server's member runs and knows a leader.
-    pub fn has_leader(&self) -> bool {
+    fn has_leader(&self) -> bool {
         self.running().is_some_and(|store| store.leader().is_some())
     }
 

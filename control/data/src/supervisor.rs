@@ -194,13 +194,11 @@ impl Supervisor {
                 Step::SetAside => self.set_aside().await?,
                 Step::Adopt => {
                     let name = identity.map(|identity| identity.name).unwrap_or_default();
-                    let adopt = move || match raft_store::force_new_group(&directory.store()) {
-                        Ok(_) => directory
+                    let adopt = move || match directory.force_new().map_err(io::Error::other)? {
+                        Some(_) => directory
                             .set_identity(&Identity { of: me, name })
                             .map(|()| true),
-                        // The member had joined, but received nothing.
-                        Err(OpenError::Config { .. }) => Ok(false),
-                        Err(error) => Err(io::Error::other(error)),
+                        None => Ok(false),
                     };
                     if !blocking(adopt).await? {
                         self.set_aside().await?;

@@ -13,6 +13,7 @@ use futures::stream::{self, BoxStream};
 use raft_store::{FileId, Store};
 use tokio::time::timeout;
 
+use crate::content;
 use crate::decide::{self, Capacity, Transaction, sqlite, uploads};
 use crate::log::{self, blocking, file_error};
 use crate::records::{self, Database, Journal, Upload};
@@ -27,13 +28,11 @@ async fn read_file(store: &Store, file: FileId, offset: u64, length: u32) -> io:
     let store = store.clone();
     let data = blocking(move || {
         let mut file = store.open_file(file)?;
-        let left = file.metadata()?.len().saturating_sub(offset);
+        let left = file.size()?.saturating_sub(offset);
         let length = left.min(length.into());
-        let mut data = Vec::with_capacity(length as usize);
-        if length > 0 {
-            file.seek(SeekFrom::Start(offset))?;
-            file.take(length).read_to_end(&mut data)?;
-        }
+        let mut data = vec![0; length as usize];
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_exact(&mut data)?;
         Ok(data)
     });
     Ok(Reply {
@@ -69,10 +68,14 @@ pub(crate) async fn read_database(
     read.map_err(file_error)
 }
 
-pub(crate) async fn read_object(store: &Store, call: &calls::ReadObject) -> Result<Reply, Error> {
+pub(crate) async fn read_object(
+    store: &Store,
+    name: &Name,
+    call: &calls::ReadObject,
+) -> Result<Reply, Error> {
     check_length(call.length)?;
-    let file = records::file_id(&call.content)?;
-    log::barrier(store).await?;
+    let blobs = log::read(store, |tx| decide::existing(tx, name, Kind::Blobs)).await?;
+    let file = content::file(&blobs, &call.content)?;
     let read = read_file(store, file, call.offset, call.length).await;
     read.map_err(|error| match error.kind() {
         ErrorKind::NotFound => Error::NotFound("the object was replaced or deleted".into()),

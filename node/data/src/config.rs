@@ -41,6 +41,10 @@ pub struct Config {
     pub directory: PathBuf,
     /// Databases that the node owns at a time. For a further one, the least recently used is released.
     pub owned_max: usize,
+    /// Before a further database is downloaded, copies that are not in use are released until all fit into this size.
+    pub copies_bytes_max: u64,
+    /// A copy is in use for this long after a call.
+    pub in_use_timeout: Duration,
     /// A database is released after this time without a call, or with calls from only one other node. Each MiB adds a tenth.
     pub idle_timeout: Duration,
     /// An owner that is silent for this long is replaced. A caller that is silent for twice as long loses its transactions.
@@ -63,6 +67,8 @@ impl Config {
             address,
             directory,
             owned_max: 128,
+            copies_bytes_max: 2 << 30,
+            in_use_timeout: Duration::from_secs(10),
             idle_timeout: Duration::from_secs(10),
             silence_timeout: Duration::from_millis(1500),
             retry_timeout: Duration::from_secs(8),

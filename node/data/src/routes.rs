@@ -229,6 +229,7 @@ impl Routes {
         let number = self.copies.fetch_add(1, Ordering::Relaxed);
         let directory = self.config.directory.join(number.to_string());
         let start = async {
+            self.evict_for(grant.ownership.size);
             let room = self.make_room().await?;
             let started = Replicator::start(servers, grant, directory.clone(), self.pool.clone());
             Ok((room, started.await?))
@@ -312,14 +313,34 @@ impl Routes {
         }
     }
 
-    fn evict_one(&self) {
-        let entries = self.entries.lock();
-        let idle = entries.values().filter_map(|entry| match entry {
-            Entry::Ready(Route::Local(owned)) if owned.replica.is_idle() => Some(owned),
+    /// The owned databases, with the least recently used first.
+    fn owned(&self) -> Vec<Arc<Owned>> {
+        let local = |entry: &Entry| match entry {
+            Entry::Ready(Route::Local(owned)) => Some(owned.clone()),
             _ => None,
-        });
-        if let Some(owned) = idle.min_by_key(|owned| owned.last_use()) {
+        };
+        let mut owned: Vec<_> = self.entries.lock().values().filter_map(local).collect();
+        owned.sort_by_cached_key(|owned| owned.last_use());
+        owned
+    }
+
+    fn evict_one(&self) {
+        if let Some(owned) = self.owned().iter().find(|owned| owned.replica.is_idle()) {
             owned.evict.notify_one();
+        }
+    }
+
+    /// Releases copies that are not in use, until a new one of `size` bytes fits into the budget.
+    fn evict_for(&self, size: u64) {
+        let owned = self.owned();
+        let total = size + owned.iter().map(|owned| owned.size()).sum::<u64>();
+        let mut excess = total.saturating_sub(self.config.copies_bytes_max);
+        for owned in owned {
+            let is_unused = owned.last_use().elapsed() >= self.config.in_use_timeout;
+            if excess > 0 && is_unused && owned.replica.is_idle() {
+                excess = excess.saturating_sub(owned.size());
+                owned.evict.notify_one();
+            }
         }
     }
 }

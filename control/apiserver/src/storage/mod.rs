@@ -6,6 +6,7 @@
 //! caches share the store's own buffers, except for [encrypted](encryption) values.
 
 mod cache;
+mod cached;
 mod convert;
 mod derived;
 pub mod encryption;
@@ -27,6 +28,7 @@ use raft_store::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+pub use cached::CachedObjects;
 pub use cache::{Change, EventType, Follower, ResourceCache, Snapshot, Topic, WatchCursor};
 pub(crate) use cache::{frame, lean_frame};
 pub use derived::{Derive, Derived};

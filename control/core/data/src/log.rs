@@ -325,7 +325,7 @@ pub struct Reply {
     /// What was read.
     #[prost(bytes = "bytes", tag = "4")]
     pub data: Bytes,
-    /// A random ID, which also authorizes calls for the upload. It becomes the [`Info::content`] of an object.
+    /// A random ID, which also authorizes calls for the upload.
     #[prost(bytes = "bytes", tag = "5")]
     pub upload: Bytes,
     /// A container or object.
@@ -388,7 +388,7 @@ pub struct Info {
     /// An object's size.
     #[prost(uint64, tag = "2")]
     pub size: u64,
-    /// The ID of an object's content, which never changes.
+    /// A handle of an object's content, which never changes. It is valid only for this blob store.
     #[prost(bytes = "bytes", tag = "3")]
     pub content: Bytes,
 }

@@ -11,6 +11,7 @@ use euston_data::{Error, Kind, Name};
 use raft_store::{FileOp, KeyRange};
 
 use super::{Capacity, Transaction, existing, uploads};
+use crate::content;
 use crate::records::{self, Container, Database, Object};
 
 /// How long the content of a replaced or deleted object can still be read.
@@ -19,12 +20,12 @@ const READABLE_SECONDS: u64 = 60;
 const ENTRY_BYTES: u64 = 4096;
 const ENTRIES_MIN: u64 = 64;
 
-/// Decides a call to a blob store. `file` is random.
+/// Decides a call to a blob store. `random` is a new ID.
 pub(crate) fn decide(
     tx: &mut Transaction,
     name: &Name,
     call: &Call,
-    file: &Bytes,
+    random: &Bytes,
     capacity: &Capacity,
 ) -> Result<Reply, Error> {
     let database = existing(tx, name, Kind::Blobs)?;
@@ -32,8 +33,8 @@ pub(crate) fn decide(
     let mut reply = Reply::default();
     match call {
         Call::BeginUpload(_) => {
-            uploads::begin(store.tx, name, file, Kind::Blobs)?;
-            reply.upload = file.clone();
+            uploads::begin(store.tx, name, random, Kind::Blobs)?;
+            reply.upload = random.clone();
         }
         Call::CreateContainer(container) => {
             reply.info = Some(store.create_container(container, capacity)?);
@@ -41,14 +42,8 @@ pub(crate) fn decide(
         Call::StatContainer(container) => reply.info = store.container(container)?,
         Call::ClearContainer(call) => reply.more = store.clear(call)?,
         Call::ListObjects(call) => (reply.names, reply.more) = store.list(call)?,
-        Call::StatObject(object) => {
-            reply.info = store.object(object)?.map(|object| Info {
-                created_at: object.created_at,
-                size: object.size,
-                content: object.file,
-            });
-        }
-        Call::PutObject(call) => store.put(call, file, capacity)?,
+        Call::StatObject(object) => reply.info = store.stat(object, random)?,
+        Call::PutObject(call) => store.put(call, random, capacity)?,
         Call::DeleteObjects(call) => store.delete(call)?,
         Call::MoveObject(call) => store.rename(call)?,
         _ => return Err(Error::Invalid("this is no call to a blob store".into())),
@@ -95,6 +90,21 @@ impl BlobStore<'_, '_> {
         check_name(&object.container)?;
         check_name(&object.object)?;
         self.tx.get(records::object(self.name, object))
+    }
+
+    fn stat(&mut self, object: &ObjectName, new_key: &Bytes) -> Result<Option<Info>, Error> {
+        let Some(object) = self.object(object)? else {
+            return Ok(None);
+        };
+        if self.database.content_key.is_empty() {
+            self.database.content_key = new_key.clone();
+            self.save();
+        }
+        Ok(Some(Info {
+            created_at: object.created_at,
+            size: object.size,
+            content: content::handle(&self.database, &object.file),
+        }))
     }
 
     /// Accounts for an object whose key is deleted or overwritten.
@@ -187,12 +197,7 @@ impl BlobStore<'_, '_> {
         let (file, size) = if call.upload.is_empty() && call.data.len() <= CHUNK_BYTES {
             let size = call.data.len() as u64;
             let used = self.database.size + uploads::size(self.tx, self.name)?;
-            capacity.check(
-                self.tx,
-                self.name,
-                used,
-                used.saturating_sub(old_size) + size,
-            )?;
+            capacity.check(self.name, used, used.saturating_sub(old_size) + size)?;
             let id = records::file_id(new_file)?;
             self.tx.change_file(FileOp::Write(id, 0, call.data.clone()));
             (new_file.clone(), size)

@@ -8,10 +8,12 @@ pub(crate) mod uploads;
 use bytes::Bytes;
 use euston_data::{Error, Kind, Name};
 use prost::Message;
-use raft_store::{Compare, CompareOp, FILE_BYTES_MAX, FileOp, KeyRange, KeyValue, Op, Txn};
+use raft_store::{
+    Compare, CompareOp, FILE_BYTES_MAX, FileOp, KeyRange, KeyValue, Op, Revision, Txn,
+};
 
 use crate::catalog::Limits;
-use crate::records::{self, Database, Upload};
+use crate::records::{self, Database};
 
 /// Reads up to a number of keys in a range; all for 0.
 pub(crate) type Keys<'a> = &'a dyn Fn(KeyRange, usize) -> Result<Vec<KeyValue>, Error>;
@@ -44,6 +46,13 @@ impl<'a> Transaction<'a> {
         let unchanged = Compare::mod_revision(key, CompareOp::Equal, revision);
         self.txn.compare.push(unchanged);
         found.map(|kv| records::decode(kv.value)).transpose()
+    }
+
+    /// The revision at which a key was created, which distinguishes it from an earlier or later one of its name. Reads without
+    /// a condition.
+    pub(crate) fn created_at(&self, key: Bytes) -> Result<Option<Revision>, Error> {
+        let found = (self.keys)(KeyRange::Key(key), 0)?.pop();
+        Ok(found.map(|kv| kv.create_revision))
     }
 
     /// Reads keys without a condition on them.
@@ -127,57 +136,30 @@ pub(crate) fn create(
 #[derive(Clone, Debug)]
 pub(crate) struct Capacity {
     pub(crate) limits: Limits,
+    /// The bytes of the namespace's other databases, with their unfinished objects.
+    pub(crate) used_by_others: u64,
     /// What the servers' disks can still take.
     pub(crate) disk_bytes: u64,
 }
 
 impl Capacity {
     /// The size to which a database of `size` bytes may grow, and what limits it.
-    pub(crate) fn bytes_max(
-        &self,
-        tx: &Transaction,
-        name: &Name,
-        size: u64,
-    ) -> Result<(u64, &'static str), Error> {
-        let mut quota = self.limits.namespace_bytes;
-        if quota != u64::MAX {
-            quota = quota.saturating_sub(used_by_others(tx, name)?);
-        }
+    pub(crate) fn bytes_max(&self, size: u64) -> (u64, &'static str) {
+        let quota = self.limits.namespace_bytes;
+        let quota = quota.saturating_sub(self.used_by_others);
         let disk = size.saturating_add(self.disk_bytes).min(FILE_BYTES_MAX);
         let limit = self.limits.database_bytes;
         let bound = (limit, "its spec.maxSize").min((quota, "the namespace's quota"));
-        Ok(bound.min((disk, "the free disk space of the servers")))
+        bound.min((disk, "the free disk space of the servers"))
     }
 
     /// Allows any size up to the present one.
-    pub(crate) fn check(
-        &self,
-        tx: &Transaction,
-        name: &Name,
-        from: u64,
-        to: u64,
-    ) -> Result<(), Error> {
-        if to <= from {
-            return Ok(());
-        }
-        match self.bytes_max(tx, name, from)? {
-            (bytes_max, _) if to <= bytes_max => Ok(()),
+    pub(crate) fn check(&self, name: &Name, from: u64, to: u64) -> Result<(), Error> {
+        match self.bytes_max(from) {
+            (bytes_max, _) if to <= bytes_max.max(from) => Ok(()),
             (_, cause) => Err(Error::Full(format!(
                 "the database {name} is full: {to} bytes would exceed {cause}"
             ))),
         }
     }
-}
-
-/// The bytes of the namespace's other databases, with their unfinished objects.
-fn used_by_others(tx: &Transaction, name: &Name) -> Result<u64, Error> {
-    let of = |kind| KeyRange::prefix(records::in_namespace(kind, name));
-    let (own, own_uploads) = (records::database(name), records::uploads(name));
-    let databases = tx.list::<Database>(of(records::DATABASES), 0)?.into_iter();
-    let databases = databases.filter(|(key, _)| *key != own);
-    let uploads = tx.list::<Upload>(of(records::UPLOADS), 0)?.into_iter();
-    let uploads =
-        uploads.filter(|(key, upload)| upload.is_object && !key.starts_with(&own_uploads));
-    let sizes = databases.map(|(_, database)| database.size);
-    Ok(sizes.chain(uploads.map(|(_, upload)| upload.size)).sum())
 }

@@ -1,7 +1,7 @@
 //! Removal of databases, of replaced objects' content and of abandoned uploads, in steps of bounded size.
 
 use euston_data::{Error, Name};
-use raft_store::{FileOp, KeyRange};
+use raft_store::{FileOp, KeyRange, Revision};
 
 use super::{Transaction, sqlite, uploads};
 use crate::records::{self, Database, Object, Upload};
@@ -11,11 +11,18 @@ const STEP: usize = 256;
 /// How long an upload may pause.
 const UPLOAD_IDLE_SECONDS: u64 = 600;
 
-/// Ends all use of a database, and returns whether a former owner may still hold a read lease.
-pub(crate) fn begin_deletion(tx: &mut Transaction, name: &Name) -> Result<bool, Error> {
+/// Ends all use of the database that was `created` at that revision, and returns whether a former owner may still hold a read lease.
+pub(crate) fn begin_deletion(
+    tx: &mut Transaction,
+    name: &Name,
+    created: Revision,
+) -> Result<bool, Error> {
     let Some(mut database) = tx.get::<Database>(records::database(name))? else {
         return Ok(false);
     };
+    if tx.created_at(records::database(name))? != Some(created) {
+        return Ok(false);
+    }
     (database.is_deleting, database.owner) = (true, None);
     tx.put(records::database(name), &database);
     Ok(database.is_leased)

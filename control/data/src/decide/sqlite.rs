@@ -71,20 +71,15 @@ pub(crate) fn acquire(
     tx.put(records::database(name), &database);
     Ok(Reply {
         ownership: Some(ownership),
-        ..confirmation(tx, name, &database, capacity)?
+        ..confirmation(&database, capacity)
     })
 }
 
-pub(crate) fn confirmation(
-    tx: &Transaction,
-    name: &Name,
-    database: &Database,
-    capacity: &Capacity,
-) -> Result<Reply, Error> {
-    Ok(Reply {
-        bytes_max: capacity.bytes_max(tx, name, database.size)?.0,
+pub(crate) fn confirmation(database: &Database, capacity: &Capacity) -> Reply {
+    Reply {
+        bytes_max: capacity.bytes_max(database.size).0,
         ..Reply::default()
-    })
+    }
 }
 
 pub(crate) fn release(tx: &mut Transaction, name: &Name, token: &[u8]) -> Result<(), Error> {
@@ -124,7 +119,7 @@ pub(crate) fn commit(
     let mut database = owned(tx, name, &call.token)?;
     if call.base_version.checked_add(1) == Some(database.version) {
         // A repetition.
-        return confirmation(tx, name, &database, capacity).map(Some);
+        return Ok(Some(confirmation(&database, capacity)));
     }
     if call.base_version != database.version {
         return Err(Error::Invalid(format!(
@@ -135,7 +130,7 @@ pub(crate) fn commit(
     if database.journal.is_some() {
         return Ok(None);
     }
-    capacity.check(tx, name, database.size, call.size)?;
+    capacity.check(name, database.size, call.size)?;
     let file = records::file_id(&database.file)?;
     if !call.upload.is_empty() {
         let size = uploads::take(tx, name, &call.upload)?.size;
@@ -156,7 +151,7 @@ pub(crate) fn commit(
     }
     (database.size, database.version) = (call.size, database.version + 1);
     tx.put(records::database(name), &database);
-    confirmation(tx, name, &database, capacity).map(Some)
+    Ok(Some(confirmation(&database, capacity)))
 }
 
 /// Writes the extents that follow `journal.applied` and end at `applied`, unless that has been done.
@@ -205,7 +200,7 @@ pub(crate) fn replace(
         )));
     }
     let size = uploads::take(tx, name, upload)?.size;
-    limits.check(tx, name, database.size, size)?;
+    limits.check(name, database.size, size)?;
     remove_files(tx, &mut database)?;
     (database.file, database.size) = (upload.clone(), size);
     database.version += 1;

@@ -75,7 +75,7 @@ pub(crate) fn append(
         )?
         .size;
         let used = stored + size(tx, name)?;
-        capacity.check(tx, name, used, used + length)?;
+        capacity.check(name, used, used + length)?;
     } else if length > capacity.disk_bytes && size(tx, name)? + length > FULL_DISK_BYTES_MAX {
         return Err(Error::Full(format!(
             "the database {name} is full: the servers have no free disk space"

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use euston_data::log::*;
 use euston_data::{Error, journal};
+use futures::future::ok;
 use futures::{StreamExt, stream};
 
-use crate::cluster::{Owner, Site, file_count, name};
+use crate::cluster::{Owner, Site, data_files, file_count, name};
 
 fn object(container: &str, object: &str) -> ObjectName {
     ObjectName {
@@ -124,7 +125,21 @@ async fn invalid_commits_and_imports_change_nothing() {
     );
     assert_eq!(server.export(&name).await, file);
     assert_eq!(file_count(&site.dir(0)), 1);
-    server.data.delete(&name).await.unwrap();
+
+    std::fs::write(&data_files(&site.dir(0))[0], [0; 1024]).unwrap();
+    let (_, mut chunks) = server.data.export(&name).await.unwrap();
+    let damaged = chunks.next().await.unwrap().unwrap_err();
+    assert!(server.data.is_local_failure(&damaged), "{damaged}");
+
+    // While one caller is paused, another deletes the database, and it is created again.
+    let paused = async {
+        server.data.delete_if(&name, ok(true)).await?;
+        import(1024, &file).await.map(|()| true)
+    };
+    server.data.delete_if(&name, paused).await.unwrap();
+    server.data.delete_if(&name, ok(false)).await.unwrap();
+    assert_eq!(server.export(&name).await, file);
+    server.data.delete_if(&name, ok(true)).await.unwrap();
     assert_eq!(
         (server.data.list().await.unwrap(), file_count(&site.dir(0))),
         (vec![], 0)
@@ -181,6 +196,12 @@ async fn objects_are_stored_listed_moved_and_deleted() {
         length: 10,
     });
     assert_eq!(call(read.clone()).await.unwrap().data[..], [5, 5]);
+    // Access to another store does not give access to the content.
+    let other = crate::cluster::name("other.wasi.blobstore");
+    let create = Call::CreateContainer("a".into());
+    server.call("a", &other, create).await.unwrap();
+    let through_other = server.call("a", &other, read.clone()).await;
+    assert!(matches!(through_other, Err(Error::NotFound(_))));
     assert!(matches!(
         server.call("stranger", &name, read).await,
         Err(Error::Forbidden(_))
@@ -196,7 +217,7 @@ async fn objects_are_stored_listed_moved_and_deleted() {
     let full = put(object("a", "more"), "", Bytes::new()).await;
     assert!(matches!(full, Err(Error::Full(_))), "{full:?}");
 
-    server.data.delete(&name).await.unwrap();
+    server.data.delete_if(&name, ok(true)).await.unwrap();
     // Only the replaced content is left, until it expires.
     assert!(file_count(&site.dir(0)) <= 1);
     assert_eq!(

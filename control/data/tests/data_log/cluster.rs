@@ -237,7 +237,14 @@ impl Server {
 
 /// The number of files of the data log in a server's directory.
 pub fn file_count(dir: &Path) -> usize {
-    dir.join("data-log/store/files").read_dir().unwrap().count()
+    data_files(dir).len()
+}
+
+/// The files of the data log in a server's directory, without those of checksums.
+pub fn data_files(dir: &Path) -> Vec<PathBuf> {
+    let entries = dir.join("data-log/store/files").read_dir().unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.extension().is_none()).collect()
 }
 
 pub struct Owner {

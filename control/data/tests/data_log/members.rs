@@ -74,6 +74,8 @@ async fn without_quorum_calls_fail_and_a_survivor_continues_with_the_data() {
     survivor.stop().await;
 
     raft_store::force_new_group(&site.dir(0).join("store")).unwrap();
+    let revision = |number| euston_data_log::force_new(&site.dir(number)).unwrap();
+    assert!(revision(0) > Some(1) && revision(2).is_none());
     let survivor = site.restart(0).await;
     assert!(survivor.data.is_created());
     let mut owner = Owner::take(&survivor, "a", &name).await;

@@ -86,11 +86,14 @@ impl Owned {
         self.demand.lock().used
     }
 
+    pub(crate) fn size(&self) -> u64 {
+        self.size.load(Ordering::Relaxed)
+    }
+
     /// See [`Demand::has_left`].
     pub(crate) fn demand_has_left(&self, idle_timeout: Duration) -> bool {
-        let size = self.size.load(Ordering::Relaxed);
         let demand = *self.demand.lock();
-        demand.has_left(Instant::now(), idle_timeout, size)
+        demand.has_left(Instant::now(), idle_timeout, self.size())
     }
 
     /// Restarts the times after which it is released.

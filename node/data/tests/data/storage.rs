@@ -1,7 +1,7 @@
 //! What the servers store, and when a node keeps a copy.
 
 use crate::cluster::{Cluster, name, until};
-use euston_data_node::Error;
+use euston_data_node::{Config, Error};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -138,13 +138,21 @@ async fn idle_databases_are_released_and_ownership_follows_demand() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_least_recently_used_database_makes_room() {
-    let cluster = Cluster::start().await;
-    let a = cluster.node_with("a", |config| config.owned_max = 2);
-    for database in ["one", "two", "three"] {
-        a.open(database)
-            .run("CREATE TABLE t (a); INSERT INTO t VALUES (1)")
-            .await;
+    let by_count: fn(&mut Config) = |config| config.owned_max = 2;
+    // Each database has two pages.
+    let by_size: fn(&mut Config) = |config| {
+        (config.copies_bytes_max, config.in_use_timeout) = (3 * 4096, Duration::ZERO);
+    };
+    for limit in [by_count, by_size] {
+        let cluster = Cluster::start().await;
+        let a = cluster.node_with("a", limit);
+        for database in ["one", "two", "three"] {
+            a.open(database)
+                .run("CREATE TABLE t (a); INSERT INTO t VALUES (1)")
+                .await;
+        }
+        until("a release", async || cluster.owner("one").await.is_none()).await;
+        assert!(cluster.owner("two").await.is_some());
+        assert_eq!(a.open("one").number("SELECT count(*) FROM t").await, 1);
     }
-    until("a release", async || cluster.owner("one").await.is_none()).await;
-    assert_eq!(a.open("one").number("SELECT count(*) FROM t").await, 1);
 }

@@ -1,0 +1,33 @@
+//! Read access to a watch cache, for other parts of the server's process.
+
+use super::ObjectKey;
+use super::cache::Snapshot;
+use super::entry::Entry;
+
+/// The objects of one kind at one moment, as JSON without managed fields. Unlike an informer, it keeps no second copy of them.
+pub struct CachedObjects(pub(crate) Snapshot);
+
+impl CachedObjects {
+    /// One object of a namespaced kind.
+    pub fn get(&self, namespace: &str, name: &str) -> Option<Vec<u8>> {
+        let entry = self.0.get(&ObjectKey::new(Some(namespace), name))?;
+        Some(json(entry))
+    }
+
+    /// All objects, in the order of their keys.
+    pub fn iter(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.0.values().map(|entry| json(entry))
+    }
+
+    /// The number of objects and their highest resourceVersion. Any change of the objects changes one of them.
+    pub fn count_and_revision(&self) -> (usize, u64) {
+        let revisions = self.0.values().map(|entry| entry.revision);
+        (self.0.len(), revisions.max().unwrap_or(0))
+    }
+}
+
+fn json(entry: &Entry) -> Vec<u8> {
+    let mut json = Vec::new();
+    entry.write_lean_json(&mut json);
+    json
+}
