@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Upgrades three servers and two agents one at a time under load, as docs/operations/upgrades.md describes.
 
-Fails if a request or a write fails, an acknowledged write is lost, or a bare pod is destroyed. Needs root, iproute2 and
-a C compiler.
+Fails if a request or a write fails, an acknowledged write is lost, a bare pod is destroyed, or replicated data is on too
+early or off afterwards. Needs root, iproute2 and a C compiler.
 """
 
 import argparse
@@ -17,6 +17,7 @@ from cluster import PODS, Cluster, Failure
 from fencing import Fencing
 from load import Load, remove_from_rotation
 from network import isolate
+from sqlite_upgrade import SqliteUpgrade
 
 
 def tolerate_restart(cluster: Cluster, pod: str) -> None:
@@ -32,6 +33,7 @@ def tolerate_restart(cluster: Cluster, pod: str) -> None:
 
 def upgrade(old: Path, new: Path, directory: Path) -> None:
     cluster = Cluster(old, directory)
+    sqlite = SqliteUpgrade(cluster, new)
     fencing, load = Fencing(directory), Load(cluster)
     for machine in cluster.machines:
         tolerate_restart(cluster, f"bare-{machine.name}")
@@ -42,10 +44,12 @@ def upgrade(old: Path, new: Path, directory: Path) -> None:
         cluster.start(machine, new)
         cluster.converge()
         fencing.check()
+        sqlite.check(is_finished=machine is cluster.machines[-1])
         print(machine.name, dict(load.take_counts()))
     time.sleep(3)
     load.stop()
     load.check_writes()
+    sqlite.check_replication()
     if load.errors:
         raise Failure(f"errors: {dict(load.errors)}")
     print(f"No request failed. All {len(load.acknowledged)} acknowledged writes are on every server.")
