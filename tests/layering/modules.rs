@@ -157,7 +157,14 @@ fn the_runtime_imports_only_lower_layers() {
             &["plan"],
             &["triggers", "config"],
             &["backends", "host", "image"],
-            &["capabilities", "annotations", "fencing", "disk", "error"],
+            &[
+                "capabilities",
+                "annotations",
+                "fencing",
+                "response",
+                "disk",
+                "error",
+            ],
         ],
     );
 }

@@ -39,6 +39,11 @@ pub trait HttpHandler: Send + Sync {
     fn queued(&self) -> usize {
         0
     }
+
+    /// The number of requests that it still works on although their clients have left.
+    fn unattended(&self) -> usize {
+        0
+    }
 }
 
 /// Another container of the pod listens on the port already.
@@ -116,10 +121,13 @@ impl Handlers {
         found.map(|(_, handler)| handler.clone())
     }
 
-    /// The pods at which requests are waiting, and how many.
-    pub(crate) fn queued_by_pod(&self) -> Vec<(IpAddr, usize)> {
+    /// The sum of `count` over the handlers of each pod, unless it is zero.
+    pub(crate) fn count_by_pod(
+        &self,
+        count: fn(&dyn HttpHandler) -> usize,
+    ) -> Vec<(IpAddr, usize)> {
         let pods = self.pods.load();
-        let queued = pods.iter().map(|(ip, ports)| {
+        let sums = pods.iter().map(|(ip, ports)| {
             let ports = ports.load();
             // A container may listen on several ports.
             let distinct = ports.iter().enumerate().filter(|(at, (_, handler))| {
@@ -127,9 +135,9 @@ impl Handlers {
             });
             (
                 *ip,
-                distinct.map(|(_, (_, handler))| handler.queued()).sum(),
+                distinct.map(|(_, (_, handler))| count(&**handler)).sum(),
             )
         });
-        queued.filter(|(_, queued)| *queued > 0).collect()
+        sums.filter(|(_, sum)| *sum > 0).collect()
     }
 }

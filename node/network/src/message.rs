@@ -12,7 +12,7 @@ pub(crate) const HEAD_BYTES_MAX: u32 = 64 << 10;
 pub(crate) const RESPONSE_HEAD_BYTES_MAX: u32 = 400 << 10;
 
 /// Fields that apply to one connection, besides those that `Connection` names.
-const HOP_BY_HOP: [HeaderName; 7] = [
+static HOP_BY_HOP: [HeaderName; 7] = [
     header::CONNECTION,
     HeaderName::from_static("keep-alive"),
     HeaderName::from_static("proxy-connection"),

@@ -411,6 +411,35 @@ async fn who_had_the_last_pod_answers_until_there_is_another() {
 }
 
 #[tokio::test]
+async fn handlers_whose_clients_have_left_are_load_of_their_service() {
+    struct Working(AtomicUsize);
+    #[async_trait]
+    impl HttpHandler for Working {
+        async fn handle(&self, _: Request<Body>) -> Result<Response<Body>, Undelivered> {
+            std::future::pending().await
+        }
+        fn unattended(&self) -> usize {
+            self.0.load(Ordering::SeqCst)
+        }
+    }
+    let (net, pod) = (net(), Arc::new(Working(2.into())));
+    sleeper(&net, "web-1");
+    endpoints(&net, &[("10.128.0.2", "n1")]);
+    // The second pod is no endpoint.
+    for address in [ip("10.128.0.2"), ip("10.128.0.3")] {
+        let labels = std::collections::BTreeMap::<String, String>::new();
+        let identity = PodIdentity::new(("shop", "web-1-x"), address, &labels, Vec::new());
+        net.policies().enter(identity);
+        net.listen(address, 8080, pod.clone()).unwrap();
+    }
+    for count in [2, 2, 1, 0] {
+        pod.0.store(count, Ordering::SeqCst);
+        let load = net.loads()[0].1;
+        assert_eq!((load.active, load.requests), (count, 0));
+    }
+}
+
+#[tokio::test]
 async fn a_request_that_a_terminating_pod_serves_asks_for_a_new_pod() {
     let net = net();
     sleeper(&net, "web-1");

@@ -14,7 +14,7 @@
 //! | `plan` | The components and triggers that are about to start |
 //! | `triggers`, `config` | The running side of each trigger type; the arguments of a start |
 //! | `backends`, `host`, `image` | Which backends the allowed capabilities yield; their implementations; an application's code |
-//! | `capabilities`, `annotations`, `fencing`, [`disk`], `error` | Namespace policies; limits from annotations; suspended pods; file I/O |
+//! | `capabilities`, `annotations`, `fencing`, `response`, [`disk`], `error` | Namespace policies; limits from annotations; suspended pods; responses to failed requests; file I/O |
 
 mod annotations;
 mod application;
@@ -28,6 +28,7 @@ mod host;
 mod image;
 mod listener;
 mod plan;
+mod response;
 mod spin;
 mod standalone;
 mod start;

@@ -3,12 +3,12 @@
 use crate::capabilities::Terminate;
 use crate::fencing;
 use crate::host::trace;
+use crate::response::{await_content, error_response, is_open_trailers_only};
 use crate::triggers::http::Dispatcher;
 use async_trait::async_trait;
-use euston_network::traffic::Trapped;
 use euston_network::{Body, HttpHandler, SendError, Undelivered, plain, restore_scheme};
 use euston_sandbox::{Container, HandleError, Permission};
-use http::{HeaderValue, Request, Response, StatusCode, header};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Body as _;
 use std::sync::Arc;
@@ -18,6 +18,9 @@ use tokio::sync::Notify;
 
 /// Requests for a suspended pod, new or in flight, wait this long before they fail. Usually the servers were only busy.
 const SUSPENSION_MAX: Duration = Duration::from_secs(2);
+
+/// How long the handlers of a standby that is dropped may go on: a pod's default grace period.
+const STANDBY_GRACE: Duration = Duration::from_secs(30);
 
 const SUSPENDED: &str = "the pod is suspended: its node has lost contact with the control plane";
 
@@ -39,6 +42,7 @@ pub struct Listener {
     on_no_memory: Option<Box<dyn Fn() + Send + Sync>>,
     permission: Option<Arc<dyn Permission>>,
     timeouts: ResponseTimeouts,
+    is_standby: bool,
     draining: AtomicBool,
     in_flight: AtomicUsize,
     idle: Notify,
@@ -57,17 +61,21 @@ impl Listener {
             on_no_memory: None,
             permission,
             timeouts,
+            is_standby: false,
             draining: AtomicBool::new(false),
             in_flight: AtomicUsize::new(0),
             idle: Notify::new(),
         }
     }
 
-    pub(crate) fn on_no_memory(self, report: Box<dyn Fn() + Send + Sync>) -> Self {
-        Self {
-            on_no_memory: Some(report),
-            ..self
-        }
+    pub(crate) fn on_no_memory(mut self, report: Box<dyn Fn() + Send + Sync>) -> Self {
+        self.on_no_memory = Some(report);
+        self
+    }
+
+    pub(crate) fn for_standby(mut self) -> Self {
+        self.is_standby = true;
+        self
     }
 
     /// Whether it serves one component without a manifest.
@@ -77,7 +85,7 @@ impl Listener {
 
     /// A listener with the same timeouts for a copy of the container.
     pub(crate) fn for_copy(&self, container: Container) -> Self {
-        Self::new(container, None, None, self.timeouts)
+        Self::new(container, None, None, self.timeouts).for_standby()
     }
 
     async fn forward(&self, mut request: Request<Body>) -> Result<Response<Body>, HandleError> {
@@ -90,17 +98,23 @@ impl Listener {
                 None => self.container.handle(request).await,
             }
         };
-        let response = match self.timeouts.start {
-            // The timeout drops the future, which cancels the guest's request.
+        let mut response = match self.timeouts.start {
             Some(after) => tokio::time::timeout(after, responding)
                 .await
                 .unwrap_or(Err(HandleError::Timeout(after)))?,
             None => responding.await?,
         };
-        Ok(match self.timeouts.silence {
-            Some(silence) => response.map(|body| with_idle_timeout(body, silence)),
-            None => response,
-        })
+        if let Some(silence) = self
+            .timeouts
+            .silence
+            .filter(|_| !response.body().is_end_stream())
+        {
+            response = response.map(|body| with_idle_timeout(body, silence));
+        }
+        if is_open_trailers_only(&response) {
+            response = Box::pin(await_content(response)).await;
+        }
+        Ok(response)
     }
 
     /// A suspended guest cannot finish its requests, which would otherwise hang until their timeout.
@@ -147,6 +161,22 @@ impl Listener {
         };
         // Stopping the container aborts any remaining requests.
         let _ = tokio::time::timeout(at_most, wait).await;
+    }
+}
+
+/// A standby has no worker that stops it, and its container would be killed with the last handle.
+impl Drop for Listener {
+    fn drop(&mut self) {
+        if self.is_standby
+            && self.container.usage().in_flight > 0
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let (container, dispatcher) = (self.container.clone(), self.dispatcher.take());
+            runtime.spawn(async move {
+                container.stop(STANDBY_GRACE).await;
+                drop(dispatcher);
+            });
+        }
     }
 }
 
@@ -221,6 +251,10 @@ impl HttpHandler for Listener {
     fn queued(&self) -> usize {
         self.container.queued()
     }
+
+    fn unattended(&self) -> usize {
+        self.container.unattended()
+    }
 }
 
 /// Wraps a body so that it fails after `silence` without a frame.
@@ -250,41 +284,6 @@ where
     StreamBody::new(parts).boxed_unsync()
 }
 
-/// The response for a request that the guest failed.
-fn error_response(error: &HandleError) -> Response<Body> {
-    let status = match error {
-        HandleError::Busy { .. } | HandleError::NoMemory { .. } => StatusCode::SERVICE_UNAVAILABLE,
-        HandleError::Timeout(_) => StatusCode::GATEWAY_TIMEOUT,
-        HandleError::BadResponse(_) => StatusCode::BAD_GATEWAY,
-        HandleError::BadRequest(_) => StatusCode::BAD_REQUEST,
-        _ => StatusCode::INTERNAL_SERVER_ERROR,
-    };
-    let mut response = plain(status, &client_message(error));
-    if let HandleError::Trap(_) | HandleError::OutOfMemory(_) = error {
-        response.extensions_mut().insert(Trapped);
-    }
-    if let HandleError::Busy { retry_after } | HandleError::NoMemory { retry_after } = error {
-        let seconds = retry_after.as_secs().max(1);
-        response
-            .headers_mut()
-            .insert(header::RETRY_AFTER, HeaderValue::from(seconds));
-    }
-    response
-}
-
-/// The reason that the client may see. The guest's own messages and function names appear only in
-/// its log.
-fn client_message(error: &HandleError) -> String {
-    let what = match error {
-        HandleError::Trap(_) => "it failed",
-        HandleError::OutOfMemory(_) => "it ran out of memory",
-        HandleError::Unprepared(_) => "its node could not create a sandbox for it",
-        HandleError::BadResponse(_) => "it returned no valid response",
-        _ => return error.to_string(),
-    };
-    format!("the pod could not handle this request: {what}; see its log")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -306,28 +305,5 @@ mod tests {
             .unwrap_err();
         assert!(error.to_string().contains("for 5 s"), "{error}");
         assert!(with_idle_timeout(empty(), silence).frame().await.is_none());
-    }
-
-    #[test]
-    fn error_responses_hide_the_guests_messages() {
-        let secret = "called from shop::pay_with".to_owned();
-        for (error, expect) in [
-            (HandleError::Trap(secret.clone()), "it failed"),
-            (
-                HandleError::OutOfMemory(secret.clone()),
-                "ran out of memory",
-            ),
-            (HandleError::BadResponse(secret), "no valid response"),
-            (
-                HandleError::Timeout(Duration::from_millis(5)),
-                "within 5 ms",
-            ),
-        ] {
-            let message = client_message(&error);
-            assert!(
-                message.contains(expect) && !message.contains("shop"),
-                "{message}"
-            );
-        }
     }
 }

@@ -26,6 +26,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// Requests that one HTTP container works on at a time; four times as many may wait.
 const REQUESTS_MAX: usize = 256;
+/// Event streams and the like that it may keep open beside them, if the node has the sandboxes.
+const STREAMS_MAX: usize = 16_384;
 /// With a pod's own concurrency limit, the queue holds this many requests per concurrent one, as in
 /// Knative. It also has a minimum, because every node of a large cluster may send a request.
 const QUEUED_PER_REQUEST: usize = 10;
@@ -169,7 +171,7 @@ impl ContainerRuntime {
                 Ok((listener, Some(open)))
             }
             Role::Standby => {
-                let listener = Arc::new(listener);
+                let listener = Arc::new(listener.for_standby());
                 confinement.watch_standby(listener.clone());
                 Ok((listener, None))
             }
@@ -249,6 +251,8 @@ impl CommonSpec {
             tls: uses_tls.then(|| pod.network.trust.tls()),
             instance_memory_bytes: component.instance_memory_bytes,
             reuse_p2: self.limits.reuse_p2,
+            // A pod's own limit counts streams too.
+            streams_max: requests.at_once.map_or(STREAMS_MAX, |_| 0),
         };
         (spec, extensions)
     }

@@ -25,7 +25,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::Poll;
+use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -153,6 +153,8 @@ pub(crate) fn start(
                 1
             },
             idle_instances: IdleInstances::default(),
+            gate: Gate::new(spec.max_concurrent_requests, spec.queue)
+                .with_streams(extensions.streams_max),
             template: Template::new(&mut spec, extensions, accounts.clone())?,
             estimate: Estimate::new(spec.image.initial_bytes),
             image: spec.image,
@@ -163,7 +165,6 @@ pub(crate) fn start(
             admission: Arc::clone(&admission),
             reserve_bytes,
             others: Vec::new(),
-            gate: Gate::new(spec.max_concurrent_requests, spec.queue),
             holder: Holder::new(),
             warm: Warm::default(),
             reuse: spec.reuse,
@@ -293,7 +294,8 @@ impl Container {
     }
 
     /// Handles a request. Returns when the response's head is there; its body
-    /// streams. If the sandbox fails later, the body ends in an error.
+    /// streams. If the sandbox fails later, the body ends in an error. A handler that has started runs to its end or its
+    /// timeout, even if the future or the body is dropped.
     ///
     /// # Errors
     /// See [`HandleError`].
@@ -403,6 +405,12 @@ impl Container {
     /// The number of requests that wait for the concurrency limit, for memory or for a sandbox.
     pub fn queued(&self) -> usize {
         self.shared.components().map(|one| one.gate.queued()).sum()
+    }
+
+    /// The number of handlers that still run although their callers left before the end of the response.
+    pub fn unattended(&self) -> usize {
+        let components = self.shared.components();
+        components.map(|one| one.gate.unattended.len()).sum()
     }
 
     /// Moves the window that [`Usage::recent`] looks back over, and closes the files of a container without sandboxes. To
@@ -518,14 +526,25 @@ impl Shared {
     /// Runs `work` until the container is killed. Work that finishes at its first poll does not register for that.
     pub(crate) async fn unless_killed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let (mut work, mut killed) = (pin!(work), pin!(self.kill.cancelled()));
+        let mut registered: Option<Waker> = None;
         poll_fn(|cx| {
-            // The token takes a lock, so the flag is read first.
+            // The token takes a lock, so the flag is read first, and the token is polled only for a new waker.
             if self.closing.load(Ordering::SeqCst) && self.kill.is_cancelled() {
                 return Poll::Ready(None);
             }
             match work.as_mut().poll(cx) {
                 Poll::Ready(result) => Poll::Ready(Some(result)),
-                Poll::Pending => killed.as_mut().poll(cx).map(|()| None),
+                Poll::Pending
+                    if registered
+                        .as_ref()
+                        .is_some_and(|old| old.will_wake(cx.waker())) =>
+                {
+                    Poll::Pending
+                }
+                Poll::Pending => {
+                    registered = Some(cx.waker().clone());
+                    killed.as_mut().poll(cx).map(|()| None)
+                }
             }
         })
         .await

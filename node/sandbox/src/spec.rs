@@ -309,4 +309,9 @@ pub trait OutboundHttp: Send + Sync {
         request: http::Request<Body>,
         options: OutboundOptions,
     ) -> Result<http::Response<Body>, OutboundError>;
+
+    /// The authority that a WASI 0.3 request without one gets. By default such a request fails.
+    fn default_authority(&self) -> Option<http::uri::Authority> {
+        None
+    }
 }

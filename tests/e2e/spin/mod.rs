@@ -214,6 +214,7 @@ const PROBES: &[(&str, &str)] = &[
     ("/open/sqlite?default", "Ok(2)"),
     ("/closed/sqlite?default", "AccessDenied"),
     ("/open/fetch?/teapot", "200 418 "),
+    ("/async/fetch?/teapot", "200 418 "),
     ("/open/fetch?http://self.alt/teapot", "200 418 "),
     ("/open/fetch?http://probe/teapot", "200 418 "),
     ("/open/fetch?http://probe:81/", "Denied"),

@@ -11,7 +11,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
-use euston_network::{Load, ServiceTable};
+use euston_network::{Load, PodNet};
 use euston_tls::PeerIdentity;
 use serde_json::json;
 use std::collections::HashMap;
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Router<Api> {
 }
 
 struct LoadReporter {
-    table: Arc<ServiceTable>,
+    net: Arc<PodNet>,
     held: watch::Receiver<u64>,
     /// The loads that were last sent.
     sent: HashMap<(Arc<str>, Arc<str>), Load>,
@@ -44,11 +44,10 @@ async fn stream(State(api): State<Api>, peer: Option<Extension<PeerIdentity>>) -
     if let Some(refusal) = refusal(peer.as_ref(), MASTERS) {
         return refusal;
     }
-    let table = api.net.table().clone();
     let now = Instant::now();
     let reporter = LoadReporter {
-        held: table.held(),
-        table,
+        held: api.net.table().held(),
+        net: api.net.clone(),
         sent: HashMap::new(),
         next: now,
         silence: now,
@@ -74,7 +73,7 @@ impl LoadReporter {
             self.next = now + EVERY;
             let mut sent = HashMap::new();
             let mut changes = Vec::new();
-            for (service, load) in self.table.loads() {
+            for (service, load) in self.net.loads() {
                 let key = (service.def.namespace.clone(), service.def.name.clone());
                 if self.sent.get(&key).copied().unwrap_or_default() != load {
                     changes.push(json!({

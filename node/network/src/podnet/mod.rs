@@ -10,7 +10,7 @@ use crate::delivery::{Delivery, Listener};
 use crate::egress::Egress;
 use crate::error::SendError;
 use crate::handler::{Handlers, HttpHandler, PortInUse, Undelivered};
-use crate::netpolicy::NetPolicies;
+use crate::netpolicy::{NetPolicies, Peer};
 use crate::outside::{EgressClient, PodRoots, PodTls};
 use crate::policy::GatewayPorts;
 use crate::relay::Relay;
@@ -18,7 +18,7 @@ use crate::remote::{RemoteTransport, Wire};
 use crate::routing::{Forwarder, Router};
 use crate::socket_table::{Resource, SocketPermit, Stream, TcpPort};
 use crate::sockets::{LookupError, SocketRouter, UdpPort};
-use crate::table::{PortRef, ServiceTable};
+use crate::table::{Load, PortRef, Service, ServiceTable};
 use crate::topology::{PodNetConfig, Topology};
 use crate::traffic::{Observer, Snapshot, Traffic};
 use crate::tunnel;
@@ -131,6 +131,24 @@ impl PodNet {
     pub fn recent_traffic(&self) -> Snapshot {
         self.observer
             .snapshot(true, &self.delivery.handlers, self.policies(), self.table())
+    }
+
+    /// [`ServiceTable::loads`], including the handlers of this node's pods whose clients have left.
+    pub fn loads(&self) -> Vec<(Arc<Service>, Load)> {
+        let handlers = &self.delivery.handlers;
+        let mut unattended = Vec::new();
+        for (ip, count) in handlers.count_by_pod(|handler| handler.unattended()) {
+            if let Peer::Pod(pod) = self.policies().peer(ip) {
+                let mut services = self.table().of_namespace(&pod.namespace).into_iter();
+                // Counting it for each Service of the pod would multiply its workload's load.
+                let service = services.find(|one| {
+                    one.demand().is_some() && one.endpoints().addresses().contains(&ip)
+                });
+                unattended.extend(service.map(|service| (service, count)));
+            }
+        }
+        self.table().set_unattended(&unattended);
+        self.table().loads()
     }
 
     /// Records a node's pod address range.

@@ -61,16 +61,14 @@ pub(crate) async fn serve<S>(
         .keep_alive_interval(HEADER_READ_TIMEOUT);
     let service = service_fn(move |request: Request<Incoming>| {
         let method = request.method().clone();
-        let response = service.call(request);
-        async move {
-            response
-                .await
-                .map(|response| ResponseBody::answer(&method, response))
-        }
+        // hyper moves the future twice, and it has kilobytes. Allocating first lets the compiler build it in place.
+        let response = Box::into_pin(Box::write(Box::new_uninit(), service.call(request)));
+        async move { Ok::<_, Infallible>(ResponseBody::answer(&method, response.await?)) }
     });
     let connection = builder.serve_connection(TokioIo::new(io), service);
     tokio::pin!(connection);
     tokio::select! {
+        biased;
         // Errors need no handling: hyper has reported them to the client if it could.
         _ = connection.as_mut() => return,
         () = close.cancelled() => connection.as_mut().graceful_shutdown(),

@@ -24,7 +24,7 @@ const READ_FOR: Duration = Duration::from_secs(10);
 /// any number of them can read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Requests whose response has not ended, including held ones.
+    /// Requests whose response has not ended, including held ones, and those whose handlers outlive their clients.
     pub active: usize,
     /// The active requests that wait for a pod; at least one while a warm standby or a terminating pod serves.
     pub held: usize,
@@ -124,11 +124,12 @@ impl Demand {
         (load, counts.at.filter(|_| is_idle))
     }
 
-    fn begin(self: &Arc<Self>) -> ActiveGuard {
+    /// Counts a request as active, and with `is_new` in the total too.
+    fn activate(self: &Arc<Self>, is_new: bool) -> ActiveGuard {
         let mut counts = self.counts.lock();
         counts.catch_up();
         counts.load.active += 1;
-        counts.load.requests += 1;
+        counts.load.requests += u64::from(is_new);
         ActiveGuard(self.clone())
     }
 
@@ -248,8 +249,23 @@ impl Drop for ConcurrencyPermit {
 impl ServiceTable {
     /// Begins to count a request; `None` if the Service does not scale with its requests.
     pub(crate) fn begin_request(&self, service: &Service) -> Option<ActiveGuard> {
+        self.activate(service, true)
+    }
+
+    /// Replaces the requests that are active only because their handlers still run on this node. The node that received
+    /// such a request stopped counting it when its client left.
+    pub(crate) fn set_unattended(&self, by_service: &[(Arc<Service>, usize)]) {
+        let each = by_service
+            .iter()
+            .flat_map(|(service, count)| std::iter::repeat_n(service, *count));
+        *self.unattended.lock() = each
+            .filter_map(|service| self.activate(service, false))
+            .collect();
+    }
+
+    fn activate(&self, service: &Service, is_new: bool) -> Option<ActiveGuard> {
         let demand = service.demand()?;
-        let active = demand.begin();
+        let active = demand.activate(is_new);
         if !demand.is_read.swap(true, Ordering::SeqCst) {
             let def = &service.def;
             let key = (def.namespace.clone(), def.name.clone());
@@ -303,9 +319,9 @@ mod tests {
     async fn time_counts_once_for_each_request() {
         let demand = Arc::new(Demand::default());
         let second = Duration::from_secs(1);
-        let first = demand.begin();
+        let first = demand.activate(true);
         tokio::time::advance(second).await;
-        let both = demand.begin();
+        let both = demand.activate(true);
         tokio::time::advance(second).await;
         drop(first);
         tokio::time::advance(second).await;

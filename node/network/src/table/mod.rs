@@ -188,6 +188,7 @@ pub struct ServiceTable {
     held: watch::Sender<u64>,
     /// The Services that scale with their requests and had some lately.
     busy: Mutex<AHashSet<Key>>,
+    unattended: Mutex<Vec<ActiveGuard>>,
     standbys: WarmStandbys,
     /// The node cannot reach the control plane.
     offline: AtomicBool,
@@ -210,6 +211,7 @@ impl ServiceTable {
             endpoints_changed: Notify::new(),
             held: watch::Sender::new(0),
             busy: Mutex::default(),
+            unattended: Mutex::default(),
             standbys: WarmStandbys::default(),
             offline: AtomicBool::new(false),
             read_only: AtomicBool::new(false),

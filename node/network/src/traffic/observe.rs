@@ -138,7 +138,7 @@ impl Observer {
                 all.entry(workload).or_default().queued += queued as u64;
             }
         };
-        for (ip, queued) in handlers.queued_by_pod() {
+        for (ip, queued) in handlers.count_by_pod(|handler| handler.queued()) {
             add(policies.peer(ip).workload().cloned(), queued);
         }
         for (pod, queued) in table.standbys().queued() {

@@ -1,13 +1,17 @@
 //! A component's network: the pod's, restricted by `allowed_outbound_hosts`, and calls within the application.
 
+use crate::response::error_response;
 use crate::triggers::LOG_CONTEXT;
 use crate::triggers::http::Dispatcher;
 use async_trait::async_trait;
 use bytes::Bytes;
 use euston_sandbox::sockets::{Datagrams, NameError, Port, SocketPermit, Sockets, Stream};
-use euston_sandbox::{Body, LogLevel, OutboundError, OutboundHttp, OutboundOptions, Output};
+use euston_sandbox::{
+    Body, HandleError, LogLevel, OutboundError, OutboundHttp, OutboundOptions, Output,
+};
 use euston_spin::{AllowedHosts, chained_component, is_self_host};
 use futures::future::BoxFuture;
+use http::uri::Authority;
 use http::{Request, Response, Uri};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -65,13 +69,20 @@ impl RestrictedHttp {
             .dispatcher
             .upgrade()
             .ok_or(OutboundError::ConnectionRefused)?;
-        let response = dispatcher.handle_internal(id, request).await;
-        response.map_err(|error| OutboundError::Other(error.to_string()))
+        match dispatcher.handle_internal(id, request).await {
+            Err(HandleError::Stopped) => Err(OutboundError::ConnectionRefused),
+            // As in Spin, the caller gets what a client would.
+            response => Ok(response.unwrap_or_else(|error| error_response(&error))),
+        }
     }
 }
 
 #[async_trait]
 impl OutboundHttp for RestrictedHttp {
+    fn default_authority(&self) -> Option<Authority> {
+        Some(Authority::from_static(SELF_HOST))
+    }
+
     async fn send(
         &self,
         mut request: Request<Body>,

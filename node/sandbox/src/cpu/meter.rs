@@ -47,8 +47,12 @@ struct Grant {
 
 impl<F: Future> Metered<F> {
     pub(crate) fn new(guest: F, account: Arc<CpuAccount>) -> Self {
+        Self::boxed(Box::pin(guest), account)
+    }
+
+    pub(crate) fn boxed(guest: Pin<Box<F>>, account: Arc<CpuAccount>) -> Self {
         Self {
-            guest: Box::pin(guest),
+            guest,
             account,
             throttled: None,
             ticket: None,

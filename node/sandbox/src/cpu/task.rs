@@ -29,6 +29,11 @@ pub(crate) fn may_run_inline(cpu: &CpuAccount) -> bool {
     threads::is_request_thread() && !slice::is_running() && !cpu.has_low_priority()
 }
 
+/// Builds a future in its allocation. `Box::pin` would copy all of it, including the kilobytes that are not initialised yet.
+pub(crate) fn in_box<F>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::into_pin(Box::write(Box::new_uninit(), make()))
+}
+
 /// Wraps a future that ends a guest, such as its deadline. A guest can spend its task's whole cooperative budget in every slice, and
 /// tokio's timers and channels would then never be ready.
 pub(crate) fn watchdog<F: Future>(watch: F) -> impl Future<Output = F::Output> {

@@ -4,6 +4,7 @@ pub(crate) mod blobstore;
 mod config;
 pub mod databases;
 pub(crate) mod environment;
+mod http_client;
 pub(crate) mod keyvalue;
 mod logging;
 pub(crate) mod mount;

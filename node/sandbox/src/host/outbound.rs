@@ -78,7 +78,9 @@ impl WasiHttpHooks for Hooks {
     }
 
     fn is_forbidden_header(&mut self, name: &HeaderName) -> bool {
-        self.hoard.one_more_header() || DEFAULT_FORBIDDEN_HEADERS.contains(name)
+        // The constant would be built and dropped at each call.
+        static FORBIDDEN: [HeaderName; 9] = DEFAULT_FORBIDDEN_HEADERS;
+        self.hoard.one_more_header() || FORBIDDEN.contains(name)
     }
 
     /// wasmtime calls this first for each body.

@@ -25,6 +25,9 @@ pub struct Extensions {
     pub instance_memory_bytes: Option<u64>,
     /// Applies [`Reuse::requests`](crate::Reuse::requests) to a WASI 0.2 handler, which otherwise gets a new sandbox for each request.
     pub reuse_p2: bool,
+    /// Responses of unknown length, such as event streams, that may be open in addition to
+    /// [`max_concurrent_requests`](ContainerSpec::max_concurrent_requests).
+    pub streams_max: usize,
 }
 
 /// Shared by all sandboxes of a container.

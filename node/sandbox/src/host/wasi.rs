@@ -64,5 +64,5 @@ pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     p3::filesystem::types::add_to_linker::<_, WasiFilesystem>(linker, Guest::file_view)?;
     wasmtime_wasi::p3::clocks::add_to_linker(linker)?;
     wasmtime_wasi::p3::random::add_to_linker(linker)?;
-    wasmtime_wasi_http::p3::add_to_linker(linker)
+    super::http_client::link(linker)
 }

@@ -6,11 +6,14 @@ use crate::error::HandleError;
 use crate::pool::Room;
 use crate::runtime::FOREVER;
 use crate::spec::Queue;
+use http::HeaderMap;
+use http::header::CONTENT_LENGTH;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 
 /// Queued requests for each one that may run. This absorbs bursts; beyond it, an early 503 is more
 /// useful to the caller than a late response.
@@ -36,6 +39,10 @@ pub(crate) enum Origin {
 #[derive(Debug)]
 pub(crate) struct Gate {
     running: Arc<Semaphore>,
+    streams: Arc<Semaphore>,
+    streams_max: usize,
+    /// Has a token for each handler whose caller has left.
+    pub(crate) unattended: TaskTracker,
     waiting: AtomicUsize,
     waiting_for_memory: AtomicUsize,
     queue: Queue,
@@ -47,6 +54,9 @@ impl Gate {
     pub(crate) fn new(concurrent: usize, queue: Option<Queue>) -> Self {
         Self {
             running: Arc::new(Semaphore::new(concurrent.min(Semaphore::MAX_PERMITS))),
+            streams: Arc::new(Semaphore::new(0)),
+            streams_max: 0,
+            unattended: TaskTracker::new(),
             waiting: AtomicUsize::new(0),
             waiting_for_memory: AtomicUsize::new(0),
             queue: queue.unwrap_or(Queue {
@@ -58,11 +68,28 @@ impl Gate {
         }
     }
 
+    /// Allows this many open streams beside the running requests.
+    pub(crate) fn with_streams(mut self, streams_max: usize) -> Self {
+        self.streams_max = streams_max.min(Semaphore::MAX_PERMITS);
+        self.streams.add_permits(self.streams_max);
+        self
+    }
+
+    /// Called when a response begins before its body is complete. Without a length it may stay open for long, so it
+    /// exchanges its permit for that of a stream, if one is free.
+    pub(crate) fn begin_stream(&self, head: &HeaderMap, permit: &mut OwnedSemaphorePermit) {
+        if !head.contains_key(CONTENT_LENGTH)
+            && let Ok(stream) = Arc::clone(&self.streams).try_acquire_owned()
+        {
+            *permit = stream;
+        }
+    }
+
     /// A new, empty gate with the same limits.
     pub(crate) fn again(&self) -> Self {
         Self {
             memory_patience: self.memory_patience,
-            ..Self::new(self.concurrent, Some(self.queue))
+            ..Self::new(self.concurrent, Some(self.queue)).with_streams(self.streams_max)
         }
     }
 

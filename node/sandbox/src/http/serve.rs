@@ -30,8 +30,8 @@ pub(crate) fn handle(
     // A request that is being drained may still call other components.
     let closed = origin == Origin::External && shared.closing.load(Ordering::SeqCst);
     match shared.http_handler().filter(|_| !closed) {
-        Some(Http::P2(_)) => Box::pin(p2::handle(shared, token, request, origin)),
-        Some(Http::P3(pre)) => Box::pin(reuse::handle(shared, pre, token, request, origin)),
+        Some(Http::P2(_)) => task::in_box(|| p2::handle(shared, token, request, origin)),
+        Some(Http::P3(pre)) => task::in_box(|| reuse::handle(shared, pre, token, request, origin)),
         None => Box::pin(async { Err(HandleError::Stopped) }),
     }
 }

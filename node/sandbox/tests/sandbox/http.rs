@@ -162,15 +162,13 @@ async fn a_server_can_go_on_after_its_end() {
 }
 
 #[tokio::test]
-async fn a_request_whose_caller_left_is_given_up() {
-    let (container, _) = serve("1", "(loop (br 0))", |_| {}).await;
-    let request = tokio::spawn({
-        let container = container.clone();
-        async move { container.handle(get("/")).await.map(drop) }
-    });
-    crate::common::until("it runs", || container.usage().requests == 1).await;
-    request.abort();
+async fn a_handler_whose_caller_left_runs_until_its_timeout() {
+    let short = |spec: &mut ContainerSpec| spec.request_timeout = Duration::from_millis(300);
+    let (container, output) = serve("1", "(loop (br 0))", short).await;
+    assert!(futures::poll!(Box::pin(container.handle(get("/")))).is_pending());
+    output.printed("within 300 ms").await;
     crate::common::until("it is gone", || container.usage().in_flight == 0).await;
+    assert_eq!(container.unattended(), 0);
 }
 
 #[tokio::test]

@@ -34,6 +34,7 @@ async fn server(
     change(&mut spec);
     let extensions = Extensions {
         reuse_p2: true,
+        streams_max: 3,
         ..Extensions::default()
     };
     Some(
@@ -83,7 +84,7 @@ async fn a_busy_server_with_a_neighbour_stays_in_its_callers_task() {
 }
 
 #[tokio::test]
-async fn timeouts_traps_cancellation_and_kills_reach_a_guest_in_its_callers_task() {
+async fn timeouts_traps_and_kills_reach_a_guest_in_its_callers_task() {
     let (runtime, _dir) = new_runtime();
     let slow = "/slow?ms=60000";
     for guest in ["hello", "streams"] {
@@ -111,11 +112,6 @@ async fn timeouts_traps_cancellation_and_kills_reach_a_guest_in_its_callers_task
 
         let in_flight = async |count| until(guest, || server.usage().in_flight == count).await;
         in_flight(0).await;
-        let cancelled = request(&runtime, &server, slow);
-        in_flight(1).await;
-        cancelled.abort();
-        in_flight(0).await;
-
         let killed = request(&runtime, &server, slow);
         in_flight(1).await;
         server.kill();
@@ -124,5 +120,74 @@ async fn timeouts_traps_cancellation_and_kills_reach_a_guest_in_its_callers_task
             "{guest}"
         );
         ended(&server).await;
+    }
+}
+
+#[tokio::test]
+async fn a_handler_outlives_its_caller_and_counts_as_unattended() {
+    let (runtime, _dir) = new_runtime();
+    for (guest, stream) in STREAMS {
+        let Some(server) = server(&runtime, guest, |_| {}).await else {
+            return;
+        };
+        // The caller leaves within the body. The guest's next write fails, which ends it.
+        drop(
+            server
+                .handle(get(&format!("{stream}?n=100000&ms=10")))
+                .await
+                .unwrap(),
+        );
+        until(guest, || {
+            server.usage().in_flight == 0 && server.unattended() == 0
+        })
+        .await;
+
+        let cancelled = request(&runtime, &server, "/slow?ms=600000");
+        until(guest, || server.usage().requests == 2).await;
+        assert_eq!(server.unattended(), 0, "{guest}");
+        cancelled.abort();
+        until(guest, || server.unattended() == 1).await;
+        assert_eq!(
+            request(&runtime, &server, "/healthz")
+                .await
+                .unwrap()
+                .unwrap()
+                .0,
+            200
+        );
+        assert!(
+            server.usage().in_flight > 0 && server.unattended() > 0,
+            "{guest}"
+        );
+        server.kill();
+        ended(&server).await;
+        until(guest, || server.unattended() == 0).await;
+    }
+}
+
+/// Guests, and their paths that stream `n` lines with pauses of `ms`.
+const STREAMS: [(&str, &str); 2] = [("hello", "/drip"), ("streams", "/events")];
+
+#[tokio::test]
+async fn open_streams_have_a_limit_of_their_own() {
+    let (runtime, _dir) = new_runtime();
+    for (guest, stream) in STREAMS {
+        let one = |spec: &mut ContainerSpec| spec.max_concurrent_requests = 1;
+        let Some(server) = server(&runtime, guest, one).await else {
+            return;
+        };
+        let (path, mut open) = (format!("{stream}?n=3&ms=60000"), Vec::new());
+        for _ in 0..3 {
+            open.push(server.handle(get(&path)).await.unwrap());
+            assert_eq!(
+                read(server.handle(get("/healthz")).await.unwrap()).await.0,
+                200
+            );
+        }
+        // A further stream keeps its request's permit.
+        open.push(server.handle(get(&path)).await.unwrap());
+        let _queued = request(&runtime, &server, "/healthz");
+        until(guest, || server.queued() == 1).await;
+        server.kill();
     }
 }

@@ -1,7 +1,7 @@
 //! Concurrent requests under a memory limit.
 
 use crate::common::{example, get, read, runtime, spec, start, until};
-use euston_sandbox::{Entry, Extensions, HandleError, Queue};
+use euston_sandbox::{Body, Entry, Extensions, HandleError, Queue};
 use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,9 @@ async fn a_request_that_waits_too_long_is_rejected_as_overload() {
         });
         let container = start(spec).await;
         let first = container.clone();
-        let first = tokio::spawn(async move { first.handle(get("/slow?ms=60000")).await });
+        let (upload, frames) = futures::channel::mpsc::unbounded();
+        let request = get("/upload").map(|_| Body::new(http_body_util::StreamBody::new(frames)));
+        tokio::spawn(async move { first.handle(request).await });
         until("the first sandbox runs", || {
             container.usage().memory_bytes > 1 << 20
         })
@@ -56,7 +58,7 @@ async fn a_request_that_waits_too_long_is_rejected_as_overload() {
             "{path}: {second:?}"
         );
 
-        first.abort();
+        drop(upload);
         until("it has ended", || container.usage().in_flight == 0).await;
         assert_eq!(
             read(container.handle(get(path)).await.expect("fits"))

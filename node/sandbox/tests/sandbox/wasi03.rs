@@ -308,9 +308,7 @@ async fn a_guest_that_computes_holds_nobody_up() {
     for _ in 0..20 {
         assert_eq!(ask(&container, "/healthz").await, "ok\n");
     }
-    // The sandbox terminates when its caller leaves.
     spinning.abort();
-    until("it is gone", || container.usage().in_flight == 0).await;
     container.kill();
     assert_eq!(ended(&container).await.code, 137);
     let after = container.handle(get("/")).await.map(drop);

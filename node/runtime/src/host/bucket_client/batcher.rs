@@ -23,6 +23,8 @@ use super::request::{self, BatchedResult, Failure};
 pub(super) const BATCHED_BYTES_MAX: usize = CALL_BYTES_MAX / BATCH_CALLS_MAX;
 /// The longest that a batch waits for the previous one, if the server is slow or distant.
 pub(super) const DELAY_MAX: Duration = Duration::from_millis(5);
+/// The longest that a batch is held back because it keeps growing.
+const GROWTH_MAX: Duration = Duration::from_millis(1);
 /// How long no batches are sent after one was rejected, as by a server of an earlier release.
 pub(super) const SUSPENSION: Duration = Duration::from_secs(60);
 
@@ -110,7 +112,7 @@ impl Batcher {
 
     async fn run(self: Arc<Self>, lane: Lane) {
         loop {
-            tokio::task::yield_now().await;
+            self.let_grow(&lane).await;
             let Some((calls, callers)) = self.next_batch(&lane) else {
                 return;
             };
@@ -119,6 +121,20 @@ impl Batcher {
             if result.is_err() {
                 tokio::spawn(exchange);
             }
+        }
+    }
+
+    /// Lets the runnable tasks go first, for as long as they add calls. A batch costs as much CPU time as several guests' requests.
+    async fn let_grow(&self, lane: &Lane) {
+        let queued = || self.state.lock().queues.get(lane).map_or(0, Vec::len);
+        let (mut before, until) = (queued(), Instant::now() + GROWTH_MAX);
+        loop {
+            tokio::task::yield_now().await;
+            let now = queued();
+            if now == before || now >= BATCH_CALLS_MAX || Instant::now() >= until {
+                return;
+            }
+            before = now;
         }
     }
 

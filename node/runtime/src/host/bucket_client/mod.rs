@@ -70,10 +70,15 @@ impl Calls {
             call: Call { verb: Some(verb) }.encode_to_vec().into(),
         };
         let deadline = Instant::now() + CALL_TIMEOUT;
-        // The semaphore is never closed.
-        let Ok(Ok(slot)) = timeout_at(deadline, self.slots.clone().acquire_owned()).await else {
-            return Err(CallError::NotApplied(request::timeout_message()));
+        let slot = match self.slots.clone().try_acquire_owned() {
+            Ok(slot) => Some(slot),
+            // The semaphore is never closed.
+            Err(_) => Box::pin(timeout_at(deadline, self.slots.clone().acquire_owned()))
+                .await
+                .ok()
+                .and_then(Result::ok),
         };
+        let slot = slot.ok_or_else(|| CallError::NotApplied(request::timeout_message()))?;
         let slot = Arc::new(slot);
         loop {
             let failure = match timeout_at(deadline, self.attempt(&call, reads, &slot)).await {

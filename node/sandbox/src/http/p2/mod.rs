@@ -9,7 +9,7 @@ use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::StartPermit;
 use crate::cpu::meter::Metered;
-use crate::cpu::task::{Attached, watchdog};
+use crate::cpu::task::{Attached, in_box, watchdog};
 use crate::error::HandleError;
 use crate::http::body::Body;
 use crate::http::gate::{Counted, Origin};
@@ -19,9 +19,9 @@ use crate::pool::Room;
 use crate::state::{Guest, Limited};
 use http_body_util::BodyExt;
 use request_body::BodyGuard;
-use response::{Head, HeadRelay, Outcome};
+use response::{Caller, Head, HeadRelay, Outcome};
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
@@ -59,21 +59,23 @@ pub(crate) async fn handle(
 ) -> Result<http::Response<Body>, HandleError> {
     let request = with_authority(request)?;
     let deadline = deadline(shared);
-    let admitted = shared.unless_killed(admit(shared, origin, deadline)).await;
-    let (entered, start, placement) = admitted.ok_or(HandleError::Stopped)??;
+    let admitted = shared
+        .unless_killed(pin!(admit(shared, origin, deadline)))
+        .await;
+    let (mut entered, start, placement) = admitted.ok_or(HandleError::Stopped)??;
     shared.requests.fetch_add(1, Ordering::Relaxed);
 
     let (head_sender, mut head) = oneshot::channel::<Head>();
-    // Dropped with this future, which ends a sandbox whose response is no longer awaited.
-    let (caller, caller_left) = oneshot::channel::<()>();
     let outcome = Arc::new(Outcome::default());
     let task = {
         let (shared, outcome) = (Arc::clone(shared), Arc::clone(&outcome));
-        Box::pin(async move {
-            let _held = (entered, token);
+        in_box(|| async move {
+            let _token = token;
             let failure = &outcome.failure;
-            let guest = run(&shared, request, placement, head_sender, failure);
-            let mut guest = Metered::new(guest, Arc::clone(&shared.cpu)).serving(start);
+            let on_stream = |head: &_| shared.gate.begin_stream(head, &mut entered);
+            let guest =
+                in_box(|| run(&shared, request, placement, head_sender, on_stream, failure));
+            let mut guest = Metered::boxed(guest, Arc::clone(&shared.cpu)).serving(start);
             let ended = shared.unless_killed(async {
                 tokio::select! {
                     biased;
@@ -81,7 +83,6 @@ pub(crate) async fn handle(
                     () = watchdog(async { tokio::time::sleep_until(deadline).await }) => {
                         Some(HandleError::Timeout(shared.request_timeout))
                     }
-                    () = watchdog(left(caller_left)) => Some(HandleError::Stopped),
                 }
             });
             if let Some(error) = ended.await.unwrap_or(Some(HandleError::Stopped)) {
@@ -90,6 +91,7 @@ pub(crate) async fn handle(
             }
         })
     };
+    let caller = Caller::new(shared, outcome);
     let mut task = Attached::new(&shared.cpu, task);
     let head = poll_fn(|cx| match task.poll(cx) {
         // Only the guest sends the head, so no waker is needed for it.
@@ -101,7 +103,7 @@ pub(crate) async fn handle(
     });
     let Some(head) = head.await else {
         let panicked = task.panicked().await;
-        return Err(match outcome.failure.get() {
+        return Err(match caller.failure() {
             Some(error) => error.clone(),
             None if panicked => HandleError::BadResponse(
                 "the host failed on this request; see the node's log".to_owned(),
@@ -112,10 +114,8 @@ pub(crate) async fn handle(
             ),
         });
     };
-    // The guest may go on after its response.
-    let _ = caller.send(());
     match head {
-        Ok(head) => Ok(response::for_caller(head, shared, outcome)),
+        Ok(head) => Ok(caller.receive(head)),
         Err(code) => Err(bad_response(
             shared,
             format!("the guest responded with an error: {code}"),
@@ -151,18 +151,12 @@ async fn admit(
     Ok((entered, start, placement))
 }
 
-/// Resolves if the caller goes away before it has a response.
-async fn left(caller: oneshot::Receiver<()>) {
-    if caller.await.is_ok() {
-        std::future::pending::<()>().await;
-    }
-}
-
 async fn run(
     shared: &Arc<Shared>,
     mut request: http::Request<Body>,
     placement: Placement,
     head: oneshot::Sender<Head>,
+    on_stream: impl FnMut(&http::HeaderMap),
     failure: &OnceLock<HandleError>,
 ) {
     // Borrowed here, because a clone would update several reference counts that all threads share.
@@ -180,7 +174,10 @@ async fn run(
     };
     let _body = may_reuse.then(|| BodyGuard::attach(request.body_mut()));
     let (mut relay, head) = HeadRelay::new(head);
-    if let Err(error) = relay.run(instance.call(pre, request, head)).await {
+    let result = relay
+        .run(pin!(instance.call(pre, request, head)), on_stream)
+        .await;
+    if let Err(error) = result {
         let guest = instance.store.data_mut();
         let error = refused(&error, guest.limits());
         if guest.has_sent_all() && relay.forward() {
@@ -237,7 +234,7 @@ impl Instance {
             Some(proxy) => proxy,
             none => {
                 // Boxed, because it would be most of every request's future.
-                let proxy = Box::pin(pre.instantiate_async(&mut *store)).await?;
+                let proxy = in_box(|| pre.instantiate_async(&mut *store)).await?;
                 self.wear = Wear::new(store.data().limits.memory().held);
                 none.insert(proxy)
             }

@@ -6,15 +6,17 @@ use crate::http::body::{Body, BoxError};
 use crate::http::gather::Gathered;
 use crate::http::serve::Allowance;
 use bytes::Bytes;
+use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use std::future::poll_fn;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use tokio::sync::oneshot;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 use wasmtime_wasi_http::p2::bindings::http::types::ErrorCode;
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 
@@ -37,10 +39,17 @@ impl HeadRelay {
 
     /// Passes the head on. False if the guest has not set one.
     pub(super) fn forward(&mut self) -> bool {
+        self.inspect_and_forward(|_| {})
+    }
+
+    fn inspect_and_forward(&mut self, inspect: impl FnOnce(&HeaderMap)) -> bool {
         if let Ok(head) = self.from_guest.try_recv()
             && let Some(caller) = self.caller.take()
         {
-            // A caller that has gone has also ended the sandbox.
+            if let Ok(response) = &head {
+                inspect(response.headers());
+            }
+            // If the caller has left, this drops the body, and the guest's writes fail.
             let _ = caller.send(head);
         }
         self.caller.is_none()
@@ -48,20 +57,21 @@ impl HeadRelay {
 
     /// Runs a guest, and forwards the head when it pauses or returns. Most responses are complete by then, so they wake the caller
     /// once and reach the client in one piece. A guest that keeps computing is interrupted at the next tick. If it fails before
-    /// then, nothing has been sent and the caller gets the failure instead.
-    pub(super) async fn run<T>(
+    /// then, nothing has been sent and the caller gets the failure instead. `on_stream` sees a head that is sent while the guest runs.
+    pub(super) fn run<T>(
         &mut self,
-        guest: impl Future<Output = wasmtime::Result<T>>,
-    ) -> wasmtime::Result<T> {
-        let mut guest = pin!(guest);
-        poll_fn(|cx| {
+        mut guest: Pin<&mut impl Future<Output = wasmtime::Result<T>>>,
+        mut on_stream: impl FnMut(&HeaderMap),
+    ) -> impl Future<Output = wasmtime::Result<T>> {
+        poll_fn(move |cx| {
             let outcome = guest.as_mut().poll(cx);
-            if !matches!(outcome, Poll::Ready(Err(_))) {
-                self.forward();
-            }
+            match outcome {
+                Poll::Pending => self.inspect_and_forward(&mut on_stream),
+                Poll::Ready(Ok(_)) => self.forward(),
+                Poll::Ready(Err(_)) => false,
+            };
             outcome
         })
-        .await
     }
 }
 
@@ -71,33 +81,63 @@ pub(super) struct Outcome {
     pub(super) failure: OnceLock<HandleError>,
     /// A body that was read up to its `Content-Length`. hyper drops it at that point, which would fail the guest's last flush.
     delivered: Mutex<Option<HyperOutgoingBody>>,
+    unattended: OnceLock<TaskTrackerToken>,
 }
 
-/// The response for the caller. Its body ends in an error if a failure is set before its end.
-pub(super) fn for_caller(
-    response: http::Response<HyperOutgoingBody>,
-    shared: &Arc<Shared>,
+/// The caller's side of a request. If it is dropped before the end of the response, the handler counts as unattended.
+pub(super) struct Caller {
+    shared: Arc<Shared>,
     outcome: Arc<Outcome>,
-) -> http::Response<Body> {
-    let length = response.headers().get(CONTENT_LENGTH);
-    let unread = length.and_then(|length| length.to_str().ok()?.parse().ok());
-    response.map(|body| {
-        let body = GuestBody {
-            body,
-            left: Allowance::new(shared),
+    has_whole_response: bool,
+}
+
+impl Caller {
+    pub(super) fn new(shared: &Arc<Shared>, outcome: Arc<Outcome>) -> Self {
+        Self {
             shared: Arc::clone(shared),
             outcome,
-            unread,
-        };
-        Gathered::begin(body).boxed_unsync()
-    })
+            has_whole_response: false,
+        }
+    }
+
+    pub(super) fn failure(&self) -> Option<&HandleError> {
+        self.outcome.failure.get()
+    }
+
+    /// The body of the result ends in an error if a failure is set before its end.
+    pub(super) fn receive(
+        self,
+        response: http::Response<HyperOutgoingBody>,
+    ) -> http::Response<Body> {
+        let length = response.headers().get(CONTENT_LENGTH);
+        let unread = length.and_then(|length| length.to_str().ok()?.parse().ok());
+        response.map(|body| {
+            let body = GuestBody {
+                body,
+                left: Allowance::new(&self.shared),
+                caller: self,
+                unread,
+            };
+            Gathered::begin(body).boxed_unsync()
+        })
+    }
+}
+
+impl Drop for Caller {
+    fn drop(&mut self) {
+        if !self.has_whole_response {
+            let _ = self
+                .outcome
+                .unattended
+                .set(self.shared.gate.unattended.token());
+        }
+    }
 }
 
 /// wasmtime ends a body in the same way whether the guest finished it or failed. This tells the two apart.
 struct GuestBody {
     body: HyperOutgoingBody,
-    shared: Arc<Shared>,
-    outcome: Arc<Outcome>,
+    caller: Caller,
     left: Allowance,
     /// The bytes that remain of its `Content-Length`, if it has one.
     unread: Option<u64>,
@@ -105,8 +145,8 @@ struct GuestBody {
 
 impl Drop for GuestBody {
     fn drop(&mut self) {
-        if self.unread == Some(0) {
-            *self.outcome.delivered.lock() = Some(std::mem::take(&mut self.body));
+        if self.unread == Some(0) && !std::mem::replace(&mut self.caller.has_whole_response, true) {
+            *self.caller.outcome.delivered.lock() = Some(std::mem::take(&mut self.body));
         }
     }
 }
@@ -121,21 +161,24 @@ impl http_body::Body for GuestBody {
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = self.get_mut();
         match Pin::new(&mut this.body).poll_frame(cx) {
-            Poll::Ready(Some(Ok(frame))) => match this.left.count(&frame, &this.shared) {
+            Poll::Ready(Some(Ok(frame))) => match this.left.count(&frame, &this.caller.shared) {
                 Ok(()) => {
                     let bytes = frame.data_ref().map_or(0, |data| data.len() as u64);
                     this.unread = this.unread.and_then(|unread| unread.checked_sub(bytes));
                     Poll::Ready(Some(Ok(frame)))
                 }
                 Err(error) => {
-                    let _ = this.outcome.failure.set(error.clone());
+                    let _ = this.caller.outcome.failure.set(error.clone());
                     Poll::Ready(Some(Err(Box::new(error))))
                 }
             },
             Poll::Ready(Some(Err(error))) => Poll::Ready(Some(Err(error.into()))),
-            Poll::Ready(None) => match this.outcome.failure.get() {
+            Poll::Ready(None) => match this.caller.failure() {
                 Some(error) => Poll::Ready(Some(Err(Box::new(error.clone())))),
-                None => Poll::Ready(None),
+                None => {
+                    this.caller.has_whole_response = true;
+                    Poll::Ready(None)
+                }
             },
             Poll::Pending => Poll::Pending,
         }
@@ -165,7 +208,7 @@ mod tests {
             assert!(head.try_recv().is_ok(), "it may take long from here on");
             Ok(())
         };
-        assert!(relay.run(guest).await.is_ok());
+        assert!(relay.run(std::pin::pin!(guest), |_| {}).await.is_ok());
     }
 
     #[tokio::test]
@@ -176,7 +219,7 @@ mod tests {
             assert!(given.send(Err(ErrorCode::HttpProtocolError)).is_ok());
             Err::<(), _>(wasmtime::Error::msg("it trapped"))
         };
-        assert!(relay.run(guest).await.is_err());
+        assert!(relay.run(std::pin::pin!(guest), |_| {}).await.is_err());
         assert!(head.try_recv().is_err(), "the caller can get the failure");
         assert!(relay.forward(), "or the response, if that was complete");
         assert!(head.try_recv().is_ok());

@@ -7,6 +7,7 @@ use crate::error::HandleError;
 use crate::http::body::BoxError;
 use crate::http::serve::Allowance;
 use bytes::Bytes;
+use http::HeaderMap;
 use http_body::{Body as _, Frame, SizeHint};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -34,7 +35,7 @@ pub(super) struct ResponseBody {
     deadline: Instant,
     /// Created when the reader first has to wait.
     sleep: Option<Pin<Box<Sleep>>>,
-    _held: Held,
+    held: Held,
 }
 
 impl ResponseBody {
@@ -56,7 +57,14 @@ impl ResponseBody {
             shared,
             deadline,
             sleep: None,
-            _held: held,
+            held,
+        }
+    }
+
+    /// See [`Gate::begin_stream`](crate::http::gate::Gate::begin_stream).
+    pub(super) fn begin_stream(&mut self, head: &HeaderMap) {
+        if self.is_open {
+            self.shared.gate.begin_stream(head, &mut self.held.0);
         }
     }
 
@@ -69,6 +77,9 @@ impl ResponseBody {
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
+        if self.is_open && self.size_hint().exact() != Some(0) {
+            self.state.drop_response();
+        }
         self.close();
     }
 }

@@ -18,6 +18,7 @@ pub(crate) struct InFlightRequest {
     /// `None` once the caller has a result or has gone away.
     head: Option<Head>,
     deadline: Instant,
+    is_late: bool,
     held: Held,
 }
 
@@ -27,6 +28,7 @@ impl InFlightRequest {
             id: 0,
             head: Some(head),
             deadline,
+            is_late: false,
             held,
         }
     }
@@ -44,6 +46,8 @@ pub(super) struct Ledger {
     last: u64,
     /// The latest deadline of all requests since the sandbox was last idle.
     busy_until: Option<Instant>,
+    /// A response was dropped before its end since the sandbox was last idle.
+    has_dropped_response: bool,
 }
 
 /// What to do about a sandbox.
@@ -53,7 +57,7 @@ pub(super) enum Verdict {
     Until(Instant),
     /// It has nothing to do.
     Idle,
-    /// All callers have gone away, so the sandbox can be terminated.
+    /// All its requests have timed out, so the sandbox can be terminated.
     Abandoned,
     /// It is still working after the deadlines of all its requests.
     Overdue,
@@ -83,6 +87,21 @@ impl Ledger {
     /// The guest has nothing left to do.
     pub(super) fn idle(&mut self) {
         self.busy_until = None;
+        self.has_dropped_response = false;
+    }
+
+    /// Records that a caller left before the end of its response.
+    pub(super) fn drop_response(&mut self) {
+        self.has_dropped_response = true;
+    }
+
+    /// The handlers whose callers have left. Those that have returned a response cannot be told apart, and count as one.
+    pub(super) fn unattended(&self) -> usize {
+        let left = self
+            .requests
+            .iter()
+            .filter(|one| one.head.is_none() && !one.is_late);
+        left.count() + usize::from(self.has_dropped_response)
     }
 
     /// Fails all waiting requests after the sandbox has terminated.
@@ -94,7 +113,7 @@ impl Ledger {
         }
     }
 
-    /// Checks for cancelled requests and expired deadlines. `streaming` is whether a response body
+    /// Checks for callers that have left, and expired deadlines. `streaming` is whether a response body
     /// is still being read; `late` builds the error for a request that has timed out.
     pub(super) fn look(
         &mut self,
@@ -104,21 +123,19 @@ impl Ledger {
         mut late: impl FnMut() -> HandleError,
     ) -> Verdict {
         let mut next = self.busy_until;
-        for pending in &mut self.requests {
-            let Some(head) = &mut pending.head else {
-                continue;
-            };
-            if head.poll_closed(cx).is_ready() {
-                pending.head = None;
-            } else if pending.deadline <= now {
+        for pending in self.requests.iter_mut().filter(|one| !one.is_late) {
+            pending.head.take_if(|head| head.poll_closed(cx).is_ready());
+            if pending.deadline <= now {
+                pending.is_late = true;
+                let error = late();
                 if let Some(head) = pending.head.take() {
-                    let _ = head.send(Err(late()));
+                    let _ = head.send(Err(error));
                 }
             } else {
                 next = next.map(|next| next.min(pending.deadline));
             }
         }
-        let abandoned = self.requests.iter().all(|pending| pending.head.is_none());
+        let abandoned = self.requests.iter().all(|pending| pending.is_late);
         if !self.requests.is_empty() && abandoned && !streaming {
             return Verdict::Abandoned;
         }
@@ -158,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sandbox_ends_without_callers_or_after_its_deadline() {
+    fn a_sandbox_ends_after_its_deadlines() {
         let now = Instant::now();
         let after = |seconds| now + Duration::from_secs(seconds);
         let mut ledger = Ledger::default();
@@ -188,6 +205,7 @@ mod tests {
         let (_, mut stays) = begin(&mut ledger, then);
         drop(left);
         assert_eq!(look(&mut ledger, now, false), Verdict::Until(then));
+        assert_eq!(ledger.unattended(), 1);
         ledger.fail(&HandleError::Stopped);
         assert!(matches!(stays.try_recv(), Ok(Err(HandleError::Stopped))));
         // Without requests, it may keep working until their last deadline.

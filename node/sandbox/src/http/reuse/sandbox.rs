@@ -7,7 +7,7 @@ use super::warm::{Slot, Warm};
 use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::meter::Metered;
-use crate::cpu::task::watchdog;
+use crate::cpu::task::{in_box, watchdog};
 use crate::cpu::{StartPermit, slice};
 use crate::error::HandleError;
 use crate::http::IDLE;
@@ -66,6 +66,10 @@ impl SharedState {
         self.slot.driver.notify();
     }
 
+    pub(super) fn drop_response(&self) {
+        self.ledger.lock().drop_response();
+    }
+
     fn readers(&self) -> usize {
         self.bodies.lock().len()
     }
@@ -78,10 +82,12 @@ impl SharedState {
     }
 
     fn send_responses(&self) {
-        for (caller, mut response) in self.outbox.lock().drain(..) {
-            response.body_mut().inner_mut().is_sent = true;
+        for (caller, response) in self.outbox.lock().drain(..) {
+            let (head, mut body) = response.into_parts();
+            body.inner_mut().is_sent = true;
+            body.inner_mut().begin_stream(&head.headers);
             // If the caller has just gone away, the response is dropped.
-            let _ = caller.send(Ok(response.map(BodyExt::boxed_unsync)));
+            let _ = caller.send(Ok(http::Response::from_parts(head, body.boxed_unsync())));
         }
     }
 
@@ -136,15 +142,9 @@ pub(super) fn start(
     let state = Arc::new(SharedState::default());
     let driver = Arc::clone(&state.slot.driver);
     let alive = shared.warm.token();
-    let sandbox = live(
-        Arc::clone(shared),
-        pre.clone(),
-        state,
-        first,
-        resources,
-        alive,
-    );
-    driver.start(&shared.cpu, Box::pin(sandbox));
+    let (owned, pre) = (Arc::clone(shared), pre.clone());
+    let sandbox = in_box(|| live(owned, pre, state, first, resources, alive));
+    driver.start(&shared.cpu, sandbox);
 }
 
 async fn live(
@@ -163,9 +163,9 @@ async fn live(
     };
     let Job { request, pending } = *first;
     let first = (state.ledger.lock().begin(pending), request);
-    let guest = run(&shared, &pre, &state, first, resources.ticket);
+    let guest = in_box(|| run(&shared, &pre, &state, first, resources.ticket));
     // Dropped before `_closing`, so that callers learn of the termination only after it.
-    let mut guest = Metered::new(guest, Arc::clone(&shared.cpu)).serving(resources.start);
+    let mut guest = Metered::boxed(guest, Arc::clone(&shared.cpu)).serving(resources.start);
     // The guest comes first, because it clears wake-ups that may have been for the others.
     let ended = shared.unless_killed(async {
         tokio::select! {
@@ -184,20 +184,27 @@ async fn live(
 async fn watch(shared: &Shared, state: &SharedState) -> HandleError {
     let late = HandleError::Timeout(shared.request_timeout);
     let mut sleep: Option<Pin<Box<Sleep>>> = None;
-    // Kept across requests that are handled within one poll, so that those register no timer.
-    let mut expiry = None;
+    // Kept across requests that are handled within one poll, so that those register no timer. The set polls its only future
+    // when that was woken, which spares each request two locks that all threads share.
+    let mut expiry: Option<FuturesUnordered<_>> = None;
+    let mut unattended = Vec::new();
     poll_fn(|cx| {
         loop {
             let read = state.readers() > 0;
-            let look = state.ledger.lock().look(cx, Instant::now(), read, || {
+            let mut ledger = state.ledger.lock();
+            let look = ledger.look(cx, Instant::now(), read, || {
                 state.retired.store(true, Ordering::Relaxed);
                 shared.note(&late.to_string());
                 late.clone()
             });
+            let count = ledger.unattended() * usize::from(look != Verdict::Idle);
+            drop(ledger);
+            unattended.resize_with(count, || shared.gate.unattended.token());
             match look {
                 Verdict::Idle => {
-                    let wait = expiry.get_or_insert_with(|| Box::pin(expire(shared, state)));
-                    if shared.host.node_memory.is_filling() || wait.as_mut().poll(cx).is_ready() {
+                    let wait =
+                        expiry.get_or_insert_with(|| [expire(shared, state)].into_iter().collect());
+                    if shared.host.node_memory.is_filling() || wait.poll_next_unpin(cx).is_ready() {
                         expiry = None;
                         state.slot.close();
                     }
@@ -409,7 +416,7 @@ async fn call(
 fn respond(shared: &Arc<Shared>, state: &Arc<SharedState>, id: u64, head: Head) {
     let pending = state.ledger.lock().end(id);
     let Some((caller, deadline, held)) = pending.and_then(InFlightRequest::into_parts) else {
-        return;
+        return state.drop_response();
     };
     match head {
         Ok(response) => {
