@@ -45,6 +45,10 @@ const BY_SCALED: &str = "scaled";
 
 /// Index of deployments by the `namespace/kind/name` of each ConfigMap and Secret in their standby grant.
 pub(crate) const BY_STANDBY_CONFIG: &str = "standby-config";
+/// Leases with the annotation [`SCHEDULE`], by the UID of their workload.
+pub(crate) const SCHEDULES_OF: &str = "schedules";
+/// The annotation of a Lease that holds the state of a schedule.
+pub(crate) const SCHEDULE: &str = "euston.dev/schedule";
 
 /// Index of unclaimed volumes by class.
 pub(crate) const FREE_VOLUMES: &str = "free";
@@ -229,7 +233,12 @@ impl Informers {
                 .start(stop()),
             endpoints: Informer::start(client.clone(), Selection::all(), stop()),
             nodes: Informer::start(client.clone(), Selection::all(), stop()),
-            leases: Informer::builder(Api::<Lease>::all(client.clone())).start(stop()),
+            leases: Informer::builder(Api::<Lease>::all(client.clone()))
+                .index(SCHEDULES_OF, |lease| match &lease.metadata.annotations {
+                    Some(all) if all.contains_key(SCHEDULE) => controller_value(&lease.metadata),
+                    _ => Vec::new(),
+                })
+                .start(stop()),
             namespaces: Informer::start(client.clone(), Selection::all(), stop()),
             services: Informer::builder(Api::<Service>::all(client.clone()))
                 .index(BY_CONTROLLER, |service| controller_value(&service.metadata))

@@ -36,6 +36,7 @@ mod pods;
 mod reload;
 mod replicaset;
 mod run;
+mod schedule;
 mod serviceaccount;
 mod servicecidr;
 #[cfg(test)]
@@ -76,6 +77,7 @@ pub(crate) struct Shared {
     pub(crate) namespaces_to_empty: WorkQueue<ObjectKey>,
     /// Nodes whose liveness needs checking.
     pub(crate) nodes_to_judge: WorkQueue<ObjectKey>,
+    pub(crate) wakeups: demand::Wakeups,
 }
 
 impl Shared {
@@ -171,6 +173,7 @@ async fn run_until_shutdown(
     controllers.spawn(demand::run(of("request-autoscaler")));
     controllers.spawn(knative::run(of("knative")));
     controllers.spawn(spinapp::run(of("spinapp")));
+    controllers.spawn(schedule::run(of("schedule")));
     controllers.spawn(endpoints::run(of("endpoints")));
     controllers.spawn(servicecidr::run(of("service-cidr")));
     controllers.spawn(serviceaccount::run(of("service-account")));
@@ -224,6 +227,7 @@ async fn prepare(
         clock,
         namespaces_to_empty: WorkQueue::new(NAMESPACE_RETRY),
         nodes_to_judge,
+        wakeups: demand::Wakeups::default(),
     }))
 }
 

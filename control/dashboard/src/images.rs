@@ -78,7 +78,7 @@ fn describe(bundle: &Bundle) -> Result<Value, Box<dyn Error>> {
     };
     if let Some(spin) = bundle.spin() {
         for component in &spin.app().components {
-            let dependencies = component.dependencies.values();
+            let dependencies = component.parts();
             for source in once(&component.source).chain(dependencies.map(|other| &other.source)) {
                 add(Contents::read(&spin.read_wasm(source)?)?);
             }

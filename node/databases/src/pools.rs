@@ -2,7 +2,7 @@
 
 use crate::network::Dialer;
 use crate::pool::{CONNECT_TIMEOUT, Pool, Slots, bounded};
-use crate::{Allow, Error, Limits, Network, mysql, postgres, redis, sqlite};
+use crate::{Allow, Error, Limits, Network, mqtt, mysql, postgres, redis, sqlite};
 use rustls::ClientConfig;
 use std::sync::{Arc, LazyLock};
 
@@ -15,6 +15,7 @@ pub struct Pools {
     postgres: LazyLock<Arc<Pool<postgres::Session>>>,
     mysql: LazyLock<Arc<Pool<mysql::Session>>>,
     redis: LazyLock<Arc<Pool<redis::Session>>>,
+    mqtt: mqtt::Publishers,
     sqlite: LazyLock<Slots>,
     sqlite_threads: Arc<sqlite::Threads>,
 }
@@ -27,6 +28,7 @@ impl Pools {
             postgres: LazyLock::new(Pool::new),
             mysql: LazyLock::new(Pool::new),
             redis: LazyLock::new(Pool::new),
+            mqtt: mqtt::Publishers::default(),
             sqlite: LazyLock::new(Slots::new),
             sqlite_threads: Arc::default(),
         }
@@ -101,6 +103,27 @@ impl Pools {
             Box::pin(redis::Subscription::open(&self.dialer, &url, channels)),
         )
         .await
+    }
+
+    /// A publisher of MQTT messages. It connects for its first message.
+    pub fn mqtt(
+        &self,
+        broker: mqtt::Broker,
+        allow: &Allow,
+        limits: Arc<dyn Limits>,
+    ) -> Result<mqtt::Publisher, Error> {
+        (self.dialer).authorize(allow, &broker.scheme, &broker.endpoint)?;
+        self.mqtt.open(&self.dialer, broker, limits)
+    }
+
+    /// Subscribes to an MQTT topic filter on a dedicated connection, and returns once the broker has confirmed.
+    pub async fn subscribe_mqtt(
+        &self,
+        broker: &mqtt::Broker,
+        filter: &mqtt::Filter,
+    ) -> Result<mqtt::Subscription, Error> {
+        let open = mqtt::Subscription::open(&self.dialer, broker, filter);
+        bounded(CONNECT_TIMEOUT, Box::pin(open)).await
     }
 
     /// Opens a SQLite database, and creates it and its parent directories if needed.

@@ -1,4 +1,4 @@
-//! The parts that MySQL and Redis URLs have in common.
+//! The parts that MySQL, Redis and MQTT URLs have in common.
 
 use crate::Error;
 use crate::network::Endpoint;

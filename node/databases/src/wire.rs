@@ -1,4 +1,4 @@
-//! A transport with a read buffer, for the MySQL and Redis codecs.
+//! A transport with a read buffer, for the MySQL, Redis and MQTT codecs.
 
 use crate::{Error, Transport};
 use bytes::{BufMut, BytesMut};

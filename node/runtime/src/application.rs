@@ -4,12 +4,14 @@ use crate::capabilities::Confinement;
 use crate::config::Resources;
 use crate::error::{ExecError, StartError};
 use crate::listener::Listener;
+use crate::triggers::cron::Schedules;
 use euston_interfaces::policy::Capabilities;
 use euston_network::{PodNet, PortInUse};
 use euston_sandbox::{
     Container, Exec, Exit, Image, Mount, Output, Paused, ResizeError, StartError as SandboxError,
     Usage,
 };
+use euston_spin::schedule::{RunRequest, RunState, Schedule};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -29,6 +31,7 @@ pub(crate) struct Parts {
     pub(crate) listener: Option<Arc<Listener>>,
     pub(crate) ports: Option<OpenPorts>,
     pub(crate) is_replicated: bool,
+    pub(crate) schedules: Option<Box<Schedules>>,
     pub(crate) _triggers: Vec<AbortOnDropHandle<()>>,
 }
 
@@ -92,9 +95,25 @@ impl Application {
         })
     }
 
+    /// Its cron triggers, given the name of its container.
+    pub fn schedules(&self, container: &str) -> Vec<Schedule> {
+        (self.0.schedules.as_ref()).map_or_else(Vec::new, |all| all.list(container))
+    }
+
+    /// Starts or looks up a run of a cron trigger, and waits briefly for its end.
+    pub async fn run_schedule(&self, request: &RunRequest) -> RunState {
+        match &self.0.schedules {
+            Some(schedules) => schedules.run(request).await,
+            None => request.without_container(),
+        }
+    }
+
     /// Refuses new requests, so that senders retry elsewhere, and waits up to `at_most` until accepted ones have their
     /// response head.
     pub async fn drain(&self, at_most: Duration) {
+        if let Some(schedules) = &self.0.schedules {
+            schedules.close();
+        }
         if let Some(listener) = &self.0.listener {
             listener.drain(at_most).await;
         }

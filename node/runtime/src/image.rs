@@ -75,7 +75,7 @@ impl ApplicationImage {
 
     /// Whether it reads [`Process::settings`](crate::Process::settings). A manifest's components read its variables instead.
     pub fn reads_settings(&self) -> bool {
-        self.manifest.is_none() && self.uses(Provider::Config)
+        self.manifest.is_none() && (self.uses(Provider::Config) || self.uses(Provider::Secrets))
     }
 
     /// What a warm standby of it needs from its pod. `is_replicated` is [`crate::Application::is_replicated`].
@@ -142,7 +142,7 @@ impl StandbyNeeds {
     }
 }
 
-/// The binary that a node runs for a Spin component: its source, composed with its dependencies.
+/// The binary that a node runs for a Spin component: its source, composed with its dependencies and middleware.
 /// `read` returns a binary's bytes. Blocks.
 ///
 /// # Errors
@@ -151,24 +151,27 @@ pub fn compose_spin_component(
     component: &Component,
     read: impl Fn(&Content) -> std::io::Result<Bytes>,
 ) -> Result<Bytes, String> {
-    let read = |source| read(source).map_err(|e| e.to_string());
-    let wasm = read(&component.source)?;
-    if component.dependencies.is_empty() {
-        return Ok(wasm);
-    }
-    let mut dependencies = Vec::new();
-    for (name, dependency) in &component.dependencies {
-        dependencies.push(Dependency {
-            name: name.clone(),
+    let read = |source: &Content| read(source).map_err(|e| e.to_string());
+    let mut wasm = read(&component.source)?;
+    let convert = |name: &str, dependency: &euston_spin::Dependency| {
+        Ok::<_, String>(Dependency {
+            name: name.to_owned(),
             wasm: read(&dependency.source)?,
             export: dependency.export.clone(),
             inherit: match &dependency.inherit {
                 euston_spin::Inherit::All => Inherit::All,
                 euston_spin::Inherit::Only(fields) => Inherit::Only(fields.clone()),
             },
-        });
+        })
+    };
+    if !component.dependencies.is_empty() {
+        let dependencies = (component.dependencies.iter()).map(|(name, one)| convert(name, one));
+        let dependencies = dependencies.collect::<Result<Vec<_>, _>>()?;
+        wasm = euston_sandbox::compose(&wasm, &dependencies).map_err(|e| e.to_string())?;
     }
-    euston_sandbox::compose(&wasm, &dependencies).map_err(|e| e.to_string())
+    let middleware = component.middleware.iter().map(|one| convert("", one));
+    let middleware = middleware.collect::<Result<Vec<_>, _>>()?;
+    euston_sandbox::compose_middleware(wasm, &middleware).map_err(|e| e.to_string())
 }
 
 #[cfg(test)]

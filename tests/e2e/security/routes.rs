@@ -112,6 +112,7 @@ const NODE: &[(&str, &str, Open)] = &[
     ),
     ("GET", "/databases/link", Node),
     ("GET", "/demand", Administrator),
+    ("POST", "/schedules/run", Administrator),
     ("GET", "/euston/v1/certificates/local", Administrator),
     (
         "POST",

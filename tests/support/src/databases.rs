@@ -1,4 +1,4 @@
-//! PostgreSQL, MariaDB and Redis servers on loopback, from the packages of tests/fetch-databases.sh.
+//! PostgreSQL, MariaDB, Redis and Mosquitto servers on loopback, from the packages of tests/fetch-databases.sh.
 
 #![allow(clippy::unwrap_used)] // here a failed unwrap is a failed test
 
@@ -24,13 +24,14 @@ enum Kind {
     Postgres,
     Mysql,
     Redis,
+    Mqtt,
 }
 
 /// A server with an empty database. It is stopped on drop.
 pub struct Server {
     /// Its port on 127.0.0.1.
     pub port: u16,
-    /// Its port for TLS, which differs only for Redis.
+    /// Its port for TLS, which differs only for Redis and Mosquitto.
     pub tls_port: u16,
     /// The CA of its certificate, which is valid for `db`, `localhost` and `127.0.0.1`.
     pub ca_pem: String,
@@ -109,6 +110,27 @@ impl Server {
         ))
     }
 
+    /// Starts Mosquitto, or reports that it is missing.
+    pub fn mqtt() -> Option<Self> {
+        let server = Self::prepare(Kind::Mqtt)?;
+        server.write("users", &format!("app:{PASSWORD}\n"));
+        server.run(&mut server.command("usr/bin/mosquitto_passwd", "-U users"));
+        Some(server.start("usr/sbin/mosquitto", "-c config", " running"))
+    }
+
+    /// Runs `mosquitto_pub` or `mosquitto_sub` against Mosquitto, and returns its output.
+    pub fn mosquitto(&self, tool: &str, arguments: &str) -> String {
+        let arguments = format!("-h 127.0.0.1 -p {{port}} -u app -P {PASSWORD} {arguments}");
+        let mut command = self.command(format!("usr/bin/mosquitto_{tool}"), &arguments);
+        let output = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
     /// The URL without TLS, for a client that reaches the server at `host` and `port`.
     pub fn url(&self, host: &str, port: u16) -> String {
         match self.kind {
@@ -117,6 +139,7 @@ impl Server {
             }
             Kind::Mysql => format!("mysql://app:{PASSWORD}@{host}:{port}/app"),
             Kind::Redis => format!("redis://:{PASSWORD}@{host}:{port}"),
+            Kind::Mqtt => format!("mqtt://app:{PASSWORD}@{host}:{port}"),
         }
     }
 
@@ -127,6 +150,7 @@ impl Server {
             Kind::Postgres => url.replace("=disable", "=require"),
             Kind::Mysql => url + "?ssl-mode=REQUIRED",
             Kind::Redis => url.replace("redis://", "rediss://"),
+            Kind::Mqtt => url.replace("mqtt://", "mqtts://"),
         }
     }
 
@@ -219,8 +243,16 @@ impl Server {
             let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
             [self.port, self.tls_port] =
                 listeners.map(|listener| listener.local_addr().unwrap().port());
-            if !matches!(self.kind, Kind::Redis) {
-                self.tls_port = self.port;
+            match self.kind {
+                Kind::Postgres | Kind::Mysql => self.tls_port = self.port,
+                Kind::Redis => {}
+                Kind::Mqtt => {
+                    let (port, tls_port) = (self.port, self.tls_port);
+                    let config = format!(
+                        "password_file users\nlistener {port} 127.0.0.1\nlistener {tls_port} 127.0.0.1\ncertfile cert\nkeyfile key\n"
+                    );
+                    self.write("config", &config);
+                }
             }
             self.process = Some(self.command(&program, arguments).spawn().unwrap());
             while self.process.as_mut().unwrap().try_wait().unwrap().is_none() {

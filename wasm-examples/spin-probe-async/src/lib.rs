@@ -1,4 +1,6 @@
-//! A request for `…/OPERATION?ARGUMENT` makes one call and responds with its result. Redis messages are printed.
+//! A request for `…/OPERATION?ARGUMENT` makes one call and responds with its result. Other events are printed.
+
+mod events;
 
 use spin_sdk::http::body::IncomingBodyExt;
 use spin_sdk::http::{self, IntoResponse, Request, StatusCode};
@@ -12,10 +14,7 @@ async fn handle(request: Request) -> impl IntoResponse {
     let text = match request.uri().path().rsplit('/').next().unwrap_or_default() {
         "variable" => format!("{:?}", variables::get(argument).await),
         "store" => format!("{:?}", use_store(argument).await),
-        "mqtt" => format!(
-            "{:?}",
-            mqtt::Connection::open(argument, "", "", 1).await.map(drop)
-        ),
+        "mqtt" => format!("{:?}", publish(argument).await),
         "tcp" => format!(
             "{:?}",
             TcpStream::connect(argument)
@@ -38,6 +37,12 @@ async fn handle(request: Request) -> impl IntoResponse {
         _ => return (StatusCode::NOT_FOUND, "unknown operation".to_owned()),
     };
     (StatusCode::OK, text)
+}
+
+async fn publish(address: &str) -> Result<(), mqtt::Error> {
+    let broker = mqtt::Connection::open(address, "", "", 30).await?;
+    let qos = mqtt::Qos::AtLeastOnce;
+    broker.publish("orders/async", b"rye".to_vec(), qos).await
 }
 
 async fn use_store(label: &str) -> Result<String, Error> {

@@ -12,6 +12,7 @@ mod feed;
 mod late;
 mod service_annotations;
 mod standby;
+mod wakeups;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use euston_api::scaling::{REPLICAS_AWAKE, SCALE_TO_ZERO, SCALED_BY};
 use euston_api::standby::{GRANT, Grant};
-use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, errors, reference};
+use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, errors, reference};
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentStatus};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -31,13 +32,14 @@ use tokio::time::Instant;
 use crate::Shared;
 use crate::deployment::{by_creation, same_template};
 use crate::error::{Attempt, Error};
-use crate::informers::{BY_CONTROLLER, services_for, services_scaled_by};
+use crate::informers::{BY_CONTROLLER, SCHEDULES_OF, services_for, services_scaled_by};
 use crate::run::{Reconcile, run_controller};
 use config::{Measure, ScalingConfig};
 use decider::{Decider, Settings};
 use feed::{Feed, Total};
 use late::LateRequests;
 use service_annotations::Marks;
+pub(crate) use wakeups::Wakeups;
 
 /// Deployments reconciled concurrently.
 const WORKERS: usize = 8;
@@ -124,7 +126,7 @@ fn concerns(deployment: &Deployment) -> bool {
 }
 
 pub(crate) async fn run(shared: Arc<Shared>) {
-    let queue: WorkQueue<ObjectKey> = WorkQueue::default();
+    let queue = shared.wakeups.queue.clone();
     shared.informers.deployments.on_change({
         let queue = queue.clone();
         move |delta| {
@@ -169,6 +171,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 
 impl Reconcile for Controller {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, Error> {
+        let is_woken = self.shared.wakeups.is_pending(key);
         let Some(deployment) = self.shared.informers.deployments.get_key(key) else {
             self.apps.lock().remove(key);
             self.sets.lock().remove(key);
@@ -199,8 +202,8 @@ impl Reconcile for Controller {
         };
         self.feed.want();
         let services = self.mark(key, Some(&deployment), grant.as_ref()).await?;
-        if services.is_empty() {
-            // Without a Service, no request could scale it up again.
+        if services.is_empty() && !is_woken && !self.has_schedules(&deployment) {
+            // Nothing could scale it up again.
             return Ok(Next::After(10 * EVERY));
         }
         let replicas = deployment.spec.replicas.unwrap_or(1);
@@ -220,6 +223,7 @@ impl Reconcile for Controller {
         let nodes = feed::ready(&self.shared.informers.nodes);
         let (mut total, heard) = self.feed.total(&services, &nodes);
         let is_watched = replicas == 0 && self.late.count(key, &mut total, Instant::now());
+        total.active += u64::from(is_woken);
         let active = total.active;
         if replicas == 0 && active == 0 {
             self.apps.lock().remove(key);
@@ -303,6 +307,12 @@ impl Controller {
         api.patch(&key.name, &PatchParams::default(), &Patch::Merge(patch))
             .await
             .map(drop)
+    }
+
+    fn has_schedules(&self, deployment: &Deployment) -> bool {
+        let uid = deployment.metadata.uid.as_deref().unwrap_or_default();
+        let leases = &self.shared.informers.leases;
+        !leases.by_index(SCHEDULES_OF, uid).is_empty()
     }
 
     fn may_keep(&self, key: &ObjectKey, deployment: &Deployment, grant: &Grant) -> bool {

@@ -1,13 +1,13 @@
 //! The exports through which the host invokes a guest.
 
-use crate::{WASI_P3_CANDIDATE, split};
+use crate::{WASI_P2_CANDIDATES, WASI_P3_CANDIDATE, split};
 
 /// An entry point of a component, in any of its supported versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Export {
     /// Its name in messages.
     pub name: &'static str,
-    /// The interfaces that provide it, each with its versions as in [`Interface::versions`](crate::Interface::versions).
+    /// The interfaces or functions that provide it, each with its versions as in [`Interface::versions`](crate::Interface::versions).
     interfaces: &'static [(&'static str, &'static [&'static str])],
 }
 
@@ -17,13 +17,19 @@ impl Export {
         name: "wasi:http",
         interfaces: &[
             ("wasi:http/incoming-handler", &["0.2.x"]),
+            ("wasi:http/incoming-handler", &WASI_P2_CANDIDATES),
+            ("fermyon:spin/inbound-http", &[""]),
             ("wasi:http/handler", &["0.3.x", WASI_P3_CANDIDATE]),
         ],
     };
-    /// A command.
+    /// A command, which may also be a core module.
     pub const COMMAND: Self = Self {
         name: "wasi:cli/run",
-        interfaces: &[("wasi:cli/run", &["0.2.x", "0.3.x", WASI_P3_CANDIDATE])],
+        interfaces: &[
+            ("wasi:cli/run", &["0.2.x", "0.3.x", WASI_P3_CANDIDATE]),
+            ("wasi:cli/run", &WASI_P2_CANDIDATES),
+            ("_start", &[""]),
+        ],
     };
     /// A handler of Redis messages.
     pub const REDIS: Self = Self {
@@ -32,6 +38,16 @@ impl Export {
             ("fermyon:spin/inbound-redis", &[""]),
             ("spin:redis/inbound-redis", &["3.x"]),
         ],
+    };
+    /// A handler of cron events.
+    pub const CRON: Self = Self {
+        name: "handle-cron-event",
+        interfaces: &[("handle-cron-event", &[""])],
+    };
+    /// A handler of MQTT messages.
+    pub const MQTT: Self = Self {
+        name: "handle-message",
+        interfaces: &[("handle-message", &[""])],
     };
 
     /// Whether a component with these exports has the entry point.
@@ -57,9 +73,11 @@ mod tests {
             (Export::HTTP, "wasi:http/handler@0.2.0", false),
             (
                 Export::HTTP,
-                "wasi:http/incoming-handler@0.2.0-rc-2023-10-18",
+                "wasi:http/incoming-handler@0.2.0-rc-2023-12-05",
                 false,
             ),
+            (Export::HTTP, "fermyon:spin/inbound-http", true),
+            (Export::COMMAND, "wasi:cli/run@0.2.0-rc-2023-10-18", true),
             (Export::COMMAND, "wasi:cli/run@0.3.0", true),
             (Export::COMMAND, "wasi:cli/run", false),
             (Export::REDIS, "fermyon:spin/inbound-redis", true),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::content::Content;
-use crate::triggers::{HttpTrigger, RedisTrigger};
+use crate::triggers::{CommandTrigger, CronTrigger, HttpTrigger, MqttTrigger, RedisTrigger};
 
 /// A Spin application that this host can run. [`App::triggers`] lists the triggers of all types.
 #[derive(Debug, Clone, PartialEq)]
@@ -23,6 +23,12 @@ pub struct App {
     pub http: Vec<HttpTrigger>,
     /// Redis triggers, in declaration order.
     pub redis: Vec<RedisTrigger>,
+    /// MQTT triggers, in declaration order.
+    pub mqtt: Vec<MqttTrigger>,
+    /// Cron triggers, in declaration order.
+    pub cron: Vec<CronTrigger>,
+    /// Command triggers, in declaration order. An application that has one has no other type.
+    pub command: Vec<CommandTrigger>,
     /// The components that triggers invoke. Empty if there are only static responses.
     pub components: Vec<Component>,
 }
@@ -53,6 +59,8 @@ pub struct Component {
     pub files: Vec<File>,
     /// The components that satisfy imports, by import or package name.
     pub dependencies: BTreeMap<String, Dependency>,
+    /// The components that an HTTP request passes before it reaches this one, outermost first.
+    pub middleware: Vec<Dependency>,
     /// Permitted network destinations, as templates.
     pub allowed_outbound_hosts: Vec<String>,
     /// Labels of the permitted key-value stores.
@@ -61,6 +69,13 @@ pub struct Component {
     pub databases: Vec<String>,
     /// Names of the permitted language models.
     pub ai_models: Vec<String>,
+}
+
+impl Component {
+    /// All that is composed with it: its dependencies, and then its middleware.
+    pub fn parts(&self) -> impl Iterator<Item = &Dependency> {
+        self.dependencies.values().chain(&self.middleware)
+    }
 }
 
 /// A file of a component.
@@ -113,6 +128,9 @@ impl App {
             base: "/".to_owned(),
             http: Vec::new(),
             redis: Vec::new(),
+            mqtt: Vec::new(),
+            cron: Vec::new(),
+            command: Vec::new(),
             components: Vec::new(),
         }
     }

@@ -6,6 +6,7 @@
 //! requires in its [`TriggerType`].
 
 mod app;
+mod cgi;
 mod content;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -16,6 +17,9 @@ mod locked;
 mod project;
 mod router;
 mod runtime_config;
+pub mod schedule;
+mod scope;
+mod services;
 #[cfg(test)]
 mod testing;
 mod triggers;
@@ -23,6 +27,7 @@ mod validate;
 mod variables;
 
 pub use app::{App, Component, Dependency, File, Inherit, Variable};
+pub use cgi::{Cgi, CgiOutput};
 pub use content::Content;
 pub use error::Error;
 pub use hosts::{AllowedHosts, chained_component, is_self_host};
@@ -31,8 +36,11 @@ pub use router::{Match, Router, WELL_KNOWN_PREFIX};
 pub use runtime_config::{
     KeyValueStore, RUNTIME_CONFIG_PATH, RuntimeConfig, STATE_DIR, bucket_name,
 };
+pub use scope::{BucketScope, PREFIX_ANNOTATION, SCOPE_ANNOTATION, own_bucket};
+pub use services::{Endpoint, LlmApi, LlmCompute};
 pub use triggers::{
-    COMMAND, HTTP, Handler, HttpTrigger, REDIS, RedisTrigger, StaticResponse, Trigger, TriggerType,
+    COMMAND, CRON, CommandTrigger, CronTrigger, HTTP, Handler, HttpTrigger, MQTT, MqttBroker,
+    MqttTrigger, REDIS, RedisTrigger, StaticResponse, Trigger, TriggerType,
 };
 pub use variables::{Variables, check_variable_name, variable_env_name};
 

@@ -6,10 +6,12 @@ use crate::app::{App, Component};
 use crate::error::{Context, Result, fail};
 use crate::hosts::{Rule, chained_component};
 use crate::router::Router;
+use crate::triggers::HTTP;
 use crate::variables::{check_template, check_variable_name};
 
 const COMPONENTS_MAX: usize = 1024;
 const TRIGGERS_MAX: usize = 4096;
+const MIDDLEWARE_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 200;
 
 impl App {
@@ -22,6 +24,11 @@ impl App {
         }
         if triggers > TRIGGERS_MAX || self.components.len() > COMPONENTS_MAX {
             fail!("the application exceeds {TRIGGERS_MAX} triggers or {COMPONENTS_MAX} components");
+        }
+        if !self.command.is_empty() && self.command.len() < triggers {
+            fail!(
+                "a command trigger ends its container, so it cannot be combined with other types; move it to another application"
+            );
         }
         (self.variables.keys()).try_for_each(|name| check_variable_name(name))?;
         let mut ids = BTreeSet::new();
@@ -89,6 +96,14 @@ pub(crate) fn check_name(name: &str) -> Result<()> {
 
 fn check_component(app: &App, component: &Component) -> Result<()> {
     check_name(&component.id)?;
+    if component.middleware.len() > MIDDLEWARE_MAX {
+        fail!("it has more than {MIDDLEWARE_MAX} middleware components");
+    }
+    if !component.middleware.is_empty()
+        && (app.triggers().iter()).any(|t| t.kind() != HTTP && t.component() == Some(&component.id))
+    {
+        fail!("it has middleware, so it can have only HTTP triggers");
+    }
     for label in (component.key_value_stores.iter()).chain(&component.databases) {
         check_name(label).at("store label")?;
     }

@@ -18,6 +18,7 @@ pub(crate) const READY: &str = "Ready";
 pub(crate) const RESIZE_PENDING: &str = "PodResizePending";
 pub(crate) const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
 const DISRUPTION_TARGET: &str = "DisruptionTarget";
+pub(crate) const SCHEDULES: &str = euston_runtime::schedule::CONDITION;
 
 /// Why a pod with ready containers is not ready: it leaves the endpoints before its node stops.
 pub(crate) const NODE_STOPPING: &str = "NodeShuttingDown";
@@ -31,7 +32,12 @@ const ALWAYS: [&str; 5] = [
     READY,
 ];
 /// The conditions that it reports only at times. Other components may write them too.
-const AT_TIMES: [&str; 3] = [RESIZE_PENDING, RESIZE_IN_PROGRESS, DISRUPTION_TARGET];
+const AT_TIMES: [&str; 4] = [
+    RESIZE_PENDING,
+    RESIZE_IN_PROGRESS,
+    DISRUPTION_TARGET,
+    SCHEDULES,
+];
 
 /// Whether only this node writes conditions of this type.
 pub(crate) fn is_always_ours(type_: &str) -> bool {
@@ -139,6 +145,7 @@ pub(super) fn conditions(
         conditions.push((RESIZE_PENDING, pending));
     }
     conditions.extend(resizing(desire, observed).map(|is| (RESIZE_IN_PROGRESS, is)));
+    conditions.extend((around.schedules.clone()).map(|list| (SCHEDULES, (true, None, Some(list)))));
     let disruption = match observed.ending.as_ref().map(|ending| &ending.cause) {
         Some(EndCause::Evicted(message)) => Some(message.clone()),
         Some(EndCause::Shutdown) => Some(SHUTDOWN_MESSAGE.to_owned()),

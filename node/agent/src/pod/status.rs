@@ -21,6 +21,8 @@ pub(crate) struct StatusContext {
     pub(crate) node_stopping: bool,
     /// The reason and message of a pending resize.
     pub(crate) resize_pending: Option<(&'static str, String)>,
+    /// The cron triggers of its running containers, as JSON.
+    pub(crate) schedules: Option<String>,
 }
 
 /// Puts the status together.

@@ -6,6 +6,7 @@ mod databases;
 mod demand;
 mod metrics;
 mod remote;
+mod schedules;
 mod tunnels;
 mod volumes;
 
@@ -66,6 +67,7 @@ pub(crate) fn router(
         .route(LINK_PATH, get(tunnels::socket_link))
         .route(euston_data_node::LINK_PATH, get(tunnels::database_link))
         .route(euston_data::execute::ROUTE, post(databases::execute))
+        .route(euston_runtime::schedule::RUN_PATH, post(schedules::run))
         .merge(remote::routes())
         .merge(metrics::routes())
         .merge(demand::routes())

@@ -4,7 +4,9 @@ use super::{LogStatus, Worker};
 use crate::checkpoint_queue::Kind;
 use crate::pod::Now;
 use crate::pod::bound::json_hash;
-use crate::pod::conditions::{READY, RESIZE_IN_PROGRESS, RESIZE_PENDING, ReportedCondition};
+use crate::pod::conditions::{
+    READY, RESIZE_IN_PROGRESS, RESIZE_PENDING, ReportedCondition, SCHEDULES,
+};
 use crate::pod::recover::essentials;
 use crate::pod::state::{HoldReason, Stage};
 use crate::pod::status::{StatusContext, status, waits_for};
@@ -51,6 +53,7 @@ impl Worker {
             node_stopping: self.node_stopping,
             generation: self.pod.metadata.generation,
             conditions: self.known_conditions(),
+            schedules: self.schedules(),
             resize_pending: self
                 .deferred
                 .as_ref()
@@ -83,7 +86,7 @@ impl Worker {
             let has = |list: &[PodCondition]| list.iter().any(|c| c.type_ == **type_);
             has(&around.conditions) && !has(status.conditions.as_deref().unwrap_or_default())
         };
-        let gone = [RESIZE_PENDING, RESIZE_IN_PROGRESS]
+        let gone = [RESIZE_PENDING, RESIZE_IN_PROGRESS, SCHEDULES]
             .into_iter()
             .filter(gone)
             .collect();
@@ -100,6 +103,16 @@ impl Worker {
         self.context.statuses.submit(&self.id, status, gone);
         self.reported = Some(hash);
         None
+    }
+
+    fn schedules(&self) -> Option<String> {
+        let mut all = Vec::new();
+        for (desired, slot) in self.desire.containers.iter().zip(&self.slots) {
+            if let Some(running) = &slot.running {
+                all.extend(running.live.application.schedules(&desired.name));
+            }
+        }
+        (!all.is_empty()).then(|| serde_json::json!(all).to_string())
     }
 
     /// Hands a status to the checkpoint.

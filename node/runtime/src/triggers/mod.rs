@@ -2,13 +2,17 @@
 //!
 //! A type that waits for events is a module with a `plan` function, and a row of [`DRIVERS`].
 
+pub(crate) mod command;
+pub(crate) mod cron;
 pub(crate) mod http;
+mod mqtt;
+mod reconnect;
 mod redis;
 
 use crate::error::ConfigResult;
 use crate::host::resources::PodResources;
 use euston_sandbox::Component;
-use euston_spin::{App, COMMAND, HTTP, REDIS, TriggerType, Variables};
+use euston_spin::{App, COMMAND, CRON, HTTP, MQTT, REDIS, TriggerType, Variables};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 
@@ -19,11 +23,13 @@ pub(crate) const LOG_CONTEXT: &str = "spin";
 const DRIVERS: &[(TriggerType, Driver)] = &[
     (HTTP, Driver::Builtin),
     (COMMAND, Driver::Builtin),
+    (CRON, Driver::Builtin),
     (REDIS, Driver::Tasks(redis::plan)),
+    (MQTT, Driver::Tasks(mqtt::plan)),
 ];
 
 enum Driver {
-    /// The listener or the sandbox, which every application has.
+    /// Needs no task: the listener, the start of the container or the control plane invokes the component.
     Builtin,
     /// Checks the triggers' settings before any component starts, and returns the tasks that wait for events.
     Tasks(fn(&TriggerContext<'_>) -> ConfigResult<Vec<TriggerTask>>),

@@ -1,5 +1,6 @@
 //! Spin's Redis trigger: one subscription for each server, whose messages are handled in order.
 
+use super::reconnect::Backoff;
 use super::{Components, LOG_CONTEXT, TriggerContext, TriggerTask};
 use crate::error::ConfigResult;
 use euston_sandbox::databases::{DatabasePools, Error, redis};
@@ -7,11 +8,6 @@ use euston_sandbox::{HandleError, LogLevel, Message, Output};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// The delay before reconnecting doubles between these.
-const RETRY_MIN: Duration = Duration::from_millis(250);
-const RETRY_MAX: Duration = Duration::from_secs(8);
 
 struct Subscription {
     /// May contain a password.
@@ -49,13 +45,10 @@ async fn run(
     pools: DatabasePools,
     output: Arc<dyn Output>,
 ) {
-    let mut delay = RETRY_MIN;
-    while let Err(error) = receive(&subscription, &components, &pools, &*output, &mut delay).await {
-        let message =
-            format!("the Redis trigger is disconnected and retries in {delay:?}: {error}");
-        output.log(LogLevel::Warn, LOG_CONTEXT, &message);
-        tokio::time::sleep(delay).await;
-        delay = RETRY_MAX.min(delay * 2);
+    let mut backoff = Backoff::default();
+    while let Err(error) = receive(&subscription, &components, &pools, &*output, &mut backoff).await
+    {
+        backoff.wait("Redis", &error, &*output).await;
     }
 }
 
@@ -64,7 +57,7 @@ async fn receive(
     components: &Components,
     pools: &DatabasePools,
     output: &dyn Output,
-    delay: &mut Duration,
+    backoff: &mut Backoff,
 ) -> Result<(), Error> {
     let channels: Vec<_> = subscription.handlers.keys().cloned().collect();
     let mut messages = pools.subscribe(&subscription.address, &channels).await?;
@@ -73,7 +66,7 @@ async fn receive(
         LOG_CONTEXT,
         &format!("subscribed to the Redis channels {channels:?}"),
     );
-    *delay = RETRY_MIN;
+    *backoff = Backoff::default();
     loop {
         let redis::Message { channel, payload } = messages.next().await?;
         let mut calls = Vec::new();

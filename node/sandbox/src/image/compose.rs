@@ -1,4 +1,4 @@
-//! Composes a Spin component with its dependencies.
+//! Composes a Spin component with its dependencies and its HTTP middleware.
 
 use super::adapt::{self, IMPORT_SECTION, tooling};
 use super::inspect::{ImageInfo, ImageKind};
@@ -7,6 +7,9 @@ use bytes::Bytes;
 use euston_interfaces::{DENIED_PREFIX, TABLE, split};
 use wac_graph::types::{Package, are_semver_compatible};
 use wac_graph::{CompositionGraph, EncodeOptions, NodeId};
+
+/// What middleware exports, and imports to pass a request on.
+const HANDLER: &str = "wasi:http/handler@0.3.0";
 
 /// A component that satisfies imports of another.
 #[derive(Debug, Clone)]
@@ -50,13 +53,64 @@ pub fn compose(wasm: &[u8], dependencies: &[Dependency]) -> Result<Bytes, ImageE
             let export = graph.alias_instance_export(main, name).map_err(chain)?;
             graph.export(export, name).map_err(chain)?;
         }
-        // wasmtime validates it when it compiles.
-        let options = EncodeOptions {
-            validate: false,
-            ..EncodeOptions::default()
-        };
-        graph.encode(options).map(Bytes::from).map_err(chain)
+        encode(&graph)
     })
+}
+
+/// Returns one HTTP handler that passes requests through `middleware`, outermost first, and then to `wasm`. Only
+/// [`Dependency::wasm`] and [`Dependency::inherit`] apply. Blocks.
+///
+/// # Errors
+/// A part does not handle requests with WASI 0.3, or middleware does not pass them on.
+pub fn compose_middleware(wasm: Bytes, middleware: &[Dependency]) -> Result<Bytes, ImageError> {
+    if middleware.is_empty() {
+        return Ok(wasm);
+    }
+    tooling("compose the component with its middleware", || {
+        let mut graph = CompositionGraph::new();
+        let mut next = wrap(&mut graph, "component", wasm, &Inherit::All, None)?;
+        for (index, layer) in middleware.iter().enumerate().rev() {
+            let (name, wasm) = (format!("middleware{}", index + 1), layer.wasm.clone());
+            next = wrap(&mut graph, &name, wasm, &layer.inherit, Some(next))
+                .map_err(|error| format!("middleware {}: {error}", index + 1))?;
+        }
+        graph.export(next, HANDLER).map_err(chain)?;
+        encode(&graph)
+    })
+}
+
+/// Adds a handler that calls `next`, and returns its export.
+fn wrap(
+    graph: &mut CompositionGraph,
+    name: &str,
+    wasm: Bytes,
+    inherit: &Inherit,
+    next: Option<NodeId>,
+) -> Result<NodeId, String> {
+    let (instance, info) = instantiate(graph, name, wasm, inherit)?;
+    let require = |names: &[String], verb| match names.iter().any(|name| name == HANDLER) {
+        true => Ok(()),
+        false => Err(format!(
+            "it does not {verb} {HANDLER}; rebuild it for WASI 0.3.0, as with Spin's Rust SDK 7"
+        )),
+    };
+    require(&info.exports, "export")?;
+    if let Some(next) = next {
+        require(&info.imports, "import")?;
+        (graph.set_instantiation_argument(instance, HANDLER, next)).map_err(chain)?;
+    }
+    graph
+        .alias_instance_export(instance, HANDLER)
+        .map_err(chain)
+}
+
+fn encode(graph: &CompositionGraph) -> Result<Bytes, String> {
+    // wasmtime validates it when it compiles.
+    let options = EncodeOptions {
+        validate: false,
+        ..EncodeOptions::default()
+    };
+    graph.encode(options).map(Bytes::from).map_err(chain)
 }
 
 fn plug(

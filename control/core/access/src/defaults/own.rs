@@ -210,6 +210,13 @@ pub(super) const CONTROLLERS: &[(&str, &[Grants])] = &[
             On("get", "", "nodes/proxy"),
         ],
     ),
+    (
+        "schedule",
+        &[
+            On("create,delete,update", "coordination.k8s.io", "leases"),
+            On("create", "", "nodes/proxy"),
+        ],
+    ),
     ("service-account", &[On("create,patch", "", "configmaps")]),
     (
         "service-cidr",

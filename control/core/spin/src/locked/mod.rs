@@ -18,6 +18,9 @@ use crate::error::{Context, Result, fail};
 use crate::hosts::from_http_hosts;
 use crate::triggers::TriggerParser;
 
+/// The name of a kind of trigger dependency, and of the host feature that it requires.
+const MIDDLEWARE: &str = "middleware";
+
 #[derive(Deserialize)]
 struct LockedApp {
     spin_lock_version: u64,
@@ -68,7 +71,7 @@ struct LockedComponent {
     #[serde(default)]
     dependencies: BTreeMap<String, LockedDependency>,
     #[serde(default)]
-    trigger_dependencies: BTreeMap<String, Vec<Value>>,
+    trigger_dependencies: BTreeMap<String, Vec<LockedDependency>>,
     #[serde(default)]
     host_requirements: Map<String, Value>,
 }
@@ -132,7 +135,10 @@ impl App {
         let mut app = Self::new(metadata.name, metadata.version, locked.variables);
         let mut triggers = TriggerParser::new(&mut app, &metadata.triggers)?;
         for trigger in locked.triggers {
-            check_no_middleware(&trigger.trigger_dependencies)?;
+            // Spin moves them to the component. Skipping them could skip authentication.
+            if (trigger.trigger_dependencies.values()).any(|list| !list.is_empty()) {
+                fail!("trigger_dependencies must be set on the component");
+            }
             triggers.add(&trigger.id, &trigger.trigger_type, trigger.trigger_config)?;
         }
         let components = locked.components.into_iter().map(|component| {
@@ -146,27 +152,39 @@ impl App {
 
 fn check_requirements(requirements: &Map<String, Value>) -> Result<()> {
     for (feature, level) in requirements {
-        if feature != "local_service_chaining" && level != "optional" {
+        if !["local_service_chaining", MIDDLEWARE].contains(&feature.as_str())
+            && level != "optional"
+        {
             fail!("the required host feature {feature:?} is not supported");
         }
     }
     Ok(())
 }
 
-/// Skipping middleware could skip authentication, so the application is rejected.
-pub(crate) fn check_no_middleware(dependencies: &BTreeMap<String, Vec<Value>>) -> Result<()> {
-    if dependencies.values().any(|list| !list.is_empty()) {
-        fail!(
-            "trigger dependencies (middleware) are not supported; compose them into the component"
-        );
+/// The middleware in a table of trigger dependencies, which may have no other kind.
+pub(crate) fn only_middleware<T>(mut dependencies: BTreeMap<String, Vec<T>>) -> Result<Vec<T>> {
+    let middleware = dependencies.remove(MIDDLEWARE).unwrap_or_default();
+    match dependencies.iter().find(|(_, list)| !list.is_empty()) {
+        Some((kind, _)) => fail!("unknown trigger dependency {kind:?}, expected {MIDDLEWARE:?}"),
+        None => Ok(middleware),
     }
-    Ok(())
+}
+
+impl LockedDependency {
+    fn convert(self) -> Result<Dependency> {
+        Ok(Dependency {
+            source: self.source.convert()?,
+            export: self.export,
+            inherit: self.inherit,
+        })
+    }
 }
 
 impl LockedComponent {
     fn convert(self) -> Result<Component> {
         check_requirements(&self.host_requirements)?;
-        check_no_middleware(&self.trigger_dependencies)?;
+        let middleware = only_middleware(self.trigger_dependencies)?.into_iter();
+        let middleware = middleware.map(|locked| locked.convert().at(MIDDLEWARE));
         let permissions = self.metadata;
         let mut hosts = permissions.allowed_outbound_hosts.unwrap_or_default();
         hosts.extend(from_http_hosts(
@@ -178,14 +196,7 @@ impl LockedComponent {
             Ok(File { path, content })
         });
         let dependencies = self.dependencies.into_iter().map(|(name, locked)| {
-            let dependency = Dependency {
-                source: locked
-                    .source
-                    .convert()
-                    .at(format_args!("dependency {name:?}"))?,
-                export: locked.export,
-                inherit: locked.inherit,
-            };
+            let dependency = locked.convert().at(format_args!("dependency {name:?}"))?;
             Ok((name, dependency))
         });
         Ok(Component {
@@ -195,6 +206,7 @@ impl LockedComponent {
             config: self.config,
             files: files.collect::<Result<_>>()?,
             dependencies: dependencies.collect::<Result<_>>()?,
+            middleware: middleware.collect::<Result<_>>()?,
             allowed_outbound_hosts: hosts,
             key_value_stores: permissions.key_value_stores.unwrap_or_default(),
             databases: permissions.databases.unwrap_or_default(),

@@ -40,7 +40,7 @@ fn invalid_and_unsupported_applications_are_rejected() {
     check("/metadata/trigger", json!({}), "set address");
     check("/variables", json!({}), "\"flavour\" is not declared");
     check("/triggers", json!([]), "no triggers");
-    check("/triggers/0/trigger_type", json!("cron"), "type \"cron\"");
+    check("/triggers/0/trigger_type", json!("sqs"), "type \"sqs\"");
     let trigger = |field, value, message| {
         check(
             &format!("/triggers/0/trigger_config/{field}"),
@@ -48,14 +48,26 @@ fn invalid_and_unsupported_applications_are_rejected() {
             message,
         )
     };
-    trigger("executor", json!({"type": "wagi"}), "executor \"wagi\"");
+    trigger("executor", json!({"type": "fcgi"}), "executor \"fcgi\"");
+    let entrypoint = json!({"type": "wagi", "entrypoint": "run"});
+    trigger("executor", entrypoint, "call the function from main");
     trigger("route", json!({"private": false}), "route must be");
     trigger("component", json!("other"), "not defined");
     trigger("component", json!(null), "exactly one");
     let component = |field, value, message| check(&format!("/components/{field}"), value, message);
     component("3/id", json!("web"), "defined twice");
     component("3/id", json!("../x"), "invalid name");
-    component("2/trigger_dependencies", json!({"m": [{}]}), "middleware");
+    let part = json!([{"source": {"inline": ""}}]);
+    component(
+        "2/trigger_dependencies",
+        json!({"m": part}),
+        "unknown trigger dependency",
+    );
+    component(
+        "2/trigger_dependencies",
+        json!({"middleware": part}),
+        "only HTTP triggers",
+    );
     component("1/metadata/databases/0", json!("../x"), "store label");
     component("0/config/title", json!("{{ flavour"), "no closing");
     component("0/source/digest", json!("sha256:../x"), "invalid digest");

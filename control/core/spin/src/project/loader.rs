@@ -8,14 +8,15 @@ use serde_json::Value;
 
 use super::directory::Directory;
 use super::manifest::{self, Manifest, Table, take};
+use super::middleware::{self, Pipeline};
 use super::{Download, Project, mounts};
 use crate::app::{App, Component, Dependency, File, Inherit, Variable};
 use crate::content::{Content, digest_of, parse_digest};
 use crate::error::{Context, Result, fail};
 use crate::hosts::from_http_hosts;
-use crate::locked::check_no_middleware;
+use crate::locked::only_middleware;
 use crate::router::WELL_KNOWN_PREFIX;
-use crate::triggers::TriggerParser;
+use crate::triggers::{HTTP, TriggerParser};
 
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 /// A project is held in memory.
@@ -33,7 +34,7 @@ pub(super) fn load(mut directory: Directory, name: &str) -> Result<Project> {
         std::mem::take(&mut manifest.application.version),
         variables(std::mem::take(&mut manifest.variables))?,
     );
-    add_triggers(&mut app, &mut manifest)?;
+    let pipelines = add_triggers(&mut app, &mut manifest)?;
     let mut loader = Loader {
         directory,
         components: &manifest.component,
@@ -46,12 +47,18 @@ pub(super) fn load(mut directory: Directory, name: &str) -> Result<Project> {
     let dependencies = manifest
         .component
         .values()
-        .flat_map(|c| c.dependencies.values());
+        .flat_map(|c| c.dependencies.values())
+        .chain(pipelines.iter().flat_map(|pipeline| &pipeline.middleware));
     let imported: BTreeSet<_> = dependencies
         .filter_map(|d| d["component"].as_str())
+        .chain(pipelines.iter().map(|pipeline| pipeline.component.as_str()))
         .collect();
+    for pipeline in &pipelines {
+        let component = loader.pipeline(pipeline);
+        (app.components).push(component.at(format_args!("component {:?}", pipeline.component))?);
+    }
     for (id, component) in &manifest.component {
-        if triggered.contains(id) {
+        if triggered.contains(id) && pipelines.iter().all(|p| p.id != *id || p.component != *id) {
             app.components.push(
                 loader
                     .component(id, component)
@@ -85,12 +92,19 @@ fn variables(declared: BTreeMap<String, manifest::Variable>) -> Result<BTreeMap<
 }
 
 /// Moves the triggers to the application, and their inline components to the manifest's table of components.
-fn add_triggers(app: &mut App, manifest: &mut Manifest) -> Result<()> {
+fn add_triggers(app: &mut App, manifest: &mut Manifest) -> Result<Vec<Pipeline>> {
+    let mut http_middleware = Vec::new();
     let mut triggers = TriggerParser::new(app, &manifest.application.trigger)?;
     for (kind, list) in std::mem::take(&mut manifest.trigger) {
         for (number, mut config) in (1..).zip(list) {
             let id = take(&mut config, "id")?.unwrap_or(format!("{kind}-trigger{number}"));
-            check_no_middleware(&take(&mut config, "dependencies")?.unwrap_or_default())?;
+            let middleware =
+                only_middleware(take(&mut config, "dependencies")?.unwrap_or_default())?;
+            if kind == HTTP.name {
+                http_middleware.push(middleware);
+            } else if !middleware.is_empty() {
+                fail!("trigger {id:?}: only an HTTP trigger can have middleware");
+            }
             if let Some(inline @ Value::Object(_)) = config.get_mut("component") {
                 let name = format!("{id}-component");
                 let table = std::mem::replace(inline, name.as_str().into());
@@ -103,7 +117,7 @@ fn add_triggers(app: &mut App, manifest: &mut Manifest) -> Result<()> {
             triggers.add(&id, &kind, config.into())?;
         }
     }
-    Ok(())
+    middleware::assign(app, http_middleware)
 }
 
 fn route_warnings(app: &App) -> Vec<String> {
@@ -157,11 +171,26 @@ impl Loader<'_> {
             config: component.variables.clone(),
             files,
             dependencies,
+            middleware: Vec::new(),
             allowed_outbound_hosts,
             key_value_stores: component.key_value_stores.clone(),
             databases: component.sqlite_databases.clone(),
             ai_models: component.ai_models.clone(),
         })
+    }
+
+    fn pipeline(&mut self, pipeline: &Pipeline) -> Result<Component> {
+        let Some(declared) = self.components.get(&pipeline.component) else {
+            fail!("it is not defined");
+        };
+        let mut component = self.component(&pipeline.id, declared)?;
+        for value in &pipeline.middleware {
+            if value.get("export").is_some() {
+                fail!("middleware: unexpected field \"export\"");
+            }
+            (component.middleware).push(self.dependency(value, None).at("middleware")?);
+        }
+        Ok(component)
     }
 
     fn dependency(&mut self, value: &Value, inherit_all: Option<bool>) -> Result<Dependency> {

@@ -3,6 +3,7 @@
 mod directory;
 mod loader;
 pub(crate) mod manifest;
+mod middleware;
 mod mounts;
 #[cfg(test)]
 mod tests;

@@ -68,6 +68,65 @@ fn many_wildcards_do_not_cause_exponential_backtracking() {
 }
 
 #[test]
+fn middleware_applies_to_its_own_trigger_only() {
+    let route = |component| {
+        format!(
+            "[[trigger.http]]\nroute = '/admin'\ncomponent = {component}
+             dependencies.middleware = [{{ component = 'auth', inherit_configuration = true }}, {{ path = 'web.wasm' }}]
+             [component.auth]\nsource = 'lib.wasm'"
+        )
+    };
+    for (component, id) in [
+        ("'web'", "web-for-http-trigger2"),
+        ("{ source = 'web.wasm' }", "http-trigger2-component"),
+    ] {
+        let Project { app, warnings, .. } = load(&route(component)).unwrap();
+        assert_eq!(app.http[1].handler.component(), Some(id));
+        let layers = app.component(id).unwrap().middleware.iter();
+        let inherited: Vec<_> = layers.map(|layer| layer.inherit.clone()).collect();
+        assert_eq!(inherited, [Inherit::All, Inherit::default()]);
+        assert_eq!(app.component("web").unwrap().middleware, []);
+        assert_eq!((app.components.len(), warnings.len()), (2, 0));
+        assert_eq!(App::from_json(&app.to_json()), Ok(app));
+    }
+}
+
+#[test]
+fn cron_mqtt_and_command_triggers_are_checked() {
+    let cron = "[[trigger.cron]]\ncomponent = 'web'\ncron_expression = '1/2 * * * * *'\n";
+    let mqtt = "[[trigger.mqtt]]\ncomponent = 'web'\ntopic = '{{ flavour }}'\nqos = '1'\n";
+    let with_broker = |settings: &str, triggers: &str| {
+        let settings = format!("authors = [], trigger.mqtt = {{ {settings} }}");
+        Project::load(&fixture(&(MANIFEST.replace("authors = []", &settings) + triggers)).1)
+    };
+    let broker = "address = 'b', username = 'u', password = '', keep_alive_interval = '30'";
+    let app = with_broker(broker, &format!("{cron}{mqtt}")).unwrap().app;
+    assert_eq!((app.cron.len(), app.mqtt[0].broker.keep_alive), (1, 30));
+    assert_eq!(App::from_json(&app.to_json()), Ok(app));
+    assert_fails(with_broker(broker, &mqtt.replace("'1'", "'3'")), "qos is");
+    assert_fails(
+        with_broker(&broker.replace("30", "1m"), mqtt),
+        "65535 seconds",
+    );
+    assert_fails(with_broker("port = '1'", mqtt), "unknown field \"port\"");
+    let layer = "dependencies.middleware = [{ path = 'lib.wasm' }]";
+    let fixed = "[[trigger.http]]\nroute = '/a'\nstatic_response = {}\n";
+    for (fields, expected) in [
+        (mqtt, "set address"),
+        (&cron.replace("1/2", "61"), "cron_expression"),
+        (&cron.repeat(65), "at most 64"),
+        (
+            "[[trigger.command]]\ncomponent = 'web'",
+            "cannot be combined",
+        ),
+        (&format!("{cron}{layer}"), "only an HTTP trigger"),
+        (&format!("{fixed}{layer}"), "static response cannot"),
+    ] {
+        assert_fails(load(fields), expected);
+    }
+}
+
+#[test]
 fn only_small_files_are_inline() {
     let project = load("files = ['spin.toml', 'www/a.txt']").unwrap();
     let web = &project.app.components[0];
@@ -156,7 +215,7 @@ fn errors_name_the_cause() {
         ("dependencies.a = { path = 'www' }", "not a regular file"),
         ("dependencies.a = '1.0'", "wkg get"),
         ("[variables.token]", "exactly one of"),
-        ("[[trigger.cron]]", "type \"cron\" is not supported"),
+        ("[[trigger.sqs]]", "type \"sqs\" is not supported"),
     ] {
         assert_fails(load(fields), message);
     }

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Format, Trigger, TriggerType};
+use crate::cgi::Cgi;
 use crate::error::{Context, Error, Result, fail};
 
 /// Requests to the pod's ports.
@@ -23,8 +24,8 @@ pub const HTTP: TriggerType = TriggerType {
 
 pub(super) const FORMAT: Format = Format {
     kind: HTTP,
-    setting: Some("base"),
-    configure: |app, base| app.base = base.unwrap_or("/").to_owned(),
+    settings: &["base"],
+    configure: |app, settings| app.base = settings.get("base").map_or("/", |b| b).to_owned(),
     add: |app, id, config, _| {
         let config = HttpConfig::deserialize(config).map_err(Error::from_display)?;
         app.http.push(config.convert(id)?);
@@ -43,6 +44,8 @@ pub struct HttpTrigger {
     pub route: Option<String>,
     /// What produces the response.
     pub handler: Handler,
+    /// Set if its component is a command that runs for each request.
+    pub cgi: Option<Cgi>,
 }
 
 /// The target of a route.
@@ -88,6 +91,10 @@ impl Trigger for HttpTrigger {
         self.handler.component()
     }
 
+    fn export(&self) -> Export {
+        self.cgi.as_ref().map_or(HTTP.export, |_| Export::COMMAND)
+    }
+
     fn config(&self) -> Value {
         let text = |bytes| json!(String::from_utf8_lossy(bytes));
         let mut config = match &self.handler {
@@ -102,6 +109,9 @@ impl Trigger for HttpTrigger {
                 }})
             }
         };
+        if let Some(cgi) = &self.cgi {
+            config["executor"] = cgi.executor();
+        }
         config["route"] = (self.route.as_deref()).map_or(json!({"private": true}), Value::from);
         config
     }
@@ -127,14 +137,17 @@ struct StaticConfig {
 
 impl HttpConfig {
     fn convert(self, id: String) -> Result<HttpTrigger> {
-        if let Some(kind) = self.executor.as_ref().map(|executor| &executor["type"])
-            && !matches!(
-                kind.as_str(),
-                Some("http" | "spin" | "wasi" | "wasip3-unstable")
-            )
-        {
-            fail!("executor {kind} is not supported; rebuild the component as a wasi:http handler");
-        }
+        let cgi = match &self.executor {
+            None => None,
+            Some(executor) => match executor["type"].as_str() {
+                Some("http" | "spin" | "wasi" | "wasip3-unstable") => None,
+                Some("wagi") => Some(Cgi::parse(executor).at("executor")?),
+                _ => fail!(
+                    "executor {} is unknown; use \"http\" or \"wagi\"",
+                    executor["type"]
+                ),
+            },
+        };
         let route = match self.route {
             Value::String(route) => Some(route),
             private if private == json!({"private": true}) => None,
@@ -145,7 +158,12 @@ impl HttpConfig {
             (None, Some(response)) => Handler::Static(response.convert().at("static_response")?),
             _ => fail!("exactly one of component and static_response is required"),
         };
-        Ok(HttpTrigger { id, route, handler })
+        Ok(HttpTrigger {
+            id,
+            route,
+            handler,
+            cgi,
+        })
     }
 }
 

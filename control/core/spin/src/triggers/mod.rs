@@ -3,7 +3,10 @@
 //! Each type is a module and a row of [`FORMATS`]. Code that is not about one type asks [`App::triggers`] and the
 //! [`TriggerType`] of each. Settings have the same form in a manifest and in a locked application.
 
+mod command;
+mod cron;
 mod http;
+mod mqtt;
 mod redis;
 
 use std::collections::BTreeMap;
@@ -13,22 +16,22 @@ use euston_interfaces::policy::Capabilities;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+pub use self::command::{COMMAND, CommandTrigger};
+pub use self::cron::{CRON, CronTrigger};
 pub use self::http::{HTTP, Handler, HttpTrigger, StaticResponse};
+pub use self::mqtt::{MQTT, MqttBroker, MqttTrigger};
 pub use self::redis::{REDIS, RedisTrigger};
 use crate::app::App;
 use crate::error::{Context, Error, Result, fail};
 
 /// The trigger types that an application can declare.
-const FORMATS: &[Format] = &[http::FORMAT, redis::FORMAT];
-
-/// Runs a component once, from its start to its exit. This is the trigger of a command without a manifest.
-pub const COMMAND: TriggerType = TriggerType {
-    name: "command",
-    description: "a command trigger",
-    export: Export::COMMAND,
-    capabilities: Capabilities::NONE,
-    needs_pod: true,
-};
+const FORMATS: &[Format] = &[
+    http::FORMAT,
+    redis::FORMAT,
+    mqtt::FORMAT,
+    cron::FORMAT,
+    command::FORMAT,
+];
 
 /// What all triggers of one type require.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +67,11 @@ pub trait Trigger: Sync {
     /// The ID of the component that it invokes; `None` if the host handles the event itself.
     fn component(&self) -> Option<&str>;
 
+    /// What its component must export.
+    fn export(&self) -> Export {
+        self.kind().export
+    }
+
     /// Its settings in which variables are expanded.
     fn templates(&self) -> Vec<&String> {
         Vec::new()
@@ -76,15 +84,17 @@ pub trait Trigger: Sync {
 /// How the triggers of one type are parsed, and where an [`App`] keeps them.
 struct Format {
     kind: TriggerType,
-    /// The name of its application-wide setting, in `[application.trigger.TYPE]`.
-    setting: Option<&'static str>,
-    /// Stores that setting, if the application keeps it.
-    configure: fn(&mut App, Option<&str>),
-    /// Parses and appends a trigger, given its ID, its settings and the application-wide setting.
-    add: fn(&mut App, String, Value, Option<&str>) -> Result<()>,
+    /// The names of its application-wide settings, in `[application.trigger.TYPE]`.
+    settings: &'static [&'static str],
+    /// Stores those settings, if the application keeps them.
+    configure: fn(&mut App, &Settings),
+    /// Parses and appends a trigger, given its ID, its settings and the application-wide settings.
+    add: fn(&mut App, String, Value, &Settings) -> Result<()>,
     list: fn(&App) -> Vec<&dyn Trigger>,
     retain: fn(&mut App, &Filter<'_>),
 }
+
+type Settings = BTreeMap<String, String>;
 
 type Filter<'a> = dyn Fn(&dyn Trigger) -> bool + 'a;
 
@@ -123,12 +133,19 @@ impl App {
     /// Names the first trigger type without one.
     pub fn check_exports(&self, component: &str, exports: &[String]) -> Result<()> {
         for trigger in self.triggers() {
-            let kind = trigger.kind();
-            if trigger.component() == Some(component) && !kind.export.is_in(exports) {
+            let (kind, export) = (trigger.kind(), trigger.export());
+            if trigger.component() == Some(component) && !export.is_in(exports) {
+                let remedy = match kind == HTTP {
+                    true if Export::HTTP.is_in(exports) => "remove the trigger's executor",
+                    true if Export::COMMAND.is_in(exports) => {
+                        "if it is a CGI program, give the trigger executor = { type = \"wagi\" }"
+                    }
+                    _ => "rebuild it with a current Spin SDK",
+                };
                 fail!(
-                    "it has {} but exports no {} handler; rebuild it with a current Spin SDK",
+                    "it has {} but exports no {} handler; {remedy}",
                     kind.description,
-                    kind.export.name
+                    export.name
                 );
             }
         }
@@ -145,8 +162,8 @@ impl App {
 /// Adds triggers to an application.
 pub(crate) struct TriggerParser<'a> {
     app: &'a mut App,
-    /// The application-wide setting for each row of [`FORMATS`].
-    settings: Vec<Option<String>>,
+    /// The application-wide settings for each row of [`FORMATS`].
+    settings: Vec<Settings>,
 }
 
 impl<'a> TriggerParser<'a> {
@@ -155,9 +172,9 @@ impl<'a> TriggerParser<'a> {
         let mut settings = Vec::new();
         for format in FORMATS {
             let name = format.kind.name;
-            let setting = only_setting(tables.get(name), format.setting);
+            let setting = read_settings(tables.get(name), format.settings);
             let setting = setting.at(format_args!("application.trigger.{name}"))?;
-            (format.configure)(app, setting.as_deref());
+            (format.configure)(app, &setting);
             settings.push(setting);
         }
         Ok(Self { app, settings })
@@ -172,26 +189,27 @@ impl<'a> TriggerParser<'a> {
                 names.join(", ")
             );
         };
-        let added = (format.add)(self.app, id.to_owned(), config, setting.as_deref());
+        let added = (format.add)(self.app, id.to_owned(), config, setting);
         added.at(format_args!("trigger {id:?}"))
     }
 }
 
-/// Reads the setting `name` from a type's table, which may have no other.
-fn only_setting(table: Option<&Value>, name: Option<&str>) -> Result<Option<String>> {
-    // The value is copied for every trigger.
+/// Reads a type's table, which may have only the settings `names`.
+fn read_settings(table: Option<&Value>, names: &[&str]) -> Result<Settings> {
+    // The values are copied for every trigger.
     const BYTES_MAX: usize = 2048;
-    let table = table.map(BTreeMap::<String, String>::deserialize);
+    let table = table.map(Settings::deserialize);
     let mut table = (table.transpose().map_err(Error::from_display)?).unwrap_or_default();
-    let value = name.and_then(|name| table.remove(name));
-    match (table.keys().find(|key| *key != "type"), name) {
-        (Some(other), Some(name)) => fail!("unknown field {other:?}, expected {name:?}"),
-        (Some(other), None) => fail!("unknown field {other:?}"),
-        (None, Some(name)) if value.as_ref().is_some_and(|value| value.len() > BYTES_MAX) => {
-            fail!("{name} is longer than {BYTES_MAX} bytes")
+    table.remove("type");
+    for (name, value) in &table {
+        if !names.contains(&name.as_str()) {
+            fail!("unknown field {name:?}, expected one of {names:?}");
         }
-        (None, _) => Ok(value),
+        if value.len() > BYTES_MAX {
+            fail!("{name} is longer than {BYTES_MAX} bytes");
+        }
     }
+    Ok(table)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use euston_interfaces::policy::Capabilities;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Format, Trigger, TriggerType};
+use super::{Format, Settings, Trigger, TriggerType};
 use crate::app::App;
 use crate::error::{Error, Result, fail};
 
@@ -20,7 +20,7 @@ pub const REDIS: TriggerType = TriggerType {
 
 pub(super) const FORMAT: Format = Format {
     kind: REDIS,
-    setting: Some("address"),
+    settings: &["address"],
     configure: |_, _| {},
     add,
     list: |app| super::erase(&app.redis),
@@ -73,9 +73,9 @@ struct RedisConfig {
     _executor: Option<Value>,
 }
 
-fn add(app: &mut App, id: String, config: Value, default_address: Option<&str>) -> Result<()> {
+fn add(app: &mut App, id: String, config: Value, settings: &Settings) -> Result<()> {
     let config = RedisConfig::deserialize(config).map_err(Error::from_display)?;
-    let Some(address) = config.address.or(default_address.map(str::to_owned)) else {
+    let Some(address) = config.address.or(settings.get("address").cloned()) else {
         fail!("set address in the trigger or in [application.trigger.redis]");
     };
     app.redis.push(RedisTrigger {

@@ -49,7 +49,7 @@ impl Found {
         let mut all = app.trigger_capabilities();
         let mut binaries = HashMap::new();
         for component in &app.components {
-            let dependencies = component.dependencies.values();
+            let dependencies = component.parts();
             let mut sources = vec![(&component.source, &Inherit::All)];
             sources.extend(dependencies.map(|d| (&d.source, &d.inherit)));
             for (source, inherit) in sources {

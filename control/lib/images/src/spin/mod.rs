@@ -32,7 +32,7 @@ fn files_path(component: &Component) -> PathBuf {
 
 /// A component's binary, followed by those of its dependencies.
 fn binaries(component: &Component) -> impl Iterator<Item = &Content> {
-    let dependencies = component.dependencies.values().map(|d| &d.source);
+    let dependencies = component.parts().map(|d| &d.source);
     std::iter::once(&component.source).chain(dependencies)
 }
 

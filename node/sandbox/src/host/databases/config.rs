@@ -4,7 +4,7 @@ use super::network::PodNetwork;
 use crate::sockets::Sockets;
 use crate::{HostDir, Output};
 use euston_databases::sqlite::Service;
-use euston_databases::{Allow, Error, Pools, Unlimited, redis};
+use euston_databases::{Allow, Error, Pools, Unlimited, mqtt, redis};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -55,6 +55,18 @@ impl DatabasePools {
     ) -> Result<redis::Subscription, Error> {
         self.0.subscribe(url, channels).await
     }
+
+    /// Subscribes to an MQTT topic filter. No allow-list applies.
+    ///
+    /// # Errors
+    /// If the connection fails or the broker rejects the subscription.
+    pub async fn subscribe_mqtt(
+        &self,
+        broker: &mqtt::Broker,
+        filter: &mqtt::Filter,
+    ) -> Result<mqtt::Subscription, Error> {
+        self.0.subscribe_mqtt(broker, filter).await
+    }
 }
 
 /// The databases of one component.
@@ -62,7 +74,7 @@ impl DatabasePools {
 pub struct Databases {
     /// The connections of its container.
     pub pools: DatabasePools,
-    /// The servers that it may use. The scheme is `postgres`, `mysql`, `redis` or `rediss`.
+    /// The servers that it may use. The scheme is `postgres`, `mysql`, or that of a Redis or MQTT URL.
     pub allow: Arc<Allow>,
     /// The SQLite labels that it may open. A label without a file or a service gives `no-such-database`.
     pub sqlite: BTreeMap<String, Option<SqliteFile>>,

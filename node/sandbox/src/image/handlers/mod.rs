@@ -1,16 +1,18 @@
 //! The bindings of the exports that handle messages. This is the only part of the sandbox that knows trigger types.
 
+mod function;
 mod redis;
 
 use crate::image::inspect::ImageInfo;
 use crate::state::Guest;
 use euston_interfaces::Export;
+use function::{CronMetadata, Function, MqttMetadata};
 use redis::RedisHandler;
 use wasmtime::Store;
 use wasmtime::component::InstancePre;
 
 /// The exports that [`Handlers`] binds.
-const EXPORTS: &[Export] = &[Export::REDIS];
+const EXPORTS: &[Export] = &[Export::REDIS, Export::CRON, Export::MQTT];
 
 /// An event for a component, other than an HTTP request.
 #[derive(Debug, Clone)]
@@ -18,12 +20,26 @@ const EXPORTS: &[Export] = &[Export::REDIS];
 pub enum Message {
     /// The payload of a message on a Redis channel.
     Redis(Vec<u8>),
+    /// A scheduled run.
+    Cron {
+        /// The Unix time of its start, in seconds.
+        timestamp: u64,
+    },
+    /// A message on an MQTT topic.
+    Mqtt {
+        /// The topic that it was published to.
+        topic: String,
+        /// Its content.
+        payload: Vec<u8>,
+    },
 }
 
 /// The message handlers of a component.
 #[derive(Default)]
 pub(crate) struct Handlers {
     redis: Option<RedisHandler>,
+    cron: Option<Box<Function>>,
+    mqtt: Option<Box<Function>>,
 }
 
 impl Handlers {
@@ -35,7 +51,10 @@ impl Handlers {
     pub(super) fn link(info: &ImageInfo, pre: &InstancePre<Guest>) -> wasmtime::Result<Self> {
         let exported = |export: Export| export.is_in(&info.exports).then(|| pre.clone());
         let redis = exported(Export::REDIS).map(|pre| RedisHandler::link(info, pre));
+        let function = |export| exported(export).map(|pre| Box::new(Function { pre, export }));
         Ok(Self {
+            cron: function(Export::CRON),
+            mqtt: function(Export::MQTT),
             redis: redis.transpose()?,
         })
     }
@@ -49,6 +68,14 @@ impl Handlers {
     ) -> Option<wasmtime::Result<Result<(), String>>> {
         Some(match message {
             Message::Redis(payload) => self.redis.as_ref()?.call(store, payload).await,
+            Message::Cron { timestamp } => {
+                let parameters = (CronMetadata { timestamp },);
+                self.cron.as_ref()?.call(store, parameters).await
+            }
+            Message::Mqtt { topic, payload } => {
+                let parameters = (payload, MqttMetadata { topic });
+                self.mqtt.as_ref()?.call(store, parameters).await
+            }
         })
     }
 }
