@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
+use euston_interfaces::Export;
 use euston_sandbox::{ImageInfo, inspect};
 
 use super::args::{DeployArgs, Sql};
@@ -45,12 +46,10 @@ impl Artifact {
         let config = args.runtime_config_file.as_ref().map(|file| {
             std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
         });
-        let mut exports = source.info.iter().flat_map(|info| &info.exports);
+        let exports = source.info.as_ref().map_or(&[][..], |info| &info.exports);
         let (guest, mut inputs) = match &source.project {
             Some(project) => (Guest::Spin(&project.app), project.inputs.clone()),
-            None if exports.any(|name| name.starts_with("wasi:http/")) => {
-                (Guest::HttpHandler, vec![args.path.clone()])
-            }
+            None if Export::HTTP.is_in(exports) => (Guest::HttpHandler, vec![args.path.clone()]),
             None => (Guest::Command, vec![args.path.clone()]),
         };
         inputs.extend(args.runtime_config_file.clone());

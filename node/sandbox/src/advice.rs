@@ -4,9 +4,6 @@
 const NAMED_MAX: usize = 128;
 const NAME_CHARS_MAX: usize = 128;
 
-pub(crate) const REBUILD_SPIN: &str =
-    "rebuild it with a current Spin SDK that exports wasi:http (for Rust, spin-sdk 3 or later)";
-
 /// Names the imports, with the versions that the host has of each.
 pub(crate) fn missing_imports(imports: &[String]) -> String {
     // A component's import names a package (`ns:pkg/iface`); a core module's is `module.name`.
@@ -46,10 +43,8 @@ fn with_versions(import: &str) -> String {
 
 fn remedy(import: &str) -> &'static str {
     let (name, version) = euston_interfaces::split(import);
-    if version.contains("-rc-2023") {
-        "it targets a 2023 release candidate of WASI: rebuild it with a toolchain for WASI 0.2 (for Spin in Rust, spin-sdk 3 or later)"
-    } else if name.starts_with("fermyon:spin/") && version.is_empty() {
-        REBUILD_SPIN
+    if version.starts_with("0.2.0-rc-2023") {
+        "it targets another release candidate of WASI: rebuild it with a toolchain for WASI 0.2"
     } else if euston_interfaces::any_version(import).next().is_some() {
         "rebuild it against a version that is provided"
     } else if name.contains(':') {
@@ -71,12 +66,8 @@ mod tests {
                 r#"the component imports "acme:db/query@1.0.0", "a:b/c", which this node does not provide; compose it"#,
             ),
             (
-                "wasi:io/poll@0.2.0-rc-2023-10-18",
-                "(provided: 0.2.x), which this node does not provide; it targets a 2023",
-            ),
-            (
-                "fermyon:spin/key-value",
-                "(provided: 2.x), which this node does not provide; rebuild it with a current Spin",
+                "wasi:io/poll@0.2.0-rc-2023-12-05",
+                "2023-11-10), which this node does not provide; it targets another release candidate",
             ),
             (
                 "wasi:keyvalue/store@0.1.0",

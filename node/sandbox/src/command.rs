@@ -8,13 +8,13 @@ use crate::exit::Exit;
 use crate::image::{Command, Image, Linked};
 use crate::pool::{Holder, Room};
 use crate::runtime::Host;
-use crate::state::{Guest, Limited};
+use crate::state::{Guest, Limited, ModuleGuest};
 use crate::trap::Failure;
 use std::future::poll_fn;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
-use wasmtime::Store;
 use wasmtime::component::Accessor;
+use wasmtime::{InstancePre, Store};
 use wasmtime_wasi::p3::bindings::CommandPre;
 
 /// Pool slots, held while the command runs.
@@ -92,17 +92,7 @@ async fn run(shared: Arc<Shared>) -> Exit {
                 Ok(store) => store,
                 Err(error) => return Exit::unprepared(&error),
             };
-            let result = match pre {
-                Command::P2(pre) => {
-                    async {
-                        let command = pre.instantiate_async(&mut store).await?;
-                        command.wasi_cli_run().call_run(&mut store).await
-                    }
-                    .await
-                }
-                Command::P3(pre) => run_async(pre, &mut store).await,
-            };
-            match result {
+            match call_component(pre, &mut store).await {
                 Ok(Ok(())) => Exit::code(0),
                 Ok(Err(())) => Exit::code(1),
                 Err(error) => failed(&mut store, &error),
@@ -117,18 +107,36 @@ async fn run(shared: Arc<Shared>) -> Exit {
                 Ok(store) => store,
                 Err(error) => return Exit::unprepared(&error),
             };
-            let result = async {
-                let instance = pre.instantiate_async(&mut store).await?;
-                let start = instance.get_typed_func::<(), ()>(&mut store, "_start")?;
-                start.call_async(&mut store, ()).await
-            }
-            .await;
-            match result {
+            match call_module(pre, &mut store).await {
                 Ok(()) => Exit::code(0),
                 Err(error) => failed(&mut store, &error),
             }
         }
     }
+}
+
+/// Instantiates a component and runs it. The inner result is that of its `main`.
+pub(crate) async fn call_component(
+    command: &Command,
+    store: &mut Store<Guest>,
+) -> wasmtime::Result<Result<(), ()>> {
+    match command {
+        Command::P2(pre) => {
+            let command = pre.instantiate_async(&mut *store).await?;
+            command.wasi_cli_run().call_run(store).await
+        }
+        Command::P3(pre) => run_async(pre, store).await,
+    }
+}
+
+/// Instantiates a core module and runs it.
+pub(crate) async fn call_module(
+    pre: &InstancePre<ModuleGuest>,
+    store: &mut Store<ModuleGuest>,
+) -> wasmtime::Result<()> {
+    let instance = pre.instantiate_async(&mut *store).await?;
+    let start = instance.get_typed_func::<(), ()>(&mut *store, "_start")?;
+    start.call_async(store, ()).await
 }
 
 /// Runs a WASI 0.3 command until it has returned and its background tasks, which may still be

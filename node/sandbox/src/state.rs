@@ -25,7 +25,7 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 /// Bytes of headers that a guest may put into one request or response, as they are kept in memory;
 /// wasmtime's default.
-const HEADER_BYTES_MAX: usize = 128 << 10;
+pub(crate) const HEADER_BYTES_MAX: usize = 128 << 10;
 
 /// Open files, streams, headers and the like that one sandbox may hold on the host; the next one
 /// ends it. Servers hold tens of them, and a guest must not use up the node's file descriptors.
@@ -86,10 +86,18 @@ impl Template {
 
     /// The same for another command in the container.
     pub(crate) fn exec(&self, exec: Exec) -> Self {
+        self.exec_with(exec, Vec::new())
+    }
+
+    /// As [`Self::exec`], with variables in addition to the container's, which take precedence.
+    pub(crate) fn exec_with(&self, exec: Exec, mut more: Vec<(String, String)>) -> Self {
+        let mut env = self.program.env.clone();
+        more.retain(|(name, _)| !env.iter().any(|(own, _)| own == name));
+        env.extend(more);
         Self {
             program: Arc::new(Program {
                 args: exec.args,
-                env: at_terminal(self.program.env.clone(), &*exec.output),
+                env: at_terminal(env, &*exec.output),
                 shared_env: self.program.shared_env.clone(),
                 work_dir: self.program.work_dir.clone(),
             }),

@@ -6,6 +6,7 @@
 
 mod export;
 pub mod policy;
+pub mod spin1;
 mod table;
 
 pub use export::Export;
@@ -14,13 +15,16 @@ pub use table::{TABLE, capability};
 /// The release candidate of WASI 0.3 that has the same signatures as the release. Spin 4.0 targets it.
 pub const WASI_P3_CANDIDATE: &str = "0.3.0-rc-2026-03-15";
 
+/// The release candidates of WASI 0.2 that Spin runs. Its second SDK and `spin-fileserver` target the first.
+pub const WASI_P2_CANDIDATES: [&str; 2] = ["0.2.0-rc-2023-10-18", "0.2.0-rc-2023-11-10"];
+
 /// Marks the imports that a component dependency does not inherit from its parent. They link, and deny every call.
 pub const DENIED_PREFIX: &str = "denied-";
 
 /// The sandbox module that implements an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Provider {
-    /// The parts of WASI that wasmtime implements: streams, stdio, clocks, random numbers, files and HTTP.
+    /// The parts of WASI that wasmtime implements: streams, stdio, clocks, random numbers, files and HTTP. Also Spin 1's HTTP client, over the last.
     Wasi,
     /// `wasi:sockets` on the pod network.
     Sockets,
@@ -28,6 +32,10 @@ pub enum Provider {
     Tls,
     /// `wasi:config`.
     Config,
+    /// `wasmcloud:secrets`.
+    Secrets,
+    /// Spin's language models.
+    Llm,
     /// Spin's variables.
     Variables,
     /// `wasi:logging`.
@@ -44,6 +52,8 @@ pub enum Provider {
     Mysql,
     /// Outbound Redis.
     Redis,
+    /// Outbound MQTT.
+    Mqtt,
     /// None. Some SDKs import the interface whether or not the program uses it, so it links, and calls fail.
     Unsupported,
 }
@@ -87,9 +97,12 @@ pub fn find(import: &str) -> Option<&'static Interface> {
     any_version(import).find(|row| row.versions.iter().any(|range| contains(range, version)))
 }
 
-/// The rows that have an import's name, whatever its version.
+/// The rows that have an import's name, whatever its version. A core module's import is written as `module.function`.
 pub fn any_version(import: &str) -> impl Iterator<Item = &'static Interface> {
     let (name, _) = split(import);
+    let name = name.split_once('.').map_or(name, |(module, function)| {
+        spin1::import(module, function).map_or(module, |(interface, _)| interface)
+    });
     TABLE.iter().filter(move |row| row.names.contains(&name))
 }
 
@@ -123,7 +136,8 @@ mod tests {
         for (import, expect) in [
             ("wasi:cli/environment@0.2.0", true),
             ("wasi:cli/environment@0.2.99", true),
-            ("wasi:cli/environment@0.2.0-rc-2023-11-10", false),
+            ("wasi:cli/environment@0.2.0-rc-2023-11-10", true),
+            ("wasi:cli/environment@0.2.0-rc-2023-12-05", false),
             ("wasi:cli/environment@0.3.0", true),
             ("wasi:cli/environment@0.3.0-rc-2026-03-15", true),
             ("wasi:cli/environment@0.3.0-rc-2026-01-06", false),
@@ -135,7 +149,9 @@ mod tests {
             ("wasi:logging/logging", true),
             ("spin:postgres/postgres@4.1.0", true),
             ("spin:postgres/postgres@40.1.0", false),
-            ("fermyon:spin/key-value", false),
+            ("fermyon:spin/key-value", true),
+            ("fermyon:spin/variables", false),
+            ("key-value", false),
             ("wasi:cli/environment", false),
             ("wasi:cli/environment@", false),
             ("acme:db/query@0.2.0", false),

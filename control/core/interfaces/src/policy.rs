@@ -38,7 +38,7 @@ impl Capabilities {
     pub const OUTGOING_HTTP: Self = Self(1 << 1);
     /// Key-value stores.
     pub const KEY_VALUE: Self = Self(1 << 2);
-    /// SQLite, PostgreSQL, MySQL and Redis.
+    /// SQLite, PostgreSQL, MySQL, Redis and MQTT.
     pub const DATABASES: Self = Self(1 << 3);
     /// The container's directories, and the blob store.
     pub const FILES: Self = Self(1 << 4);
@@ -66,15 +66,19 @@ impl Capabilities {
             Provider::Wasi if row.scope == Scope::Network => Self::OUTGOING_HTTP,
             // Every file descriptor derives from a preopened directory.
             Provider::Wasi if row.names.contains(&"wasi:filesystem/preopens") => Self::FILES,
+            Provider::Llm => Self::OUTGOING_HTTP,
             Provider::Blobstore => Self::FILES,
             Provider::KeyValue => Self::KEY_VALUE,
-            Provider::Sqlite | Provider::Postgres | Provider::Mysql | Provider::Redis => {
-                Self::DATABASES
-            }
+            Provider::Sqlite
+            | Provider::Postgres
+            | Provider::Mysql
+            | Provider::Redis
+            | Provider::Mqtt => Self::DATABASES,
             // TLS only wraps streams that another interface provides.
             Provider::Wasi
             | Provider::Tls
             | Provider::Config
+            | Provider::Secrets
             | Provider::Variables
             | Provider::Logging
             | Provider::Unsupported => Self::NONE,
@@ -303,7 +307,14 @@ mod tests {
                 "key-value",
             ),
             ("spin:sqlite/sqlite@3.0.0", "databases"),
+            ("outbound-pg.query", "databases"),
+            ("wasi-outbound-http.request", "outgoing-http"),
+            ("fermyon:spin/key-value.open", "key-value"),
+            ("wasi:sockets/tcp@0.2.0-rc-2023-10-18", "sockets"),
             ("fermyon:spin/rdbms-types@2.0.0", ""),
+            ("fermyon:spin/llm@2.0.0", "outgoing-http"),
+            ("wasmcloud:keyvalue/store@0.2.0", "key-value"),
+            ("wasmcloud:blobstore/blobstore@0.1.0", "files"),
             ("wasi:filesystem/preopens@0.2.0", "files"),
             ("wasi:blobstore/blobstore@0.2.0-draft", "files"),
             ("wasi_snapshot_preview1.path_open", "files"),

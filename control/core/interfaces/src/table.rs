@@ -2,7 +2,7 @@
 
 use crate::Provider::{self, *};
 use crate::Scope::{self, *};
-use crate::{Interface, WASI_P3_CANDIDATE};
+use crate::{Interface, WASI_P2_CANDIDATES, WASI_P3_CANDIDATE};
 use capability::*;
 
 /// The capabilities that core modules can have too.
@@ -26,12 +26,13 @@ const SQLITE: &str = "keep data in SQLite databases";
 const POSTGRES: &str = "connect to PostgreSQL";
 const MYSQL: &str = "connect to MySQL";
 const REDIS: &str = "connect to Redis";
+const MQTT: &str = "publish MQTT messages";
 
 const HOSTS: &str = "allowed_outbound_hosts";
 
-const P2: &[&str] = &["0.2.x"];
+const P2: &[&str] = &["0.2.x", WASI_P2_CANDIDATES[0], WASI_P2_CANDIDATES[1]];
 const P3: &[&str] = &["0.3.x", WASI_P3_CANDIDATE];
-const BOTH: &[&str] = &["0.2.x", "0.3.x", WASI_P3_CANDIDATE];
+const BOTH: &[&str] = &[P2[0], P2[1], P2[2], P3[0], P3[1]];
 
 /// Every interface that a component can import.
 #[rustfmt::skip]
@@ -84,34 +85,50 @@ pub const TABLE: &[Interface] = &[
         .can(KEY_VALUE).inherited_as("key_value_stores"),
     row(Blobstore, Pod, &["0.2.0-draft"], &["wasi:blobstore/blobstore", "wasi:blobstore/container", "wasi:blobstore/types"])
         .can("keep files in an object store").inherited_as("files"),
+    row(KeyValue, Pod, &["0.2.x"], &["wasmcloud:keyvalue/types", "wasmcloud:keyvalue/store", "wasmcloud:keyvalue/atomics", "wasmcloud:keyvalue/batch", "wasmcloud:keyvalue/cas"])
+        .can(KEY_VALUE).inherited_as("key_value_stores"),
+    row(Blobstore, Pod, &["0.1.x"], &["wasmcloud:blobstore/types", "wasmcloud:blobstore/container", "wasmcloud:blobstore/blobstore"])
+        .can("keep files in an object store").inherited_as("files"),
+    row(Secrets, Pod, &["2.x"], &["wasmcloud:secrets/store", "wasmcloud:secrets/reveal"])
+        .can("read its secrets").inherited_as("variables"),
+    row(Llm, Pod, &["", "2.x"], &["fermyon:spin/llm"])
+        .can("call language models").inherited_as("ai_models"),
+    row(Wasi, Network, &[""], &["fermyon:spin/http"])
+        .can(HTTP).inherited_as(HOSTS),
+    row(Variables, Pod, &[""], &["fermyon:spin/config"])
+        .can(VARIABLES).inherited_as("variables"),
     row(Variables, Pod, &["2.x"], &["fermyon:spin/variables"])
         .can(VARIABLES).inherited_as("variables"),
     row(Variables, Pod, &["3.x"], &["spin:variables/variables"])
         .can(VARIABLES).inherited_as("variables"),
-    row(KeyValue, Pod, &["2.x"], &["fermyon:spin/key-value"])
+    row(KeyValue, Pod, &["", "2.x"], &["fermyon:spin/key-value"])
         .can(KEY_VALUE).inherited_as("key_value_stores"),
     row(KeyValue, Pod, &["3.x"], &["spin:key-value/key-value"])
         .can(KEY_VALUE).inherited_as("key_value_stores"),
-    row(Sqlite, Pod, &["2.x"], &["fermyon:spin/sqlite"])
+    row(Sqlite, Pod, &["", "2.x"], &["fermyon:spin/sqlite"])
         .can(SQLITE).inherited_as("sqlite_databases"),
     row(Sqlite, Pod, &["3.x"], &["spin:sqlite/sqlite"])
         .can(SQLITE).inherited_as("sqlite_databases"),
-    row(Postgres, Pod, &["2.x"], &["fermyon:spin/postgres"])
+    row(Postgres, Pod, &["", "2.x"], &["fermyon:spin/postgres"])
         .can(POSTGRES).inherited_as(HOSTS),
     row(Postgres, Pod, &["3.x", "4.x"], &["spin:postgres/postgres"])
         .can(POSTGRES).inherited_as(HOSTS),
-    row(Mysql, Pod, &["2.x"], &["fermyon:spin/mysql"])
+    row(Mysql, Pod, &["", "2.x"], &["fermyon:spin/mysql"])
         .can(MYSQL).inherited_as(HOSTS),
     row(Mysql, Pod, &["3.x"], &["spin:mysql/mysql"])
         .can(MYSQL).inherited_as(HOSTS),
-    row(Redis, Pod, &["2.x"], &["fermyon:spin/redis"])
+    row(Redis, Pod, &["", "2.x"], &["fermyon:spin/redis"])
         .can(REDIS).inherited_as(HOSTS),
     row(Redis, Pod, &["3.x"], &["spin:redis/redis"])
         .can(REDIS).inherited_as(HOSTS),
-    row(Postgres, Sandbox, &["2.x"], &["fermyon:spin/rdbms-types"]),
+    row(Postgres, Sandbox, &["", "2.x"], &["fermyon:spin/rdbms-types"]),
     row(Redis, Sandbox, &[""], &["fermyon:spin/redis-types"]),
-    row(Unsupported, Sandbox, &["2.x"], &["fermyon:spin/llm", "fermyon:spin/mqtt"]),
-    row(Unsupported, Sandbox, &["3.x"], &["spin:mqtt/mqtt"]),
+    row(Wasi, Sandbox, &[""], &["fermyon:spin/http-types"]),
+    row(Unsupported, Sandbox, &[WASI_P2_CANDIDATES[0]], &["wasi:clocks/timezone"]),
+    row(Mqtt, Pod, &["2.x"], &["fermyon:spin/mqtt"])
+        .can(MQTT).inherited_as(HOSTS),
+    row(Mqtt, Pod, &["3.x"], &["spin:mqtt/mqtt"])
+        .can(MQTT).inherited_as(HOSTS),
     row(Unsupported, Sandbox, &["0.2.0-rc.2"], &["wasi:otel/types", "wasi:otel/tracing", "wasi:otel/metrics", "wasi:otel/logs"]),
 ];
 

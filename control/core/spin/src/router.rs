@@ -15,7 +15,7 @@ use crate::triggers::Handler;
 /// The host serves paths with this prefix itself: `health` and `info`.
 pub const WELL_KNOWN_PREFIX: &str = "/.well-known/spin/";
 
-const PARAMETER_PREFIX: &str = "spin-path-match-";
+pub(crate) const PARAMETER_PREFIX: &str = "spin-path-match-";
 const ROUTE_BYTES_MAX: usize = 2048;
 
 /// Finds the handler of a request.
@@ -250,6 +250,7 @@ mod tests {
             id: String::new(),
             route: Some(route.to_string()),
             handler: Handler::Component(index.to_string()),
+            cgi: None,
         });
         Router::new(&App {
             base: base.into(),

@@ -1,6 +1,7 @@
 //! What a Wasm binary imports and exports, read without compiling it.
 
 use euston_interfaces::policy::Capabilities;
+use euston_interfaces::spin1;
 use wasmparser::{Encoding, Parser, Payload};
 
 /// Module or component.
@@ -95,8 +96,9 @@ impl Contents {
     pub fn capabilities(&self) -> Capabilities {
         let mut capabilities = Capabilities::of_imports(&self.imports);
         // A node turns a module with WIT bindings into a component, whose adapter opens the directories for any descriptor call.
+        let is_bound = |name: &String| name.contains('#') || spin1::handler(name).is_some();
         let is_adapted = self.kind == Kind::Module
-            && (self.exports.iter().any(|name| name.contains('#'))
+            && (self.exports.iter().any(is_bound)
                 || self.imports.iter().any(|name| name.contains(':')));
         let is_descriptor_call = |name: &String| name.starts_with("wasi_snapshot_preview1.fd_");
         if is_adapted && self.imports.iter().any(is_descriptor_call) {

@@ -83,6 +83,16 @@ pub fn world(contents: &Contents) -> Option<String> {
         let version = version.split('#').next()?;
         Some(format!("{world}@{version}"))
     });
+    let is_spin_1 = |export: &String| {
+        let export = euston_interfaces::spin1::handler(export).unwrap_or(export);
+        export.starts_with("fermyon:spin/inbound-http")
+    };
+    let world = world.or_else(|| {
+        exports
+            .iter()
+            .any(is_spin_1)
+            .then(|| "fermyon:spin/http-trigger".to_owned())
+    });
     let command = contents.kind == Kind::Module && exports.iter().any(|export| export == "_start");
     world.or_else(|| command.then(|| "wasi_snapshot_preview1 command".to_owned()))
 }

@@ -13,7 +13,15 @@ use wasmtime::component::types::{ComponentFunc, ComponentItem};
 use wasmtime::component::{Component, Linker, LinkerInstance, ResourceType, Type, Val};
 
 /// The error cases that mean "denied", in order of preference.
-const DENIALS: &[&str] = &["access-denied", "HTTP-request-denied", "undefined", "other"];
+const DENIALS: &[&str] = &[
+    "access-denied",
+    "HTTP-request-denied",
+    "destination-not-allowed",
+    "undefined",
+    "other",
+    "other-error",
+    "error",
+];
 /// The error cases for a general failure.
 const FAILURES: &[&str] = &["other", "runtime-error"];
 /// Values in one result. The component chooses the type, and nested records grow exponentially.

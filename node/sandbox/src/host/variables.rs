@@ -2,6 +2,7 @@
 
 use super::HasGuest;
 use super::services::HostServices;
+use super::spin1::v1::config as v1;
 use crate::state::Guest;
 use fermyon::spin::variables as v2;
 use spin::variables::variables as v3;
@@ -35,6 +36,13 @@ fn get<E>(
         Err(invalid(format!(
             "{name:?} is not a lowercase snake_case name"
         )))
+    }
+}
+
+impl v1::Host for Guest {
+    async fn get_config(&mut self, name: String) -> wasmtime::Result<Result<String, v1::Error>> {
+        let (invalid, undefined) = (v1::Error::InvalidKey, v1::Error::Provider);
+        Ok(get(&self.services, name, invalid, undefined))
     }
 }
 

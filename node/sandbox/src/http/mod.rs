@@ -1,6 +1,8 @@
 //! Serving HTTP requests with guests.
 
 pub(crate) mod body;
+pub(crate) mod buffer;
+pub(crate) mod buffered;
 pub(crate) mod gate;
 pub(crate) mod gather;
 pub(crate) mod memory_budget;

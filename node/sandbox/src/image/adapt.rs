@@ -1,11 +1,11 @@
 //! Rewrites a binary into the form that the linker takes.
 
 use super::inspect::{ImageInfo, ImageKind, inspect, malformed};
-use crate::advice::REBUILD_SPIN;
+use super::old_module;
 use crate::error::ImageError;
-use crate::host::wasip1::WASI_P1;
+use crate::host::wasip1::{self, WASI_P1};
 use bytes::Bytes;
-use euston_interfaces::WASI_P3_CANDIDATE;
+use euston_interfaces::{WASI_P2_CANDIDATES, WASI_P3_CANDIDATE, spin1};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use wasi_preview1_component_adapter_provider::{
     WASI_SNAPSHOT_PREVIEW1_COMMAND_ADAPTER, WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER,
@@ -13,14 +13,11 @@ use wasi_preview1_component_adapter_provider::{
 use wasmparser::{BinaryReader, ComponentExportSectionReader, ComponentImportSectionReader};
 
 /// The magic number and the version.
-const HEADER_BYTES: usize = 8;
-const CUSTOM_SECTION: u8 = 0;
+pub(super) const HEADER_BYTES: usize = 8;
+pub(super) const CUSTOM_SECTION: u8 = 0;
 pub(super) const IMPORT_SECTION: u8 = 10;
 pub(super) const EXPORT_SECTION: u8 = 11;
 const OLD_BINDINGS_FORMAT: u8 = 3;
-
-/// The exports of a module for Spin 1. TinyGo's also have a `_start` that does nothing.
-const SPIN_1_HANDLERS: [&str; 2] = ["handle-http-request", "handle-redis-message"];
 
 /// Visits the sections of the outermost module or component.
 pub(super) fn each_section<'a>(
@@ -51,20 +48,15 @@ pub(super) fn tooling<T, E: std::fmt::Display>(
     Err(ImageError::Adapt { reason })
 }
 
-/// Turns a wasip1 module that was built with WIT bindings into a component. Any other binary stays as it is.
+/// Turns a wasip1 module that was built with WIT bindings, or for Spin 1, into a component.
 pub(super) fn componentize(wasm: Bytes) -> Result<(Bytes, ImageInfo), ImageError> {
     let info = inspect(&wasm)?;
     if info.kind == ImageKind::Component {
         return Ok((wasm, info));
     }
+    let (wasm, info) = modernize(wasm, info)?;
     let exports_interface = info.exports.iter().any(|name| name.contains('#'));
     let exports = |wanted: &str| info.exports.iter().any(|name| name == wanted);
-    if let Some(handler) = SPIN_1_HANDLERS.into_iter().find(|name| exports(name)) {
-        let reason = format!(
-            "the module exports {handler:?}, the ABI of Spin 1, which is not supported; {REBUILD_SPIN}"
-        );
-        return Err(ImageError::NothingToRun { reason });
-    }
     let mut bindings = Vec::new();
     each_section(&wasm, |id, mut section| {
         if id == CUSTOM_SECTION && section.read_string()?.starts_with("component-type") {
@@ -105,15 +97,58 @@ pub(super) fn componentize(wasm: Bytes) -> Result<(Bytes, ImageInfo), ImageError
     Ok((component.into(), info))
 }
 
-/// Makes a component's imports and exports of the WASI 0.3 candidate resolve to the release.
+/// Rewrites a core module of an older convention. Any other stays as it is.
+fn modernize(wasm: Bytes, info: ImageInfo) -> Result<(Bytes, ImageInfo), ImageError> {
+    let is_entry = |name: &String| name == "_start" || name.contains('#');
+    let rewritten = if info
+        .exports
+        .iter()
+        .any(|name| spin1::handler(name).is_some())
+    {
+        let is_known = |import: &&String| {
+            wasip1::provides(import)
+                || import.contains(':')
+                || euston_interfaces::any_version(import).next().is_some()
+        };
+        let imports: Vec<_> = info
+            .imports
+            .iter()
+            .filter(|import| !is_known(import))
+            .cloned()
+            .collect();
+        if !imports.is_empty() {
+            return Err(ImageError::UnknownImports { imports });
+        }
+        Some(old_module::with_bindings(&wasm, &info)?)
+    } else if !info.exports.iter().any(is_entry)
+        && !info.imports.is_empty()
+        && info.imports.iter().all(|name| wasip1::provides(name))
+    {
+        old_module::with_start_export(&wasm)?
+    } else {
+        None
+    };
+    let Some(wasm) = rewritten else {
+        return Ok((wasm, info));
+    };
+    let info = ImageInfo {
+        size_bytes: info.size_bytes,
+        ..inspect(&wasm)?
+    };
+    Ok((wasm, info))
+}
+
+/// Makes the names of WASI's release candidates resolve to the release: all of 0.3's, and the exports of 0.2's, whose imports
+/// have other signatures.
 ///
 /// `0.3.0-rc…` becomes `0.3.0+rc…`. Build metadata does not affect compatibility, and keeps the name distinct in a
 /// component that imports both versions.
 pub(crate) fn release_candidates(component: Bytes) -> Result<Bytes, ImageError> {
-    rename(component, |_, name| {
+    rename(component, |section, name| {
         let (interface, version) = euston_interfaces::split(name);
-        (version == WASI_P3_CANDIDATE)
-            .then(|| format!("{interface}@{}", version.replacen('-', "+", 1)))
+        (version == WASI_P3_CANDIDATE
+            || (section == EXPORT_SECTION && WASI_P2_CANDIDATES.contains(&version)))
+        .then(|| format!("{interface}@{}", version.replacen('-', "+", 1)))
     })
 }
 
@@ -144,8 +179,7 @@ pub(super) fn rename(
             let mut reader = BinaryReader::new(&component[start..], start);
             if let Some(name) = new_name(id, reader.read_string()?) {
                 rewritten.extend_from_slice(&component[copied..start]);
-                write_length(&mut rewritten, name.len());
-                rewritten.extend_from_slice(name.as_bytes());
+                write_name(&mut rewritten, &name);
                 (copied, changed) = (reader.original_position(), true);
             }
         }
@@ -158,8 +192,13 @@ pub(super) fn rename(
     Ok(if changed { sections.into() } else { component })
 }
 
+pub(super) fn write_name(into: &mut Vec<u8>, name: &str) {
+    write_length(into, name.len());
+    into.extend_from_slice(name.as_bytes());
+}
+
 /// Writes unsigned LEB128.
-fn write_length(into: &mut Vec<u8>, mut length: usize) {
+pub(super) fn write_length(into: &mut Vec<u8>, mut length: usize) {
     while length >= 0x80 {
         into.push(length as u8 | 0x80);
         length >>= 7;

@@ -3,11 +3,10 @@
 use super::Image;
 use super::adapt::{self, EXPORT_SECTION, IMPORT_SECTION, each_section};
 use super::inspect::{ImageInfo, ImageKind};
-use crate::advice::REBUILD_SPIN;
 use crate::error::ImageError;
 use crate::host::wasip1;
 use bytes::Bytes;
-use euston_interfaces::{DENIED_PREFIX, Provider, WASI_P3_CANDIDATE};
+use euston_interfaces::{DENIED_PREFIX, Provider};
 use std::collections::HashSet;
 use wasmparser::{
     ComponentAlias, ComponentExport, ComponentExternalKind, ComponentImport,
@@ -54,7 +53,7 @@ pub(crate) fn admit(wasm: Bytes) -> Result<(Bytes, ImageInfo), ImageError> {
                 .imports
                 .iter()
                 .chain(&info.exports)
-                .any(|name| name.ends_with(WASI_P3_CANDIDATE))
+                .any(|name| name.contains(".0-rc-"))
             {
                 wasm = adapt::release_candidates(wasm)?;
             }
@@ -63,20 +62,8 @@ pub(crate) fn admit(wasm: Bytes) -> Result<(Bytes, ImageInfo), ImageError> {
     if !missing.is_empty() {
         return Err(ImageError::UnknownImports { imports: missing });
     }
-    match Image::check_entries(&info) {
-        Ok(_) => Ok((wasm, info)),
-        Err(ImageError::NothingToRun { reason })
-            if info
-                .exports
-                .iter()
-                .any(|name| name.ends_with("inbound-http")) =>
-        {
-            Err(ImageError::NothingToRun {
-                reason: format!("{reason}; it uses the ABI of Spin 1: {REBUILD_SPIN}"),
-            })
-        }
-        Err(error) => Err(error),
-    }
+    Image::check_entries(&info)?;
+    Ok((wasm, info))
 }
 
 /// Imported interfaces that only name types. They need nothing from the host.

@@ -10,10 +10,12 @@ pub(crate) mod cost;
 pub(crate) mod failure_cache;
 pub(crate) mod handlers;
 pub(crate) mod inspect;
+mod old_module;
 pub(crate) mod shared;
 
 use crate::error::{ImageError, wasmtime_chain};
 use crate::host::Linkers;
+use crate::host::spin1::http_trigger::HttpTriggerPre;
 use crate::image::code_cache::Code;
 use crate::image::inspect::{ImageInfo, ImageKind};
 use crate::limits::MEMORIES_MAX;
@@ -39,7 +41,7 @@ const PAGE_BYTES: u64 = 64 << 10;
 /// What an image can be run as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Entries {
-    /// It exports `wasi:http/incoming-handler@0.2` or `wasi:http/handler@0.3`.
+    /// It exports `wasi:http/incoming-handler@0.2`, `wasi:http/handler@0.3` or Spin 1's handler.
     pub http: bool,
     /// It exports `wasi:cli/run` of 0.2 or 0.3, or is a core module with `_start`.
     pub command: bool,
@@ -104,6 +106,7 @@ pub(crate) enum Linked {
 pub(crate) enum Http {
     P2(http_p2::bindings::ProxyPre<Guest>),
     P3(http_p3::bindings::ServicePre<Guest>),
+    Spin1(HttpTriggerPre<Guest>),
 }
 
 /// A command. WASI 0.3 is preferred here too.
@@ -116,8 +119,10 @@ impl Http {
     fn link(info: &ImageInfo, pre: component::InstancePre<Guest>) -> wasmtime::Result<Self> {
         if exports_p3(info, HTTP_P3) {
             http_p3::bindings::ServicePre::new(pre).map(Self::P3)
-        } else {
+        } else if info.exports.iter().any(|name| name.starts_with(HTTP_P2)) {
             http_p2::bindings::ProxyPre::new(pre).map(Self::P2)
+        } else {
+            HttpTriggerPre::new(pre).map(Self::Spin1)
         }
     }
 }
@@ -174,7 +179,9 @@ impl Image {
                  {HTTP_P3}@0.3, and a command {COMMAND} of either version"
             ),
             ImageKind::Module => {
-                format!("the module exports {exports}; a command exports the function {START}")
+                format!(
+                    "the module exports {exports}; a command exports the function {START}, and a current Spin SDK exports a handler"
+                )
             }
         };
         Err(ImageError::NothingToRun { reason })

@@ -14,6 +14,7 @@ mod names;
 mod net;
 mod options;
 mod p2;
+pub(super) mod p2_2023;
 mod p2_udp;
 mod p3;
 mod streams;
@@ -27,6 +28,7 @@ pub use net::{Datagrams, NameError, NoSockets, Port, SocketPermit, Sockets, Stre
 #[deprecated(since = "0.2.0", note = "renamed to `SocketPermit`")]
 pub type Place = SocketPermit;
 
+use super::wasi::link_p2;
 use crate::state::Guest;
 use rustix::io::Errno;
 use std::io::{self, ErrorKind};
@@ -116,15 +118,11 @@ impl HasData for HasSockets {
 
 /// Replaces wasmtime's socket functions in the linker.
 pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
-    use wasi_p2::bindings::sockets as p2;
+    use wasi_p2::bindings as p2;
     use wasi_p3::bindings::sockets as p3;
     let view = Guest::socket_view;
     linker.allow_shadowing(true);
-    p2::tcp::add_to_linker::<Guest, HasSockets>(linker, view)?;
-    p2::tcp_create_socket::add_to_linker::<Guest, HasSockets>(linker, view)?;
-    p2::udp::add_to_linker::<Guest, HasSockets>(linker, view)?;
-    p2::udp_create_socket::add_to_linker::<Guest, HasSockets>(linker, view)?;
-    p2::ip_name_lookup::add_to_linker::<Guest, HasSockets>(linker, view)?;
+    link_p2!(linker, HasSockets, view, p2::sockets: tcp tcp_create_socket udp udp_create_socket ip_name_lookup);
     p3::types::add_to_linker::<Guest, HasSockets>(linker, view)?;
     p3::ip_name_lookup::add_to_linker::<Guest, HasSockets>(linker, view)?;
     linker.allow_shadowing(false);
