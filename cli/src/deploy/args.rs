@@ -53,6 +53,9 @@ pub(crate) struct DeployArgs {
     /// Allow a .wasm file to open this key-value bucket besides `default`; may be repeated
     #[arg(long, value_name = "NAME", value_parser = bucket)]
     pub(super) bucket: Vec<String>,
+    /// `application` gives the workload key-value stores of its own; `namespace` shares them by name [default: the current scope, or namespace]
+    #[arg(long, value_name = "SCOPE")]
+    pub(super) bucket_scope: Option<euston_spin::BucketScope>,
     /// Run SQL before the rollout: a statement, @FILE, or @FILE:LABEL for another database than `default`; may be repeated
     #[arg(long, value_name = "SQL", value_parser = sql, conflicts_with_all = ["dry_run", "local_data"])]
     pub(super) sqlite: Vec<Sql>,

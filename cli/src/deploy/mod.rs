@@ -2,6 +2,7 @@
 
 mod args;
 mod artifact;
+mod buckets;
 mod changes;
 mod data;
 mod json;
@@ -35,15 +36,13 @@ pub(crate) async fn run(args: &DeployArgs, global: &Global) -> anyhow::Result<()
     let artifact = Artifact::load(args).await?;
     if args.dry_run {
         artifact.print_warnings();
-        return print(
-            &manifests::render(
-                &artifact.plan,
-                args,
-                args.replicas.unwrap_or(1),
-                &artifact.plan.data.annotations,
-            ),
-            global.output,
-        );
+        let (plan, replicas) = (&artifact.plan, args.replicas.unwrap_or(1));
+        let mut objects = manifests::render(plan, args, replicas, &plan.data.annotations);
+        let scope = args
+            .bucket_scope
+            .unwrap_or(euston_spin::BucketScope::Namespace);
+        buckets::annotate(&mut objects, plan, scope)?;
+        return print(&objects, global.output);
     }
     let (client, server) = cluster::connect(global.kubeconfig.as_deref()).await?;
     let target = Target::new(client, server, args.namespace.as_deref());

@@ -30,7 +30,7 @@ pub(super) enum Workload {
     Http(u16),
     /// A Deployment with a Service, for a command that opens its own socket.
     Tcp(u16),
-    /// A Deployment that only consumes messages.
+    /// A Deployment that only handles messages and cron events.
     Worker,
     /// A command that runs to completion.
     Job,
@@ -54,6 +54,8 @@ pub(super) struct Plan {
     /// Environment variables and [`CONFIG_KEY`].
     pub(super) secrets: BTreeMap<String, String>,
     pub(super) buckets: BTreeSet<String>,
+    /// Whether the guest can open one of them.
+    pub(super) uses_buckets: bool,
     pub(super) data: Data,
     pub(super) warnings: Vec<String>,
 }
@@ -84,21 +86,22 @@ impl Plan {
             env: args.env.iter().cloned().chain(variables).collect(),
             secrets: BTreeMap::new(),
             buckets: BTreeSet::new(),
+            uses_buckets: false,
             data: Data::default(),
             warnings: Vec::new(),
         };
         let mut stores = Vec::new();
         if let Guest::Spin(app) = guest {
             ensure!(
-                args.args.is_empty(),
-                "a Spin application takes no arguments"
+                args.args.is_empty() || !app.command.is_empty(),
+                "a Spin application takes no arguments without a command trigger"
             );
             ensure!(
                 args.bucket.is_empty(),
                 "--bucket does not apply to a Spin application; set key_value_stores in spin.toml"
             );
             plan.spin_variables(args, app)?;
-            stores = plan.spin_stores(app, config)?;
+            stores = plan.spin_stores(app, config, &scripts)?;
         } else {
             ensure!(
                 config.is_none(),
@@ -109,6 +112,12 @@ impl Plan {
             if uses(imports, Provider::Sqlite) {
                 stores.push(database(&RuntimeConfig::default(), DEFAULT_LABEL));
             }
+        }
+        plan.uses_buckets = !plan.buckets.is_empty()
+            && (matches!(guest, Guest::Spin(_)) || uses(imports, Provider::KeyValue));
+        if args.bucket_scope.is_some() && !plan.uses_buckets {
+            plan.warnings
+                .push("--bucket-scope has no effect: the guest uses no bucket".to_owned());
         }
         stores.extend(uses(imports, Provider::Blobstore).then(Store::blobs));
         plan.data = Data::new(args, &plan.name, &stores, scripts)?;
@@ -146,15 +155,29 @@ impl Plan {
         Ok(())
     }
 
-    /// Returns the SQLite databases.
-    fn spin_stores(&mut self, app: &App, file: Option<String>) -> anyhow::Result<Vec<Store>> {
+    /// Returns the SQLite databases that are not on a libSQL server.
+    fn spin_stores(
+        &mut self,
+        app: &App,
+        file: Option<String>,
+        scripts: &[Script],
+    ) -> anyhow::Result<Vec<Store>> {
         let config = RuntimeConfig::parse(file.as_deref().unwrap_or_default(), app)?;
         self.secrets
             .extend(file.map(|text| (CONFIG_KEY.to_owned(), text)));
         let stores = app.key_value_stores().into_iter();
         self.buckets
             .extend(stores.filter_map(|label| config.key_value_store(label).bucket()));
-        let labels = app.databases().into_iter();
+        let is_remote = |label: &str| config.libsql_server(label).is_some();
+        if let Some(Script { label, .. }) = scripts.iter().find(|one| is_remote(&one.label)) {
+            bail!(
+                "--sqlite: {label:?} is on a libSQL server; run the SQL with that server's tools"
+            );
+        }
+        let labels = app
+            .databases()
+            .into_iter()
+            .filter(|label| !is_remote(label));
         let databases = labels.map(|label| database(&config, label)).collect();
         self.warnings.extend(config.warnings);
         Ok(databases)
@@ -170,6 +193,7 @@ fn database(config: &RuntimeConfig, label: &str) -> Store {
 
 fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
     let workload = match guest {
+        Guest::Spin(app) if !app.command.is_empty() => Workload::Job,
         Guest::Spin(app) if !app.trigger_types().contains(&euston_spin::HTTP) => Workload::Worker,
         Guest::Spin(_) | Guest::HttpHandler => Workload::Http(args.port.unwrap_or(80)),
         Guest::Command => args.port.map_or(Workload::Job, Workload::Tcp),
@@ -182,10 +206,13 @@ fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
         args.sandbox_requests.is_none() || matches!(workload, Workload::Http(_)),
         "--sandbox-requests requires a guest that handles HTTP requests"
     );
-    let needs_pod = matches!(guest, Guest::Spin(app) if app.needs_pod());
+    let can_wake = match guest {
+        Guest::Spin(app) => !app.needs_pod(),
+        _ => matches!(workload, Workload::Http(_)),
+    };
     ensure!(
-        args.scale_to_zero.is_none() || (matches!(workload, Workload::Http(_)) && !needs_pod),
-        "--scale-to-zero requires a guest that handles only HTTP requests"
+        args.scale_to_zero.is_none() || can_wake,
+        "--scale-to-zero requires a guest that handles only HTTP requests and cron events"
     );
     Ok(workload)
 }

@@ -9,6 +9,7 @@ use euston_api::labels::SERVICE_NAME;
 use euston_api::scaling::REPLICAS_AWAKE;
 use euston_data::names::APPLICATION_ANNOTATION;
 use euston_images::ImageClient;
+use euston_spin::BucketScope;
 use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::Value;
@@ -20,7 +21,7 @@ use super::manifests::{self, NAME_LABEL};
 use super::plan::{Plan, Workload};
 use super::progress::{self, Progress};
 use super::target::Target;
-use super::{migrate, url};
+use super::{buckets, migrate, url};
 use crate::db::client::why_disabled;
 use crate::image::Source;
 use crate::output::{self, Format};
@@ -40,14 +41,14 @@ pub(super) struct Deployed {
     replicas: i32,
     url: Option<String>,
     seconds: f64,
-    /// Why the data is not replicated.
+    /// About the workload's data.
     #[serde(skip)]
-    pub(super) warning: Option<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Deployed {
     pub(super) fn print(&self, format: Format) -> anyhow::Result<()> {
-        if let Some(warning) = &self.warning {
+        for warning in &self.warnings {
             eprintln!("warning: {warning}");
         }
         if format == Format::Json {
@@ -88,7 +89,7 @@ pub(super) async fn run(
     };
     let work = async {
         spinner.set_message(format!("pushing to {}", target.server));
-        let (replicas, warning) = apply(target, args, source, plan, migrated).await?;
+        let (replicas, warnings) = apply(target, args, source, plan, migrated).await?;
         wait(target, plan, &spinner).await?;
         Ok(Deployed {
             kind: kind(plan),
@@ -98,7 +99,7 @@ pub(super) async fn run(
             replicas,
             url: url::find(target, plan).await?,
             seconds: started.elapsed().as_secs_f64(),
-            warning,
+            warnings,
         })
     };
     let result = tokio::time::timeout(args.timeout, Box::pin(work)).await;
@@ -115,18 +116,19 @@ fn kind(plan: &Plan) -> &'static str {
     }
 }
 
-/// Returns the number of replicas, and a warning. Nothing is written until the server has validated every object.
+/// Returns the number of replicas, and warnings. Nothing is written until the server has validated every object.
 async fn apply(
     target: &Target,
     args: &DeployArgs,
     source: &Source,
     plan: &Plan,
     migrated: &mut Migrations,
-) -> anyhow::Result<(i32, Option<String>)> {
+) -> anyhow::Result<(i32, Vec<String>)> {
     let name = &plan.name;
     let mut replicas = args.replicas;
     let mut obsolete = Vec::new();
     let mut was_replicated = false;
+    let mut previous = Value::Null;
     for existing_kind in ["Deployment", "Job", "Service"] {
         let existing = target.get(existing_kind, name).await?;
         let annotations = &existing["spec"]["template"]["metadata"]["annotations"];
@@ -144,6 +146,9 @@ async fn apply(
         } else if existing_kind == "Deployment" {
             replicas = replicas.or(current_replicas(&existing));
         }
+        if existing["spec"]["template"]["metadata"]["labels"][NAME_LABEL] == *name {
+            previous = existing;
+        }
     }
     for (claim, _) in &args.volume {
         let found = target.get("PersistentVolumeClaim", claim).await?;
@@ -159,10 +164,13 @@ async fn apply(
         let why = why.context("cannot find out whether the cluster replicates data")?;
         warning = why.map(|why| plan.data.fall_back(&why)).transpose()?;
     }
-    let objects = match warning {
+    let mut objects = match warning {
         Some(_) => manifests::render(plan, args, replicas, &BTreeMap::new()),
         None => manifests::render(plan, args, replicas, &plan.data.annotations),
     };
+    let (scope, mut warnings) = bucket_scope(target, args, plan, &previous).await?;
+    buckets::annotate(&mut objects, plan, scope)?;
+    warnings.extend(warning);
     for mut object in objects.iter().cloned() {
         if obsolete.contains(&text(&object["kind"])) {
             object["metadata"]["name"] = format!("{name:.55}-dry-run").into();
@@ -184,7 +192,38 @@ async fn apply(
         target.apply(object, false).await?;
     }
     images.push_tag(&tag, source.package()).await?;
-    Ok((replicas, warning))
+    Ok((replicas, warnings))
+}
+
+/// The scope of the buckets, and warnings about it. `previous` is the existing workload, or null.
+async fn bucket_scope(
+    target: &Target,
+    args: &DeployArgs,
+    plan: &Plan,
+    previous: &Value,
+) -> anyhow::Result<(BucketScope, Vec<String>)> {
+    let before = buckets::scope_of(previous);
+    let scope = args.bucket_scope.unwrap_or(before);
+    let mut warnings = Vec::new();
+    if scope != before
+        && scope == BucketScope::Application
+        && let Some(why) = why_disabled(&target.client).await?
+    {
+        bail!("--bucket-scope application needs every server and node upgraded: {why}");
+    }
+    if scope != before && !previous.is_null() {
+        warnings.push(format!(
+            "{} now uses other buckets; its keys stay in the previous ones",
+            plan.name
+        ));
+    }
+    let added = buckets::added(plan, previous);
+    if args.bucket_scope.is_none() && scope == BucketScope::Namespace && !added.is_empty() {
+        // The warning is optional, and a user may lack the right to list.
+        let deployments = target.list("Deployment", "").await.unwrap_or_default();
+        warnings.extend(buckets::sharing(&plan.name, &added, &deployments));
+    }
+    Ok((scope, warnings))
 }
 
 fn current_replicas(deployment: &Value) -> Option<i32> {

@@ -47,6 +47,6 @@ pub(crate) async fn run(
     let (source, plan) = (&artifact.source, &artifact.plan);
     let result = rollout::run(&target, &args, source, plan, &mut Migrations::new()).await?;
     let mut deployed = json!(result);
-    deployed["warnings"] = artifact.warnings().chain(result.warning).collect();
+    deployed["warnings"] = artifact.warnings().chain(result.warnings).collect();
     Ok(deployed)
 }

@@ -81,6 +81,7 @@ fn config(
     config.checkpoint = false;
     // All nodes share one runtime.
     config.shared_code = false;
+    config.expose_loopback = true;
     Ok(config)
 }
 

@@ -53,6 +53,8 @@ pub struct AgentConfig {
     pub heartbeat: Option<Heartbeat>,
     /// Whether the node saves its pods and routes, and restores them when it starts while no server responds.
     pub checkpoint: bool,
+    /// Whether pods reach this machine's loopback interface by name. Only for a developer's own machine.
+    pub expose_loopback: bool,
     /// Whether the agent refuses to run beside another one with the node's identity; see
     /// [`Agent::duplicate`](crate::Agent::duplicate).
     pub exclusive: bool,
@@ -122,6 +124,7 @@ impl AgentConfig {
             identity,
             heartbeat: None,
             checkpoint: true,
+            expose_loopback: false,
             exclusive: false,
             runtime: None,
             shared_code: true,

@@ -194,6 +194,9 @@ impl Agent {
         let address = listener.local_addr().unwrap_or(address);
 
         let table = Arc::new(ServiceTable::new(&config.node_name));
+        if config.expose_loopback {
+            table.allow_host();
+        }
         let transport = Arc::new(Transport::new(outbound, runtime.threads().clone()));
         let net = Arc::new(PodNet::new(
             PodNetConfig {

@@ -2,7 +2,7 @@
 
 use crate::network::Dialer;
 use crate::postgres::decode::{TYPES, decode};
-use crate::{Charge, Column, Network, Transport, mysql, postgres, redis};
+use crate::{Charge, Column, Network, Transport, mqtt, mysql, postgres, redis};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::io::{self, Cursor};
@@ -15,6 +15,7 @@ pub fn database_address(data: &[u8]) {
         postgres::Address::parse(&text).map(|address| address.servers[0].endpoint.clone()),
         mysql::Address::parse(&text).map(|address| address.url.endpoint),
         redis::parse_address(&text).map(|url| url.endpoint),
+        mqtt::Broker::new(&text, "", "", 0).map(|broker| broker.endpoint),
     ];
     for endpoint in endpoints.into_iter().flatten() {
         assert!(!endpoint.to_string().contains(char::is_control));
@@ -47,14 +48,58 @@ pub fn mysql_responses(data: &[u8]) {
     }
 }
 
-fn query_recording(data: &[u8]) -> Option<crate::Rows> {
+/// Decodes a libSQL server's response to a statement. Every row has a value per column.
+pub fn libsql_response(data: &[u8]) {
+    if let Ok(result) = crate::libsql::hrana::decode(data).and_then(|executed| executed.result) {
+        assert!(
+            result
+                .rows
+                .iter()
+                .all(|row| row.len() == result.columns.len())
+        );
+    }
+}
+
+/// Subscribes at an MQTT broker that sends `data`. Every message is a part of it.
+pub fn mqtt_packets(data: &[u8]) {
+    let received = receive_recording(data);
+    let bytes = received.iter().map(|m| m.topic.len() + m.payload.len());
+    assert!(bytes.sum::<usize>() <= data.len());
+}
+
+fn receive_recording(data: &[u8]) -> Vec<mqtt::Message> {
+    let mut received = Vec::new();
+    let receive = async {
+        let broker = mqtt::Broker::new("db", "", "", 0)?;
+        let filter = mqtt::Filter::new("#", 2)?;
+        let mut messages = mqtt::Subscription::open(&dialer(data), &broker, &filter).await?;
+        while let Ok(message) = messages.next().await {
+            received.push(message);
+        }
+        Ok::<_, crate::Error>(())
+    };
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    // The end of the recording is an error too.
+    let _ = runtime
+        .enable_time()
+        .build()
+        .expect("a runtime")
+        .block_on(receive);
+    received
+}
+
+fn dialer(recording: &[u8]) -> Dialer {
     let tls = rustls::ClientConfig::builder()
         .with_root_certificates(rustls::RootCertStore::empty())
         .with_no_client_auth();
-    let dialer = Dialer {
-        network: Arc::new(Recording(data.to_vec())),
+    Dialer {
+        network: Arc::new(Recording(recording.to_vec())),
         tls: Arc::new(tls),
-    };
+    }
+}
+
+fn query_recording(data: &[u8]) -> Option<crate::Rows> {
+    let dialer = dialer(data);
     let query = async {
         let mut session =
             mysql::Session::connect(&dialer, &mysql::Address::parse("mysql://user:password@db")?)
@@ -92,7 +137,22 @@ mod tests {
         ("database_address", database_address),
         ("postgres_value", postgres_value),
         ("mysql_responses", mysql_responses),
+        ("mqtt_packets", mqtt_packets),
+        ("libsql_response", libsql_response),
     ];
+
+    /// CONNACK, a message before the SUBACK, one at QoS 2 with its PUBREL, and one at QoS 1.
+    const MQTT_RECORDING: &[u8] = b"\x20\x02\0\0\x30\x04\0\x01ax\x90\x03\0\x01\x02\
+        \x34\x06\0\x01b\0\x07y\x62\x02\0\x07\x32\x06\0\x01c\0\x08z";
+
+    #[test]
+    fn an_mqtt_message_may_precede_the_confirmation() {
+        let received = receive_recording(MQTT_RECORDING);
+        assert_eq!(
+            received.iter().map(|m| &*m.topic).collect::<String>(),
+            "abc"
+        );
+    }
 
     /// A login with a plugin switch, and a result whose header is `column_count`.
     fn mysql_recording(column_count: &[u8]) -> Vec<u8> {
@@ -144,6 +204,13 @@ mod tests {
                 .concat(),
             ),
             ("mysql_responses", mysql_recording(&[1])),
+            ("mqtt_packets", MQTT_RECORDING.into()),
+            (
+                "libsql_response",
+                r#"{"baton":"a","results":[{"response":{"result":{"cols":[{"name":"a"},{}],"affected_row_count":1,"rows":[
+                    [{"type":"integer","value":"-1"},{"type":"float","value":1e9}],[{"type":"blob","base64":"AA"},{"type":"null"}]
+                ]}}},{"response":{"is_autocommit":true}}]}"#.into(),
+            ),
         ]
     }
 

@@ -1,4 +1,4 @@
-//! SQLite, PostgreSQL, MySQL and Redis for guests; independent of wasmtime and Kubernetes.
+//! SQLite, libSQL, PostgreSQL, MySQL and Redis for guests; independent of wasmtime and Kubernetes.
 //!
 //! [`Pools`] opens the connections of one container. Servers are reached only through its [`Network`],
 //! and the memory and CPU time of every call count against the caller's [`Limits`].
@@ -9,7 +9,9 @@
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
+pub mod libsql;
 mod limits;
+pub mod mqtt;
 pub mod mysql;
 mod network;
 mod pool;

@@ -86,7 +86,10 @@ impl Charge {
     }
 
     /// Adds `bytes`, or nothing if they do not fit.
-    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// [`Error::Memory`].
+    pub fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         let total = self.bytes.saturating_add(bytes);
         if total > self.bytes_max {
             let max = self.bytes_max >> 20;

@@ -7,6 +7,7 @@ use crate::error::ConfigResult;
 use async_trait::async_trait;
 use euston_interfaces::policy::Capabilities;
 use euston_sandbox::databases::Databases;
+use euston_sandbox::llm::Llm;
 use euston_sandbox::sockets::{NoSockets, Sockets};
 use euston_sandbox::{
     Blobstore, Body, KeyValue, Mount, OutboundError, OutboundHttp, OutboundOptions,
@@ -18,6 +19,7 @@ use std::sync::Arc;
 pub(crate) struct Backends {
     /// For requests that leave the container.
     pub(crate) http: Arc<dyn OutboundHttp>,
+    pub(crate) llm: Option<Arc<dyn Llm>>,
     pub(crate) sockets: Arc<dyn Sockets>,
     pub(crate) key_value: Option<Arc<dyn KeyValue>>,
     pub(crate) databases: Option<Arc<Databases>>,
@@ -28,6 +30,7 @@ pub(crate) struct Backends {
 /// Creates the backends of one component. `None` is a backend that the component has no use for.
 pub(crate) trait BackendFactory {
     fn http(&self) -> Arc<dyn OutboundHttp>;
+    fn llm(&self) -> Option<Arc<dyn Llm>>;
     fn sockets(&self) -> Arc<dyn Sockets>;
     fn key_value(&self) -> ConfigResult<Option<Arc<dyn KeyValue>>>;
     fn databases(&self) -> ConfigResult<Option<Arc<Databases>>>;
@@ -41,6 +44,7 @@ type Grant = fn(&mut Backends, &dyn BackendFactory) -> ConfigResult<()>;
 const GRANTS: &[(Capabilities, Grant)] = &[
     (Capabilities::OUTGOING_HTTP, |backends, factory| {
         backends.http = factory.http();
+        backends.llm = factory.llm();
         Ok(())
     }),
     (Capabilities::SOCKETS, |backends, factory| {
@@ -67,6 +71,7 @@ impl Backends {
     pub(crate) fn denied() -> Self {
         Self {
             http: Arc::new(NoHttp),
+            llm: None,
             sockets: Arc::new(NoSockets),
             key_value: None,
             databases: None,
@@ -121,6 +126,10 @@ mod tests {
             self.create("http").http
         }
 
+        fn llm(&self) -> Option<Arc<dyn Llm>> {
+            self.create("llm").llm
+        }
+
         fn sockets(&self) -> Arc<dyn Sockets> {
             self.create("sockets").sockets
         }
@@ -146,7 +155,7 @@ mod tests {
     fn only_the_backends_of_allowed_capabilities_are_created() {
         for (allowed, expected) in [
             (Capabilities::NONE, &[][..]),
-            (Capabilities::OUTGOING_HTTP, &["http"]),
+            (Capabilities::OUTGOING_HTTP, &["http", "llm"]),
             (Capabilities::SOCKETS, &["sockets"]),
             (Capabilities::KEY_VALUE, &["key_value"]),
             (Capabilities::DATABASES, &["databases"]),

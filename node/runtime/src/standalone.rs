@@ -8,7 +8,8 @@ use crate::host::resources::PodResources;
 use crate::image::ApplicationImage;
 use crate::plan::{ApplicationPlan, ComponentPlan};
 use euston_interfaces::{Provider, uses};
-use euston_sandbox::databases::Databases;
+use euston_sandbox::databases::{Databases, SqliteServices};
+use euston_sandbox::llm::Llm;
 use euston_sandbox::sockets::Sockets;
 use euston_sandbox::{Blobstore, KeyValue, Mount, OutboundHttp};
 use euston_spin::RuntimeConfig;
@@ -16,11 +17,12 @@ use std::sync::Arc;
 
 const VARIABLE_PREFIX: &str = "SPIN_VARIABLE_";
 const DEFAULT_DATABASE: &str = "default";
-const DATABASE_CLIENTS: [Provider; 4] = [
+const DATABASE_CLIENTS: [Provider; 5] = [
     Provider::Sqlite,
     Provider::Postgres,
     Provider::Mysql,
     Provider::Redis,
+    Provider::Mqtt,
 ];
 
 /// `opens_files` is whether a program of the container can open files.
@@ -48,6 +50,7 @@ pub(crate) fn plan(
         image: component.image.clone(),
         variables: variables.collect(),
         process,
+        gateway: None,
         instance_memory_bytes: None,
         backends: Backends::build(resources.allowed, &factory)?,
     };
@@ -68,6 +71,10 @@ impl BackendFactory for Factory<'_> {
         self.resources.network.clone()
     }
 
+    fn llm(&self) -> Option<Arc<dyn Llm>> {
+        None
+    }
+
     fn sockets(&self) -> Arc<dyn Sockets> {
         self.resources.network.clone()
     }
@@ -85,7 +92,12 @@ impl BackendFactory for Factory<'_> {
         }
         let path = RuntimeConfig::default().database_path(DEFAULT_DATABASE);
         let labels = [(DEFAULT_DATABASE, path)];
-        let databases = (self.resources).databases(Arc::new(|_, _, _| true), labels, false)?;
+        let databases = (self.resources).databases(
+            Arc::new(|_, _, _| true),
+            labels,
+            SqliteServices::new(),
+            false,
+        )?;
         Ok(Some(databases))
     }
 

@@ -7,12 +7,14 @@ use crate::capabilities::Confinement;
 use crate::config::{ContainerConfig, Process, Resources, Role};
 use crate::error::StartError;
 use crate::host::bucket_client::Calls;
+use crate::host::localhost::LocalhostHint;
 use crate::host::outbound::Outbound;
 use crate::host::resources::{self, PodResources};
 use crate::host::trust::Trust;
 use crate::listener::{Listener, ResponseTimeouts};
 use crate::plan::ComponentPlan;
 use crate::triggers::Components;
+use crate::triggers::cron::Schedules;
 use crate::{spin, standalone};
 use euston_data_node::Manager;
 use euston_interfaces::{Provider, uses};
@@ -80,6 +82,7 @@ impl ContainerRuntime {
                 caller: config.caller,
                 permission: config.permission.clone(),
                 trust: Trust::new(&self.net, mounts.clone(), &process.env, output.clone()),
+                localhost: LocalhostHint::new(output.clone()),
             }),
             mounts,
             output,
@@ -93,7 +96,7 @@ impl ContainerRuntime {
             pools: OnceLock::new(),
         };
         let mut plan = match &image.manifest {
-            Some(app) => spin::plan(app, image, &process.env, &confinement, &resources).await?,
+            Some(app) => spin::plan(app, image, &process, &confinement, &resources).await?,
             None => standalone::plan(image, process, config.opens_files, &resources)?,
         };
         if plan.components.is_empty() {
@@ -121,6 +124,8 @@ impl ContainerRuntime {
         let tasks =
             tasks.map(|task| AbortOnDropHandle::new(tokio::spawn(task(components.clone()))));
         let tasks = tasks.collect();
+        let timeout = config.limits.requests.timeout;
+        let schedules = Schedules::new(plan.cron, &components, timeout, &resources.output);
         if let Some(dispatcher) = &plan.dispatcher {
             dispatcher.attach(components);
         }
@@ -147,6 +152,7 @@ impl ContainerRuntime {
             listener,
             ports,
             is_replicated: resources.is_replicated(),
+            schedules,
             _triggers: tasks,
         })))
     }
@@ -191,6 +197,7 @@ fn without_code() -> ComponentPlan {
             settings: Arc::new(BTreeMap::<String, String>::new()),
         },
         variables: BTreeMap::new(),
+        gateway: None,
         instance_memory_bytes: None,
         backends: Backends::denied(),
     }
@@ -246,8 +253,10 @@ impl CommonSpec {
         };
         let extensions = Extensions {
             variables: component.variables,
+            gateway: component.gateway,
             blobstore: backends.blobstore,
             databases: backends.databases,
+            llm: backends.llm,
             tls: uses_tls.then(|| pod.network.trust.tls()),
             instance_memory_bytes: component.instance_memory_bytes,
             reuse_p2: self.limits.reuse_p2,

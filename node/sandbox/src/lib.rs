@@ -47,6 +47,7 @@ mod trim;
 mod window;
 
 pub use self::http::body::{Body, BoxError, empty, full};
+pub use self::http::buffered::Gateway;
 pub use compat::*;
 pub use component::Component;
 pub use container::{Container, Usage};
@@ -57,10 +58,10 @@ pub use host::blobstore::{BlobContent, BlobInfo, BlobName, BlobStorage, BlobUplo
 pub use host::keyvalue::{KeyValue, KeyValueError, Swapped, Versioned};
 pub use host::mount::{HostDir, LazyPopulator, Mount};
 pub use host::services::Extensions;
-pub use host::{databases, sockets};
+pub use host::{databases, llm, sockets};
 pub use image::check::{check, unsupported_imports};
 pub use image::compiler::{Compiler, compile_for_parent};
-pub use image::compose::{Dependency, Inherit, compose};
+pub use image::compose::{Dependency, Inherit, compose, compose_middleware};
 pub use image::handlers::Message;
 pub use image::inspect::{ImageInfo, ImageKind, inspect};
 pub use image::shared::{CodeKey, CodeRequest, CodeSource, CodeStore, StoredCode};

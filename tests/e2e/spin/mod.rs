@@ -1,5 +1,9 @@
 //! Applications written with the stock SDKs of Spin and wasmCloud, against real database servers.
 
+mod old_guests;
+mod services;
+mod triggers;
+
 use std::process::{Command, Stdio};
 
 use euston_tests::wait::{PATIENCE, until};
@@ -19,6 +23,12 @@ const CORE: &str = "/api/v1/namespaces/default";
 
 /// Runs `euston deploy` and returns the URL without its final slash.
 fn deploy(cluster: &Cluster, args: &[&str]) -> String {
+    String::from_utf8_lossy(&run_deploy(cluster, args).stdout)
+        .trim_end_matches(['/', '\n'])
+        .to_owned()
+}
+
+fn run_deploy(cluster: &Cluster, args: &[&str]) -> std::process::Output {
     let child = Command::new(binary())
         .arg("deploy")
         .args(args)
@@ -28,9 +38,7 @@ fn deploy(cluster: &Cluster, args: &[&str]) -> String {
         .spawn();
     let output = finish(child.unwrap(), "euston deploy");
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8_lossy(&output.stdout)
-        .trim_end_matches(['/', '\n'])
-        .to_owned()
+    output
 }
 
 async fn create(client: &kube::Client, path: &str, manifest: impl ToString) {

@@ -25,7 +25,16 @@ async fn handle(request: Request) -> Response {
             "{:?}",
             llm::infer(llm::InferencingModel::Llama2Chat, argument)
         ),
-        "mqtt" => format!("{:?}", mqtt::Connection::open(argument, "", "", 1)),
+        "embed" => format!(
+            "{:?}",
+            llm::generate_embeddings(llm::EmbeddingModel::AllMiniLmL6V2, &[argument.into()])
+        ),
+        "mqtt" => format!(
+            "{:?}",
+            mqtt::Connection::open(argument, "", "", 30).and_then(|broker| {
+                broker.publish("orders/blocking", &b"oat".to_vec(), mqtt::Qos::ExactlyOnce)
+            })
+        ),
         "fetch" => match send::<_, Response>(Request::get(argument)).await {
             Ok(response) => format!(
                 "{} {}",

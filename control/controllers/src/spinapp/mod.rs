@@ -1,8 +1,9 @@
 //! SpinKube's SpinApp: a Deployment, a Service and, if needed, a Secret with the runtime configuration.
 //!
-//! [`plan`], [`data`], [`runtime_config`] and [`status`] are pure. See docs/guides/spinkube.md.
+//! [`plan`], [`buckets`], [`data`], [`runtime_config`] and [`status`] are pure. See docs/guides/spinkube.md.
 
 mod app;
+mod buckets;
 mod data;
 mod definitions;
 mod objects;
@@ -21,12 +22,13 @@ use euston_api::owners::is_controlled_by;
 use euston_api::time::whole_seconds;
 use euston_client::{Api, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue};
 use euston_data::names::is_outdated_node;
+use euston_spin::{BucketScope, SCOPE_ANNOTATION};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Secret, Service};
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
-use self::app::{App, text};
+use self::app::{App, Problem, text};
 use self::data::Situation;
 use self::objects::{FIELD_MANAGER, Failure, Objects, kind};
 use self::plan::Executor;
@@ -161,12 +163,18 @@ impl Controller {
         let secrets = &self.shared.informers.secrets;
         let ca_secret = executor.ca_secret(|name| secrets.get(app.namespace, name).is_some());
         let mut deployment = plan::deployment(app, executor, &config, ca_secret)?;
+        let shared = self.scope_buckets(app, &mut deployment, &existing)?;
         self.replicate_data(objects, &mut deployment, &existing)
             .await?;
         if let Some(secret) = plan::secret(app, &config) {
             objects.apply(kind::<Secret>(), secret).await?;
         }
         let deployment = objects.apply(kind::<Deployment>(), deployment).await?;
+        for warning in shared {
+            let (app, severity) = (app.reference(), EventType::Warning);
+            self.recorder
+                .event(&app, severity, "SharedKeyValueStore", warning);
+        }
         objects.apply(kind::<Service>(), plan::service(app)).await?;
         for name in self.unused_secrets(app, &deployment, config.secret.as_ref()) {
             objects.delete(kind::<Secret>(), &name).await?;
@@ -180,6 +188,35 @@ impl Controller {
             );
         }
         Ok(Some(deployment))
+    }
+
+    /// Applies the SpinApp's scope to the planned Deployment. Without one, returns warnings about shared buckets.
+    fn scope_buckets(
+        &self,
+        app: &App,
+        planned: &mut Value,
+        existing: &Value,
+    ) -> Result<Vec<String>, Problem> {
+        let Some(scope) = buckets::scope(app)? else {
+            let deployments = || {
+                self.shared
+                    .informers
+                    .deployments
+                    .list_namespace(app.namespace)
+            };
+            return Ok(buckets::sharing(app, (planned, existing), deployments));
+        };
+        if scope == BucketScope::Application {
+            if !buckets::are_own(existing)
+                && let Some(node) = self.outdated_node()
+            {
+                let why =
+                    format!("{SCOPE_ANNOTATION}=application needs the node {node} to be upgraded");
+                return Err(Problem::new("OutdatedNode", why));
+            }
+            buckets::make_own(app, planned);
+        }
+        Ok(Vec::new())
     }
 
     /// Annotates the planned Deployment, or records why not. `existing` is null if there is none.

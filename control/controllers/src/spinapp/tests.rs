@@ -1,4 +1,3 @@
-use super::app::Problem;
 use super::*;
 
 fn object(name: &str, spec: Value) -> Arc<DynamicObject> {
@@ -61,6 +60,35 @@ fn a_referenced_value_is_quoted_and_a_referenced_file_is_parsed() {
         ),
         "b,default"
     );
+}
+
+#[test]
+fn buckets_are_shared_with_a_warning_unless_they_are_the_applications_own() {
+    let spec = json!({"runtimeConfig": {"keyValueStores": [{"name": "carts", "type": "spin"}]}});
+    let planned = deployment(spec, None).unwrap();
+    let shop = object(
+        "shop",
+        json!({"podAnnotations": {SCOPE_ANNOTATION: "application"}}),
+    );
+    let app = App::of(&shop);
+    let warnings = |existing: &Value, mut other: Value| {
+        other["metadata"]["name"] = json!("blog");
+        let other: Arc<Deployment> = serde_json::from_value(other).unwrap();
+        buckets::sharing(&app, (&planned, existing), || vec![other.clone()])
+    };
+    let other = deployment(json!({}), None).unwrap();
+    let found = warnings(&Value::Null, other.clone());
+    assert!(matches!(&found[..], [one] if one.contains("\"default\", this application and blog")));
+    assert!(warnings(&planned, other).is_empty());
+
+    let mut own = planned.clone();
+    assert_eq!(buckets::scope(&app), Ok(Some(BucketScope::Application)));
+    buckets::make_own(&app, &mut own);
+    let expected = json!({"euston.dev/keyvalue": "shop.carts,shop.default", "euston.dev/keyvalue-prefix": "shop"});
+    assert_eq!(own["spec"]["template"]["metadata"]["annotations"], expected);
+    assert!(warnings(&Value::Null, own).is_empty());
+    let wrong = object("shop", json!({"podAnnotations": {SCOPE_ANNOTATION: "own"}}));
+    assert!(buckets::scope(&App::of(&wrong)).is_err());
 }
 
 #[test]

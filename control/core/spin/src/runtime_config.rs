@@ -1,4 +1,4 @@
-//! `runtime-config.toml`: where an application's stores are.
+//! `runtime-config.toml`: where an application's stores and language models are.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 use crate::app::App;
 use crate::content::{guest_path, sha256_hex};
 use crate::error::{Context, Result, fail, parse_toml};
+use crate::services::{Endpoint, LlmCompute};
 use crate::validate::check_name;
 
 /// Where a pod mounts its runtime configuration.
@@ -41,7 +42,10 @@ impl KeyValueStore {
 pub struct RuntimeConfig {
     /// Settings that have no effect on this host. Callers report them.
     pub warnings: Vec<String>,
+    /// The server for language models.
+    pub llm: Option<LlmCompute>,
     key_value_stores: BTreeMap<String, KeyValueStore>,
+    libsql_servers: BTreeMap<String, Endpoint>,
     database_paths: BTreeMap<String, String>,
     state_dir: Option<String>,
 }
@@ -58,10 +62,17 @@ impl RuntimeConfig {
     /// store that is a warning. Messages never quote a URL or a token.
     pub fn parse(text: &str, app: &App) -> Result<Self> {
         let (stores, databases) = (app.key_value_stores(), app.databases());
-        Self::parse_with(text, &|section, label| match section {
+        let uses_models = app.components.iter().any(|one| !one.ai_models.is_empty());
+        let mut config = Self::parse_with(text, &|section, label| match section {
             "key_value_store" => stores.contains(label),
+            "llm_compute" => uses_models,
             _ => databases.contains(label),
-        })
+        })?;
+        if uses_models && config.llm.is_none() {
+            let warning = "calls to ai_models fail: nodes run no models; set llm_compute in the runtime configuration";
+            config.warnings.push(warning.to_owned());
+        }
+        Ok(config)
     }
 
     /// The buckets of the default store and of the stores in the file, for callers that do not have the application.
@@ -97,7 +108,12 @@ impl RuntimeConfig {
         }
     }
 
-    /// The absolute path of a SQLite database in the container, for a label that the application declares.
+    /// The server of a SQLite database of type `libsql`.
+    pub fn libsql_server(&self, label: &str) -> Option<&Endpoint> {
+        self.libsql_servers.get(label)
+    }
+
+    /// The absolute path of any other SQLite database in the container, for a label that the application declares.
     pub fn database_path(&self, label: &str) -> String {
         let directory = self.state_dir.as_deref().unwrap_or(STATE_DIR);
         match self.database_paths.get(label) {
@@ -126,7 +142,10 @@ impl RuntimeConfig {
                 path => self.state_dir = Some(format!("/{}", guest_path(path)?)),
             },
             "log_dir" => self.ignore(key, "output goes to the pod's log"),
-            "llm_compute" => self.ignore(key, "LLM calls are not supported and return an error"),
+            "llm_compute" => match table(value).and_then(|options| self.set_llm(options)) {
+                Err(error) if !is_used(key, "") => self.ignore(key, &error.0),
+                set => set?,
+            },
             "outbound_http" => self.ignore(key, "the node manages outbound connections"),
             "variables_provider" | "config_provider" => {
                 fail!("not supported; set SPIN_VARIABLE_* from a Secret or a ConfigMap")
@@ -135,7 +154,9 @@ impl RuntimeConfig {
             "client_tls" => {
                 fail!("not supported; mount CA certificates at /etc/ssl/certs/ca-certificates.crt")
             }
-            _ => fail!("unknown setting; expected key_value_store, sqlite_database or state_dir"),
+            _ => fail!(
+                "unknown setting; expected key_value_store, sqlite_database, llm_compute or state_dir"
+            ),
         }
         Ok(())
     }
@@ -175,17 +196,51 @@ impl RuntimeConfig {
                         .insert(label.to_owned(), format!("/{}", guest_path(&path)?));
                 }
             }
-            (_, Some(other)) => fail!("type {other:?} is not supported; use \"spin\""),
+            (_, Some("libsql")) => {
+                let server = Endpoint::new(take("url")?, take("token")?)?;
+                self.libsql_servers.insert(label.to_owned(), server);
+            }
+            (_, Some(other)) => {
+                fail!("type {other:?} is not supported; use \"spin\" or \"libsql\"")
+            }
         }
-        match options.keys().next() {
-            Some(name) => fail!("unknown option {name:?}"),
-            None => Ok(()),
+        none_left(&options)
+    }
+
+    fn set_llm(&mut self, mut options: Table) -> Result<()> {
+        let mut take = |name: &str| options.remove(name).map(string).transpose().at(name);
+        match take("type")?.as_deref() {
+            Some("spin") => self.ignore(
+                "llm_compute",
+                "nodes run no models; use type \"remote_http\"",
+            ),
+            Some("remote_http") => {
+                let endpoint = Endpoint::new(take("url")?, take("auth_token")?)?;
+                let (llm, is_path_ignored) =
+                    LlmCompute::new(take("api_type")?.as_deref(), endpoint)?;
+                if is_path_ignored {
+                    self.ignore(
+                        "the path in llm_compute.url",
+                        "as in Spin, the API's own paths replace it",
+                    );
+                }
+                self.llm = Some(llm);
+            }
+            _ => fail!("type must be \"remote_http\""),
         }
+        none_left(&options)
     }
 
     fn ignore(&mut self, setting: &str, reason: &str) {
         self.warnings
             .push(format!("runtime config: {setting} has no effect: {reason}"));
+    }
+}
+
+fn none_left(options: &Table) -> Result<()> {
+    match options.keys().next() {
+        Some(name) => fail!("unknown option {name:?}"),
+        None => Ok(()),
     }
 }
 
@@ -249,6 +304,8 @@ mod tests {
 
     #[test]
     fn errors_name_the_setting_and_hide_credentials() {
+        let mut app = app();
+        app.components[0].ai_models = vec!["llama2-chat".into()];
         for (text, message) in [
             (
                 "[key_value_store.carts]\ntype = 'azure_cosmos'\nkey = 'hidden'",
@@ -264,8 +321,20 @@ mod tests {
                 "unknown option \"url\"",
             ),
             (
-                "[sqlite_database.orders]\ntype = 'libsql'",
-                "\"libsql\" is not supported",
+                "[sqlite_database.orders]\ntype = 'libsql'\nurl = 'libsql://hidden'",
+                "url must be an http",
+            ),
+            (
+                "llm_compute = { type = 'remote_http', url = 'http://a:hidden@b' }",
+                "no credentials",
+            ),
+            (
+                "llm_compute = { type = 'remote_http', url = 'http://a', auth_token = \"hidden\\nb: c\" }",
+                "visible ASCII",
+            ),
+            (
+                "llm_compute = { type = 'remote_http', url = 'http://a', api_type = 'openai' }",
+                "use \"open_ai\"",
             ),
             (
                 "[sqlite_database.orders]\ntype = 'spin'\npath = '../a'",
@@ -274,9 +343,9 @@ mod tests {
             ("[[config_provider]]\ntoken = 'hidden'", "SPIN_VARIABLE_"),
             ("[key_value_stores.a]", "unknown setting"),
         ] {
-            assert_fails(RuntimeConfig::parse(text, &app()), message);
+            assert_fails(RuntimeConfig::parse(text, &app), message);
             assert!(
-                !RuntimeConfig::parse(text, &app())
+                !RuntimeConfig::parse(text, &app)
                     .unwrap_err()
                     .0
                     .contains("hidden")
@@ -286,8 +355,35 @@ mod tests {
 
     #[test]
     fn an_unsupported_backend_of_an_unused_store_is_a_warning() {
-        let config = RuntimeConfig::parse("sqlite_database.carts.type = 'libsql'", &app()).unwrap();
-        assert!(config.warnings[0].contains("carts has no effect: type \"libsql\""));
+        let config = RuntimeConfig::parse("sqlite_database.carts.type = 'd1'", &app()).unwrap();
+        assert!(config.warnings[0].contains("carts has no effect: type \"d1\""));
+    }
+
+    #[test]
+    fn the_llm_url_keeps_only_the_path_before_the_api_version() {
+        for (url, api, expected, warnings) in [
+            ("https://a/", "open_ai", "https://a", 0),
+            (
+                "https://v1:8/v1/chat/completions",
+                "open_ai",
+                "https://v1:8",
+                0,
+            ),
+            ("http://[::1]/api/v1", "open_ai", "http://[::1]/api", 0),
+            ("http://a/v10", "open_ai", "http://a", 1),
+            ("http://a/api/v1", "default", "http://a", 1),
+        ] {
+            let text = format!(
+                "llm_compute = {{ type = 'remote_http', url = '{url}', api_type = '{api}' }}"
+            );
+            let config = RuntimeConfig::parse(&text, &app()).unwrap();
+            let found = config.llm.unwrap().endpoint.url;
+            assert_eq!(
+                (&*found, config.warnings.len()),
+                (expected, warnings),
+                "{url}"
+            );
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::env::downward::{Fields, resource};
 use crate::env::env_file::EnvFiles;
 use euston_sandbox::SharedEnv;
 use k8s_openapi::api::core::v1 as core;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// The ConfigMaps and Secrets that were fetched for a container, including those found missing.
 pub(crate) type Sources = HashMap<ConfigKey, Found>;
@@ -61,10 +61,11 @@ pub(crate) fn resolve(
     files: &EnvFiles,
 ) -> Result<Env, String> {
     let mut env = Env {
-        own: Vec::new(),
         links,
+        ..Env::default()
     };
     env.set("HOSTNAME", fields.hostname()?);
+    env.not_settings.insert("HOSTNAME".to_owned());
     let namespace = fields.namespace();
     for from in container.env_from.iter().flatten() {
         let (kind, name, optional) = match (&from.config_map_ref, &from.secret_ref) {
@@ -83,7 +84,11 @@ pub(crate) fn resolve(
         for (key, value) in data.iter() {
             // A binary value cannot be a variable; the kubelet leaves it out as well.
             if let Ok(value) = std::str::from_utf8(value) {
-                env.set(&format!("{prefix}{key}"), value.to_owned());
+                let name = format!("{prefix}{key}");
+                env.set(&name, value.to_owned());
+                if kind == ConfigKind::ConfigMap {
+                    env.not_settings.insert(name);
+                }
             }
         }
     }
@@ -160,6 +165,8 @@ pub(crate) struct Env {
     /// Its own, in the order in which they were first set. They win over those of Services.
     pub(crate) own: Vec<(String, String)>,
     pub(crate) links: SharedEnv,
+    /// The pod's host name, and the variables from a whole ConfigMap, whose current keys `wasi:config` reads itself.
+    pub(crate) not_settings: HashSet<String>,
 }
 
 impl Env {
@@ -197,7 +204,16 @@ impl Env {
         }
     }
 
+    /// The variables that `wasi:config` serves.
+    pub(crate) fn settings(&self) -> BTreeMap<String, String> {
+        let own = self.own.iter();
+        own.filter(|(name, _)| !self.not_settings.contains(name))
+            .cloned()
+            .collect()
+    }
+
     fn set(&mut self, name: &str, value: String) {
+        self.not_settings.remove(name);
         match self.own.iter_mut().find(|(known, _)| known == name) {
             Some((_, old)) => *old = value,
             None => self.own.push((name.to_owned(), value)),
@@ -287,6 +303,22 @@ mod tests {
     }
 
     fn resolved(container: serde_json::Value) -> Result<Vec<(String, String)>, String> {
+        environment(container).map(|env| env.own)
+    }
+
+    #[test]
+    fn settings_leave_out_the_host_name_and_whole_config_maps() {
+        let env = environment(json!({
+            "name": "c",
+            "envFrom": [{"configMapRef": {"name": "cm"}, "prefix": "P_"}, {"secretRef": {"name": "s"}}],
+            "env": [{"name": "P_L", "value": "own"}],
+        }));
+        let expected =
+            [("P_L", "own"), ("TOKEN", "hush")].map(|(k, v)| (k.to_owned(), v.to_owned()));
+        assert_eq!(env.unwrap().settings(), expected.into());
+    }
+
+    fn environment(container: serde_json::Value) -> Result<Env, String> {
         let pod = pod();
         let fields = Fields::new(
             &pod,
@@ -320,7 +352,7 @@ mod tests {
         assert_eq!(env.get("K"), Some("linked"));
         let mine = env.own.iter().find(|(name, _)| name == "P_L");
         assert_eq!(env.get("P_L"), Some(mine.map_or("linked", |(_, v)| v)));
-        Ok(env.own)
+        Ok(env)
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `wasi:config`: the current values of ConfigMaps.
+//! `wasi:config` and `wasmcloud:secrets`: the current values of ConfigMaps, and then the container's other variables.
 //!
 //! The default is the ConfigMaps in the container's `envFrom`; its environment has their values from the start, and
 //! `wasi:config` the current ones. [`ANNOTATION`] selects others among those that the pod's spec refers to. A node may
@@ -73,7 +73,11 @@ pub(crate) fn sources(pod: &Pod, container: &Container) -> Result<Vec<Source>, S
 }
 
 /// The settings of a container while it runs.
-pub(crate) struct PodSettings(Vec<(Source, ConfigKey, Values)>);
+#[derive(Default)]
+pub(crate) struct PodSettings {
+    maps: Vec<(Source, ConfigKey, Values)>,
+    env: BTreeMap<String, String>,
+}
 
 enum Values {
     Live(Arc<Watched>),
@@ -82,18 +86,24 @@ enum Values {
 
 impl PodSettings {
     /// Follows these ConfigMaps for as long as the result lives.
-    pub(crate) fn new(configs: &Configs, namespace: &str, sources: Vec<Source>) -> Self {
+    pub(crate) fn new(
+        configs: &Configs,
+        namespace: &str,
+        sources: Vec<Source>,
+        env: BTreeMap<String, String>,
+    ) -> Self {
         let follow = |source: Source| {
             let key = ConfigKey::new(ConfigKind::ConfigMap, namespace, &source.name);
             let values = Values::Live(configs.watch(&key));
             (source, key, values)
         };
-        Self(sources.into_iter().map(follow).collect())
+        let maps = sources.into_iter().map(follow).collect();
+        Self { maps, env }
     }
 
     /// Keeps the current values and ends the watches.
     pub(crate) async fn fixed(mut self) -> Result<Self, String> {
-        for (_, _, values) in &mut self.0 {
+        for (_, _, values) in &mut self.maps {
             if let Values::Live(watched) = values {
                 *values = Values::Fixed(watched.get().await?);
             }
@@ -103,8 +113,8 @@ impl PodSettings {
 
     /// The data of each ConfigMap, highest precedence first.
     async fn each(&self) -> Result<Vec<(&Source, Arc<ConfigData>)>, String> {
-        let mut each = Vec::with_capacity(self.0.len());
-        for (source, key, values) in self.0.iter().rev() {
+        let mut each = Vec::with_capacity(self.maps.len());
+        for (source, key, values) in self.maps.iter().rev() {
             let found = match values {
                 Values::Live(watched) => watched.get().await?,
                 Values::Fixed(found) => found.clone(),
@@ -127,7 +137,8 @@ impl Settings for PodSettings {
             let value = data.get(key.strip_prefix(source.prefix.as_str())?)?;
             std::str::from_utf8(value).ok()
         });
-        Ok(values.next().map(str::to_owned))
+        let value = values.next().map(str::to_owned);
+        Ok(value.or_else(|| self.env.get(key).cloned()))
     }
 
     async fn all(&self) -> Result<Vec<(String, String)>, String> {
@@ -141,7 +152,9 @@ impl Settings for PodSettings {
                 }
             }
         }
-        Ok(all.into_iter().collect())
+        let mut env = self.env.clone();
+        env.extend(all);
+        Ok(env.into_iter().collect())
     }
 }
 

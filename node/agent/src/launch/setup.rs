@@ -86,11 +86,11 @@ impl ContainerSetup {
         pod: &Pod,
         image: &PreparedImage,
     ) -> PodSettings {
-        let mut sources = std::mem::take(&mut self.settings);
+        let sources = std::mem::take(&mut self.settings);
         if !image.application.reads_settings() {
-            sources.clear();
+            return PodSettings::default();
         }
-        PodSettings::new(configs, namespace(pod), sources)
+        PodSettings::new(configs, namespace(pod), sources, self.env.settings())
     }
 }
 

@@ -147,11 +147,7 @@ impl Connection {
 
 impl FileConnection {
     async fn execute(&self, sql: String, parameters: Vec<Value>) -> Result<Rows, Error> {
-        let bytes: usize = parameters
-            .iter()
-            .map(|value| database::size(value.into()))
-            .sum();
-        let request = Arc::new(Charge::of(&self.limits, sql.len() + bytes)?);
+        let request = Arc::new(charge_request(&self.limits, &sql, &parameters)?);
         let (reply, result) = oneshot::channel();
         let job = Job {
             sql,
@@ -165,6 +161,15 @@ impl FileConnection {
         };
         bounded(CALL_TIMEOUT, Box::pin(call)).await
     }
+}
+
+pub(crate) fn charge_request(
+    limits: &Arc<dyn Limits>,
+    sql: &str,
+    parameters: &[Value],
+) -> Result<Charge, Error> {
+    let sizes = parameters.iter().map(|value| database::size(value.into()));
+    Charge::of(limits, sql.len() + sizes.sum::<usize>())
 }
 
 fn closed<E>(_: E) -> Error {

@@ -4,6 +4,8 @@
 
 mod addresses;
 mod common;
+mod libsql;
+mod mqtt;
 mod mysql;
 mod postgres;
 mod redis;

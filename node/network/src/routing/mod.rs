@@ -178,6 +178,9 @@ impl Router {
                     };
                     Box::pin(self.balancer.send(&service, entry, request, options)).await
                 }
+                Resolved::Ip(ip) if let Some(to) = self.table.on_host(ip, port) => {
+                    Box::pin(self.egress.to_endpoint(to, request, limits(options))).await
+                }
                 Resolved::Ip(_) | Resolved::Outside => {
                     let permit = self
                         .delivery

@@ -67,6 +67,9 @@ impl SocketRouter {
         if self.topology.is_service(ip) {
             return Err(refused(to));
         }
+        if let Some(host) = self.table.on_host(ip, to.port()) {
+            return Ok(self.to_outside(&client, host, true).await?.with_peer(to));
+        }
         let published = SocketAddr::new(ip, to.port());
         if let Some((service, index)) = self.table.published(published, Use::Connections) {
             if !service.def.admits(caller.ip) {

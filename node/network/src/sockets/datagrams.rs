@@ -155,6 +155,16 @@ impl UdpPort {
             },
             // No such Service or port: drop the datagram.
             None if own.is_some() || self.router.topology.is_service(ip) => return Ok(()),
+            None if let Some(host) = table.on_host(ip, at.port()) => {
+                let mut endpoints = self.endpoints.lock();
+                endpoints.retain(|(known, _)| *known != at);
+                if endpoints.len() >= ENDPOINTS_MAX {
+                    endpoints.pop_front();
+                }
+                // So that replies come from the address that the guest used.
+                endpoints.push_back((at, host));
+                (host, true)
+            }
             None => (at, false),
         };
         if self.router.topology.is_pod(to.ip())

@@ -193,6 +193,7 @@ pub struct ServiceTable {
     /// The node cannot reach the control plane.
     offline: AtomicBool,
     read_only: AtomicBool,
+    reaches_host: AtomicBool,
 }
 
 impl ServiceTable {
@@ -215,6 +216,7 @@ impl ServiceTable {
             standbys: WarmStandbys::default(),
             offline: AtomicBool::new(false),
             read_only: AtomicBool::new(false),
+            reaches_host: AtomicBool::new(false),
         }
     }
 

@@ -7,11 +7,17 @@
 use super::{Endpoint, Service, ServiceTable};
 use crate::hostname::dashed;
 use std::borrow::Cow;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The domain of the cluster.
 pub const CLUSTER_DOMAIN: &str = "cluster.local";
+
+/// The name of the node's own loopback interface, if [`ServiceTable::allow_host`] was called.
+pub const HOST_NAME: &str = "host.euston.internal";
+/// Its address for pods. Link-local, so it is otherwise denied.
+pub(super) const HOST_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 0, 1));
 
 /// What a name resolves to.
 #[derive(Debug, Clone)]
@@ -47,6 +53,23 @@ impl Resolved {
     }
 }
 
+impl ServiceTable {
+    /// Lets pods reach the node's loopback interface as [`HOST_NAME`]. Only for a developer's own machine.
+    pub fn allow_host(&self) {
+        self.reaches_host.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::allow_host`] was called.
+    pub fn reaches_host(&self) -> bool {
+        self.reaches_host.load(Ordering::Relaxed)
+    }
+
+    /// The port on the node's loopback interface that an address stands for.
+    pub(crate) fn on_host(&self, ip: IpAddr, port: u16) -> Option<SocketAddr> {
+        (ip == HOST_ADDRESS && self.reaches_host()).then(|| (Ipv4Addr::LOCALHOST, port).into())
+    }
+}
+
 /// Resolves `host` as a pod of `namespace` would. Brackets of IPv6 addresses, letter case and a
 /// final dot do not matter.
 pub fn resolve(table: &ServiceTable, namespace: &str, host: &str) -> Resolved {
@@ -63,6 +86,9 @@ pub fn resolve(table: &ServiceTable, namespace: &str, host: &str) -> Resolved {
     };
     if name == "localhost" || name.ends_with(".localhost") {
         return Resolved::Loopback;
+    }
+    if name == HOST_NAME && table.reaches_host() {
+        return Resolved::Ip(HOST_ADDRESS);
     }
     if let Some(inner) = name
         .strip_suffix(CLUSTER_DOMAIN)

@@ -11,23 +11,46 @@ use euston_api::keyvalue::{
 };
 use euston_api::names;
 use euston_sandbox::{KeyValue, KeyValueError, LogLevel, Output, Swapped, Versioned};
+use euston_spin::{PREFIX_ANNOTATION, own_bucket};
 use k8s_openapi::api::core::v1::Pod;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The buckets that a pod declares.
 pub(crate) fn of_pod(calls: &Arc<Calls>, pod: &Pod, output: Arc<dyn Output>) -> Arc<dyn KeyValue> {
-    let annotations = pod.metadata.annotations.as_ref();
-    let annotation = annotations.and_then(|all| all.get(ANNOTATION));
     Arc::new(Buckets {
         calls: calls.clone(),
         namespace: pod.metadata.namespace.clone().unwrap_or_default(),
-        declared: declared(annotation.map(String::as_str))
-            .map(str::to_owned)
-            .collect(),
+        declared: Declared::of(pod),
         output,
         told: AtomicBool::new(false),
     })
+}
+
+/// The buckets in a pod's annotations.
+pub(crate) struct Declared {
+    names: Vec<String>,
+    /// The application, if it has buckets of its own.
+    prefix: Option<String>,
+}
+
+impl Declared {
+    pub(crate) fn of(pod: &Pod) -> Self {
+        let annotation = |key| pod.metadata.annotations.as_ref()?.get(key);
+        let names = declared(annotation(ANNOTATION).map(String::as_str));
+        Self {
+            names: names.map(str::to_owned).collect(),
+            prefix: annotation(PREFIX_ANNOTATION).cloned(),
+        }
+    }
+
+    /// The bucket for a guest's name: the application's own, unless the pod declares only the shared one.
+    pub(crate) fn resolve(&self, name: &str) -> Option<String> {
+        let shared = bucket_of(name)?;
+        let own = self.prefix.as_ref().map(|app| own_bucket(app, &shared));
+        let own = own.filter(|own| self.names.contains(own) || !self.names.contains(&shared));
+        Some(own.unwrap_or(shared))
+    }
 }
 
 /// The bucket that a guest means by a name, if any.
@@ -47,7 +70,7 @@ fn bucket_of(name: &str) -> Option<String> {
 struct Buckets {
     calls: Arc<Calls>,
     namespace: String,
-    declared: Vec<String>,
+    declared: Declared,
     /// Where a denial is explained, once: the guest's error has no room for a reason.
     output: Arc<dyn Output>,
     told: AtomicBool,
@@ -68,12 +91,15 @@ fn versioned(found: Found) -> Option<Versioned> {
 #[async_trait]
 impl KeyValue for Buckets {
     fn open(&self, name: &str) -> Result<String, KeyValueError> {
-        let name = bucket_of(name).ok_or(KeyValueError::NoSuchStore)?;
-        if !self.declared.contains(&name) {
+        let name = self
+            .declared
+            .resolve(name)
+            .ok_or(KeyValueError::NoSuchStore)?;
+        if !self.declared.names.contains(&name) {
             if !self.told.swap(true, Ordering::Relaxed) {
                 let message = format!(
                     "the pod may not open the bucket {name:?}: it declares {:?}; name it in the annotation {ANNOTATION} of the pod",
-                    self.declared
+                    self.declared.names
                 );
                 self.output.log(LogLevel::Warn, "wasi:keyvalue", &message);
             }

@@ -4,6 +4,8 @@
 //! | --- | --- |
 //! | [`resources`] | What the components and triggers of one container share |
 //! | [`outbound`], [`trust`] | Outgoing HTTP requests, and private CAs |
+//! | [`json_client`] | Requests to libSQL and LLM servers |
+//! | [`localhost`] | The hint for a failed call to `localhost` |
 //! | [`sockets`] | `wasi:sockets` |
 //! | [`keyvalue`], [`bucket_client`] | `wasi:keyvalue`, and its requests to the API server |
 //! | [`data_log`] | Requests to the servers for replicated databases and blobs |
@@ -14,7 +16,9 @@
 pub(crate) mod blobs;
 pub(crate) mod bucket_client;
 pub(crate) mod data_log;
+pub(crate) mod json_client;
 pub(crate) mod keyvalue;
+pub(crate) mod localhost;
 pub(crate) mod outbound;
 pub(crate) mod resources;
 mod sockets;

@@ -1,6 +1,7 @@
 //! The pod network as the transport of a guest's outgoing HTTP requests.
 
 use crate::fencing;
+use crate::host::localhost::{LocalhostHint, is_localhost};
 use crate::host::trust::Trust;
 use async_trait::async_trait;
 use euston_network::{Body, Caller, PodNet, SendError, SendOptions};
@@ -15,6 +16,7 @@ pub(crate) struct Outbound {
     pub(crate) caller: Caller,
     pub(crate) permission: Option<Arc<dyn Permission>>,
     pub(crate) trust: Arc<Trust>,
+    pub(crate) localhost: Arc<LocalhostHint>,
 }
 
 #[async_trait]
@@ -36,9 +38,19 @@ impl OutboundHttp for Outbound {
             connect_timeout: options.connect_timeout,
             first_byte_timeout: options.first_byte_timeout,
         };
+        let own = request
+            .uri()
+            .authority()
+            .filter(|to| is_localhost(to.host()))
+            .cloned();
         self.net
             .send(&self.caller, request, options)
             .await
+            .inspect_err(|_| {
+                if let Some(to) = own {
+                    self.localhost.explain(&self.net, to);
+                }
+            })
             .map_err(|error| match error {
                 SendError::NoSuchName(name) => OutboundError::Dns(name),
                 SendError::Refused { .. } | SendError::NoEndpoints { .. } => {

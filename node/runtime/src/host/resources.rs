@@ -109,14 +109,15 @@ impl PodResources<'_> {
     }
 
     /// The databases of a component that may connect to what `allow` accepts, and has these SQLite labels and paths. A
-    /// label without storage is an error if `is_required`.
+    /// label without storage is an error if `is_required`. `services` are its databases on other servers.
     pub(crate) fn databases<'l>(
         &self,
         allow: Arc<Allow>,
         labels: impl IntoIterator<Item = (&'l str, String)>,
+        mut services: SqliteServices,
         is_required: bool,
     ) -> ConfigResult<Arc<Databases>> {
-        let (mut sqlite, mut services) = (BTreeMap::new(), SqliteServices::new());
+        let mut sqlite = BTreeMap::from_iter(services.keys().map(|label| (label.clone(), None)));
         for (label, path) in labels {
             let mut file = None;
             if let Some(name) = self.replicated(&path, |bindings| bindings.sqlite(label))? {

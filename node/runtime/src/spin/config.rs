@@ -48,10 +48,12 @@ pub(super) async fn read_runtime_config(mounts: Arc<[Mount]>) -> ConfigResult<Op
 }
 
 impl Config {
+    /// `is_pod_name` recognises the `HOSTNAME` that every container gets.
     pub(super) fn new(
         app: &App,
         env: &[(String, String)],
         runtime_config: Option<&str>,
+        is_pod_name: impl Fn(&str) -> bool,
     ) -> ConfigResult<Self> {
         let get = |name: &str| {
             env.iter()
@@ -71,8 +73,12 @@ impl Config {
                 format!("{ENV_INSTANCE_MEMORY} is {bytes:?}; expected a number of bytes")
             })
         });
+        let has_default = (app.variables.get("hostname")).is_some_and(|one| one.default.is_some());
+        let variable = |name: &str| {
+            get(name).filter(|value| !(name == "HOSTNAME" && has_default && is_pod_name(value)))
+        };
         Ok(Self {
-            variables: Variables::resolve(&app, get)?,
+            variables: Variables::resolve(&app, variable)?,
             runtime: RuntimeConfig::parse(runtime_config.unwrap_or_default(), &app)?,
             port: port.transpose()?,
             instance_memory_bytes: memory.transpose()?,
@@ -124,7 +130,7 @@ impl Config {
         };
         let volumes = mounts.iter().filter(hidden).map(|mount| {
             format!(
-                "no component can read the volume at {}: none has that directory in its files",
+                "no component can read the volume at {}: none has that directory or its parent in its files",
                 mount.guest
             )
         });
@@ -139,20 +145,23 @@ impl Config {
     /// The root holds the runtime configuration, and databases are opened by label only.
     fn is_for_guests(&self, mount: &Mount) -> bool {
         let path = Path::new(&mount.guest);
-        let is_here = |label| Path::new(&self.runtime.database_path(label)).starts_with(path);
+        let is_here = |label| {
+            self.runtime.libsql_server(label).is_none()
+                && Path::new(&self.runtime.database_path(label)).starts_with(path)
+        };
         path != Path::new("/")
             && !path.starts_with(INJECTED_SECRETS)
             && !self.app.databases().into_iter().any(is_here)
     }
 }
 
-/// A component with files may serve everything that it can read, so it gets only volumes that replace one of its directories.
+/// A component with files may serve everything that it can read, so it gets only volumes that replace one of its
+/// directories or are directly in one. The root does not count, since every volume is there.
 fn sees(component: &Component, mount: &Mount) -> bool {
-    let mut paths = component
-        .files
-        .iter()
-        .map(|file| Path::new("/").join(&file.path));
-    component.files.is_empty() || paths.any(|path| path.starts_with(&mount.guest))
+    let volume = Path::new(&mount.guest);
+    let parent = volume.parent().filter(|parent| *parent != Path::new("/"));
+    let mut paths = (component.files.iter()).map(|file| Path::new("/").join(&file.path));
+    component.files.is_empty() || paths.any(|path| path.starts_with(parent.unwrap_or(volume)))
 }
 
 #[cfg(test)]
@@ -166,7 +175,7 @@ mod tests {
         let trigger = |id: &str| json!({ "id": id, "trigger_type": "http", "trigger_config": { "component": id, "route": format!("/{id}") } });
         let app = json!({
             "spin_lock_version": 1,
-            "variables": { "token": {} },
+            "variables": { "token": {}, "hostname": { "default": "shop.example.com" } },
             "triggers": [trigger("api"), trigger("web")],
             "components": [
                 { "id": "api", "source": source, "env": { "A": "1", "B": "1" }, "metadata": { "databases": ["default"] } },
@@ -178,7 +187,7 @@ mod tests {
             .iter()
             .map(|&(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
-        (Config::new(&app, &env, None), env)
+        (Config::new(&app, &env, None, |name| name == "pod"), env)
     }
 
     #[test]
@@ -215,6 +224,26 @@ mod tests {
             matches!(&warnings[..], [one] if one.contains("at /data:")),
             "{warnings:?}"
         );
+    }
+
+    #[test]
+    fn a_volume_in_a_directory_of_files_is_visible() {
+        let config = configure(&[("TOKEN", "x")]).0.unwrap();
+        let mounts = ["/assets/secrets", "/other/secrets", "/secrets"].map(|guest| Mount {
+            host: guest.into(),
+            guest: guest.to_owned(),
+            read_only: true,
+        });
+        let web = config.app.component("web").unwrap();
+        assert_eq!(config.volumes(web, &mounts), mounts[..1]);
+    }
+
+    #[test]
+    fn the_pods_name_does_not_override_a_default() {
+        for (value, expected) in [("pod", "shop.example.com"), ("other", "other")] {
+            let config = configure(&[("TOKEN", "x"), ("HOSTNAME", value)]).0.unwrap();
+            assert_eq!(config.variables.expand("{{hostname}}").unwrap(), expected);
+        }
     }
 
     #[test]

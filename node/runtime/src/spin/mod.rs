@@ -1,9 +1,11 @@
 //! The components of a Spin application.
 //!
 //! [`config`] applies the pod's settings to the application. Each component then gets its own files and variables, and
-//! the [`network`] and [`stores`] that its manifest allows.
+//! the [`network`], [`stores`] and [`llm`] models that its manifest allows.
 
+mod cgi;
 mod config;
+mod llm;
 mod network;
 mod redis_store;
 mod stores;
@@ -12,17 +14,21 @@ use crate::backends::{BackendFactory, Backends};
 use crate::capabilities::Confinement;
 use crate::config::Process;
 use crate::error::ConfigResult;
+use crate::host::json_client::JsonClient;
 use crate::host::resources::PodResources;
 use crate::image::{ApplicationImage, ComponentImage};
 use crate::plan::{ApplicationPlan, ComponentPlan};
 use crate::triggers::http::Dispatcher;
 use crate::triggers::{self, LOG_CONTEXT, TriggerContext};
 use config::Config;
+use euston_databases::libsql;
 use euston_interfaces::policy::Capabilities;
-use euston_sandbox::databases::Databases;
+use euston_sandbox::databases::{Databases, SqliteServices};
+use euston_sandbox::llm::Llm;
 use euston_sandbox::sockets::Sockets;
 use euston_sandbox::{Blobstore, KeyValue, LogLevel, Mount, OutboundHttp, SharedEnv};
 use euston_spin::{AllowedHosts, App, Component};
+use llm::Models;
 use network::{HostPolicy, RestrictedHttp, RestrictedSockets};
 use std::sync::Arc;
 use stores::Stores;
@@ -31,12 +37,19 @@ use stores::Stores;
 pub(crate) async fn plan(
     app: &App,
     image: &ApplicationImage,
-    env: &[(String, String)],
+    process: &Process,
     confinement: &Confinement,
     resources: &PodResources<'_>,
 ) -> ConfigResult<ApplicationPlan> {
+    let env = &process.env;
     let runtime_config = config::read_runtime_config(resources.mounts.clone()).await?;
-    let config = Config::new(app, env, runtime_config.as_deref())?;
+    let caller = &resources.network.caller;
+    let is_pod_name = |name: &str| {
+        let mut hosts = caller.hosts.iter();
+        hosts.any(|(host, ip)| *ip == caller.ip && host.eq_ignore_ascii_case(name))
+    };
+    let mut config = Config::new(app, env, runtime_config.as_deref(), is_pod_name)?;
+    triggers::command::retain_first(&mut config.app, &*resources.output)?;
     for warning in &config.warnings(&resources.mounts) {
         resources.output.log(LogLevel::Warn, LOG_CONTEXT, warning);
     }
@@ -56,7 +69,11 @@ pub(crate) async fn plan(
             .and_then(|factory| factory.plan(env, &dispatcher));
         components.push(planned.map_err(|error| format!("component {:?}: {error}", component.id))?);
     }
+    if let Some(command) = components.first_mut().filter(|_| image.is_command()) {
+        command.process.args = triggers::command::arguments(&command.id, &process.args);
+    }
     Ok(ApplicationPlan {
+        cron: config.app.cron,
         components,
         dispatcher: Some(dispatcher),
         tasks,
@@ -120,6 +137,11 @@ impl<'a> Factory<'a> {
                 settings: Arc::new(variables.clone()),
             },
             variables,
+            gateway: cgi::gateway(
+                &self.config.app,
+                &self.component.id,
+                self.resources.output.clone(),
+            ),
             instance_memory_bytes: self.config.instance_memory_bytes,
             backends,
         })
@@ -130,6 +152,19 @@ impl BackendFactory for Factory<'_> {
     /// [`Self::plan`] adds the manifest's restrictions.
     fn http(&self) -> Arc<dyn OutboundHttp> {
         self.resources.network.clone()
+    }
+
+    fn llm(&self) -> Option<Arc<dyn Llm>> {
+        let (compute, output) = (
+            self.config.runtime.llm.as_ref(),
+            self.resources.output.clone(),
+        );
+        Some(Arc::new(Models::new(
+            self.component,
+            compute,
+            self.http(),
+            output,
+        )))
     }
 
     fn sockets(&self) -> Arc<dyn Sockets> {
@@ -145,13 +180,27 @@ impl BackendFactory for Factory<'_> {
     }
 
     fn databases(&self) -> ConfigResult<Option<Arc<Databases>>> {
-        let labels = self.component.databases.iter();
-        let labels = labels.map(|label| (label.as_str(), self.config.runtime.database_path(label)));
+        let (mut labels, mut servers) = (Vec::new(), SqliteServices::new());
+        for label in &self.component.databases {
+            let Some(server) = self.config.runtime.libsql_server(label) else {
+                labels.push((label.as_str(), self.config.runtime.database_path(label)));
+                continue;
+            };
+            let client = Arc::new(JsonClient {
+                http: self.resources.network.clone(),
+                token: server.token.clone(),
+            });
+            servers.insert(
+                label.clone(),
+                Arc::new(libsql::Server::new(client, &server.url)),
+            );
+        }
         let policy = self.policy.clone();
         let allow = move |scheme: &str, host: &str, port| policy.hosts.allows(scheme, host, port);
         Ok(Some(self.resources.databases(
             Arc::new(allow),
             labels,
+            servers,
             true,
         )?))
     }

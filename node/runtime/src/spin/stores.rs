@@ -2,6 +2,7 @@
 
 use super::redis_store::RedisStore;
 use crate::error::ConfigResult;
+use crate::host::keyvalue::Declared;
 use crate::host::resources::PodResources;
 use crate::triggers::LOG_CONTEXT;
 use async_trait::async_trait;
@@ -30,7 +31,10 @@ impl Stores {
         let mut by_label = BTreeMap::new();
         for label in &component.key_value_stores {
             let store: Store = match config.key_value_store(label) {
-                KeyValueStore::Bucket(name) => (resources.buckets(), name),
+                KeyValueStore::Bucket(name) => {
+                    let resolved = Declared::of(resources.pod).resolve(&name);
+                    (resources.buckets(), resolved.unwrap_or(name))
+                }
                 KeyValueStore::Redis { url } => {
                     redis::check_address(&url)
                         .map_err(|error| format!("key-value store {label:?}: {error}"))?;

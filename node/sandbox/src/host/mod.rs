@@ -6,17 +6,21 @@ pub mod databases;
 pub(crate) mod environment;
 mod http_client;
 pub(crate) mod keyvalue;
+pub mod llm;
 mod logging;
 pub(crate) mod mount;
 pub(crate) mod open_files;
 pub(crate) mod outbound;
+mod secrets;
 pub(crate) mod services;
 pub mod sockets;
+pub(crate) mod spin1;
 pub(crate) mod stdio;
 mod tls;
 mod unavailable;
 mod variables;
 mod wasi;
+mod wasi_2023;
 pub(crate) mod wasip1;
 
 use crate::error::{SandboxError, wasmtime_chain};
@@ -36,6 +40,8 @@ fn link(provider: Provider, linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
         Provider::Sockets => sockets::add_to_linker(linker),
         Provider::Tls => tls::link(linker),
         Provider::Config => config::link(linker),
+        Provider::Secrets => secrets::link(linker),
+        Provider::Llm => llm::link(linker),
         Provider::Variables => variables::link(linker),
         Provider::Logging => logging::link(linker),
         Provider::KeyValue => keyvalue::link(linker),
@@ -43,6 +49,7 @@ fn link(provider: Provider, linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
         Provider::Sqlite => databases::sqlite::link(linker),
         Provider::Postgres => databases::postgres::link(linker),
         Provider::Mysql => databases::mysql::link(linker),
+        Provider::Mqtt => databases::mqtt::link(linker),
         Provider::Redis => databases::redis::link(linker),
         // Linked for each component, from the types that it imports.
         Provider::Unsupported => Ok(()),
@@ -88,6 +95,8 @@ impl Linkers {
         for provider in providers() {
             link(provider, &mut component)?;
         }
+        spin1::link(&mut component)?;
+        wasi_2023::link(&mut component)?;
         let mut module = wasmtime::Linker::new(engine);
         wasip1::link(&mut module)?;
         Ok(Self { component, module })
@@ -131,6 +140,7 @@ mod tests {
     fn the_linker_has_every_interface_of_the_table() {
         let types_only = [
             "wasi:cli/types",
+            "fermyon:spin/http-types",
             "fermyon:spin/rdbms-types",
             "fermyon:spin/redis-types",
         ];

@@ -3,6 +3,7 @@
 use super::blobstore::Blobstore;
 use super::databases::Databases;
 use super::keyvalue::KeyValue;
+use super::llm::Llm;
 use super::sockets::Sockets;
 use crate::spec::{ContainerSpec, OutboundHttp, Output, Settings};
 use std::collections::BTreeMap;
@@ -19,6 +20,10 @@ pub struct Extensions {
     pub blobstore: Option<Arc<Blobstore>>,
     /// SQLite and outbound databases. Access is denied without it.
     pub databases: Option<Arc<Databases>>,
+    /// Language models. Calls fail without it.
+    pub llm: Option<Arc<dyn Llm>>,
+    /// Makes an HTTP container of a command, which runs for each request.
+    pub gateway: Option<Arc<dyn crate::Gateway>>,
     /// The client configuration for `wasi:tls`.
     pub tls: Option<Arc<rustls::ClientConfig>>,
     /// A memory limit for each sandbox, in addition to the container's.
@@ -43,6 +48,7 @@ pub(crate) struct HostServices {
     pub(crate) variables: BTreeMap<String, String>,
     pub(crate) blobstore: Option<Arc<Blobstore>>,
     pub(crate) databases: Option<Arc<Databases>>,
+    pub(crate) llm: Option<Arc<dyn Llm>>,
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
     /// Whether the log has reported a call of an unsupported interface.
     pub(crate) reported_unsupported: Arc<AtomicBool>,
@@ -60,6 +66,7 @@ impl HostServices {
             variables: extensions.variables,
             blobstore: extensions.blobstore,
             databases: extensions.databases,
+            llm: extensions.llm,
             tls: extensions.tls,
             reported_unsupported: Arc::default(),
         }

@@ -2,7 +2,7 @@
 
 use crate::common::{Recorder, ended, example, get, image, read, run, runtime, spec, wat};
 use crate::keyvalue::Memory;
-use euston_sandbox::{Blobstore, Entry, Extensions, check, unsupported_imports};
+use euston_sandbox::{Blobstore, Entry, Extensions, check};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -104,16 +104,12 @@ fn guests_that_cannot_run_are_rejected_with_a_remedy() {
     .concat();
     for (wasm, expect) in [
         (
-            wat(r#"(module (func (export "_start")) (func (export "handle-http-request")))"#),
-            "the ABI of Spin 1, which is not supported; rebuild",
+            wat(r#"(module (import "env" "a" (func)) (func (export "handle-http-request")))"#),
+            r#""env.a", which this node does not provide; rebuild it for WASI"#,
         ),
         (
-            wat(r#"(component (instance $i) (export "fermyon:spin/inbound-http" (instance $i)))"#),
-            "the ABI of Spin 1: rebuild",
-        ),
-        (
-            wat(r#"(component (import "wasi:http/types@0.2.0-rc-2023-10-18" (instance)))"#),
-            "(provided: 0.2.x, 0.3.x",
+            wat(r#"(component (import "wasi:http/types@0.2.0-rc-2023-12-05" (instance)))"#),
+            "another release candidate of WASI: rebuild it",
         ),
         (
             wat(&command(
@@ -158,14 +154,11 @@ async fn spin_guests_get_variables_stores_and_errors_of_their_own_types() {
         ("/store?default", "Some([7]) false acd"),
         ("/store?secret", "AccessDenied"),
         ("/store?absent", "NoSuchStore"),
-        ("/mqtt?mqtt://broker", r#"Other("Euston does not support"#),
+        ("/mqtt?mqtt://broker", "no access to databases"),
     ];
     let blocking = [
         ("/bucket?default", "[true, false] 3 [Some([51]), None]"),
-        (
-            "/llm?hello",
-            r#"RuntimeError("Euston does not support fermyon:spin/llm@2.0.0")"#,
-        ),
+        ("/llm?hello", "need a Spin manifest with ai_models"),
     ];
     for (name, own) in [
         ("spin-probe.wasip1", &blocking[..]),
@@ -174,11 +167,6 @@ async fn spin_guests_get_variables_stores_and_errors_of_their_own_types() {
         let Some(image) = example(name).await else {
             return;
         };
-        assert!(
-            unsupported_imports(image.info())
-                .iter()
-                .any(|import| import.contains("mqtt"))
-        );
         let output = Arc::new(Recorder::default());
         let mut spec = spec(&image, Entry::Http, &output);
         spec.key_value = Some(Arc::new(Memory::default()));

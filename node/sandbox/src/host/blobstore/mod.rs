@@ -1,8 +1,10 @@
-//! `wasi:blobstore@0.2.0-draft`, on a [`directory`] or on another [`BlobStorage`].
+//! `wasi:blobstore@0.2.0-draft`, on a [`directory`] or on another [`BlobStorage`]. [`wasmcloud`] adapts wasmCloud's package.
 
 mod directory;
+mod native_streams;
 mod storage;
 mod streams;
+mod wasmcloud;
 
 pub use storage::{BlobContent, BlobInfo, BlobName, BlobStorage, BlobUpload, Blobstore};
 
@@ -50,6 +52,15 @@ pub struct Names {
     _permit: OwnedSemaphorePermit,
 }
 
+impl Names {
+    async fn open(store: &Blobstore, container: String) -> io::Result<Self> {
+        Ok(Self {
+            _permit: store.permit()?,
+            rest: store.storage.list(container).await?.fuse(),
+        })
+    }
+}
+
 /// A value that a guest writes. `write-data` may come before or after the body; `finish` stores it.
 pub struct Outgoing {
     writer: Writer,
@@ -58,6 +69,7 @@ pub struct Outgoing {
 }
 
 pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    wasmcloud::Imports::add_to_linker::<_, HasGuest>(linker, |guest| guest)?;
     types::add_to_linker::<_, HasGuest>(linker, |guest| guest)?;
     container::add_to_linker::<_, HasGuest>(linker, |guest| guest)?;
     blobstore::add_to_linker::<_, HasGuest>(linker, |guest| guest)
@@ -184,23 +196,10 @@ impl container::HostContainer for Guest {
         start: u64,
         end: u64,
     ) -> Reply<Resource<Reader>> {
-        if start > end {
-            return Ok(Err(format!(
-                "the range starts at {start}, after its end {end}"
-            )));
-        }
         let name = blob_name(self.table.get(&this)?.0.clone(), name);
         let accounts = self.limits.accounts();
         open(self, |store| async move {
-            let mut transfer = Transfer::new(&store, accounts)?;
-            // The end is inclusive.
-            let range = start..end.saturating_add(1);
-            let content = store.storage.read(name?, range).await?;
-            transfer.add(content.size)?;
-            Ok(Reader {
-                content,
-                _transfer: transfer,
-            })
+            Reader::open(&store, accounts, name?, start, end).await
         })
         .await
     }
@@ -226,12 +225,10 @@ impl container::HostContainer for Guest {
 
     async fn list_objects(&mut self, this: Resource<Container>) -> Reply<Resource<Names>> {
         let container = self.table.get(&this)?.0.clone();
-        open(self, |store| async move {
-            Ok(Names {
-                _permit: store.permit()?,
-                rest: store.storage.list(container).await?.fuse(),
-            })
-        })
+        open(
+            self,
+            |store| async move { Names::open(&store, container).await },
+        )
         .await
     }
 

@@ -1,6 +1,6 @@
 //! The bodies of objects as WASI streams.
 
-use super::storage::{BlobContent, BlobUpload, Blobstore};
+use super::storage::{BlobContent, BlobName, BlobUpload, Blobstore};
 use crate::limits::{MemoryAccounts, Reservation};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 /// Bytes of one write, which the host buffers until the storage has taken them.
-const WRITE_BYTES_MAX: usize = 64 << 10;
+pub(super) const WRITE_BYTES_MAX: usize = 64 << 10;
 
 /// What an open value holds: one of the store's permits, and the charge for the storage's buffer.
 pub(super) struct Transfer {
@@ -52,7 +52,33 @@ impl Transfer {
 /// A range of an object.
 pub struct Reader {
     pub(super) content: BlobContent,
-    pub(super) _transfer: Transfer,
+    _transfer: Transfer,
+}
+
+impl Reader {
+    /// The end is inclusive.
+    pub(super) async fn open(
+        store: &Blobstore,
+        accounts: MemoryAccounts,
+        name: BlobName,
+        start: u64,
+        end: u64,
+    ) -> io::Result<Self> {
+        if start > end {
+            let why = format!("the range starts at {start}, after its end {end}");
+            return Err(io::Error::other(why));
+        }
+        let mut transfer = Transfer::new(store, accounts)?;
+        let content = store
+            .storage
+            .read(name, start..end.saturating_add(1))
+            .await?;
+        transfer.add(content.size)?;
+        Ok(Self {
+            content,
+            _transfer: transfer,
+        })
+    }
 }
 
 impl AsyncRead for Reader {

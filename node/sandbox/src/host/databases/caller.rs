@@ -21,13 +21,9 @@ pub(super) struct Caller {
 
 impl Caller {
     pub(super) fn of(guest: &mut Guest) -> Self {
-        let limits = ContainerLimits {
-            memory: guest.limits.accounts(),
-            cpu: guest.cpu.clone(),
-        };
         Self {
             services: guest.services.clone(),
-            limits: Arc::new(limits),
+            limits: limits_of(guest),
         }
     }
 
@@ -36,6 +32,14 @@ impl Caller {
         databases
             .ok_or_else(|| Error::Connection("this container has no access to databases".into()))
     }
+}
+
+/// The guest's accounts, for a client in the host.
+pub(crate) fn limits_of(guest: &mut Guest) -> Arc<dyn Limits> {
+    Arc::new(ContainerLimits {
+        memory: guest.limits.accounts(),
+        cpu: guest.cpu.clone(),
+    })
 }
 
 struct ContainerLimits {

@@ -4,6 +4,8 @@ mod bucket;
 mod draft;
 mod draft2;
 mod spin;
+mod spin1;
+mod wasmcloud;
 
 pub(super) use draft2::link_spin_batch;
 
@@ -16,6 +18,7 @@ use wasmtime::component::Linker;
 pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     draft::Imports::add_to_linker::<_, HasGuest>(linker, |guest| guest)?;
     draft2::Imports::add_to_linker::<_, HasGuest>(linker, |guest| guest)?;
+    wasmcloud::Imports::add_to_linker::<_, HasGuest>(linker, |guest| guest)?;
     spin::Imports::add_to_linker::<_, HasGuest>(linker, |guest| guest)
 }
 

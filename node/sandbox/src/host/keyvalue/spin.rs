@@ -49,7 +49,7 @@ impl v3::HostStore for Guest {
 }
 
 /// Begins a call. A guest can have thousands in flight, so their arguments count towards its memory limit.
-fn begin<T>(
+pub(super) fn begin<T>(
     store: &Accessor<T, HasGuest>,
     bucket: &Resource<Bucket>,
     bytes: usize,

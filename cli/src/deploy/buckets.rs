@@ -1,0 +1,83 @@
+//! Decides whether a workload's key-value buckets are its own, and finds those that it would share. No I/O.
+
+use std::collections::BTreeSet;
+
+use anyhow::ensure;
+use euston_api::keyvalue::{ANNOTATION, declared};
+use euston_api::names;
+use euston_spin::{BucketScope, ENV_LISTEN_ADDR, PREFIX_ANNOTATION, SCOPE_ANNOTATION, own_bucket};
+use serde_json::{Value, json};
+
+use super::json::{items, text};
+use super::plan::Plan;
+
+fn pod_annotations(workload: &Value) -> &Value {
+    &workload["spec"]["template"]["metadata"]["annotations"]
+}
+
+/// The scope of an existing workload. A deployment without the flag keeps it.
+pub(super) fn scope_of(workload: &Value) -> BucketScope {
+    match pod_annotations(workload)[PREFIX_ANNOTATION].is_string() {
+        true => BucketScope::Application,
+        false => BucketScope::Namespace,
+    }
+}
+
+/// The buckets that a workload uses. Every .wasm file is allowed `default`, so that alone does not count.
+fn used_by(workload: &Value) -> BTreeSet<&str> {
+    let containers = items(&workload["spec"]["template"]["spec"]["containers"]).iter();
+    let mut env = containers.flat_map(|container| items(&container["env"]));
+    let uses_buckets = workload["metadata"]["annotations"][SCOPE_ANNOTATION].is_string()
+        || env.any(|variable| variable["name"] == ENV_LISTEN_ADDR);
+    let buckets = declared(pod_annotations(workload)[ANNOTATION].as_str());
+    buckets.filter(|_| uses_buckets).collect()
+}
+
+/// Applies the scope to the workload, which is the last object.
+pub(super) fn annotate(
+    objects: &mut [Value],
+    plan: &Plan,
+    scope: BucketScope,
+) -> anyhow::Result<()> {
+    let is_own = scope == BucketScope::Application;
+    let Some(workload) = objects.last_mut().filter(|_| plan.uses_buckets || is_own) else {
+        return Ok(());
+    };
+    workload["metadata"]["annotations"][SCOPE_ANNOTATION] = json!(scope.as_str());
+    if is_own {
+        let own = Vec::from_iter(plan.buckets.iter().map(|name| own_bucket(&plan.name, name)));
+        for name in &own {
+            ensure!(
+                names::dns1123_subdomain(name).is_empty(),
+                "the bucket name {name} is too long"
+            );
+        }
+        let annotations = &mut workload["spec"]["template"]["metadata"]["annotations"];
+        annotations[ANNOTATION] = json!(own.join(","));
+        annotations[PREFIX_ANNOTATION] = json!(plan.name);
+    }
+    Ok(())
+}
+
+/// The buckets that the plan uses and the existing workload does not.
+pub(super) fn added<'a>(plan: &'a Plan, existing: &Value) -> Vec<&'a str> {
+    let before = used_by(existing);
+    let buckets = plan.buckets.iter().map(String::as_str);
+    Vec::from_iter(buckets.filter(|bucket| plan.uses_buckets && !before.contains(bucket)))
+}
+
+/// A warning for each of the `added` buckets that another Deployment uses.
+pub(super) fn sharing(name: &str, added: &[&str], deployments: &[Value]) -> Vec<String> {
+    let warning = |bucket: &&str| {
+        let mut others = deployments
+            .iter()
+            .filter(|one| one["metadata"]["name"] != name);
+        let other = others.find(|other| used_by(other).contains(bucket))?;
+        Some(format!(
+            "{name} shares the key-value store {bucket:?} with {}, so each can overwrite the other's keys. \
+             Use --bucket-scope application for a store of its own, or --bucket-scope namespace to share it",
+            text(&other["metadata"]["name"])
+        ))
+    };
+    added.iter().filter_map(warning).collect()
+}
