@@ -9,6 +9,7 @@ use crate::host::mount::{Files, Mount};
 use crate::host::open_files::FileAccounts;
 use crate::host::services::Extensions;
 use crate::http::body::Body;
+use crate::http::buffered::Gateway;
 use crate::http::gate::{Gate, Origin};
 use crate::http::p2::idle::IdleInstances;
 use crate::http::reuse::warm::Warm;
@@ -73,6 +74,7 @@ pub(crate) struct Shared {
     pub(crate) host: Arc<Host>,
     pub(crate) image: Arc<Image>,
     pub(crate) entry: Entry,
+    pub(crate) gateway: Option<Arc<dyn Gateway>>,
     pub(crate) template: Template,
     pub(crate) output: Arc<dyn Output>,
     pub(crate) memory: Arc<MemoryAccount>,
@@ -122,7 +124,9 @@ pub(crate) fn start(
             reason: "a container runs one command, or one or more handlers".to_owned(),
         });
     };
-    specs().try_for_each(check_spec)?;
+    for (spec, extensions) in &components {
+        check_spec(spec, extensions)?;
+    }
     let permits = match first.entry {
         Entry::Command => Some(command::permits(host, &first.image)?),
         Entry::Http => None,
@@ -155,6 +159,7 @@ pub(crate) fn start(
             idle_instances: IdleInstances::default(),
             gate: Gate::new(spec.max_concurrent_requests, spec.queue)
                 .with_streams(extensions.streams_max),
+            gateway: extensions.gateway.clone(),
             template: Template::new(&mut spec, extensions, accounts.clone())?,
             estimate: Estimate::new(spec.image.initial_bytes),
             image: spec.image,
@@ -185,8 +190,11 @@ pub(crate) fn start(
     Ok(shared.begin(permits))
 }
 
-fn check_spec(spec: &ContainerSpec) -> Result<(), StartError> {
-    check_entry(&spec.image, spec.entry)?;
+fn check_spec(spec: &ContainerSpec, extensions: &Extensions) -> Result<(), StartError> {
+    match extensions.gateway {
+        Some(_) => check_entry(&spec.image, Entry::Command)?,
+        None => check_entry(&spec.image, spec.entry)?,
+    }
     if spec.max_concurrent_requests == 0 {
         return Err(StartError::Invalid {
             reason: "max_concurrent_requests must be at least 1".to_owned(),
@@ -444,6 +452,7 @@ impl Shared {
             host: Arc::clone(&self.host),
             image: Arc::clone(&self.image),
             entry,
+            gateway: self.gateway.clone().filter(|_| entry == Entry::Http),
             template,
             output,
             memory: Arc::clone(&self.memory),

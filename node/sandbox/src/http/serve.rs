@@ -5,7 +5,7 @@ use crate::cpu::{batch, task};
 use crate::error::HandleError;
 use crate::http::body::{Body, BoxError};
 use crate::http::gate::{Origin, RETRY_AFTER};
-use crate::http::{p2, reuse};
+use crate::http::{buffered, p2, reuse};
 use crate::image::Http;
 use crate::limits::Limits;
 use crate::runtime::FOREVER;
@@ -30,6 +30,10 @@ pub(crate) fn handle(
     // A request that is being drained may still call other components.
     let closed = origin == Origin::External && shared.closing.load(Ordering::SeqCst);
     match shared.http_handler().filter(|_| !closed) {
+        _ if shared.gateway.is_some() && !closed => {
+            Box::pin(buffered::handle(shared, token, request, origin))
+        }
+        Some(Http::Spin1(_)) => Box::pin(buffered::handle(shared, token, request, origin)),
         Some(Http::P2(_)) => task::in_box(|| p2::handle(shared, token, request, origin)),
         Some(Http::P3(pre)) => task::in_box(|| reuse::handle(shared, pre, token, request, origin)),
         None => Box::pin(async { Err(HandleError::Stopped) }),

@@ -182,7 +182,6 @@ async fn spin_guests_get_variables_stores_and_errors_of_their_own_types() {
             let (_, body) = read(container.handle(get(path)).await.expect(path)).await;
             assert!(body.contains(expect), "{name} {path}: {body}");
         }
-        assert_eq!(output.stderr().matches("does not support").count(), 1);
 
         let component = &container.components()[0];
         component

@@ -19,6 +19,7 @@ mod interfaces;
 mod keyvalue;
 mod loopback;
 mod memory_queue;
+mod old_guests;
 mod proposals;
 mod reuse;
 mod sockets;

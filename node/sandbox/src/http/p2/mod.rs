@@ -273,7 +273,7 @@ fn fail(shared: &Shared, failure: &OnceLock<HandleError>, error: HandleError) {
 }
 
 /// Writes an error to the container's output, if the guest caused it.
-fn log(shared: &Shared, error: &HandleError) {
+pub(super) fn log(shared: &Shared, error: &HandleError) {
     if matches!(
         error,
         HandleError::Trap(_)
