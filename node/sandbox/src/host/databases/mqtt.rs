@@ -42,11 +42,21 @@ macro_rules! conversions {
 }
 conversions!(v2 v3);
 
-fn open(guest: &mut Guest, broker: Result<Broker, Error>) -> Result<Publisher, Error> {
+fn open(
+    guest: &mut Guest,
+    address: &str,
+    broker: Result<Broker, Error>,
+) -> Result<Publisher, Error> {
     let caller = Caller::of(guest);
     let databases = caller.databases()?;
     let pools = &databases.pools.0;
-    pools.mqtt(broker?, &*databases.allow, caller.limits.clone())
+    match pools.mqtt(broker?, &*databases.allow, caller.limits.clone()) {
+        // Spin's conformance tests compare this text.
+        Err(Error::Denied(_)) => Err(Error::Connection(format!(
+            "address {address} is not permitted"
+        ))),
+        opened => opened,
+    }
 }
 
 impl v2::HostConnection for Guest {
@@ -59,6 +69,7 @@ impl v2::HostConnection for Guest {
     ) -> Outcome<Handle, v2::Error> {
         let opened = open(
             self,
+            &address,
             Broker::new(&address, &username, &password, keep_alive),
         );
         insert(self, opened)
@@ -91,6 +102,7 @@ impl<T> v3::HostConnectionWithStore<T> for HasGuest {
         with_guest(store, |guest| {
             let opened = open(
                 guest,
+                &address,
                 Broker::new(&address, &username, &password, keep_alive),
             );
             insert(guest, opened)
