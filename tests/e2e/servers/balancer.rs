@@ -126,6 +126,9 @@ async fn clients_and_machines_work_through_a_round_robin_balancer() {
         .until(phases, |phases| phases == "Succeeded Running")
         .await;
 
+    let jar = guest("wasmcloud-probe.wasm");
+    site.ask("lb", &["image", "push", &jar, "jar:v1"]);
+
     let mut certificates = site.ask("lb", &["certificate", "check"]);
     for round in 0..ROUNDS {
         site.ask("lb", &["certificate", "rotate"]);
@@ -139,6 +142,10 @@ async fn clients_and_machines_work_through_a_round_robin_balancer() {
         );
         assert_eq!(kubectl.run("logs once", "").unwrap().trim(), "logged");
 
+        site.pass_on_blob("lb", "w1", ["first", "second", "third"][round])
+            .await;
+        a_database_is_changed_exported_and_imported(&site, round);
+
         let archive = site.data(&format!("backup-{round}.tar.gz"));
         let archive = archive.to_str().unwrap();
         site.ask("lb", &["backup", "save", archive]);
@@ -149,6 +156,17 @@ async fn clients_and_machines_work_through_a_round_robin_balancer() {
         assert!(balancer.connections() > before);
     }
     a_damaged_blob_is_repaired_for_backups(&site).await;
+}
+
+fn a_database_is_changed_exported_and_imported(site: &Site, round: usize) {
+    let (copy, file) = (format!("copy{round}"), site.data(&format!("{round}.db")));
+    let file = file.to_str().unwrap();
+    let insert = "CREATE TABLE IF NOT EXISTS t (a); INSERT INTO t VALUES (randomblob(1500000))";
+    site.ask("lb", &["db", "execute", "--create", "shop", insert]);
+    site.ask("lb", &["db", "export", "shop", file]);
+    site.ask("lb", &["db", "import", &copy, file]);
+    let count = site.ask("lb", &["db", "execute", &copy, "SELECT count(*) FROM t"]);
+    assert_eq!(count["rows"], json!([[round + 1]]));
 }
 
 fn node_certificate(check: &Value) -> &Value {

@@ -1,4 +1,4 @@
-//! A bank on replicated SQLite, through the loss of its owner, of a server and of the whole cluster.
+//! A bank on replicated SQLite, a blob and expiring keys, through the loss of its owner, of a server and of the whole cluster.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -84,6 +84,22 @@ impl Site {
         self.ask("s1", &[&deploy[..], &flags].concat());
     }
 
+    /// Runs a pod that reads the blob of the previous one, and stores it again.
+    pub(super) async fn pass_on_blob(&self, server: &str, node: &str, pod: &str) {
+        let kubectl = self.kubectl(server);
+        let manifest = json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": pod, "annotations": {"euston.dev/replicated-data": "jar"}},
+            "spec": {"nodeName": node, "restartPolicy": "OnFailure", "containers": [{"name": "main", "image": "jar:v1"}]},
+        });
+        let manifest = manifest.to_string();
+        until(pod, || async { kubectl.run("apply -f -", &manifest) }).await;
+        let (logs, has_ended) = (format!("logs {pod}"), |log: &str| log.contains("objects"));
+        let log = kubectl.until(&logs, has_ended).await;
+        let was_kept = pod == "first" || log.contains("earlier object unchanged true");
+        assert!(was_kept && log.contains("intact true"), "{log}");
+    }
+
     /// The index of the agent that owns the database.
     async fn owner(&self, server: &str) -> usize {
         let get = "get database bank.default -o jsonpath={.status.owner}";
@@ -127,6 +143,15 @@ async fn no_acknowledged_transfer_is_lost_and_no_read_is_stale() {
     site.voters("s1", 3).await;
     let mut agents = vec![site.agent(1), site.agent(2)];
     site.deploy_bank();
+    let jar = guest("wasmcloud-probe.wasm");
+    site.ask("s1", &["image", "push", &jar, "jar:v1"]);
+    site.pass_on_blob("s1", "w1", "first").await;
+    for (key, ttl) in [("brief", "1s"), ("lasting", "1h")] {
+        for command in [["ttl", ttl], ["put", key]] {
+            let out = site.euston("s1", &[&["kv"], &command[..]].concat());
+            assert!(out.status.success(), "{out:?}");
+        }
+    }
 
     let (clients, mut tasks) = (Arc::new(Clients::default()), JoinSet::new());
     for node in [0, 0, 1, 1] {
@@ -165,6 +190,8 @@ async fn no_acknowledged_transfer_is_lost_and_no_read_is_stale() {
     assert_eq!(*clients.violations.lock().unwrap(), Vec::<String>::new());
     let acknowledged = clients.acknowledged.lock().unwrap().clone();
     site.has_transfers("s2", &acknowledged).await;
+    let survivor = format!("w{}", 2 - owner);
+    site.pass_on_blob("s2", &survivor, "after-losses").await;
 
     drop((others, agents));
     fs::remove_dir_all(site.data("s1")).unwrap();
@@ -176,6 +203,9 @@ async fn no_acknowledged_transfer_is_lost_and_no_read_is_stale() {
     ];
     let _restored = site.server(1, None, &flags);
     site.has_transfers("s1", &backed_up).await;
+    site.pass_on_blob("s1", "s1", "restored").await;
+    let has_key = |key| site.euston("s1", &["kv", "get", key]).status.success();
+    assert_eq!(["brief", "lasting"].map(has_key), [false, true]);
 
     // A second server gets the data, and the first is left with a quorum when that is removed.
     fs::remove_dir_all(site.data("s2")).unwrap();

@@ -43,9 +43,13 @@ fn use_blobstore() -> Result {
     };
     println!("container existed {}", blobstore::container_exists(&name)?);
     let container = blobstore::create_container(&name)?;
+    let content = b"0123456789".repeat(20_000);
+    if let Ok(earlier) = container.get_data(&"moved".to_owned(), 0, u64::MAX) {
+        let earlier = IncomingValue::incoming_value_consume_sync(earlier)?;
+        println!("earlier object unchanged {}", earlier == content);
+    }
     container.clear()?;
 
-    let content = b"0123456789".repeat(20_000);
     let value = OutgoingValue::new_outgoing_value();
     let mut body = value.outgoing_value_write_body().map_err(|()| "no body")?;
     container.write_data(&object, &value)?;
