@@ -125,6 +125,16 @@ impl WarmStandbys {
         queued.collect()
     }
 
+    /// The standbys with handlers whose clients have left, and how many.
+    pub(crate) fn unattended(&self) -> Vec<(SetKey, usize)> {
+        let slots = self.0.lock();
+        let counts = slots.iter().filter_map(|(key, slot)| {
+            let count = slot.standby.as_ref()?.handler.unattended();
+            (count > 0).then(|| (key.clone(), count))
+        });
+        counts.collect()
+    }
+
     /// `last` is the address of the Service's last endpoint. A grant that does not list it is from an earlier idle period.
     pub(crate) fn find(&self, key: &SetKey, last: IpAddr) -> Option<Arc<WarmStandby>> {
         let slots = self.0.lock();

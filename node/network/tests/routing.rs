@@ -437,6 +437,13 @@ async fn handlers_whose_clients_have_left_are_load_of_their_service() {
         let load = net.loads()[0].1;
         assert_eq!((load.active, load.requests), (count, 0));
     }
+    let standby = WarmStandby {
+        handler: Arc::new(Working(3.into())),
+        ..stand_in("standby", 8080)
+    };
+    let set: SetKey = ("shop".into(), "web-1".into());
+    net.table().standbys().put(&set, standby);
+    assert_eq!(net.loads()[0].1.active, 3);
 }
 
 #[tokio::test]

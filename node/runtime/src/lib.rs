@@ -39,6 +39,7 @@ pub use application::Application;
 pub use capabilities::{CapabilityPolicies, Confinement};
 pub use config::{ContainerConfig, Process, Resources, Role};
 pub use error::{ExecError, StartError};
+pub use euston_spin::schedule;
 pub use host::blobs::ReplicatedBlobs;
 pub use host::data_log::DataLogClient;
 pub use image::{ApplicationImage, ComponentImage, StandbyNeeds, compose_spin_component};

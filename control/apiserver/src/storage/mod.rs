@@ -28,9 +28,9 @@ use raft_store::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub use cached::CachedObjects;
 pub use cache::{Change, EventType, Follower, ResourceCache, Snapshot, Topic, WatchCursor};
 pub(crate) use cache::{frame, lean_frame};
+pub use cached::CachedObjects;
 pub use derived::{Derive, Derived};
 use encryption::Encryption;
 pub use entry::Entry;

@@ -41,4 +41,8 @@ impl HttpHandler for StandbyHandler {
     fn queued(&self) -> usize {
         self.listener.queued()
     }
+
+    fn unattended(&self) -> usize {
+        self.listener.unattended()
+    }
 }

@@ -133,7 +133,7 @@ impl PodNet {
             .snapshot(true, &self.delivery.handlers, self.policies(), self.table())
     }
 
-    /// [`ServiceTable::loads`], including the handlers of this node's pods whose clients have left.
+    /// [`ServiceTable::loads`], including the handlers of this node's pods and standbys whose clients have left.
     pub fn loads(&self) -> Vec<(Arc<Service>, Load)> {
         let handlers = &self.delivery.handlers;
         let mut unattended = Vec::new();
@@ -146,6 +146,11 @@ impl PodNet {
                 });
                 unattended.extend(service.map(|service| (service, count)));
             }
+        }
+        for (set, count) in self.table().standbys().unattended() {
+            let mut services = self.table().of_namespace(&set.0).into_iter();
+            let service = services.find(|one| one.def.answered_by.as_ref() == Some(&set));
+            unattended.extend(service.map(|service| (service, count)));
         }
         self.table().set_unattended(&unattended);
         self.table().loads()

@@ -165,10 +165,17 @@ async fn a_server_can_go_on_after_its_end() {
 async fn a_handler_whose_caller_left_runs_until_its_timeout() {
     let short = |spec: &mut ContainerSpec| spec.request_timeout = Duration::from_millis(300);
     let (container, output) = serve("1", "(loop (br 0))", short).await;
-    assert!(futures::poll!(Box::pin(container.handle(get("/")))).is_pending());
+    let request = tokio::spawn({
+        let container = container.clone();
+        async move { container.handle(get("/")).await.map(drop) }
+    });
+    until("it runs", || container.usage().requests == 1).await;
+    request.abort();
     output.printed("within 300 ms").await;
-    crate::common::until("it is gone", || container.usage().in_flight == 0).await;
-    assert_eq!(container.unattended(), 0);
+    until("it is gone", || {
+        container.usage().in_flight == 0 && container.unattended() == 0
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -127,23 +127,18 @@ async fn timeouts_traps_and_kills_reach_a_guest_in_its_callers_task() {
 async fn a_handler_outlives_its_caller_and_counts_as_unattended() {
     let (runtime, _dir) = new_runtime();
     for (guest, stream) in STREAMS {
-        let Some(server) = server(&runtime, guest, |_| {}).await else {
+        let Some(first) = server(&runtime, guest, |_| {}).await else {
             return;
         };
-        // The caller leaves within the body. The guest's next write fails, which ends it.
-        drop(
-            server
-                .handle(get(&format!("{stream}?n=100000&ms=10")))
-                .await
-                .unwrap(),
-        );
-        until(guest, || {
-            server.usage().in_flight == 0 && server.unattended() == 0
-        })
-        .await;
+        // The caller leaves within the body. The guest's next write fails, which ends it and with it the drain.
+        let endless = get(&format!("{stream}?n=100000&ms=10"));
+        drop(first.handle(endless).await.unwrap());
+        first.stop(Duration::from_secs(600)).await;
+        assert_eq!(ended(&first).await.code, 0, "{guest}");
 
+        let server = server(&runtime, guest, |_| {}).await.unwrap();
         let cancelled = request(&runtime, &server, "/slow?ms=600000");
-        until(guest, || server.usage().requests == 2).await;
+        until(guest, || server.usage().requests == 1).await;
         assert_eq!(server.unattended(), 0, "{guest}");
         cancelled.abort();
         until(guest, || server.unattended() == 1).await;
