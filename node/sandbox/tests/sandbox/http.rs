@@ -171,7 +171,7 @@ async fn a_handler_whose_caller_left_runs_until_its_timeout() {
     });
     until("it runs", || container.usage().requests == 1).await;
     request.abort();
-    output.printed("within 300 ms").await;
+    until("it times out", || output.stderr().contains("within 300 ms")).await;
     until("it is gone", || {
         container.usage().in_flight == 0 && container.unattended() == 0
     })
