@@ -75,6 +75,7 @@ impl Cluster {
             .env_clear()
             // Where it records its session; keeps that out of the user's own.
             .env("HOME", at.scratch)
+            .env("EUSTON_OPTIMIZED_ONLY", "true")
             .arg("dev")
             .args(["--api-port", &free_port()?.to_string()])
             .args(["--agent-port", &free_port()?.to_string()])

@@ -44,6 +44,9 @@ pub(crate) struct DevArgs {
     /// Port of the node API (logs, traffic between nodes), on each node's address
     #[arg(long, default_value_t = 10250, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) agent_port: u16,
+    /// Wait for optimised code, as servers do, instead of starting large images with code that compiles faster
+    #[arg(long, env = "EUSTON_OPTIMIZED_ONLY")]
+    pub(crate) optimized_only: bool,
     #[command(flatten)]
     pub(crate) images: NodeImages,
     #[command(flatten)]

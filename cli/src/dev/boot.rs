@@ -52,7 +52,11 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
     plane::until_free(&ports).await;
     let listener = plane::listen(address).await?;
     let code = place.code_cache();
-    let (store, runtime) = tokio::try_join!(open_store(&place), plane::make_runtime(&code))?;
+    let new = match args.optimized_only {
+        true => euston_sandbox::Runtime::new,
+        false => euston_sandbox::Runtime::for_development,
+    };
+    let (store, runtime) = tokio::try_join!(open_store(&place), plane::make_runtime(&code, new))?;
     let images = plane::open_registry(&place.images(), &store, Arc::new(NoPeers)).await?;
     // A handful of signatures and small files; not worth a thread of its own.
     let pki = Pki::open(&place.pki(), &euston_tls::loopback_sans(NODES_MAX))?;

@@ -18,7 +18,7 @@ use axum::Router;
 use euston_apiserver::{ApiServer, FrontProxy, ImageCatalog, MASTERS};
 use euston_heartbeat::{HeartbeatConfig, HeartbeatService};
 use euston_images::{Registry, RegistryPeers};
-use euston_sandbox::{Compiler, Runtime, RuntimeConfig};
+use euston_sandbox::{Compiler, Runtime, RuntimeConfig, SandboxError};
 use euston_tls::{ClientAuth, HttpsClient, ServeLimits};
 use raft_store::Store;
 use tokio::net::TcpListener;
@@ -286,14 +286,17 @@ pub(crate) fn compiler() -> Compiler {
     }
 }
 
-/// Starts the sandbox host, which keeps compiled code in `code`.
+/// Starts the sandbox host with one of its constructors. It keeps compiled code in `code`.
 ///
 /// # Errors
 /// When the runtime cannot be created on this machine.
-pub(crate) async fn make_runtime(code: &Path) -> anyhow::Result<Runtime> {
+pub(crate) async fn make_runtime(
+    code: &Path,
+    new: fn(RuntimeConfig) -> Result<Runtime, SandboxError>,
+) -> anyhow::Result<Runtime> {
     let mut config = RuntimeConfig::new(code.to_owned());
     config.compiler = Some(compiler());
-    blocking(move || Runtime::new(config).context("cannot start the sandbox host")).await
+    blocking(move || new(config).context("cannot start the sandbox host")).await
 }
 
 async fn blocking<T: Send + 'static>(

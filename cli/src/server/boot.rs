@@ -87,7 +87,9 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
             if args.no_agent {
                 return Ok(None);
             }
-            plane::make_runtime(&cache).await.map(Some)
+            plane::make_runtime(&cache, euston_sandbox::Runtime::new)
+                .await
+                .map(Some)
         },
     )?;
     let url = format!("https://{api}");

@@ -88,7 +88,7 @@ async fn run(shared: Arc<Shared>) -> Exit {
         Linked::Component {
             command: Some(pre), ..
         } => {
-            let mut store = match shared.template.component_store(&shared.host.engine).await {
+            let mut store = match shared.template.component_store(pre.engine()).await {
                 Ok(store) => store,
                 Err(error) => return Exit::unprepared(&error),
             };
@@ -103,7 +103,7 @@ async fn run(shared: Arc<Shared>) -> Exit {
             Exit::trapped("the image is not a command".to_owned())
         }
         Linked::Module(pre) => {
-            let mut store = match shared.template.module_store(&shared.host.engine).await {
+            let mut store = match shared.template.module_store(pre.module().engine()).await {
                 Ok(store) => store,
                 Err(error) => return Exit::unprepared(&error),
             };

@@ -566,7 +566,7 @@ impl Shared {
     }
 
     pub(crate) fn linked(&self) -> &Linked {
-        &self.image.code
+        self.image.code()
     }
 
     /// The export that handles requests, if this is an HTTP server.

@@ -1,4 +1,4 @@
-//! The wasmtime engine: one per process, sized for the machine.
+//! The wasmtime engine: one per process, sized for the machine. Development adds a [second](crate::image::baseline).
 
 use crate::SandboxError;
 use crate::error::wasmtime_chain;
@@ -7,7 +7,9 @@ use crate::plan::PoolPlan;
 use cranelift_codegen::isa::OwnedTargetIsa;
 use cranelift_codegen::settings::{self, Flags};
 use std::num::NonZeroUsize;
-use wasmtime::{Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
+use wasmtime::{
+    Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, Strategy,
+};
 
 /// Frames of a trap's backtrace that are kept: enough to get from a language's panic machinery
 /// down to the function that called it.
@@ -114,6 +116,14 @@ pub(crate) fn without_sandboxes(cpu_features: Option<&str>) -> Result<Engine, St
         }
     }
     Engine::new(&config).map_err(|error| wasmtime_chain(&error))
+}
+
+/// An engine for Winch's code, which allocates sandboxes on demand.
+///
+/// # Errors
+/// Winch does not support this machine.
+pub(crate) fn baseline() -> Result<Engine, String> {
+    Engine::new(code().strategy(Strategy::Winch)).map_err(|error| wasmtime_chain(&error))
 }
 
 fn config(plan: &PoolPlan, page_scan: bool) -> Config {

@@ -45,7 +45,8 @@ async fn run(shared: &Shared, ticket: Option<Ticket>, message: Message) -> Resul
     let Linked::Component { handlers, .. } = shared.linked() else {
         return Err(no_handler());
     };
-    let store = shared.template.component_store(&shared.host.engine).await;
+    let engine = handlers.engine.as_ref().ok_or_else(no_handler)?;
+    let store = shared.template.component_store(engine).await;
     let mut store = store.map_err(|error| HandleError::Unprepared(error.to_string()))?;
     store.data_mut().limits().admit(ticket);
     let outcome = handlers.call(&mut store, message).await;

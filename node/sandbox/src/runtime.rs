@@ -9,9 +9,10 @@ use crate::host::Linkers;
 use crate::host::open_files::NodeFiles;
 use crate::host::services::Extensions;
 use crate::image::Image;
+use crate::image::baseline::{self, Baseline};
 use crate::image::check;
 use crate::image::code_cache::{Code, CodeCache};
-use crate::image::compile::{self, Job, Need, Queues};
+use crate::image::compile::{self, Job, Need, Queues, Tier};
 use crate::image::compiler::Compiler;
 use crate::image::cost::{CompileCost, LITTLE_BYTES};
 use crate::image::failure_cache::CompileFailureCache;
@@ -33,6 +34,9 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 use wasmtime::Engine;
+
+/// The delay between an image's baseline code and the start of its optimisation, in which its pods start.
+const OPTIMIZE_AFTER: Duration = Duration::from_secs(1);
 
 /// How to make a [`Runtime`].
 #[derive(Debug, Clone)]
@@ -88,6 +92,7 @@ pub(crate) struct Host {
     plan: PoolPlan,
     linkers: Linkers,
     cache: CodeCache,
+    baseline: Option<Baseline>,
     pub(crate) tally: RuntimeMetrics,
     images: Mutex<HashMap<blake3::Hash, Arc<Preparing>>>,
     compiler: Option<Compiler>,
@@ -108,13 +113,36 @@ impl Runtime {
     /// The cache directory cannot be used, or wasmtime or the system refuse. A machine that cannot
     /// give the address space for the planned pools gets smaller ones, which is logged.
     pub fn new(config: RuntimeConfig) -> Result<Self, SandboxError> {
+        Self::build(config, Tier::Optimized)
+    }
+
+    /// The same, but a large image starts with code from wasmtime's baseline compiler, and switches when its optimised code is ready.
+    /// Use it only for trusted images.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub fn for_development(config: RuntimeConfig) -> Result<Self, SandboxError> {
+        Self::build(config, Tier::Baseline)
+    }
+
+    fn build(config: RuntimeConfig, first: Tier) -> Result<Self, SandboxError> {
         let wanted = PoolPlan::new(Machine::detect(), config.memory_budget_bytes);
         let (engine, plan) = engine::build(wanted)?;
         let cache = CodeCache::open(&config.cache_dir, config.cache_bytes_max, &engine)?;
         let linkers = Linkers::new(&engine)?;
         let node_memory = Arc::new(MemoryAccount::new(Some(plan.memory_budget_bytes)));
         let trimmer = Trimmer::start(&engine, &plan, &node_memory)?;
-        let ticker = Ticker::start(&engine, move || trimmer.iter().for_each(Trimmer::check))?;
+        let baseline = match first {
+            Tier::Optimized => None,
+            Tier::Baseline => Baseline::new(&cache)?,
+        };
+        let engines = baseline
+            .iter()
+            .map(|baseline| &baseline.engine)
+            .chain([&engine]);
+        let ticker = Ticker::start(engines.cloned(), move || {
+            trimmer.iter().for_each(Trimmer::check)
+        })?;
         let threads = Threads::start(plan.workers, ticker.pulse())?;
         tracing::info!("sandboxes of this node: {plan}");
         Ok(Self {
@@ -134,6 +162,7 @@ impl Runtime {
                 plan,
                 linkers,
                 cache,
+                baseline,
                 tally: RuntimeMetrics::default(),
                 _ticker: ticker,
                 threads,
@@ -204,15 +233,66 @@ impl Runtime {
                 .find(&host.engine, &digest, component, &host.tally);
             Ok(found)
         };
-        let code = match self.inner.blocking(find).await? {
-            Some(code) => code,
-            None => self.obtain(wasm, digest, component, Need::Now).await?,
+        let made = match self.inner.blocking(find).await? {
+            Some(code) => Arc::new(self.inner.link(code, info, digest).await?),
+            None => match self.prepare_baseline(&wasm, &info, digest).await {
+                Some(made) => made,
+                None => Arc::new(self.optimized(wasm, info, digest).await?),
+            },
         };
-        let host = Arc::clone(&self.inner);
-        let link = move || Image::link(&host.linkers, code, info, digest).map(Arc::new);
-        let made = self.inner.blocking(link).await?;
         *image = Arc::downgrade(&made);
         Ok(made)
+    }
+
+    async fn optimized(
+        &self,
+        wasm: Bytes,
+        info: ImageInfo,
+        digest: blake3::Hash,
+    ) -> Result<Image, ImageError> {
+        let component = info.kind == ImageKind::Component;
+        let code = self.obtain(wasm, digest, component, Need::Now).await?;
+        self.inner.link(code, info, digest).await
+    }
+
+    /// An image with baseline code, which gets optimised code later. `None` if that does not apply or the compiler rejects it.
+    async fn prepare_baseline(
+        &self,
+        wasm: &Bytes,
+        info: &ImageInfo,
+        digest: blake3::Hash,
+    ) -> Option<Arc<Image>> {
+        let host = &self.inner;
+        host.baseline.as_ref()?;
+        if wasm.len() < baseline::WASM_BYTES_MIN || host.refusals.of(&digest).is_some() {
+            return None;
+        }
+        let _turn = host.compiling.turn(CompileCost::Some).await;
+        let (owned, binary, described) = (Arc::clone(host), wasm.clone(), info.clone());
+        let compile = move || {
+            let (compiler, in_use) = (owned.compiler.as_ref(), |digest: &str| owned.in_use(digest));
+            let image = |baseline: &Baseline| {
+                baseline.image(compiler, (digest, &binary, described), &in_use)
+            };
+            owned.baseline.as_ref().map(image).transpose()
+        };
+        let log = |error: &_| tracing::debug!(%error, "the baseline compiler rejects an image");
+        let image = Arc::new(host.blocking(compile).await.inspect_err(log).ok()??);
+        let (weak, source) = (Arc::downgrade(host), self.source.clone());
+        let (waiting, wasm, info) = (Arc::downgrade(&image), wasm.clone(), info.clone());
+        host.spawn(async move {
+            tokio::time::sleep(OPTIMIZE_AFTER).await;
+            let Some(inner) = weak.upgrade().filter(|_| waiting.strong_count() > 0) else {
+                return;
+            };
+            let optimized = Self { inner, source }.optimized(wasm, info, digest).await;
+            match (optimized, waiting.upgrade()) {
+                (Ok(optimized), Some(image)) => image.switch_to(optimized),
+                (Ok(_), None) => {}
+                (Err(error), _) => tracing::warn!(%digest, %error, "an image has only baseline code, which servers do not run"),
+            }
+        });
+        Some(image)
     }
 
     /// Compiles the bytes of a `.wasm` file ahead of use, at low priority. Does nothing if the code
@@ -224,7 +304,10 @@ impl Runtime {
         let (digest, wasm, info) = self.inner.admit(wasm).await?;
         let preparing = self.inner.preparing(digest);
         // Concurrent calls for this image wait.
-        let _image = preparing.lock().await;
+        let image = preparing.lock().await;
+        if image.strong_count() > 0 {
+            return Ok(());
+        }
         let host = Arc::clone(&self.inner);
         let lacks = move || Ok(host.cache.bytes(&digest) == 0 && host.cache.has_ample_room());
         if self.inner.blocking(lacks).await? {
@@ -345,6 +428,17 @@ impl Host {
         }
     }
 
+    async fn link(
+        self: &Arc<Self>,
+        code: Code,
+        info: ImageInfo,
+        digest: blake3::Hash,
+    ) -> Result<Image, ImageError> {
+        let host = Arc::clone(self);
+        self.blocking(move || Image::link(&host.linkers, code, info, digest))
+            .await
+    }
+
     /// A binary's digest, the form in which it is compiled, and its description.
     async fn admit(&self, wasm: Bytes) -> Result<(blake3::Hash, Bytes, ImageInfo), ImageError> {
         let admit = move || {
@@ -405,6 +499,7 @@ impl Host {
                 component,
                 effort,
                 need,
+                tier: Tier::Optimized,
                 cpu_features: None,
             };
             host.tally.compiled.fetch_add(1, Ordering::Relaxed);

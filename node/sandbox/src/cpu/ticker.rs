@@ -9,7 +9,7 @@ use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use wasmtime::Engine;
+use wasmtime::{Engine, EngineWeak};
 
 /// How long a guest runs before it yields, while any guest needs short slices. A request may wait this long behind a spinning guest.
 const TICK: Duration = Duration::from_millis(1);
@@ -72,7 +72,7 @@ pub(crate) struct Ticker {
 impl Ticker {
     /// `report` is called regularly while guests run, and once after they have stopped. It must not block.
     pub(crate) fn start(
-        engine: &Engine,
+        engines: impl IntoIterator<Item = Engine>,
         report: impl Fn() + Send + 'static,
     ) -> Result<Self, SandboxError> {
         let pulse = Arc::new(Pulse {
@@ -83,7 +83,7 @@ impl Ticker {
             stopped: Mutex::new(false),
             wake: Condvar::new(),
         });
-        let engine = engine.weak();
+        let engines: Vec<_> = engines.into_iter().map(|engine| engine.weak()).collect();
         let shared = Arc::clone(&pulse);
         std::thread::Builder::new()
             .name("wasm-ticker".to_owned())
@@ -120,10 +120,9 @@ impl Ticker {
                         continue;
                     }
                     idle = 0;
-                    let Some(engine) = engine.upgrade() else {
-                        return;
-                    };
-                    engine.increment_epoch();
+                    for engine in engines.iter().filter_map(EngineWeak::upgrade) {
+                        engine.increment_epoch();
+                    }
                 }
             })
             .map_err(|source| SandboxError::Threads { source })?;

@@ -37,12 +37,21 @@ pub(crate) enum Need {
     Later,
 }
 
+/// Which of wasmtime's compilers is used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tier {
+    Optimized,
+    Baseline,
+}
+
 /// What is to be compiled.
 pub(crate) struct Job<'a> {
     pub(crate) wasm: &'a [u8],
     pub(crate) component: bool,
     pub(crate) effort: CompileCost,
     pub(crate) need: Need,
+    /// The engine must have been made for it.
+    pub(crate) tier: Tier,
     /// Set if the code is for another machine. The engine must have been made for it.
     pub(crate) cpu_features: Option<&'a str>,
 }
@@ -107,11 +116,7 @@ pub(crate) fn compile(
     if let Some(compiler) = compiler
         && job.effort != CompileCost::Little
     {
-        return Ok(Box::new(compiler.compile(
-            job.wasm,
-            job.component,
-            job.cpu_features,
-        )?));
+        return Ok(Box::new(compiler.compile(job)?));
     }
     let compiled = apart(job, || precompile(engine, job.wasm, job.component));
     let code = compiled.map_err(|reason| ImageError::Compile { reason })?;

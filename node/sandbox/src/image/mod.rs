@@ -1,6 +1,7 @@
 //! An image: code that is compiled, mapped and linked, so that a container can start at once.
 
 pub(crate) mod adapt;
+pub(crate) mod baseline;
 pub(crate) mod check;
 pub(crate) mod code_cache;
 pub(crate) mod compile;
@@ -17,13 +18,15 @@ use crate::error::{ImageError, wasmtime_chain};
 use crate::host::Linkers;
 use crate::host::spin1::http_trigger::HttpTriggerPre;
 use crate::image::code_cache::Code;
+use crate::image::compile::Tier;
 use crate::image::inspect::{ImageInfo, ImageKind};
 use crate::limits::MEMORIES_MAX;
 use crate::state::{Guest, ModuleGuest};
 use euston_interfaces::{Export, WASI_P3_CANDIDATE};
 use handlers::Handlers;
 use std::fmt;
-use wasmtime::{InstancePre, component};
+use std::sync::OnceLock;
+use wasmtime::{Engine, InstancePre, component};
 use wasmtime_wasi::{p2, p3};
 use wasmtime_wasi_http::{p2 as http_p2, p3 as http_p3};
 
@@ -90,7 +93,10 @@ pub struct Image {
     memories: u32,
     /// The size of its largest memory when a sandbox starts.
     pub(crate) initial_bytes: u64,
-    pub(crate) code: Linked,
+    code: Linked,
+    tier: Tier,
+    /// Replaces `code` for new sandboxes, if that is from the baseline compiler.
+    optimized: OnceLock<Box<Linked>>,
 }
 
 pub(crate) enum Linked {
@@ -128,6 +134,13 @@ impl Http {
 }
 
 impl Command {
+    pub(crate) fn engine(&self) -> &Engine {
+        match self {
+            Self::P2(pre) => pre.engine(),
+            Self::P3(pre) => pre.engine(),
+        }
+    }
+
     fn link(info: &ImageInfo, pre: component::InstancePre<Guest>) -> wasmtime::Result<Self> {
         if exports_p3(info, COMMAND) {
             p3::bindings::CommandPre::new(pre).map(Self::P3)
@@ -159,6 +172,8 @@ impl Image {
                 command: None,
                 handlers: Handlers::default(),
             },
+            tier: Tier::Optimized,
+            optimized: OnceLock::new(),
         }
     }
 
@@ -253,7 +268,24 @@ impl Image {
             memories: memories.max(1),
             initial_bytes: pages.unwrap_or(0).min(u32::MAX.into()) * PAGE_BYTES,
             code,
+            tier: Tier::Optimized,
+            optimized: OnceLock::new(),
         })
+    }
+
+    /// The code for a new sandbox. Its store must use the engine of that code.
+    pub(crate) fn code(&self) -> &Linked {
+        self.optimized.get().map_or(&self.code, |code| code)
+    }
+
+    /// Gives new sandboxes the code of `optimized`, an image of the same binary.
+    pub(crate) fn switch_to(&self, optimized: Self) {
+        let _ = self.optimized.set(Box::new(optimized.code));
+    }
+
+    /// Whether new sandboxes get optimised code. See [`Runtime::for_development`](crate::Runtime::for_development).
+    pub fn is_optimized(&self) -> bool {
+        self.tier == Tier::Optimized || self.optimized.get().is_some()
     }
 
     /// The binary's kind, imports and exports.

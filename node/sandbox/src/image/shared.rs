@@ -4,7 +4,7 @@
 use crate::engine;
 use crate::error::{ImageError, SandboxError};
 use crate::image::code_cache::{CodeCache, fingerprint};
-use crate::image::compile::{self, Job, Need};
+use crate::image::compile::{self, Job, Need, Tier};
 use crate::image::compiler::Compiler;
 use crate::image::cost::CompileCost;
 use crate::image::failure_cache::CompileFailureCache;
@@ -141,6 +141,7 @@ impl CodeStore {
             // Not estimated, so that only the compiler process parses the binary.
             effort: CompileCost::Much,
             need: Need::Later,
+            tier: Tier::Optimized,
             cpu_features: Some(&request.cpu_features),
         };
         let key = &request.key;

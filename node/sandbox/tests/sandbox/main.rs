@@ -3,6 +3,7 @@
 //! Most guests are written here as WebAssembly text. Those that need a whole language come from
 //! wasm-examples/dist, or from the folder that `EUSTON_EXAMPLES` names.
 
+mod baseline;
 mod commands;
 mod common;
 mod compiler;

@@ -75,10 +75,10 @@ async fn run(
     ticket: Option<Ticket>,
     request: Request<crate::Body>,
 ) -> Result<(), HandleError> {
-    let engine = &shared.host.engine;
     let unprepared = |error: StartError| HandleError::Unprepared(error.to_string());
     match shared.linked() {
         Linked::Module(pre) => {
+            let engine = pre.module().engine();
             let mut store = template.module_store(engine).await.map_err(unprepared)?;
             store.data_mut().limits().admit(ticket);
             let result = call_module(pre, &mut store).await;
@@ -86,6 +86,7 @@ async fn run(
         }
         Linked::Component { command, .. } => {
             let command = command.as_ref().ok_or(HandleError::Stopped)?;
+            let engine = command.engine();
             let mut store = template.component_store(engine).await.map_err(unprepared)?;
             store.data_mut().limits().admit(ticket);
             store.data_mut().hooks().begin(&request);

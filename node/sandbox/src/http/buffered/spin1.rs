@@ -33,7 +33,7 @@ pub(super) async fn call(
     let (head, body) = request.into_parts();
     let mut request = Request::from_parts(head, empty());
     request.headers_mut().remove(header::CONNECTION);
-    let store = shared.template.component_store(&shared.host.engine).await;
+    let store = shared.template.component_store(pre.engine()).await;
     let mut store = store.map_err(|error| HandleError::Unprepared(error.to_string()))?;
     store.data_mut().limits().admit(ticket);
     store.data_mut().hooks().begin(&request);

@@ -167,7 +167,7 @@ async fn run(
     let _counted = (!may_reuse).then(|| Counted::new(&shared.host.answering, usize::MAX));
     let mut instance = match placement {
         Placement::Reused(instance) => instance,
-        Placement::New(room, ticket) => match Instance::new(shared, room, ticket).await {
+        Placement::New(room, ticket) => match Instance::new(shared, pre, room, ticket).await {
             Ok(instance) => instance,
             Err(error) => return fail(shared, failure, error),
         },
@@ -199,10 +199,11 @@ async fn run(
 impl Instance {
     async fn new(
         shared: &Shared,
+        pre: &ProxyPre<Guest>,
         room: Room,
         ticket: Option<Ticket>,
     ) -> Result<Box<Self>, HandleError> {
-        let store = shared.template.component_store(&shared.host.engine).await;
+        let store = shared.template.component_store(pre.engine()).await;
         let mut store = store.map_err(|error| HandleError::Unprepared(error.to_string()))?;
         store.data_mut().limits().admit(ticket);
         Ok(Box::new(Self {

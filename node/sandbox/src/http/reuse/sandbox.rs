@@ -237,7 +237,7 @@ async fn run(
     first: (u64, http::Request<Body>),
     ticket: Option<Ticket>,
 ) {
-    let mut store = match shared.template.component_store(&shared.host.engine).await {
+    let mut store = match shared.template.component_store(pre.engine()).await {
         Ok(store) => store,
         Err(error) => return state.fail(shared, HandleError::Unprepared(error.to_string())),
     };

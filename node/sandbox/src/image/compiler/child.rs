@@ -2,7 +2,7 @@
 
 use super::{Bounds, Request, write_numbers};
 use crate::engine;
-use crate::image::compile::{NICENESS, precompile};
+use crate::image::compile::{NICENESS, Tier, precompile};
 use euston_platform::{confinement, descriptors, process};
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 use std::io::{self, Read, Write};
@@ -30,7 +30,14 @@ fn answer() -> io::Result<()> {
     let request = Request::read(&mut parent)?;
     limit_resources(request.bounds)?;
     let cpu_features = request.read_cpu_features(&mut parent)?;
-    let engine = engine::without_sandboxes(cpu_features.as_deref());
+    let engine = match request.tier {
+        Tier::Optimized => {
+            // Compilation can proceed at normal priority if this fails.
+            let _ = setpriority_process(None, NICENESS);
+            engine::without_sandboxes(cpu_features.as_deref())
+        }
+        Tier::Baseline => engine::baseline(),
+    };
     // Before the first untrusted byte.
     confine()?;
     let mut wasm = Vec::new();
@@ -66,11 +73,9 @@ fn confine() -> io::Result<()> {
     pool.build_global().map_err(io::Error::other)
 }
 
-/// Sets the limits of this process, and lowers its priority.
+/// Sets the limits of this process.
 fn limit_resources(bounds: Bounds) -> io::Result<()> {
     process::set_name(c"euston-compile");
-    // Compilation can proceed at normal priority if this fails.
-    let _ = setpriority_process(None, NICENESS);
     process::maximize_oom_score();
     limit(Resource::Cpu, bounds.cpu_seconds)?;
     if process::HAS_MEMORY_LIMIT {

@@ -10,6 +10,7 @@ mod child;
 pub use child::compile_for_parent;
 
 use crate::error::ImageError;
+use crate::image::compile::{Job, Tier};
 use crate::plan::Machine;
 use euston_platform::confinement::{self, Support};
 use rustix::process::Signal;
@@ -74,14 +75,9 @@ impl Compiler {
     ///
     /// # Errors
     /// [`ImageError::Io`] if a retry may succeed; other errors are caused by the image.
-    pub(crate) fn compile(
-        &self,
-        wasm: &[u8],
-        component: bool,
-        cpu_features: Option<&str>,
-    ) -> Result<CompilerOutput, ImageError> {
+    pub(crate) fn compile(&self, job: &Job<'_>) -> Result<CompilerOutput, ImageError> {
         report_confinement();
-        let bounds = self.bounds(wasm.len(), Machine::detect().memory_bytes);
+        let bounds = self.bounds(job.wasm.len(), Machine::detect().memory_bytes);
         let (socket, theirs) = UnixStream::pair().map_err(cannot_start)?;
         // One expression, because the `Command` keeps the child's end of the socket open until it
         // is dropped.
@@ -104,7 +100,7 @@ impl Compiler {
             socket,
             left: 0,
         };
-        match answer.begin(wasm, component, cpu_features, bounds) {
+        match answer.begin(job, bounds) {
             Ok(Ok(())) => Ok(answer),
             Ok(Err(reason)) => Err(ImageError::Compile { reason }),
             Err(error) => {
@@ -192,6 +188,7 @@ fn cannot_start(error: io::Error) -> ImageError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Request {
     component: bool,
+    tier: Tier,
     bounds: Bounds,
     wasm_bytes: u64,
     /// The length of the CPU features, which follow the request. `None` compiles for this machine.
@@ -204,6 +201,7 @@ impl Request {
             to,
             [
                 u64::from(self.component),
+                u64::from(self.tier == Tier::Baseline),
                 self.bounds.cpu_seconds,
                 self.bounds.memory_bytes,
                 self.wasm_bytes,
@@ -213,9 +211,20 @@ impl Request {
     }
 
     fn read(from: &mut impl Read) -> io::Result<Self> {
-        let [component, cpu_seconds, memory_bytes, wasm_bytes, features] = read_numbers(from)?;
+        let [
+            component,
+            tier,
+            cpu_seconds,
+            memory_bytes,
+            wasm_bytes,
+            features,
+        ] = read_numbers(from)?;
         Ok(Self {
             component: component != 0,
+            tier: match tier {
+                0 => Tier::Optimized,
+                _ => Tier::Baseline,
+            },
             bounds: Bounds {
                 cpu_seconds,
                 memory_bytes,
@@ -252,18 +261,14 @@ pub(crate) struct CompilerOutput {
 
 impl CompilerOutput {
     /// Sends the binary, and waits for the start of the code or for an error message.
-    fn begin(
-        &mut self,
-        wasm: &[u8],
-        component: bool,
-        cpu_features: Option<&str>,
-        bounds: Bounds,
-    ) -> io::Result<Result<(), String>> {
+    fn begin(&mut self, job: &Job<'_>, bounds: Bounds) -> io::Result<Result<(), String>> {
+        let (wasm, cpu_features) = (job.wasm, job.cpu_features);
         let patience = Duration::from_secs(bounds.cpu_seconds) * PATIENCE;
         self.socket.set_read_timeout(Some(patience))?;
         self.socket.set_write_timeout(Some(patience))?;
         let request = Request {
-            component,
+            component: job.component,
+            tier: job.tier,
             bounds,
             wasm_bytes: wasm.len() as u64,
             features_bytes: cpu_features.map(|text| text.len() as u64),

@@ -8,8 +8,8 @@ use crate::state::Guest;
 use euston_interfaces::Export;
 use function::{CronMetadata, Function, MqttMetadata};
 use redis::RedisHandler;
-use wasmtime::Store;
 use wasmtime::component::InstancePre;
+use wasmtime::{Engine, Store};
 
 /// The exports that [`Handlers`] binds.
 const EXPORTS: &[Export] = &[Export::REDIS, Export::CRON, Export::MQTT];
@@ -37,6 +37,8 @@ pub enum Message {
 /// The message handlers of a component.
 #[derive(Default)]
 pub(crate) struct Handlers {
+    /// `None` for an image without code.
+    pub(crate) engine: Option<Engine>,
     redis: Option<RedisHandler>,
     cron: Option<Box<Function>>,
     mqtt: Option<Box<Function>>,
@@ -53,6 +55,7 @@ impl Handlers {
         let redis = exported(Export::REDIS).map(|pre| RedisHandler::link(info, pre));
         let function = |export| exported(export).map(|pre| Box::new(Function { pre, export }));
         Ok(Self {
+            engine: Some(pre.engine().clone()),
             cron: function(Export::CRON),
             mqtt: function(Export::MQTT),
             redis: redis.transpose()?,
