@@ -1,4 +1,4 @@
-//! Fuzz targets for audit policies, the traffic reports of nodes, and what OIDC providers and their clients send. `control/fuzz` has their binaries;
+//! Fuzz targets for audit policies, the traffic reports and logs of nodes, and what OIDC providers and their clients send. `control/fuzz` has their binaries;
 //! see docs/internals/fuzzing.md. Not part of the public interface.
 
 use euston_access::{Action, RequestAttributes, User};
@@ -7,20 +7,52 @@ use fuzz_support::Target;
 use crate::access::oidc::Settings;
 use crate::access::oidc::verify::{Keys, Verifier};
 use crate::audit::Policy;
+use crate::endpoints::usage::history::{self, History};
 use crate::endpoints::usage::traffic::{self, Traffic};
+use crate::endpoints::workload_logs::merge::{Merge, Options};
 
 /// All targets of this crate.
 pub const TARGETS: &[Target] = &[
     ("audit_policy", audit_policy),
     ("oidc_token", oidc_token),
     ("node_traffic", node_traffic),
+    ("workload_logs", workload_logs),
 ];
 
-/// A node's traffic report is rejected, or sums to finite rates and ordered percentiles.
+/// Two lines: a query and a node's response. The merged lines are in order, and the cursor is accepted in the next request.
+///
+/// # Panics
+/// If one of these does not hold.
+pub fn workload_logs(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let (query, response) = text.split_once('\n').unwrap_or((&text, ""));
+    let Ok(options) = Options::parse(query) else {
+        return;
+    };
+    let mut merge = Merge::new(&options);
+    for node in ["a", "b"] {
+        merge.add(node, serde_json::from_str(response).ok());
+    }
+    let logs = merge.finish();
+    assert!(logs.lines.is_sorted_by_key(|line| line.time));
+    assert!(Options::parse(&format!("cursor={}", logs.cursor)).is_ok());
+}
+
+/// A node's traffic report or history is rejected, or sums to finite rates and ordered percentiles.
 ///
 /// # Panics
 /// If it does not.
 pub fn node_traffic(data: &[u8]) {
+    if let Ok(node) = History::read(data) {
+        let all = history::extend(
+            Vec::new(),
+            [&node, &node],
+            None,
+            jiff::Timestamp::UNIX_EPOCH,
+        );
+        let mut minutes = all.iter().flat_map(|workload| &workload.history);
+        assert!(minutes.all(|minute| minute.requests_per_second.is_finite()));
+    }
     let Ok(node) = Traffic::read(data) else {
         return;
     };
@@ -93,7 +125,12 @@ eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJodHRwczovL2EifQ.AAAA
 
     const TRAFFIC: &str = r#"{"windowSeconds":12.5,"workloads":[{"namespace":"a","kind":"Pod","name":"b","requests":9,"errors":1,
 "durationBuckets":[1,0,0,3,0,0,0,0,0,0,0,0,0,5],"queued":0,"coldStarts":1,"traps":0,"pods":[{"name":"b","requests":9}]}],
-"calls":[{"from":{"namespace":"","kind":"External","name":"ingress"},"to":{"namespace":"a","kind":"Pod","name":"b"},"requests":9,"errors":1}]}"#;
+"calls":[{"from":{"namespace":"","kind":"External","name":"ingress"},"to":{"namespace":"a","kind":"Pod","name":"b"},"requests":9,"errors":1}],
+"minutes":[{"start":60,"traffic":{"windowSeconds":60,"workloads":[{"namespace":"a","kind":"Pod","name":"b","requests":1,"errors":0,
+"durationBuckets":[1,0,0,0,0,0,0,0,0,0,0,0,0,0],"queued":0,"coldStarts":0,"traps":0}]}}]}"#;
+
+    const LOGS: &str = r#"tailLines=3&sinceTime=2026-01-01T00:00:00Z&cursor=a:5,b:7
+{"lines":[{"time":"2026-01-02T00:00:00Z","pod":"p","container":"c","standby":false,"stream":"stdout","text":"x"}],"traps":[],"position":9,"gap":false}"#;
 
     #[test]
     fn seeds_pass() {
@@ -101,6 +138,7 @@ eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJodHRwczovL2EifQ.AAAA
             ("audit_policy", Policy::DEFAULT.into()),
             ("oidc_token", OIDC.into()),
             ("node_traffic", TRAFFIC.into()),
+            ("workload_logs", LOGS.into()),
         ];
         let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus");
         fuzz_support::replay(corpus.as_ref(), TARGETS, &seeds);
@@ -115,7 +153,7 @@ eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJodHRwczovL2EifQ.AAAA
 
         #[test]
         fn edited_seeds_pass(at in any::<usize>(), length in 0..12usize, text in "[ -~]{0,4}") {
-            for ((_, target), seed) in TARGETS.iter().zip([Policy::DEFAULT, OIDC, TRAFFIC]) {
+            for ((_, target), seed) in TARGETS.iter().zip([Policy::DEFAULT, OIDC, TRAFFIC, LOGS]) {
                 let (mut edited, start) = (seed.to_owned(), at % (seed.len() - length));
                 edited.replace_range(start..start + length, &text);
                 target(edited.as_bytes());

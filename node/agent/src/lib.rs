@@ -272,6 +272,7 @@ impl Agent {
             sandboxes: runtime.clone(),
             net: net.clone(),
             databases: databases.clone(),
+            history: parking_lot::Mutex::default(),
         });
 
         let feeds = CancellationToken::new();
@@ -470,6 +471,7 @@ fn worker_context(
             source,
         })?,
         standby_logs: StandbyLogs::default(),
+        recent_logs: Arc::default(),
         events: events.clone(),
         starts: Semaphore::new(launch::STARTS_MAX),
     };
@@ -559,6 +561,8 @@ fn spawn_pods(
     );
     let policies = workers.launcher.capabilities.clone();
     capabilities::follow(policies, &informers.namespaces, manager.namespace_waker());
+    let recent_logs = workers.launcher.recent_logs.clone();
+    recent_logs.follow(&informers.namespaces);
     let (node, run_pods) = (node.clone(), manager.clone().run(changes));
     tasks.spawn(async move {
         // An offline node cannot find out, and runs from its checkpoint.

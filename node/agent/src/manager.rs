@@ -2,6 +2,7 @@
 
 use crate::eviction::plan::refusal;
 use crate::health::Health;
+use crate::logs::recent::RecentLogs;
 use crate::logs::writer::LogWriter;
 use crate::metrics::PodMetrics;
 use crate::pod::bound::BoundPod;
@@ -272,6 +273,10 @@ impl Manager {
             worker::run(context, id, inputs, publish).await;
             workers.lock().remove(&uid);
         });
+    }
+
+    pub(crate) fn recent_logs(&self) -> &RecentLogs {
+        &self.context.launcher.recent_logs
     }
 
     /// Finds the log of a container.

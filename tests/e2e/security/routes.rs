@@ -31,6 +31,7 @@ use Open::{Account, Administrator, Anonymous, Node};
 
 /// One row for each `.route(` of the servers' routers: methods, path, and access.
 const SERVER: &[(&str, &str, Open)] = &[
+    ("GET", "/euston/v1/acme", Account),
     ("GET", "/euston/v1/alarms", Administrator),
     ("GET", "/euston/v1/backup", Administrator),
     ("GET HEAD PUT", "/euston/v1/blobs/sha256/HEX", Administrator),
@@ -129,10 +130,12 @@ const NODE: &[(&str, &str, Open)] = &[
     ("GET POST", "/proxy/default/victim/80/path", Administrator),
     ("GET", "/stats/summary", Administrator),
     ("GET", "/stats/traffic", Administrator),
+    ("GET", "/stats/history", Administrator),
     ("GET POST", "/tunnel/http", Node),
     ("GET", "/tunnel/link", Node),
     ("GET DELETE", "/volumes/victim/victim", Administrator),
     ("GET", "/volumes/victim/victim/files", Administrator),
+    ("GET", "/workloadLogs/default/Pod/victim", Administrator),
     (
         "PUT POST DELETE",
         "/volumes/victim/victim/uploads/a",
@@ -146,6 +149,7 @@ const MORE: &[(&str, &str, Open)] = &[
     ("PUT", "/euston/v1/code/HEX/HEX", Administrator),
     // Each call in the body is authorized separately.
     ("POST", "/euston/v1/keyvalue", Node),
+    ("GET", "/euston/v1/logs/default/Pod/victim", Administrator),
     ("PUT", "/euston/v1/retired/1", Administrator),
     ("GET", "/v2/hello/tags/list", Node),
     ("GET", "/v2/hello/_euston/images", Node),

@@ -30,6 +30,7 @@ mod serve;
 mod subresources;
 pub(crate) mod usage;
 mod verbs;
+pub(crate) mod workload_logs;
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -176,6 +177,12 @@ impl Api {
         }
         let (user, path, query) = (requester.user, parts.uri.path(), &info.query);
         self.authorize(user, &info.asked(parts))?;
+        if let Some(workload) = &info.logs {
+            let (client, query) = (self.node_client.as_ref(), parts.uri.query());
+            let logs = workload_logs::get(&self.registry, client, workload, query.unwrap_or(""));
+            let _entered = self.reads.enter(requester.needs_limit)?;
+            return Box::pin(logs).await;
+        }
         let described = path.strip_prefix("/openapi/v3").unwrap_or(path);
         if let Some(remote) = self.aggregated.at(described) {
             return self.pass_on(user, parts, &remote, body).await;

@@ -5,6 +5,7 @@ use http::Method;
 use http::request::Parts;
 
 use super::request::{Query, ResourcePath};
+use super::workload_logs::Workload;
 
 /// Subresources whose requests last as long as the client wants.
 const CONNECTIONS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
@@ -14,6 +15,8 @@ const DATA: &str = "data";
 pub(super) struct RequestInfo {
     /// `None` for a path that is not a resource.
     pub(super) target: Option<ResourcePath>,
+    /// The workload whose recent logs are requested.
+    pub(super) logs: Option<Workload>,
     pub(super) query: Query,
     /// `None` for a method that no built-in resource serves.
     pub(super) verb: Option<&'static str>,
@@ -25,12 +28,16 @@ impl RequestInfo {
     pub(super) fn of(parts: &Parts) -> Self {
         let mut info = RequestInfo {
             target: ResourcePath::parse(parts.uri.path()),
+            logs: None,
             query: Query::parse(parts.uri.query()),
             verb: None,
             method: String::new(),
         };
         let Some(target) = &mut info.target else {
             info.method = parts.method.as_str().to_ascii_lowercase();
+            if parts.method == Method::GET {
+                info.logs = Workload::of_path(parts.uri.path());
+            }
             return info;
         };
         // The legacy path for watching one object.
@@ -59,6 +66,7 @@ impl RequestInfo {
             target.actions(verb, &self.query).next()
         });
         action
+            .or_else(|| self.logs.as_ref().map(Workload::action))
             .map(RequestAttributes::Resource)
             .unwrap_or(RequestAttributes::Path {
                 verb: &self.method,
@@ -67,7 +75,8 @@ impl RequestInfo {
     }
 
     pub(super) fn version(&self) -> &str {
-        self.target.as_ref().map_or("", |target| &target.version)
+        let other = if self.logs.is_some() { "v1" } else { "" };
+        self.target.as_ref().map_or(other, |target| &target.version)
     }
 
     fn subresource(&self) -> &str {

@@ -1,6 +1,7 @@
 //! Vocabulary shared by the control plane and the nodes: field errors, names,
 //! quantities, selectors, placement, well-known labels. No I/O of any kind.
 
+pub mod canary;
 pub mod cron;
 pub mod duration;
 pub mod field;
@@ -13,6 +14,7 @@ pub mod int_or_percent;
 pub mod keyvalue;
 pub mod labels;
 pub mod local_path;
+pub mod logs;
 pub mod metadata;
 pub mod names;
 pub mod owners;

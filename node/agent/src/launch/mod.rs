@@ -24,6 +24,7 @@ use crate::env::downward::NodeFields;
 use crate::env::service_links::ServiceLinks;
 use crate::heartbeat::HeartbeatClient;
 use crate::images::Images;
+use crate::logs::recent::RecentLogs;
 use crate::logs::writer::LogDisk;
 use crate::pod::desired::PullPolicy;
 use crate::pod::state::HoldReason;
@@ -60,6 +61,7 @@ pub(crate) struct Launcher {
     pub(crate) heartbeat: Arc<HeartbeatClient>,
     pub(crate) log_disk: LogDisk,
     pub(crate) standby_logs: StandbyLogs,
+    pub(crate) recent_logs: Arc<RecentLogs>,
     pub(crate) events: EventRecorder,
     /// Has [`STARTS_MAX`] permits.
     pub(crate) starts: Semaphore,

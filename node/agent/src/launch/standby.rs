@@ -15,7 +15,8 @@ use crate::{layout, standby, volumes};
 use euston_network::{SetKey, WarmStandby};
 use euston_runtime::disk::on_disk;
 use euston_runtime::{Role, StandbyNeeds};
-use euston_sandbox::Input;
+use euston_sandbox::{Input, Output};
+use k8s_openapi::api::core::v1::Pod;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -64,7 +65,7 @@ impl GrantedStandby {
             ip,
             mounts: mounts.into(),
             input: Input::default(),
-            output: launcher.standby_logs.begin(&self.set),
+            output: launcher.standby_output(pod, &self.set),
             // A change revokes the grant.
             settings: settings.fixed().await?,
             permission: None,
@@ -89,6 +90,14 @@ impl GrantedStandby {
 }
 
 impl Launcher {
+    /// The output of the standby that `pod` leaves.
+    fn standby_output(&self, pod: &Pod, set: &SetKey) -> Arc<dyn Output> {
+        let container = pod.spec.as_ref().and_then(|spec| spec.containers.first());
+        let names = (&*set.1, container.map_or("", |container| &*container.name));
+        let log = self.standby_logs.begin(set);
+        self.recent_logs.record_standby(&pod.metadata, names, log)
+    }
+
     /// The ReplicaSet and the port of a container's server, if a Service has a use for its standby.
     fn wanted_standby(&self, pod: &BoundPod, running: &Running) -> Option<(SetKey, u16)> {
         let [port] = *running.live.application.ports() else {
@@ -130,7 +139,8 @@ impl Launcher {
         let (set, port) = self
             .wanted_standby(pod, running)
             .filter(|_| needs < StandbyNeeds::Grant)?;
-        let (application, output) = (&running.live.application, self.standby_logs.begin(&set));
+        let whole = pod.whole();
+        let (application, output) = (&running.live.application, self.standby_output(&whole, &set));
         // Blocking is acceptable: this creates a few links, once in a pod's life.
         let pods = self.config.data_dir.join("pods");
         let listener = application
@@ -139,7 +149,6 @@ impl Launcher {
             .ok()?;
         let address =
             (needs == StandbyNeeds::Address).then(|| SharedAddress::new(&self.addresses, ip));
-        let whole = pod.whole();
         let identity = Arc::new(sync::identity(&whole, ip));
         let handler = StandbyHandler {
             listener,

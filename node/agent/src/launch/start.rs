@@ -149,6 +149,11 @@ impl Launcher {
         let (stdin, input, taps) = open_stdin(setup.stdin, setup.tty);
         let (mounts, tty): (Arc<[_]>, _) = (mounts.into(), setup.tty);
         let permit = self.heartbeat.permit(start.uid);
+        let output = Arc::new(ContainerOutput {
+            log: log.clone(),
+            taps: taps.clone(),
+            tty,
+        });
         let connections = Connections {
             role: Role::Pod {
                 ports: desired.ports.to_vec(),
@@ -157,11 +162,7 @@ impl Launcher {
             ip,
             mounts: mounts.clone(),
             input,
-            output: Arc::new(ContainerOutput {
-                log: log.clone(),
-                taps: taps.clone(),
-                tty,
-            }),
+            output: (self.recent_logs).record_pod(&pod.metadata, &desired.name, output),
             settings: setup.take_settings(&self.configs, pod, &image),
             permission: permit.map(|permit| permit as Arc<dyn Permission>),
         };

@@ -5,6 +5,7 @@
 
 pub(crate) mod format;
 pub(crate) mod reader;
+pub(crate) mod recent;
 pub(crate) mod writer;
 
 use std::path::{Path, PathBuf};

@@ -5,6 +5,7 @@ mod certificates;
 mod databases;
 mod demand;
 mod metrics;
+mod recent_logs;
 mod remote;
 mod schedules;
 mod tunnels;
@@ -70,6 +71,7 @@ pub(crate) fn router(
         .route(euston_runtime::schedule::RUN_PATH, post(schedules::run))
         .merge(remote::routes())
         .merge(metrics::routes())
+        .merge(recent_logs::routes())
         .merge(demand::routes())
         .merge(certificates::routes())
         .merge(volumes::routes())
