@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 use crate::agent::AgentArgs;
+use crate::app::AppArgs;
 use crate::backup::BackupArgs;
 use crate::certificate::CertificateCommand;
 use crate::dashboard::DashboardArgs;
@@ -17,6 +18,8 @@ use crate::image::ImageCommand;
 use crate::kubeconfig::KubeconfigArgs;
 use crate::kv::KvArgs;
 use crate::member::MemberCommand;
+use crate::new::NewArgs;
+use crate::secret::SecretArgs;
 use crate::server::ServerArgs;
 use crate::snapshot::SnapshotCommand;
 use crate::store::StoreArgs;
@@ -43,8 +46,14 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a development cluster in this process, until Ctrl-C
     Dev(Box<DevArgs>),
+    /// Create a project in Rust, TypeScript or Python
+    New(NewArgs),
     /// Push a .wasm file or a built Spin project, run it and print its URL
     Deploy(Box<DeployArgs>),
+    /// List, inspect, scale, roll back and delete applications, and read their logs
+    App(AppArgs),
+    /// Set, list and delete the keys of Secrets
+    Secret(SecretArgs),
     /// Serve the dashboard on this machine and open it in a browser, until Ctrl-C
     Dashboard(DashboardArgs),
     /// Run a server: API server, store, controllers, scheduler and a node

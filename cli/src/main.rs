@@ -4,6 +4,7 @@ mod acme;
 mod agent;
 mod allocator;
 mod api_options;
+mod app;
 mod args;
 mod backup;
 mod certificate;
@@ -23,12 +24,14 @@ mod global;
 mod hollow;
 mod image;
 mod kubeconfig;
+mod kubeconfig_file;
 mod kv;
 mod logging;
 mod machine;
 mod management;
 mod manual;
 mod member;
+mod new;
 mod node;
 mod node_images;
 mod node_options;
@@ -37,9 +40,11 @@ mod parse;
 mod partial_file;
 mod permissions;
 mod plane;
+mod project;
 mod proxy;
 mod registration;
 mod scheduling;
+mod secret;
 mod server;
 mod sessions;
 mod signals;
@@ -49,6 +54,7 @@ mod store;
 mod streaming;
 mod systemd;
 mod telemetry;
+mod text_file;
 mod token;
 mod version;
 mod volume;
@@ -134,6 +140,9 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
             None => Box::pin(agent::run(*options, global.output)).await,
         },
         Command::Deploy(options) => Box::pin(deploy::run(&options, &global)).await,
+        Command::New(options) => new::run(&options, global.output).await,
+        Command::App(args) => Box::pin(app::run(&args, &global)).await,
+        Command::Secret(args) => Box::pin(secret::run(&args, &global)).await,
         Command::Dashboard(options) => Box::pin(dashboard::run(options, &global)).await,
         Command::Token(command) => token::run(command, &global).await,
         Command::Member(command) => member::run(command, &global).await,

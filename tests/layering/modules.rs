@@ -49,15 +49,16 @@ fn the_command_line_imports_only_lower_layers() {
             // Commands, and the parts of a cluster that they start.
             &["dev", "hollow", "member", "snapshot"],
             &["server"],
-            &["agent", "cloud", "store"],
-            &["dashboard", "plane", "volume"],
+            &["agent", "cloud", "new", "store"],
+            &["dashboard", "plane", "secret", "volume"],
+            &["app"],
             &["backup", "certificate", "deploy", "encryption"],
             &["data_dir", "db", "image", "kv", "token", "version"],
             &["kubeconfig", "streaming"],
             // Flags and helpers that commands share.
+            &["acme", "cluster", "project"],
             &["global", "volume_transfer"],
             &[
-                "cluster",
                 "logging",
                 "management",
                 "node",
@@ -66,10 +67,10 @@ fn the_command_line_imports_only_lower_layers() {
                 "spin_project",
             ],
             &[
-                "acme",
                 "api_options",
                 "config_flag",
                 "gateway",
+                "kubeconfig_file",
                 "node_images",
                 "registration",
                 "scheduling",
@@ -87,6 +88,7 @@ fn the_command_line_imports_only_lower_layers() {
                 "systemd",
                 "telemetry",
             ],
+            &["text_file"],
         ],
     );
 }
@@ -195,7 +197,7 @@ fn the_pod_network_imports_only_lower_layers() {
             &["routing"],
             &["sockets", "tunnel"],
             &["delivery", "egress"],
-            &["activator", "traffic"],
+            &["activator", "identify", "traffic"],
             &["outside", "server", "stream_client"],
             &["table", "extensions"],
             &["standby", "remote"],

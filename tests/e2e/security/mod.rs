@@ -7,5 +7,6 @@ mod oidc;
 mod prune;
 mod push_rights;
 mod routes;
+mod team;
 mod users;
 mod workload_policies;

@@ -38,6 +38,8 @@ pub const CONFIG_SEEN: &str = "euston.dev/config-seen";
 pub const CONFIG_CHANGED_AT: &str = "euston.dev/config-changed-at";
 /// Annotation with a Deployment's revision number.
 pub const DEPLOYMENT_REVISION: &str = "deployment.kubernetes.io/revision";
+/// Annotation on a ReplicaSet that `euston app rollback` has left. It applies while its value is the ReplicaSet's revision.
+pub const ROLLED_BACK: &str = "euston.dev/rolled-back";
 /// Annotation on a pod: the default container for kubectl commands.
 pub const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 /// Annotation in which `kubectl apply` keeps what it sent.
