@@ -6,6 +6,8 @@ use super::kinds::{Condition, Revision};
 
 /// The condition that sums up the others.
 pub(super) const READY: &str = "Ready";
+/// Whether a revision has pods. It does not count for `Ready`.
+pub(super) const ACTIVE: &str = "Active";
 
 /// The state of one condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +50,21 @@ pub(super) fn is_ready(conditions: &[Condition]) -> bool {
     Verdict::of(conditions, READY, "") == Verdict::Yes
 }
 
+/// The verdict, if it is a failure to pull an image.
+pub(super) fn pull_error(verdict: Verdict) -> Option<Verdict> {
+    let is_pull = |reason: &str| matches!(reason, "ErrImagePull" | "ImagePullBackOff");
+    matches!(&verdict, Verdict::No(reason, _) if is_pull(reason)).then_some(verdict)
+}
+
 impl Revision {
+    /// Its readiness, unless its image can no longer be pulled. It stays ready then, or its requests would move to an older
+    /// revision.
+    pub(super) fn health(&self) -> Verdict {
+        let conditions = self.status.as_ref().map(|status| &status.conditions[..]);
+        let active = Verdict::of(conditions.unwrap_or_default(), ACTIVE, "");
+        pull_error(active).unwrap_or_else(|| self.readiness())
+    }
+
     /// Its `Ready` condition.
     pub(super) fn readiness(&self) -> Verdict {
         let conditions = self.status.as_ref().map(|status| &status.conditions[..]);

@@ -105,7 +105,7 @@ pub(super) fn status(
         });
     let verdict = match &newest {
         Err(why) => Verdict::no("RevisionFailed", why.as_str()),
-        Ok(newest) => match newest.readiness() {
+        Ok(newest) => match newest.health() {
             Verdict::No(_, why) => Verdict::no(
                 "RevisionFailed",
                 format!("Revision {:?} failed with message: {why}.", newest.name()),

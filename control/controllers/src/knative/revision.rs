@@ -7,7 +7,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::conditions::{Verdict, is_ready, sum_up};
+use super::conditions::{ACTIVE, Verdict, is_ready, pull_error, sum_up};
 use super::kinds::{Revision, RevisionStatus};
 
 /// The conditions that make a revision ready.
@@ -18,7 +18,7 @@ const RESOURCES: &str = "ResourcesAvailable";
 #[derive(Default)]
 pub(super) struct Observed {
     pub(super) deployment: Option<Arc<Deployment>>,
-    /// Needed only until the revision is ready.
+    /// Needed only until the revision is ready, and while none is available.
     pub(super) pods: Vec<Arc<Pod>>,
     /// Why its images have no digests yet.
     pub(super) unresolved: Option<Verdict>,
@@ -104,7 +104,13 @@ pub(super) fn status(
             error.unwrap_or_else(waits),
         )
     };
-    let active = if desired > 0 {
+    let errors = observed.pods.iter().filter_map(|pod| waiting_error(pod));
+    // The error stays at zero replicas, until a pod runs again.
+    let earlier = Verdict::of(before, ACTIVE, "");
+    let unpullable = errors.chain([earlier]).find_map(pull_error);
+    let active = if let Some(error) = unpullable.filter(|_| available == 0) {
+        error
+    } else if desired > 0 {
         Verdict::Yes
     } else {
         Verdict::no("NoTraffic", "The target is not receiving traffic.")
@@ -114,7 +120,7 @@ pub(super) fn status(
         conditions: sum_up(
             before,
             &[(CONTAINERS, containers), (RESOURCES, resources)],
-            &[("Active", active)],
+            &[(ACTIVE, active)],
             now,
         ),
         actual_replicas: available,
@@ -204,6 +210,12 @@ mod tests {
         }
         let fine = check(&broken, (1, 1), &[], ("True", ""));
         check(&fine, (0, 0), &[], ("True", ""));
+        // Requests stay with a revision that has lost its image, and its Configuration reports the error.
+        let lost = check(&fine, (1, 0), &[waiting("ErrImagePull")], ("True", ""));
+        let lost = check(&lost, (0, 0), &[], ("True", ""));
+        assert_eq!(lost.health(), Verdict::no("ErrImagePull", "why"));
+        let restored = check(&lost, (1, 1), &[], ("True", ""));
+        assert_eq!(restored.health(), Verdict::Yes);
         let without_pods = status(&given, 0, observed(deployment(0, 0), &[]), &now);
         assert_eq!(ready(&without_pods).0, "True");
         let conflict = Observed {

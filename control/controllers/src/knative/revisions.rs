@@ -116,9 +116,9 @@ impl Reconcile for Revisions {
                 next = Next::After(RETRY_REFUSED);
             }
         }
-        if let Some(deployment) = deployment
-            .as_ref()
-            .filter(|_| !is_resolved || !revision.is_ready())
+        if let Some(deployment) = &deployment
+            && let available = (deployment.status.as_ref()).and_then(|s| s.available_replicas)
+            && (!is_resolved || !revision.is_ready() || available.unwrap_or_default() == 0)
         {
             observed.pods = self.pods(deployment);
         }
