@@ -1,6 +1,6 @@
 //! The one set of informers that all controllers of the process share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use euston_api::labels;
@@ -160,6 +160,17 @@ pub(crate) fn services_scaled_by(
     workload: &str,
 ) -> Vec<Arc<Service>> {
     services.by_index(BY_SCALED, &format!("{namespace}/{workload}"))
+}
+
+/// The names of nodes that are Ready.
+pub(crate) fn ready_nodes(nodes: &Informer<Node>) -> HashSet<String> {
+    let is_ready = |node: &Arc<Node>| {
+        let status = node.status.iter();
+        let mut conditions = status.flat_map(|status| status.conditions.iter().flatten());
+        conditions.any(|one| one.type_ == "Ready" && one.status == "True")
+    };
+    let all = nodes.list().into_iter().filter(is_ready);
+    all.filter_map(|node| node.metadata.name.clone()).collect()
 }
 
 /// Keeps an object's identity and version.

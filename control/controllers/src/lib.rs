@@ -7,6 +7,7 @@
 
 mod autoscaler;
 mod builtin;
+mod canary;
 mod certificates;
 mod claim;
 mod clock;
@@ -78,6 +79,8 @@ pub(crate) struct Shared {
     /// Nodes whose liveness needs checking.
     pub(crate) nodes_to_judge: WorkQueue<ObjectKey>,
     pub(crate) wakeups: demand::Wakeups,
+    /// The request autoscaler's streams fill it, and the Deployment controller reads it.
+    pub(crate) rollouts: Arc<canary::Reports>,
 }
 
 impl Shared {
@@ -228,6 +231,7 @@ async fn prepare(
         namespaces_to_empty: WorkQueue::new(NAMESPACE_RETRY),
         nodes_to_judge,
         wakeups: demand::Wakeups::default(),
+        rollouts: Arc::default(),
     }))
 }
 

@@ -47,7 +47,7 @@ impl ScaledRequest {
         if !endpoints.has_ready() && !endpoints.is_empty() {
             let (_, first) = demand.wake(table.is_outage());
             if first {
-                table.notify_held();
+                table.notify_urgent();
             }
         }
         Some(Self {
@@ -108,7 +108,7 @@ impl ScaledRequest {
             self.held = Some(held.ok_or_else(|| SendError::Overloaded {
                 service: service.id(),
             })?);
-            table.notify_held();
+            table.notify_urgent();
         }
         Ok(())
     }
@@ -195,7 +195,7 @@ impl ScaledRequest {
         self.tried_standby = true;
         let (expects_pod, first) = self.active.demand().wake(table.is_outage());
         if first {
-            table.notify_held();
+            table.notify_urgent();
         }
         expects_pod
     }

@@ -13,7 +13,7 @@ use crate::relay::Relay;
 use crate::socket_table::{Client, SocketTable};
 use crate::standby::WarmStandby;
 use crate::table::ServiceTable;
-use crate::traffic::Observer;
+use crate::traffic::{FailureCause, Observer};
 use crate::{server, stream_client};
 use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -123,6 +123,13 @@ impl Delivery {
         let outcome = unless_revoked(policies, &flow, pin!(handle(request))).await;
         let mut outcome = outcome.unwrap_or_else(|error| Err(Undelivered::Failed(error)));
         inbound.finish(&mut outcome);
+        if let Ok(response) = &mut outcome
+            && response.status().is_server_error()
+            && let Some(FailureCause(cause)) = response.extensions_mut().remove::<FailureCause>()
+            && let Peer::Pod(pod) = &flow.to
+        {
+            self.table.note_failure(pod.ip, &cause);
+        }
         Ok(outcome?.map(|body| guarded(body, policies, flow)))
     }
 

@@ -1,6 +1,6 @@
 //! Turns a guest's result into the response that its client gets.
 
-use euston_network::traffic::Trapped;
+use euston_network::traffic::{FailureCause, Trapped};
 use euston_network::{Body, empty, plain};
 use euston_sandbox::HandleError;
 use futures::{StreamExt, stream};
@@ -46,6 +46,10 @@ pub(crate) fn error_response(error: &HandleError) -> Response<Body> {
     let mut response = plain(status, &client_message(error));
     if let HandleError::Trap(_) | HandleError::OutOfMemory(_) = error {
         response.extensions_mut().insert(Trapped);
+    }
+    if status.is_server_error() && status != StatusCode::SERVICE_UNAVAILABLE {
+        let cause = FailureCause(error.to_string());
+        response.extensions_mut().insert(cause);
     }
     if let HandleError::Busy { retry_after } | HandleError::NoMemory { retry_after } = error {
         let seconds = retry_after.as_secs().max(1);

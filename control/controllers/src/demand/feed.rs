@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use euston_api::canary::ServiceReport;
 use euston_client::{Informer, ObjectKey};
 use futures::AsyncBufReadExt;
 use futures::io::AsyncReadExt;
@@ -14,10 +15,12 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::config::Measure;
+use crate::canary::Reports;
+use crate::informers::ready_nodes;
 
 /// Nodes report at least every 5 s. A stream that is silent for this long is reopened.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
@@ -44,6 +47,8 @@ pub(super) struct Load {
 #[derive(Deserialize)]
 struct Line {
     services: Vec<LoadReport>,
+    /// `None` from a node of version 0.1.
+    rollouts: Option<Vec<ServiceReport>>,
 }
 
 #[derive(Deserialize)]
@@ -57,11 +62,11 @@ struct LoadReport {
 type Loads = HashMap<ObjectKey, Load>;
 
 /// The latest reports of the nodes.
-#[derive(Default)]
 pub(super) struct Feed {
     /// By node; only those whose stream is open.
     nodes: Mutex<HashMap<String, Loads>>,
     wanted: Notify,
+    rollouts: Arc<Reports>,
 }
 
 /// Requests for a Service on all nodes.
@@ -102,6 +107,19 @@ impl Total {
 }
 
 impl Feed {
+    pub(super) fn new(rollouts: Arc<Reports>) -> Self {
+        Self {
+            nodes: Mutex::default(),
+            wanted: Notify::new(),
+            rollouts,
+        }
+    }
+
+    fn forget(&self, node: &str) {
+        self.nodes.lock().remove(node);
+        self.rollouts.remove_node(node);
+    }
+
     /// Starts streaming from the nodes. No stream is opened before the first call.
     pub(super) fn want(&self) {
         self.wanted.notify_one();
@@ -136,18 +154,19 @@ impl Feed {
     ) {
         tokio::select! {
             () = self.wanted.notified() => {}
+            () = self.rollouts.wanted() => {}
             () = shutdown.cancelled() => return,
         }
         let mut changes = nodes.subscribe();
         let mut streams: HashMap<String, AbortHandle> = HashMap::new();
         let mut tasks = JoinSet::new();
         loop {
-            let ready = ready(&nodes);
+            let ready = ready_nodes(&nodes);
             streams.retain(|name, stream| {
                 let keep = ready.contains(name);
                 if !keep {
                     stream.abort();
-                    self.nodes.lock().remove(name);
+                    self.forget(name);
                 }
                 keep
             });
@@ -181,7 +200,7 @@ impl Feed {
                     "cannot read a node's request metrics; retrying"
                 );
             }
-            self.nodes.lock().remove(&node);
+            self.forget(&node);
             sleep(AGAIN).await;
         }
     }
@@ -207,6 +226,7 @@ impl Feed {
                 return Err("it has ended".to_owned());
             }
             let line: Line = serde_json::from_str(&line).map_err(|error| error.to_string())?;
+            self.rollouts.record(node, line.rollouts, Instant::now());
             let mut waiting = Vec::new();
             let mut nodes = self.nodes.lock();
             let loads = nodes.entry(node.to_owned()).or_default();
@@ -221,17 +241,6 @@ impl Feed {
             waiting.iter().for_each(tell);
         }
     }
-}
-
-/// The names of nodes that are Ready.
-pub(super) fn ready(nodes: &Informer<Node>) -> HashSet<String> {
-    let is_ready = |node: &Arc<Node>| {
-        let status = node.status.iter();
-        let mut conditions = status.flat_map(|status| status.conditions.iter().flatten());
-        conditions.any(|one| one.type_ == "Ready" && one.status == "True")
-    };
-    let all = nodes.list().into_iter().filter(is_ready);
-    all.filter_map(|node| node.metadata.name.clone()).collect()
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use euston_api::canary::Reason;
 use euston_api::scaling::{REPLICAS_AWAKE, SCALE_TO_ZERO, SCALED_BY};
 use euston_api::standby::{GRANT, Grant};
 use euston_client::{Api, EventRecorder, EventType, Next, ObjectKey, errors, reference};
@@ -32,7 +33,9 @@ use tokio::time::Instant;
 use crate::Shared;
 use crate::deployment::{by_creation, same_template};
 use crate::error::{Attempt, Error};
-use crate::informers::{BY_CONTROLLER, SCHEDULES_OF, services_for, services_scaled_by};
+use crate::informers::{
+    BY_CONTROLLER, SCHEDULES_OF, ready_nodes, services_for, services_scaled_by,
+};
 use crate::run::{Reconcile, run_controller};
 use config::{Measure, ScalingConfig};
 use decider::{Decider, Settings};
@@ -139,7 +142,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         }
     });
     standby::follow_config(&shared.informers, &queue);
-    let feed = Arc::new(Feed::default());
+    let feed = Arc::new(Feed::new(shared.rollouts.clone()));
     let tell = {
         let (queue, services) = (queue.clone(), shared.informers.services.clone());
         move |key: &ObjectKey| {
@@ -220,7 +223,7 @@ impl Reconcile for Controller {
             .as_ref()
             .and_then(|status| status.ready_replicas);
         let ready = u32::try_from(ready.unwrap_or(0)).unwrap_or(0);
-        let nodes = feed::ready(&self.shared.informers.nodes);
+        let nodes = ready_nodes(&self.shared.informers.nodes);
         let (mut total, heard) = self.feed.total(&services, &nodes);
         let is_watched = replicas == 0 && self.late.count(key, &mut total, Instant::now());
         total.active += u64::from(is_woken);
@@ -353,8 +356,17 @@ impl Controller {
         })
     }
 
-    /// The ReplicaSet for the template that the Deployment has now, once there is one.
+    /// The ReplicaSet whose warm standby may serve the Deployment. That of a failed rollout check may not.
     fn replica_set(&self, key: &ObjectKey, deployment: &Deployment) -> Option<String> {
+        let name = self.newest_set(key, deployment)?;
+        let set = (self.shared.informers.replica_sets).get(&key.namespace, &name);
+        let check = set.and_then(|set| crate::canary::state(&set));
+        let has_failed = check.is_some_and(|check| check.reason == Reason::RolledBack);
+        (!has_failed).then_some(name)
+    }
+
+    /// The ReplicaSet for the template that the Deployment has now, once there is one.
+    fn newest_set(&self, key: &ObjectKey, deployment: &Deployment) -> Option<String> {
         let generation = deployment.metadata.generation.unwrap_or_default();
         if let Some((known, name)) = self.sets.lock().get(key)
             && *known == generation

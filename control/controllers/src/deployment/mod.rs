@@ -1,5 +1,6 @@
 //! The Deployment controller: creates and scales ReplicaSets.
 
+mod check;
 mod plan;
 mod revision;
 mod rolling;
@@ -12,6 +13,7 @@ pub(crate) use revision::{by_creation, same_template};
 
 use std::sync::Arc;
 
+use euston_api::canary::{self, Reason};
 use euston_api::owners;
 use euston_api::selector::LabelSelector;
 use euston_client::{
@@ -21,11 +23,12 @@ use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::Shared;
 use crate::claim::{claims, concerned, controller_key, settle};
 use crate::error::{Attempt, Error, unless_gone};
-use crate::informers::{BY_CONTROLLER, orphans_of};
+use crate::informers::{BY_CONTROLLER, orphans_of, ready_nodes};
 use crate::pods;
 use crate::run::{Reconcile, run_controller};
 use crate::statuses::{leave_out_zeros, write_status};
@@ -145,9 +148,19 @@ impl Reconcile for Controller {
             );
             pods.iter().any(|pod| !pods::is_finished(pod))
         };
-        let plan = plan::plan(&deployment, sets, pods_left, self.shared.clock.now());
+        let rollouts = &self.shared.rollouts;
+        if check::Mode::of(&deployment) == check::Mode::On {
+            rollouts.want();
+        }
+        let observe = |id: &str| {
+            let services = crate::canary::services(&informers.services, &deployment);
+            let nodes = ready_nodes(&informers.nodes);
+            rollouts.evidence(id, &services, &nodes, Instant::now())
+        };
+        let now = self.shared.clock.now();
+        let plan = plan::plan(&deployment, sets, pods_left, &observe, now);
         let next = plan.look_again.map_or(Next::Done, Next::After);
-        self.carry_out(key, &deployment, plan).await?;
+        Box::pin(self.carry_out(key, &deployment, plan)).await?;
         Ok(next)
     }
 }
@@ -205,6 +218,15 @@ impl Controller {
     ) -> Result<(), Error> {
         let api: Api<Deployment> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let mut wanted = deployment.clone();
+        if let Some(template) = plan.roll_back {
+            wanted.spec.template = template;
+            let written = api
+                .replace(&key.name, &PostParams::default(), &wanted)
+                .await;
+            let written = written.attempting(|| format!("roll back Deployment {key}"))?;
+            self.statuses.wrote(key.clone(), &written.metadata);
+            return Ok(());
+        }
         if let Some(revision) = plan.revision {
             let patch = json!({"metadata": {
                 "resourceVersion": deployment.metadata.resource_version,
@@ -235,8 +257,30 @@ impl Controller {
         wanted.status = Some(status);
         if let Some(written) = write_status(&self.shared.client, &wanted).await? {
             self.statuses.wrote(key.clone(), &written.metadata);
+            self.announce_check(deployment, &wanted);
         }
         Ok(())
+    }
+
+    /// Acts on a change of the rollout check's condition.
+    fn announce_check(&self, before: &Deployment, after: &Deployment) {
+        let now = check::condition(after);
+        let Some((reason, message)) = now.filter(|_| now != check::condition(before)) else {
+            return;
+        };
+        let (type_, event) = match reason {
+            canary::ROLLED_BACK => (EventType::Warning, canary::ROLLED_BACK),
+            canary::UNSUPPORTED => (EventType::Warning, "RolloutCheckUnsupported"),
+            _ if reason == Reason::Passed.as_str() => (EventType::Normal, "RolloutCheckPassed"),
+            _ if reason == Reason::NoTraffic.as_str() => {
+                // One request after each of several rollouts must not add up to traffic.
+                let services = crate::canary::services(&self.shared.informers.services, after);
+                return self.shared.rollouts.forget_activity(&services);
+            }
+            _ => return,
+        };
+        self.recorder
+            .event(&reference(after), type_, event, message);
     }
 
     async fn create(

@@ -4,10 +4,13 @@
 
 use std::time::Duration;
 
+use euston_api::canary::{self, Reason, State};
 use euston_api::labels::DEPLOYMENT_REVISION;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentStatus, ReplicaSet};
+use k8s_openapi::api::core::v1::PodTemplateSpec;
 
+use super::check::{self, Mode, Observe};
 use super::revision::{self, annotation, by_creation};
 use super::rolling::{self, size};
 use super::status::{self, Conditions};
@@ -23,7 +26,9 @@ pub(super) struct Plan {
     /// The revision to record on the Deployment, if it differs from the current one.
     pub(super) revision: Option<String>,
     pub(super) status: DeploymentStatus,
-    /// When the progress deadline passes.
+    /// The template to restore after a failed rollout check. It is written instead of the status.
+    pub(super) roll_back: Option<PodTemplateSpec>,
+    /// When the progress deadline passes, or a rollout check is evaluated again.
     pub(super) look_again: Option<Duration>,
 }
 
@@ -40,6 +45,7 @@ pub(super) fn plan(
     deployment: &Deployment,
     sets: Vec<ReplicaSet>,
     old_pods_left: impl Fn(&ReplicaSet) -> bool,
+    observe: Observe<'_>,
     now: Timestamp,
 ) -> Plan {
     let mut planner = Planner::new(deployment, sets, now);
@@ -48,6 +54,9 @@ pub(super) fn plan(
     }
     planner.note_pause();
     let paused = deployment.spec.paused == Some(true);
+    if !paused && let Some(state) = planner.check(observe, now) {
+        return planner.hold(&state);
+    }
     if paused || planner.is_scaling() {
         planner.revise(false);
         planner.scale();
@@ -175,6 +184,66 @@ impl<'a> Planner<'a> {
         {
             self.plan.revision = Some(noted.to_owned());
         }
+    }
+
+    /// Begins or evaluates the rollout check. Returns its state if the rollout must not continue.
+    fn check(&mut self, observe: Observe<'_>, now: Timestamp) -> Option<State> {
+        let (deployment, mode) = (self.deployment, Mode::of(self.deployment));
+        if mode == Mode::Off && self.sets().all(|rs| crate::canary::state(rs).is_none()) {
+            self.conditions.remove(canary::CONDITION);
+            return None;
+        }
+        self.revise(false);
+        check::retire(&mut self.old, self.new.as_ref());
+        let mut state = self.new.as_ref().and_then(check::current);
+        state = state.filter(|state| mode == Mode::On && check::is_valid(state, &self.old));
+        if mode == Mode::On
+            && state.is_none()
+            && rolling::desired(deployment) > 0
+            && self.new.as_ref().is_none_or(|rs| size(rs) == 0)
+            && !check::is_manual_rollback(&self.old)
+            && let Some(stable) = check::stable(&self.old).map(str::to_owned)
+        {
+            self.revise(true);
+            state = self.new.as_ref().map(|rs| check::begin(rs, stable));
+        }
+        if let Some(new) = &mut self.new {
+            if let Some(state) = state.as_mut().filter(|one| one.reason == Reason::Checking) {
+                self.plan.look_again =
+                    check::evaluate(state, deployment, &self.old, new, observe, now);
+            }
+            check::store(new, state.as_ref());
+        }
+        check::set_condition(&mut self.conditions, mode, &self.old, self.new.as_ref());
+        state.filter(|state| !state.reason.is_accepted())
+    }
+
+    /// Keeps the old pods at the desired count, beside one canary while the check runs.
+    fn hold(mut self, state: &State) -> Plan {
+        let deployment = self.deployment;
+        let sizes = check::old_sizes(rolling::desired(deployment), &self.old, &state.stable);
+        for (rs, target) in self.old.iter_mut().zip(sizes) {
+            if target > 0 || size(rs) > 0 {
+                resize(rs, target, deployment);
+            }
+        }
+        if let Some(new) = &mut self.new {
+            resize(new, i32::from(state.reason == Reason::Checking), deployment);
+            if self.plan.create.is_some() {
+                self.plan.create = Some(new.clone());
+            }
+        }
+        if state.reason == Reason::RolledBack {
+            self.plan.roll_back = check::template_to_restore(deployment, &self.old, state);
+            // This is the only reason for which `kubectl rollout status` reports a failure.
+            let (type_, reason) = (status::PROGRESSING, status::TIMED_OUT);
+            self.conditions.set(type_, "False", reason, &state.message);
+            return self.finish(false);
+        }
+        let poll = self.plan.look_again;
+        let mut plan = self.finish(true);
+        plan.look_again = poll.or(plan.look_again);
+        plan
     }
 
     fn roll(&mut self) {

@@ -11,6 +11,9 @@ use super::plan::plan;
 use super::revision::{REVISION_HISTORY, annotation};
 use super::rolling::{available, desired, is_rolling, max_surge, max_unavailable, size};
 use super::status;
+use crate::canary::Evidence;
+
+mod check;
 
 /// A deployment and its ReplicaSets, as the API would hold them, with a clock.
 struct World {
@@ -23,6 +26,8 @@ struct World {
     broken: &'static str,
     /// Whether the last plan requested a delayed reconcile.
     waits: bool,
+    /// What the nodes report for a rollout check.
+    evidence: Evidence,
 }
 
 impl World {
@@ -45,6 +50,7 @@ impl World {
             events: Vec::new(),
             broken: "none",
             waits: false,
+            evidence: Evidence::default(),
         }
     }
 
@@ -106,6 +112,7 @@ impl World {
             &self.d,
             self.sets.clone(),
             |rs| rs.status.as_ref().is_some_and(|s| s.replicas > 0),
+            &|_| self.evidence.clone(),
             self.now(),
         );
         self.waits = plan.look_again.is_some();
@@ -114,6 +121,7 @@ impl World {
             || !plan.updates.is_empty()
             || !plan.deletes.is_empty()
             || plan.revision.is_some()
+            || plan.roll_back.is_some()
             || !status::same(&old_status, &plan.status);
         if let Some(mut rs) = plan.create {
             self.serial += 1;
@@ -149,7 +157,10 @@ impl World {
                 .get_or_insert_default()
                 .insert(DEPLOYMENT_REVISION.into(), revision);
         }
-        self.d.status = Some(plan.status);
+        match plan.roll_back {
+            Some(template) => self.change(|d| d.spec.template = template),
+            None => self.d.status = Some(plan.status),
+        }
         wrote
     }
 

@@ -93,6 +93,7 @@ pub(super) fn annotate(rs: &mut ReplicaSet, deployment: &Deployment, new_revisio
             CONFIG_SEEN,
             // `kubectl rollout undo` would copy a revoked grant back.
             euston_api::standby::GRANT,
+            euston_api::canary::STATE,
         ];
         if !ours.contains(&name.as_str()) {
             annotations.insert(name.clone(), value.clone());

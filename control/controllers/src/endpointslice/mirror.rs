@@ -37,6 +37,7 @@ pub(super) fn plan(
     labels.insert(SERVICE_NAME.to_owned(), name.to_owned());
     labels.insert(ENDPOINT_SLICE_MANAGED_BY.to_owned(), MANAGER.to_owned());
     let frame = Frame {
+        rollout: None,
         base: name,
         namespace: service.metadata.namespace.as_deref(),
         labels,

@@ -1,6 +1,7 @@
 //! Maintains the EndpointSlices of every Service, from its selected pods or from user-managed
 //! Endpoints.
 
+mod canaries;
 mod mirror;
 mod plan;
 #[cfg(test)]
@@ -29,6 +30,7 @@ use crate::pods;
 use crate::run::{Reconcile, run_controller};
 use crate::writes;
 
+use canaries::Canaries;
 pub(crate) use plan::{HEADLESS, MANAGER, families, is_headless};
 pub(crate) use slices::{PortKey, port_keys};
 
@@ -92,6 +94,21 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                     } else {
                         queue.add_after(key, GATHER)
                     }
+                }
+            }
+        }
+    });
+    shared.informers.replica_sets.on_change({
+        let queue = queue.clone();
+        let services = shared.informers.services.clone();
+        move |delta| {
+            if let (Some(old), Some(new)) = (delta.old, delta.new)
+                && canaries::inputs(old) != canaries::inputs(new)
+                && let Some(labels) = &new.metadata.labels
+            {
+                let namespace = new.metadata.namespace.as_deref().unwrap_or_default();
+                for service in services_for(&services, namespace, labels) {
+                    queue.add(ObjectKey::of(&service.metadata));
                 }
             }
         }
@@ -199,7 +216,10 @@ impl Reconcile for Controller {
             )),
             false => Cow::Borrowed(&*service),
         };
-        let plan = plan::plan(&wanted, &selected, &zones, &slices).and(mirrored);
+        let canaries = Canaries::among(&selected, |name| {
+            informers.replica_sets.get(&key.namespace, name)
+        });
+        let plan = plan::plan(&wanted, &selected, &zones, &canaries, &slices).and(mirrored);
         match self.carry_out(key, plan).await {
             Ok(()) => Ok(Next::Done),
             Err(error) if error.api().is_some_and(errors::is_namespace_terminating) => {

@@ -13,6 +13,7 @@ use k8s_openapi::api::discovery::v1::{
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
+use super::canaries::Canaries;
 use super::slices::{Frame, Groups, Plan, PortKey, arrange, identity};
 use crate::claim::controller_reference;
 use crate::pods;
@@ -52,6 +53,7 @@ pub(super) fn plan(
     service: &Service,
     pods: &[Arc<Pod>],
     zones: Zones<'_>,
+    canaries: &Canaries<'_>,
     existing: &[Arc<EndpointSlice>],
 ) -> Plan {
     if service.metadata.deletion_timestamp.is_some() {
@@ -62,10 +64,11 @@ pub(super) fn plan(
         namespace: service.metadata.namespace.as_deref(),
         labels: slice_labels(service),
         owner: Some(controller_reference(service)),
+        rollout: canaries.annotation.as_deref(),
     };
     let (groups, placeholder) = if is_managed(service) {
         let family = families(service).swap_remove(0);
-        (wanted(service, pods, zones), Some(family))
+        (wanted(service, pods, zones, canaries), Some(family))
     } else {
         (Groups::new(), None)
     };
@@ -112,7 +115,12 @@ pub(crate) fn families(service: &Service) -> Vec<String> {
     vec![if v6 { "IPv6" } else { "IPv4" }.to_owned()]
 }
 
-fn wanted(service: &Service, pods: &[Arc<Pod>], zones: Zones<'_>) -> Groups {
+fn wanted(
+    service: &Service,
+    pods: &[Arc<Pod>],
+    zones: Zones<'_>,
+    canaries: &Canaries<'_>,
+) -> Groups {
     let mut groups = Groups::new();
     let families = families(service);
     let none = Vec::new();
@@ -136,7 +144,8 @@ fn wanted(service: &Service, pods: &[Arc<Pod>], zones: Zones<'_>) -> Groups {
         keys.sort();
         for family in &families {
             if let Some(address) = address(pod, family) {
-                let endpoint = endpoint(service, pod, zones, address);
+                let mut endpoint = endpoint(service, pod, zones, address);
+                canaries.hold_back(pod, &mut endpoint);
                 groups
                     .entry((family.clone(), keys.clone()))
                     .or_default()

@@ -8,6 +8,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
+use super::canaries::Canaries;
 use super::plan::{self, MANAGER, selects};
 use super::slices::{ENDPOINTS_MAX, Plan};
 use crate::pods::tests::{at, pod};
@@ -22,7 +23,7 @@ fn service(ports: Value) -> Service {
 
 /// Plans with nodes that have no zone.
 fn plan(service: &Service, pods: &[Arc<Pod>], existing: &[Arc<EndpointSlice>]) -> Plan {
-    plan::plan(service, pods, &|_| None, existing)
+    plan::plan(service, pods, &|_| None, &Canaries::default(), existing)
 }
 
 fn plain() -> Service {
@@ -374,7 +375,7 @@ fn endpoints_are_meant_for_their_zone_or_node_where_the_service_prefers_that() {
             serde_json::from_value(distribution).unwrap();
         let pods = [Arc::new(with_ip("a", "10.128.0.5", ready))];
         let zones = |node: &str| zone.filter(|_| node == "n1").map(str::to_owned);
-        let plan = plan::plan(&service, &pods, &zones, &[]);
+        let plan = plan::plan(&service, &pods, &zones, &Canaries::default(), &[]);
         let endpoint = &plan.create[0].endpoints.as_ref().unwrap()[0];
         assert_eq!(endpoint.zone.as_deref(), zone);
         serde_json::to_value(&endpoint.hints).unwrap()

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use euston_api::canary;
 use euston_api::labels::ENDPOINT_SLICE_MANAGED_BY;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -45,6 +46,25 @@ pub(super) struct Frame<'a> {
     /// Labels that name the Service and the manager. Slices of other managers are left alone.
     pub(super) labels: BTreeMap<String, String>,
     pub(super) owner: Option<OwnerReference>,
+    /// The annotation [`canary::SLICE`].
+    pub(super) rollout: Option<&'a str>,
+}
+
+impl Frame<'_> {
+    /// Returns whether the annotations changed.
+    fn annotate(&self, meta: &mut ObjectMeta) -> bool {
+        let before = meta.annotations.as_ref();
+        let before = before.and_then(|all| all.get(canary::SLICE));
+        if before.map(String::as_str) == self.rollout {
+            return false;
+        }
+        let annotations = meta.annotations.get_or_insert_default();
+        match self.rollout {
+            Some(value) => annotations.insert(canary::SLICE.to_owned(), value.to_owned()),
+            None => annotations.remove(canary::SLICE),
+        };
+        true
+    }
 }
 
 /// Plans the changes that make the `existing` slices hold exactly these endpoints. If there are
@@ -113,6 +133,7 @@ fn fit(
                 slice.metadata.labels = Some(frame.labels.clone());
                 changed = true;
             }
+            changed |= frame.annotate(&mut slice.metadata);
             (slice, changed)
         })
         .collect();
@@ -173,15 +194,17 @@ fn new_slice(
     (address_type, ports): &(String, Vec<PortKey>),
     endpoints: Vec<Endpoint>,
 ) -> EndpointSlice {
+    let mut metadata = ObjectMeta {
+        generate_name: Some(format!("{}-", frame.base)),
+        namespace: frame.namespace.map(str::to_owned),
+        labels: Some(frame.labels.clone()),
+        owner_references: frame.owner.clone().map(|owner| vec![owner]),
+        ..ObjectMeta::default()
+    };
+    frame.annotate(&mut metadata);
     EndpointSlice {
         address_type: address_type.clone(),
-        metadata: ObjectMeta {
-            generate_name: Some(format!("{}-", frame.base)),
-            namespace: frame.namespace.map(str::to_owned),
-            labels: Some(frame.labels.clone()),
-            owner_references: frame.owner.clone().map(|owner| vec![owner]),
-            ..ObjectMeta::default()
-        },
+        metadata,
         endpoints: Some(endpoints),
         ports: Some(ports.iter().map(port_of).collect()),
     }

@@ -1,7 +1,7 @@
-//! Streams this node's request load for request-scaled Services to the autoscaler.
+//! Streams this node's request load to the controllers: that of request-scaled Services, and of those with checked rollouts.
 //!
-//! Each line holds the changes since the previous one. It is sent immediately when a request starts to wait for a pod,
-//! and otherwise once a second. Occasional lines without changes serve as a keep-alive.
+//! `services` holds the changes since the previous line, and `rollouts` a complete list. A line is sent immediately when a request
+//! starts to wait for a pod or a canary fails, and otherwise once a second. Occasional lines without changes serve as a keep-alive.
 
 use super::{Api, MASTERS, refusal};
 use axum::Router;
@@ -11,7 +11,8 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
-use euston_network::{Load, PodNet};
+use euston_api::canary::ServiceReport;
+use euston_network::{ActivitySampler, Load, PodNet};
 use euston_tls::PeerIdentity;
 use serde_json::json;
 use std::collections::HashMap;
@@ -35,6 +36,9 @@ struct LoadReporter {
     held: watch::Receiver<u64>,
     /// The loads that were last sent.
     sent: HashMap<(Arc<str>, Arc<str>), Load>,
+    sampler: ActivitySampler,
+    /// The reports that were last sent.
+    rollouts: Vec<ServiceReport>,
     /// When the next line is due, and when the next keep-alive is.
     next: Instant,
     silence: Instant,
@@ -49,6 +53,8 @@ async fn stream(State(api): State<Api>, peer: Option<Extension<PeerIdentity>>) -
         held: api.net.table().held(),
         net: api.net.clone(),
         sent: HashMap::new(),
+        sampler: ActivitySampler::default(),
+        rollouts: Vec::new(),
         next: now,
         silence: now,
     };
@@ -85,11 +91,16 @@ impl LoadReporter {
                 sent.insert(key, load);
             }
             self.sent = sent;
-            if changes.is_empty() && now < self.silence {
+            let rollouts = self.sampler.sample(self.net.table());
+            let is_quiet =
+                rollouts == self.rollouts && rollouts.iter().all(|one| one.requests == 0);
+            self.rollouts = rollouts;
+            if changes.is_empty() && is_quiet && now < self.silence {
                 continue;
             }
             self.silence = now + SILENCE_MAX;
-            return format!("{}\n", json!({"services": changes})).into();
+            let line = json!({"services": changes, "rollouts": self.rollouts});
+            return format!("{line}\n").into();
         }
     }
 }

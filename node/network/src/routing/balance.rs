@@ -86,7 +86,7 @@ impl Balancer {
         let mut tried = Tried::default();
         let mut deadline: Option<Instant> = None;
         loop {
-            let Some(endpoint) = service.pick(port, scope, client, &tried) else {
+            let Some((endpoint, trial)) = service.route(port, scope, client, &tried) else {
                 let now = Instant::now();
                 // Without any endpoints, fail immediately. Only a refused request waits for the
                 // table to catch up.
@@ -108,11 +108,12 @@ impl Balancer {
             }
             let in_flight = InFlight::new(endpoint);
             let endpoint = in_flight.endpoint();
-            match self
-                .forwarder
-                .to_endpoint(endpoint, to, request, options)
-                .await
-            {
+            let sent = self.forwarder.to_endpoint(endpoint, to, request, options);
+            let outcome = sent.await;
+            if let Some(trial) = trial {
+                trial.finish(&outcome, &self.table);
+            }
+            match outcome {
                 Ok(response) => return Ok(response),
                 Err(Undelivered::Failed(error)) => return Err(error),
                 Err(Undelivered::Refused { request: back, .. }) => {
@@ -145,7 +146,7 @@ impl Balancer {
         let mut now: Option<Arc<Service>> = None;
         loop {
             let service = now.as_deref().unwrap_or(service);
-            let Some(endpoint) = service.pick(port, scope, client, &tried) else {
+            let Some((endpoint, trial)) = service.route(port, scope, client, &tried) else {
                 let refused = !tried.is_empty();
                 tried.clear();
                 if cold_start.is_none() && service.endpoints().is_empty() {
@@ -187,7 +188,11 @@ impl Balancer {
             let sent = self
                 .forwarder
                 .to_endpoint(&endpoint, endpoint.addr, request, options);
-            match sent.await {
+            let outcome = sent.await;
+            if let Some(trial) = trial {
+                trial.finish(&outcome, &self.table);
+            }
+            match outcome {
                 Ok(response) => {
                     // With a concurrency limit, the request counts until its response has ended.
                     let bounded = service.def.at_once.is_some();

@@ -67,9 +67,11 @@ fn slice(service: &Service, node: Arc<str>, ip: IpAddr) -> Option<SliceDef> {
             is_pod: true,
             ready: true,
             leaving: false,
+            held_back: false,
             hints: Hints::default(),
         }],
         is_early: true,
+        rollout: None,
     })
 }
 

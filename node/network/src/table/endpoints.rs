@@ -1,5 +1,6 @@
 //! Computes a Service's usable endpoints from its slices, and picks one for a request.
 
+use super::canary::{Check, Trial};
 use super::model::{Backend, ServiceDef, SliceDef};
 use crate::hostname::dashed;
 use ahash::{AHashMap, AHashSet, RandomState};
@@ -110,7 +111,11 @@ struct PortEndpoints {
     near: Vec<Arc<Endpoint>>,
     /// Those on this node.
     local: Vec<Arc<Endpoint>>,
+    /// Those of a running rollout check, which are in no other list.
+    canaries: Vec<Arc<Endpoint>>,
     next: AtomicUsize,
+    /// The first value of `next`.
+    first: usize,
 }
 
 /// The endpoints of a Service that may get requests now.
@@ -126,6 +131,9 @@ pub struct EndpointSet {
     headless: bool,
     /// Whether an endpoint is ready, and not merely serving while it terminates.
     any_ready: bool,
+    check: Option<Arc<Check>>,
+    /// The requests of the sets that this one has replaced.
+    requests_before: u64,
 }
 
 /// Endpoints that refused this request: few, so that a list beats a set.
@@ -196,6 +204,12 @@ impl EndpointSet {
             .any(|backend| backend.ready);
         let takes_here =
             |backend: &Backend| !any_ready_here && backend.leaving && is_here(&backend);
+        // A share of a client's requests would break its affinity.
+        let check = SliceDef::rollout_of(slices.clone())
+            .filter(|id| !id.is_empty() && def.affinity.is_none() && !def.headless)
+            .map(|id| Check::continuing(id, before.check.as_ref()));
+        let is_canary = |backend: &Backend| check.is_some() && backend.held_back;
+        let is_used = |one: &&Backend| takes(one) || takes_here(one) || is_canary(one);
         let collect = |port_of: &dyn Fn(&SliceDef) -> Option<u16>| {
             let mut seen = AHashSet::new();
             let mut port = PortEndpoints::default();
@@ -203,7 +217,7 @@ impl EndpointSet {
                 let Some(number) = port_of(slice) else {
                     continue;
                 };
-                for backend in slice.backends.iter().filter(|b| takes(b) || takes_here(b)) {
+                for backend in slice.backends.iter().filter(is_used) {
                     let addr = SocketAddr::new(backend.ip, number);
                     // The same endpoint may stand in two slices while one is being rebuilt.
                     if !seen.insert(addr) {
@@ -222,6 +236,10 @@ impl EndpointSet {
                             takes_requests: AtomicBool::new(false),
                         }),
                     };
+                    if is_canary(backend) {
+                        port.canaries.push(endpoint);
+                        continue;
+                    }
                     if endpoint.place == Location::ThisNode {
                         port.local.push(Arc::clone(&endpoint));
                     }
@@ -234,7 +252,8 @@ impl EndpointSet {
                 }
             }
             // Start at a random position, or all nodes would pick the same endpoints in step.
-            port.next = AtomicUsize::new(rand::random_range(0..=port.all.len()));
+            port.first = rand::random_range(0..=port.all.len());
+            port.next = AtomicUsize::new(port.first);
             port
         };
         let ports = def
@@ -260,7 +279,50 @@ impl EndpointSet {
             hosts,
             addresses,
             headless: def.headless,
+            check,
+            requests_before: before.requests(),
         }
+    }
+
+    /// How often an endpoint of the Service was picked without affinity.
+    pub(super) fn requests(&self) -> u64 {
+        let picks = |port: &PortEndpoints| {
+            let next = port.next.load(Ordering::Relaxed);
+            next.wrapping_sub(port.first) as u64
+        };
+        self.requests_before + self.ports.iter().map(picks).sum::<u64>()
+    }
+
+    /// The requests of this node that wait for a response.
+    pub(super) fn in_flight(&self) -> u64 {
+        let ports = self.ports.iter();
+        let endpoints = ports.flat_map(|port| port.all.iter().chain(&port.canaries));
+        let counts = endpoints.map(|endpoint| endpoint.in_flight.load(Ordering::Relaxed) as u64);
+        counts.sum()
+    }
+
+    /// The running rollout check.
+    pub(super) fn check(&self) -> Option<&Arc<Check>> {
+        self.check.as_ref()
+    }
+
+    pub(super) fn is_canary(&self, ip: IpAddr) -> bool {
+        self.hosts.canaries.iter().any(|one| one.addr.ip() == ip)
+    }
+
+    /// See [`Check::begin`]. `None` while the port has no canary.
+    pub(super) fn begin_trial(
+        &self,
+        port: Option<usize>,
+        local_only: bool,
+        tried: &Tried,
+    ) -> Option<(Option<Arc<Endpoint>>, Trial)> {
+        let canaries = &self.ports.get(port?)?.canaries;
+        let check = self.check.as_ref().filter(|_| !canaries.is_empty())?;
+        let usable = canaries.iter().find(|canary| {
+            !tried.contains(&canary.addr) && (!local_only || canary.place == Location::ThisNode)
+        });
+        Some(check.begin(usable))
     }
 
     /// Picks an endpoint of a port. Of the next two in round-robin order, takes the one with fewer

@@ -3,7 +3,9 @@
 //! One writer applies the informer's events. The cost of an event depends only on its Service, not
 //! on the size of the cluster. Readers load two pointers and take no lock.
 
+mod activity;
 mod affinity;
+mod canary;
 mod demand;
 mod early;
 mod endpoints;
@@ -16,6 +18,8 @@ mod sim;
 #[cfg(test)]
 mod tests;
 
+pub use activity::ActivitySampler;
+pub(crate) use canary::Trial;
 pub(crate) use demand::{ActiveGuard, ConcurrencyPermit, HeldGuard};
 pub use demand::{Demand, Load};
 pub(crate) use endpoints::InFlight;
@@ -99,19 +103,53 @@ impl Service {
         client: Option<IpAddr>,
         tried: &Tried,
     ) -> Option<Arc<Endpoint>> {
-        let local_only = match scope {
+        self.pick_in(&self.set.load(), port, scope, client, tried)
+    }
+
+    /// The same for an HTTP request, which a running rollout check may send to its canary. The caller then finishes the trial.
+    pub(crate) fn route(
+        &self,
+        port: Option<usize>,
+        scope: Scope,
+        client: Option<IpAddr>,
+        tried: &Tried,
+    ) -> Option<(Arc<Endpoint>, Option<Trial>)> {
+        let set = self.set.load();
+        let mut trial = None;
+        if set.check().is_some()
+            && let Some((canary, begun)) = set.begin_trial(port, self.is_local(scope), tried)
+        {
+            if let Some(canary) = canary {
+                return Some((canary, Some(begun)));
+            }
+            trial = Some(begun);
+        }
+        Some((self.pick_in(&set, port, scope, client, tried)?, trial))
+    }
+
+    /// Whether the traffic policy keeps a request on this node.
+    fn is_local(&self, scope: Scope) -> bool {
+        match scope {
             Scope::Internal => self.def.internal_local,
             Scope::External => self.def.external_local,
             Scope::Gateway => false,
-        };
+        }
+    }
+
+    fn pick_in(
+        &self,
+        set: &EndpointSet,
+        port: Option<usize>,
+        scope: Scope,
+        client: Option<IpAddr>,
+        tried: &Tried,
+    ) -> Option<Arc<Endpoint>> {
         let affinity = client.zip(self.def.affinity).map(|(client, timeout)| {
             let turn = self.sessions.turn(client, timeout, Instant::now());
             (client, turn)
         });
         let at_once = self.def.at_once;
-        self.set
-            .load()
-            .pick(port, local_only, affinity, at_once, tried)
+        set.pick(port, self.is_local(scope), affinity, at_once, tried)
     }
 
     /// The pods of a headless Service with this hostname: mostly one, or none.
@@ -171,6 +209,8 @@ struct Writer {
     named: AHashMap<IpAddr, Vec<Key>>,
     /// The claims on each node port. The first in order wins.
     claims: AHashMap<NodePort, BTreeMap<Claim, (Arc<Service>, usize)>>,
+    /// The Services whose activity is reported, because their rollouts are checked.
+    watched: AHashSet<Key>,
 }
 
 /// The service table of one node.
@@ -184,8 +224,10 @@ pub struct ServiceTable {
     node_ports: watch::Sender<u64>,
     /// Notified after every change of endpoints.
     endpoints_changed: Notify,
-    /// Counts requests that began to be held.
-    held: watch::Sender<u64>,
+    /// Counts the events that the controllers should learn of immediately.
+    urgent: watch::Sender<u64>,
+    /// The Services with a running rollout check. Changed under the writer's lock.
+    checked: ArcSwap<Vec<Key>>,
     /// The Services that scale with their requests and had some lately.
     busy: Mutex<AHashSet<Key>>,
     unattended: Mutex<Vec<ActiveGuard>>,
@@ -210,7 +252,8 @@ impl ServiceTable {
             writer: Mutex::new(Writer::default()),
             node_ports: watch::Sender::new(0),
             endpoints_changed: Notify::new(),
-            held: watch::Sender::new(0),
+            urgent: watch::Sender::new(0),
+            checked: ArcSwap::default(),
             busy: Mutex::default(),
             unattended: Mutex::default(),
             standbys: WarmStandbys::default(),
@@ -367,11 +410,12 @@ impl ServiceTable {
     fn edit_slices(&self, writer: &mut Writer, key: Key, edit: impl FnOnce(&mut Vec<SliceDef>)) {
         let slot = writer.slots.entry(key.clone()).or_default();
         edit(&mut slot.slices);
+        let rollout = SliceDef::rollout_of(slot.slices.iter()).map(Box::<str>::from);
         let Some(service) = slot.service.clone() else {
             if slot.slices.is_empty() {
                 writer.slots.remove(&key);
             }
-            return;
+            return self.note_rollout(writer, &key, rollout.as_deref());
         };
         let before = service.set.load_full();
         let set =
@@ -382,6 +426,7 @@ impl ServiceTable {
         if let Some(demand) = &service.demand {
             demand.endpoints_changed(before, &set);
         }
+        self.note_rollout(writer, &key, rollout.as_deref());
         service.changed.notify_waiters();
     }
 
@@ -461,13 +506,13 @@ impl ServiceTable {
             .collect()
     }
 
-    /// Notifies when a request starts waiting for a pod.
+    /// Notifies when a request starts waiting for a pod, a rollout check begins, or a canary fails.
     pub fn held(&self) -> watch::Receiver<u64> {
-        self.held.subscribe()
+        self.urgent.subscribe()
     }
 
-    pub(crate) fn notify_held(&self) {
-        self.held.send_modify(|count| *count += 1);
+    pub(crate) fn notify_urgent(&self) {
+        self.urgent.send_modify(|count| *count += 1);
     }
 
     /// The Services of a namespace, for the environment variables of its pods.

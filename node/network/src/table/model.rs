@@ -3,6 +3,7 @@
 use crate::cidr::Cidr;
 use crate::protocol::BackendProtocol;
 use crate::standby::SetKey;
+use euston_api::canary;
 use euston_api::scaling::{ANSWERED_BY, REQUESTS_AT_ONCE, SCALED_BY};
 use euston_api::split::{self, SPLIT};
 use euston_api::standby;
@@ -43,6 +44,8 @@ pub struct ServiceDef {
     pub namespace: Arc<str>,
     /// Its name.
     pub name: Arc<str>,
+    /// Its UID; empty for a pod's host ports.
+    pub uid: Box<str>,
     /// The creation time in Unix seconds. If two Services claim a node port, the older one wins.
     pub created: i64,
     /// Its virtual addresses; none when headless or of type ExternalName.
@@ -83,6 +86,7 @@ impl ServiceDef {
         Self {
             namespace,
             name,
+            uid: Box::default(),
             created: 0,
             cluster_ips: Vec::new(),
             external_ips: Vec::new(),
@@ -155,6 +159,7 @@ impl ServiceDef {
                 .filter(|most| *most > 0),
             namespace,
             name: service.metadata.name.as_deref()?.into(),
+            uid: service.metadata.uid.as_deref().unwrap_or_default().into(),
             created: created.map_or(0, |time| time.0.as_second()),
             cluster_ips,
             headless: cluster_ip == "None",
@@ -248,6 +253,8 @@ pub struct Backend {
     pub ready: bool,
     /// Terminating, but still serving.
     pub leaving: bool,
+    /// Serving, but not ready: during a rollout check, the canary.
+    pub held_back: bool,
     /// Its topology hints.
     pub hints: Hints,
 }
@@ -290,9 +297,16 @@ pub struct SliceDef {
     pub backends: Vec<Backend>,
     /// This node created it for one of its pods, ahead of the API.
     pub is_early: bool,
+    /// The annotation [`canary::SLICE`].
+    pub rollout: Option<Box<str>>,
 }
 
 impl SliceDef {
+    /// The annotation [`canary::SLICE`] of a Service's slices. While they disagree, a running check takes precedence.
+    pub(super) fn rollout_of<'a>(slices: impl Iterator<Item = &'a Self>) -> Option<&'a str> {
+        slices.filter_map(|slice| slice.rollout.as_deref()).max()
+    }
+
     /// Reads a slice; `None` for one that belongs to no Service.
     ///
     /// An absent `ready` means ready, and an absent `serving` means the same as `ready`, as
@@ -320,6 +334,7 @@ impl SliceDef {
                         .is_some_and(|target| target.kind.as_deref() == Some("Pod")),
                     ready,
                     leaving: serving && terminating,
+                    held_back: serving && !terminating && !ready,
                     hints: Hints::from_api(endpoint.hints.as_ref()),
                 })
             })
@@ -343,6 +358,9 @@ impl SliceDef {
             ports,
             backends,
             is_early: false,
+            rollout: (slice.metadata.annotations.as_ref())
+                .and_then(|all| all.get(canary::SLICE))
+                .map(|id| id.as_str().into()),
         })
     }
 }

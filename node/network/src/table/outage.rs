@@ -73,9 +73,11 @@ impl ServiceTable {
                 is_pod: true,
                 ready: true,
                 leaving: false,
+                held_back: false,
                 hints: Hints::default(),
             }],
             is_early: false,
+            rollout: None,
         };
         let none = EndpointSet::default();
         let set = EndpointSet::compute(&self.here.load(), &service.def, [slice].iter(), &none);

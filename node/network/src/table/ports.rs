@@ -182,9 +182,11 @@ impl ServiceTable {
                 // A host port reaches the pod even if it is not ready.
                 ready: true,
                 leaving: false,
+                held_back: false,
                 hints: Hints::default(),
             }],
             is_early: false,
+            rollout: None,
         });
         let port = |(number, port): (usize, &HostPort)| PortDef {
             name: number.to_string().into(),

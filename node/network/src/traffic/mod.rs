@@ -7,7 +7,7 @@ mod family;
 mod observe;
 
 pub use crate::workload::Workload;
-pub use observe::Trapped;
+pub use observe::{FailureCause, Trapped};
 pub(crate) use observe::{Observer, error_type};
 
 use crate::workload::HASHER;

@@ -17,6 +17,10 @@ use std::time::Instant;
 #[derive(Debug, Clone, Copy)]
 pub struct Trapped;
 
+/// An extension of the response that replaces that of a guest that failed: the error, which its client must not see.
+#[derive(Debug, Clone)]
+pub struct FailureCause(pub String);
+
 /// A request to a pod of this node. If it is dropped unfinished, the client has left, which counts as 4xx.
 pub(crate) struct Inbound<'a> {
     traffic: &'a Traffic,

@@ -113,7 +113,8 @@ pub(super) const CONTROLLERS: &[(&str, &[Grants])] = &[
     (
         "deployment",
         &[
-            On("get", "apps", "deployments"),
+            // `update` restores the template after a failed rollout check.
+            On("get,update", "apps", "deployments"),
             On(CHANGE, "apps", "deployments/status"),
             On(MANAGE, "apps", "replicasets"),
         ],
