@@ -7,6 +7,8 @@ use clap::ArgAction;
 use euston_apiserver::audit::{AuditLog, Policy, Rotation};
 use euston_apiserver::{FlowControl, Oidc, OidcSettings, Options};
 
+use crate::text_file;
+
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct ApiArgs {
     /// File to write the audit log to, or `-` for standard output [default: no audit log]
@@ -123,7 +125,9 @@ impl ApiArgs {
             None => parse(Policy::DEFAULT.as_bytes())?,
             Some(file) => {
                 let context = || format!("cannot use the audit policy {}", file.display());
-                parse(&std::fs::read(file).with_context(context)?).with_context(context)?
+                // Its parser reads it as a manifest, in any encoding.
+                let bytes = text_file::bytes(file, text_file::BYTES_MAX).map_err(|e| e.cause);
+                parse(&bytes.with_context(context)?).with_context(context)?
             }
         };
         let rotation = Rotation {
@@ -144,8 +148,9 @@ impl ApiArgs {
             None => euston_tls::public_config(rustls::RootCertStore::empty())?,
             Some(file) => {
                 let context = || format!("cannot use --oidc-ca-file {}", file.display());
-                let pem = std::fs::read_to_string(file).with_context(context)?;
-                euston_tls::client_config(&pem, None).with_context(context)?
+                let pem = text_file::read(file).map_err(|e| e.cause);
+                euston_tls::client_config(&pem.with_context(context)?, None)
+                    .with_context(context)?
             }
         };
         let client = reqwest::Client::builder().tls_backend_preconfigured(tls);

@@ -14,6 +14,7 @@ use serde::Deserialize;
 use crate::parse::duration;
 use crate::plane::Pki;
 use crate::registration::Provider;
+use crate::text_file;
 
 /// As for the nodes of `euston dev`: a developer's disk is often nearly full.
 const LOCAL_EVICTION: &str = "--eviction-hard=memory.available<100Mi,nodefs.available<100Mi";
@@ -104,7 +105,7 @@ impl CloudArgs {
 }
 
 fn read(path: &Path) -> anyhow::Result<File> {
-    let file: File = serde_saphyr::from_str(&std::fs::read_to_string(path)?)?;
+    let file: File = serde_saphyr::from_str(&text_file::read(path).map_err(|e| e.cause)?)?;
     if file.servers.as_ref().is_some_and(Vec::is_empty) {
         bail!("servers: at least one URL is required");
     }

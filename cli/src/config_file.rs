@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
@@ -13,8 +12,7 @@ use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 
 use crate::config_flag::FLAG;
-
-const FILE_BYTES_MAX: u64 = 1 << 20;
+use crate::text_file;
 
 /// The values of each flag, as written.
 type Settings = BTreeMap<String, Vec<String>>;
@@ -96,15 +94,7 @@ fn flags(arg: &Arg, key: &str, values: &[String]) -> anyhow::Result<Vec<String>>
 }
 
 fn read(path: &Path) -> anyhow::Result<Settings> {
-    let mut text = String::new();
-    std::fs::File::open(path)?
-        .take(FILE_BYTES_MAX + 1)
-        .read_to_string(&mut text)?;
-    ensure!(
-        text.len() as u64 <= FILE_BYTES_MAX,
-        "it is larger than 1 MiB"
-    );
-    parse(text.trim_start_matches('\u{feff}'))
+    parse(&text_file::read(path).map_err(|e| e.cause)?)
 }
 
 /// The first pass finds the lists. The second reads every scalar as text, so that `off` and `1.10` stay as written.

@@ -13,6 +13,7 @@ use euston_tls::Identity;
 use crate::cluster::{Source, Surroundings, choose};
 use crate::global::Global;
 use crate::output::{self, Format};
+use crate::text_file;
 
 /// The file's name in the data directory.
 pub(crate) const FILE: &str = "kubeconfig";
@@ -102,7 +103,8 @@ pub(crate) fn print(args: &KubeconfigArgs, global: &Global) -> anyhow::Result<()
             }
         }
     };
-    let text = fs::read_to_string(&path).with_context(|| {
+    let text = text_file::read(&path).map_err(|e| e.cause);
+    let text = text.with_context(|| {
         format!(
             "cannot read {}; was a cluster started there?",
             path.display()

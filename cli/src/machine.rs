@@ -7,6 +7,8 @@ use anyhow::{Context, bail};
 use euston_client::ServerAddress;
 use euston_join::JoinToken;
 
+use crate::text_file;
+
 /// An address reserved for documentation (RFC 5737). Nothing is sent to it.
 const SOMEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(192, 0, 2, 1), 9);
 
@@ -74,7 +76,7 @@ pub(crate) fn token(given: Option<&str>) -> anyhow::Result<Option<JoinToken>> {
         return Ok(Some(given.trim().parse()?));
     }
     let read = || format!("cannot use the token in {}", path.display());
-    let text = std::fs::read_to_string(path).with_context(read)?;
+    let text = text_file::read(path)?;
     Ok(Some(text.trim().parse().with_context(read)?))
 }
 

@@ -5,6 +5,8 @@ use euston_agent::AgentConfig;
 use euston_api::quantity::Quantity;
 use euston_images::{Mirror, Reference, RegistryCa, RegistrySettings};
 
+use crate::text_file;
+
 /// Room for some small images; with less, every pull would push out the last one.
 const DISK_MIN: i64 = 64 << 20;
 
@@ -40,7 +42,8 @@ impl NodeImages {
 }
 
 fn authority(path: &str) -> Result<RegistryCa, String> {
-    RegistryCa::from_pem(&std::fs::read(path).map_err(|e| e.to_string())?)
+    let pem = text_file::read(path.as_ref()).map_err(|e| e.cause.to_string())?;
+    RegistryCa::from_pem(pem.as_bytes())
 }
 
 fn disk(text: &str) -> Result<u64, String> {

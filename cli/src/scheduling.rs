@@ -6,6 +6,8 @@ use anyhow::Context;
 use clap::Args;
 use euston_scheduler::Profile;
 
+use crate::text_file;
+
 /// How pods are placed.
 #[derive(Args, Debug, Clone, Default)]
 pub(crate) struct SchedulingArgs {
@@ -31,7 +33,7 @@ impl SchedulingArgs {
 }
 
 fn read(file: &Path) -> anyhow::Result<Vec<Profile>> {
-    let text = std::fs::read_to_string(file)?;
+    let text = text_file::read(file).map_err(|e| e.cause)?;
     let configuration: serde_json::Value = serde_saphyr::from_str(&text)?;
     Ok(Profile::read(configuration)?)
 }

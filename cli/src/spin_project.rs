@@ -7,6 +7,7 @@ use anyhow::Context;
 use euston_spin::{Download, Project};
 
 use crate::download::fetch;
+use crate::text_file;
 
 /// The registry's limit for a Wasm binary.
 const DOWNLOAD_BYTES_MAX: usize = 512 << 20;
@@ -17,7 +18,9 @@ const DOWNLOAD_BYTES_MAX: usize = 512 << 20;
 /// If the project is invalid, or a download fails or does not match its digest.
 pub(crate) async fn load(path: &Path) -> anyhow::Result<Project> {
     let path = path.to_owned();
-    let mut project = tokio::task::spawn_blocking(move || Project::load(&path)).await??;
+    let decode = |bytes: &[u8]| text_file::decode(bytes).map_err(|why| why.to_string());
+    let loading = tokio::task::spawn_blocking(move || Project::load_with(&path, decode));
+    let mut project = loading.await??;
     for download in project.downloads.clone() {
         let cache = cache_file(&download);
         let cached = cache.as_ref().and_then(|file| std::fs::read(file).ok());

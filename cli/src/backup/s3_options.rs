@@ -12,6 +12,7 @@ use rusty_s3::{Credentials, UrlStyle};
 
 use super::location::S3_SCHEME;
 use super::s3::Bucket;
+use crate::text_file;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -89,7 +90,8 @@ impl S3Options {
             .or_else(|| in_home().filter(|file| file.exists()))
             .context("no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or --s3-credentials-file")?;
         let shown = file.display();
-        let text = std::fs::read_to_string(&file)
+        let text = text_file::read(&file)
+            .map_err(|e| e.cause)
             .with_context(|| format!("cannot read the S3 credentials file {shown}"))?;
         let profile = variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
         parse_credentials(&text, &profile).with_context(|| {
@@ -102,7 +104,9 @@ impl S3Options {
         let file = self.s3_ca_file.clone();
         if let Some(file) = file.or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from)) {
             let context = || format!("cannot read CA certificates from {}", file.display());
-            let certificates = CertificateDer::pem_file_iter(&file).with_context(context)?;
+            let pem = text_file::read(&file).map_err(|e| e.cause);
+            let pem = pem.with_context(context)?;
+            let certificates = CertificateDer::pem_slice_iter(pem.as_bytes());
             let (added, _) = roots.add_parsable_certificates(certificates.flatten());
             ensure!(added > 0, "{}: it has none", context());
         }

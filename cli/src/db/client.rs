@@ -18,6 +18,7 @@ use tokio_util::io::ReaderStream;
 use super::protocol::{Availability, DATABASES};
 use crate::management::Reply;
 use crate::streaming;
+use crate::text_file;
 use crate::volume_transfer::Chunks;
 
 /// For the response to begin, and for each further chunk.
@@ -66,12 +67,10 @@ pub(crate) async fn execute(
 /// # Errors
 /// If it is not text, or too large for a request.
 pub(crate) fn read_script(file: impl std::io::Read) -> anyhow::Result<String> {
-    let mut bytes = Vec::new();
-    std::io::Read::read_to_end(&mut file.take(MESSAGE_BYTES_MAX as u64 + 1), &mut bytes)?;
-    ensure!(bytes.len() <= MESSAGE_BYTES_MAX, too_large());
-    String::from_utf8(bytes)
-        .ok()
-        .context("it is not UTF-8 text")
+    text_file::read_from(file, "", MESSAGE_BYTES_MAX as u64).map_err(|error| match error.cause {
+        text_file::Cause::TooLarge(_) => anyhow::Error::msg(too_large()),
+        cause => cause.into(),
+    })
 }
 
 fn too_large() -> String {

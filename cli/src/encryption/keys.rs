@@ -1,15 +1,13 @@
 //! The flags for encryption at rest, and the wrapping keys of a server.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow};
 use euston_apiserver::encryption::{Encryption, WrappingKey, parse_configuration};
 use euston_tls::Authority;
 
-const FILE_BYTES_MAX: u64 = 1 << 20;
+use crate::text_file;
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct EncryptionArgs {
@@ -70,15 +68,8 @@ impl ProviderKeys {
 
 fn read(path: &Path) -> anyhow::Result<Vec<WrappingKey>> {
     let read = || {
-        let mut bytes = Vec::new();
-        File::open(path)?
-            .take(FILE_BYTES_MAX + 1)
-            .read_to_end(&mut bytes)?;
-        ensure!(
-            bytes.len() as u64 <= FILE_BYTES_MAX,
-            "it is larger than 1 MiB"
-        );
-        parse_configuration(&bytes).map_err(|why| anyhow!(why))
+        let text = text_file::read(path).map_err(|e| e.cause)?;
+        parse_configuration(text.as_bytes()).map_err(|why| anyhow!(why))
     };
     read().with_context(|| format!("cannot use --encryption-provider-config {}", path.display()))
 }

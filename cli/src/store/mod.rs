@@ -20,6 +20,7 @@ pub(crate) use tuning::StoreOptions;
 use crate::data_dir::DataDir;
 use crate::output::Format;
 use crate::signals::Signals;
+use crate::text_file;
 use crate::{output, permissions, plane};
 
 /// Runs a member until a signal, or until it stops by itself.
@@ -138,5 +139,6 @@ fn tls(args: &StoreArgs) -> anyhow::Result<Option<MemberTls>> {
 }
 
 fn read(flag: &str, path: &Path) -> anyhow::Result<String> {
-    std::fs::read_to_string(path).with_context(|| format!("cannot read {flag} {}", path.display()))
+    let text = text_file::read(path).map_err(|e| e.cause);
+    text.with_context(|| format!("cannot read {flag} {}", path.display()))
 }

@@ -1,12 +1,11 @@
 //! What an argument of `-f` can name, as with kubectl.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
 use anyhow::{Context, ensure};
 
-use crate::download;
+use crate::{download, text_file};
 
 /// The size of one manifest, so that an endless stream cannot exhaust memory.
 const BYTES_MAX: usize = 256 << 20;
@@ -32,21 +31,15 @@ impl Source {
     /// Blocks on files and pipes; nothing else runs yet.
     pub(super) async fn read(&self) -> anyhow::Result<Vec<u8>> {
         let bytes = match self {
-            Self::StandardInput => read_bounded(std::io::stdin()),
+            Self::StandardInput => text_file::bytes_from(std::io::stdin(), "", BYTES_MAX as u64)
+                .map_err(|error| error.cause.into()),
             Self::Url(url) => download::fetch(url, BYTES_MAX).await.map(Vec::from),
-            Self::File(path) => fs::File::open(path)
-                .map_err(Into::into)
-                .and_then(read_bounded),
+            Self::File(path) => {
+                text_file::bytes(path, BYTES_MAX as u64).map_err(|error| error.cause.into())
+            }
         };
         bytes.with_context(|| format!("cannot read the manifest {self}"))
     }
-}
-
-fn read_bounded(reader: impl Read) -> anyhow::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    reader.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    ensure!(bytes.len() <= BYTES_MAX, "it exceeds {BYTES_MAX} bytes");
-    Ok(bytes)
 }
 
 /// The sources that an argument names. Commas and wildcards apply only if no file has that very name.

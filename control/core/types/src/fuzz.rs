@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::paging::Continue;
 use crate::patch::{json_patch, merge_patch, strategic_merge};
 use crate::schema::{TypeId, types};
-use crate::{decode, manifest, yaml};
+use crate::{decode, manifest, text, yaml};
 
 /// All targets of this crate.
 pub const TARGETS: &[Target] = &[
@@ -19,6 +19,7 @@ pub const TARGETS: &[Target] = &[
     ("json_body", json_body),
     ("manifest_file", manifest_file),
     ("patches", patches),
+    ("text_file", text_file),
     ("yaml_body", yaml_body),
 ];
 
@@ -103,6 +104,27 @@ pub fn manifest_file(data: &[u8]) {
     }
 }
 
+/// A text decodes alike in each encoding, and alike with LF and CRLF.
+///
+/// # Panics
+/// If not.
+pub fn text_file(data: &[u8]) {
+    let decoded = text::decode(data);
+    let Ok(plain) = std::str::from_utf8(data) else {
+        return;
+    };
+    let marked = format!("\u{feff}{plain}");
+    assert_eq!(text::decode(marked.as_bytes()), decoded);
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(unit).collect();
+        assert_eq!(text::decode(&utf16), decoded);
+    }
+    if !plain.contains('\r') {
+        let crlf = plain.replace('\n', "\r\n");
+        assert_eq!(text::decode(crlf.as_bytes()), decoded);
+    }
+}
+
 /// Applies a patch of each type. The result must be storable and readable, and contain no
 /// directives; a merge patch must be idempotent.
 ///
@@ -166,6 +188,7 @@ mod tests {
             "{\"a\": 1.0}\n{\"b\": [null]}",
         ] {
             seeds.push(("manifest_file", text.as_bytes().to_vec()));
+            seeds.push(("text_file", text.as_bytes().to_vec()));
             seeds.push(("yaml_body", text.as_bytes().to_vec()));
         }
         for patch in [

@@ -5,6 +5,7 @@
 //! decode    from a body to a typed object: unknown, duplicate and mistyped fields by their paths
 //! yaml      a body in YAML as JSON, and the other way
 //! manifest  the documents of a file, as kubectl reads them
+//! text      the encodings and line ends of text files
 //! patch     JSON patch, merge patch, strategic merge patch
 //! paging    continue tokens of lists
 //! ```
@@ -20,4 +21,5 @@ pub mod paging;
 pub mod patch;
 mod scan;
 pub mod schema;
+pub mod text;
 pub mod yaml;

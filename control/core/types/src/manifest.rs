@@ -30,8 +30,11 @@ pub struct ManifestError {
 /// # Errors
 /// At the first document that cannot be parsed.
 pub fn read(bytes: &[u8]) -> Result<Manifest, ManifestError> {
-    let (text, invalid_line) = match yaml::utf16(bytes) {
-        Some(text) => (Cow::Owned(text.map_err(|why| not_yaml(1, why))?), None),
+    let (text, invalid_line) = match crate::text::utf16(bytes) {
+        Some(text) => (
+            Cow::Owned(text.map_err(|why| not_yaml(1, why.to_string()))?),
+            None,
+        ),
         None => {
             let invalid_line = std::str::from_utf8(bytes).err().map(|error| {
                 let valid = &bytes[..error.valid_up_to()];

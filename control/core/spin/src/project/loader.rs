@@ -12,7 +12,7 @@ use super::middleware::{self, Pipeline};
 use super::{Download, Project, mounts};
 use crate::app::{App, Component, Dependency, File, Inherit, Variable};
 use crate::content::{Content, digest_of, parse_digest};
-use crate::error::{Context, Result, fail};
+use crate::error::{Context, Error, Result, fail};
 use crate::hosts::from_http_hosts;
 use crate::locked::only_middleware;
 use crate::router::WELL_KNOWN_PREFIX;
@@ -25,9 +25,16 @@ const PROJECT_BYTES_MAX: u64 = 1 << 30;
 const INLINE_BYTES_MAX: usize = 128;
 const NO_PACKAGES: &str = "package registries are not supported; download the package with `wkg get` and refer to its path";
 
-pub(super) fn load(mut directory: Directory, name: &str) -> Result<Project> {
-    let text = String::from_utf8(directory.read(name, MANIFEST_BYTES_MAX)?)
-        .at("the manifest must be UTF-8")?;
+pub(super) fn utf8(bytes: &[u8]) -> std::result::Result<String, String> {
+    String::from_utf8(bytes.to_vec()).map_err(|why| format!("the manifest must be UTF-8: {why}"))
+}
+
+pub(super) fn load(
+    mut directory: Directory,
+    name: &str,
+    decode: fn(&[u8]) -> std::result::Result<String, String>,
+) -> Result<Project> {
+    let text = decode(&directory.read(name, MANIFEST_BYTES_MAX)?).map_err(Error)?;
     let mut manifest = Manifest::parse(&text)?;
     let mut app = App::new(
         std::mem::take(&mut manifest.application.name),

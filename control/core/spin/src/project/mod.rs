@@ -51,6 +51,17 @@ impl Project {
     /// # Errors
     /// If the manifest is invalid or unsupported, a file is missing, or the files exceed 1 GiB in total.
     pub fn load(path: &Path) -> Result<Self> {
+        Self::load_with(path, loader::utf8)
+    }
+
+    /// The same, with a decoder for the manifest's text.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn load_with(
+        path: &Path,
+        decode: fn(&[u8]) -> std::result::Result<String, String>,
+    ) -> Result<Self> {
         let path = if path.is_dir() {
             &path.join(MANIFEST_FILE)
         } else {
@@ -61,7 +72,7 @@ impl Project {
             .filter(|parent| !parent.as_os_str().is_empty());
         let directory = Directory::open(parent.unwrap_or(Path::new(".")), false)?;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        loader::load(directory, &name).at(path.display())
+        loader::load(directory, &name, decode).at(path.display())
     }
 
     /// Loads `/spin.toml` from an unpacked image, which must not change meanwhile. Absolute paths start at `root`, and
@@ -70,7 +81,7 @@ impl Project {
     /// # Errors
     /// As [`Self::load`].
     pub fn load_confined(root: &Path) -> Result<Self> {
-        loader::load(Directory::open(root, true)?, MANIFEST_FILE).at(MANIFEST_FILE)
+        loader::load(Directory::open(root, true)?, MANIFEST_FILE, loader::utf8).at(MANIFEST_FILE)
     }
 
     /// The bytes that the application refers to; `None` for a pending download.

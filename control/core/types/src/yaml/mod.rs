@@ -37,7 +37,8 @@ pub fn to_json(yaml: &[u8]) -> Result<Vec<u8>, String> {
 /// # Errors
 /// A message with the line, for invalid YAML and for excessive nesting or aliases.
 pub fn read(yaml: &[u8]) -> Result<(Vec<u8>, Option<String>), String> {
-    let converted = utf16(yaml).transpose().map_err(unreadable)?;
+    let converted = crate::text::utf16(yaml).transpose();
+    let converted = converted.map_err(|why| unreadable(why.to_string()))?;
     let text = match &converted {
         Some(text) => text,
         None => std::str::from_utf8(yaml).map_err(|e| format!("the YAML is not UTF-8: {e}"))?,
@@ -58,21 +59,6 @@ pub fn read(yaml: &[u8]) -> Result<(Vec<u8>, Option<String>), String> {
 
 fn unreadable(why: String) -> String {
     format!("the YAML cannot be read: {why}")
-}
-
-/// Decodes text that starts with a UTF-16 byte order mark; `None` for other text.
-pub(crate) fn utf16(bytes: &[u8]) -> Option<Result<String, String>> {
-    let (unit, rest): (fn([u8; 2]) -> u16, _) = match bytes {
-        [0xff, 0xfe, rest @ ..] => (u16::from_le_bytes, rest),
-        [0xfe, 0xff, rest @ ..] => (u16::from_be_bytes, rest),
-        _ => return None,
-    };
-    let (pairs, odd) = rest.as_chunks();
-    let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    Some(match text {
-        Ok(text) if odd.is_empty() => Ok(text),
-        _ => Err("it has a UTF-16 byte order mark but is not UTF-16".to_owned()),
-    })
 }
 
 /// Converts JSON to YAML.
