@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, ListParams};
 
 use super::check::SpinReport;
+use super::docker_login;
 use super::report::{Compiled, Guest, Report, Start};
 use super::source::{self, Source};
 
@@ -68,9 +69,11 @@ pub(super) async fn of_image(
     cluster: Option<kube::Client>,
 ) -> anyhow::Result<Report> {
     let puller = Puller::new(cluster.clone(), Vec::new());
-    let opened = puller
-        .find("inspect image", reference, &docker_logins())
-        .await?;
+    let keyring = match &reference.host {
+        Some(host) => docker_login::keyring(host).await,
+        None => Keyring::default(),
+    };
+    let opened = puller.find("inspect image", reference, &keyring).await?;
     let (found, dir) = (opened.found, tempfile::tempdir()?);
     let bundle = found.unpack(dir.path()).await?;
     let config = bundle.config().clone();
@@ -108,22 +111,6 @@ fn guest(bundle: &Bundle) -> anyhow::Result<Guest> {
             "{error}; set the container's command to one of its programs"
         ))),
     }
-}
-
-fn docker_logins() -> Keyring {
-    let folder = std::env::var_os("DOCKER_CONFIG")
-        .map(PathBuf::from)
-        .or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker")));
-    let mut keyring = Keyring::default();
-    let Some(file) = folder.map(|folder| folder.join("config.json")) else {
-        return keyring;
-    };
-    if let Ok(text) = std::fs::read(&file)
-        && let Err(why) = keyring.add_config_json(&text)
-    {
-        tracing::warn!(file = %file.display(), why, "stored logins are not used");
-    }
-    keyring
 }
 
 /// The size of an image's compiled code. Nodes report the disk usage of their largest images,

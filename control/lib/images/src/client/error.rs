@@ -132,7 +132,7 @@ fn hint(known: bool) -> &'static str {
         ""
     } else {
         "; if it is private, its credentials are missing (a pod names a Secret with them in \
-         imagePullSecrets)"
+         imagePullSecrets; the CLI uses those of `docker login`)"
     }
 }
 
