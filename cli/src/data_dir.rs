@@ -63,7 +63,48 @@ impl DataDir {
     ///
     /// # Errors
     /// When another process holds it for longer than [`LOCK_TIMEOUT`].
-    pub(crate) async fn lock(mut self) -> anyhow::Result<Self> {
+    pub(crate) async fn lock(self) -> anyhow::Result<Self> {
+        let locked = self.acquire().await?;
+        permissions::restrict(&locked.path, permissions::OF_CLUSTER);
+        Ok(locked)
+    }
+
+    /// The same for a directory that may also be the user's, such as the working directory. If it has other content, it keeps
+    /// its mode.
+    ///
+    /// # Errors
+    /// Also when it holds no cluster, but an entry with a name that a cluster uses.
+    pub(crate) async fn lock_shared_with_user(self) -> anyhow::Result<Self> {
+        let locked = self.acquire().await?;
+        let path = &locked.path;
+        let context = || format!("cannot read the data directory {}", path.display());
+        let (mut own, mut has_other) = (Vec::new(), false);
+        for entry in fs::read_dir(path).with_context(context)? {
+            let name = entry.with_context(context)?.file_name();
+            let mut known = permissions::OF_CLUSTER.iter();
+            match known.find(|known| name == **known) {
+                Some(known) => own.push(*known),
+                None => has_other = true,
+            }
+        }
+        own.sort_unstable();
+        let has_store = ["LOCK", "MEMBER"].map(|file| locked.store().join(file).is_file());
+        if !own.is_empty() && !has_store.contains(&true) {
+            bail!(
+                "{} is not the data directory of a cluster, and a new one would overwrite {}; choose a new or empty \
+                 directory with --data-dir",
+                path.display(),
+                own.join(", ")
+            );
+        }
+        match has_other {
+            true => permissions::restrict_entries(path, permissions::OF_CLUSTER),
+            false => permissions::restrict(path, permissions::OF_CLUSTER),
+        }
+        Ok(locked)
+    }
+
+    async fn acquire(mut self) -> anyhow::Result<Self> {
         let context = || format!("cannot lock the data directory {}", self.path.display());
         let directory = fs::File::open(&self.path).with_context(context)?;
         let deadline = Instant::now() + LOCK_TIMEOUT;
@@ -80,7 +121,6 @@ impl DataDir {
             }
         }
         self.locked = Some(directory);
-        permissions::restrict(&self.path, permissions::OF_CLUSTER);
         Ok(self)
     }
 

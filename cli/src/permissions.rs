@@ -16,6 +16,7 @@ pub(crate) const OF_CLUSTER: &[&str] = &[
     "data-log.old",
     "images",
     "kubeconfig",
+    "kubeconfig.tmp",
     "nodes",
     "pki",
     "restored-volumes",
@@ -59,21 +60,16 @@ pub(crate) fn restrict(root: &Path, entries: &[&str]) {
         0 => walk.set_default(root),
         _ => walk.needs_umask = true,
     }
-    walk.pending = entries.iter().map(PathBuf::from).collect();
-    while let Some(relative) = walk.pending.pop() {
-        let path = root.join(&relative);
-        walk.attempt(&path, |walk| walk.visit(&path, &relative));
-    }
-    if walk.needs_umask {
-        tracing::info!("the data directory has no default ACL; setting the umask to 077");
-        rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    }
-    if let Some(first) = walk.first_failure {
-        tracing::warn!(
-            failures = walk.failures,
-            "cannot make the data directory private: {first}"
-        );
-    }
+    walk.finish(root, entries);
+}
+
+/// The same, but leaves `root` itself unchanged.
+pub(crate) fn restrict_entries(root: &Path, entries: &[&str]) {
+    let walk = Walk {
+        needs_umask: true,
+        ..Walk::default()
+    };
+    walk.finish(root, entries);
 }
 
 #[derive(Default)]
@@ -85,6 +81,24 @@ struct Walk {
 }
 
 impl Walk {
+    fn finish(mut self, root: &Path, entries: &[&str]) {
+        self.pending = entries.iter().map(PathBuf::from).collect();
+        while let Some(relative) = self.pending.pop() {
+            let path = root.join(&relative);
+            self.attempt(&path, |walk| walk.visit(&path, &relative));
+        }
+        if self.needs_umask {
+            tracing::info!("the data directory has no default ACL; setting the umask to 077");
+            rustix::process::umask(Mode::RWXG | Mode::RWXO);
+        }
+        if let Some(first) = self.first_failure {
+            tracing::warn!(
+                failures = self.failures,
+                "cannot make the data directory private: {first}"
+            );
+        }
+    }
+
     fn attempt(&mut self, path: &Path, step: impl FnOnce(&mut Self) -> io::Result<()>) {
         if let Err(error) = step(self)
             && error.kind() != ErrorKind::NotFound

@@ -3,7 +3,9 @@
 // clippy.toml exempts test functions; these are their helpers.
 #![allow(clippy::unwrap_used)]
 
+use std::fs::Permissions;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -367,4 +369,67 @@ async fn an_extended_resource_is_allocatable_while_it_is_in_the_capacity() {
         timeout(PATIENCE, copied).await.unwrap().unwrap();
     }
     dev.interrupt().await;
+}
+
+#[tokio::test]
+async fn a_users_folder_keeps_its_files_and_its_mode() {
+    let home = tempfile::tempdir().unwrap();
+    let (home, folder) = (home.path(), home.path().join("project"));
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::set_permissions(&folder, Permissions::from_mode(0o755)).unwrap();
+    let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    let (kubeconfig, data) = (folder.join("kubeconfig"), folder.display().to_string());
+    std::fs::write(&kubeconfig, "mine").unwrap();
+    let port = free_port().to_string();
+    let error = fails(euston(home).args(["dev", "--api-port", &port, "--data-dir", &data])).await;
+    assert!(error.contains("would overwrite kubeconfig"), "{error}");
+    assert_eq!(std::fs::read_to_string(&kubeconfig).unwrap(), "mine");
+    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 1);
+
+    std::fs::rename(&kubeconfig, folder.join("notes")).unwrap();
+    for _ in 0..2 {
+        let dev = Dev::start(home, &["--data-dir", &data]).await;
+        assert_eq!([mode(&folder), mode(&folder.join("store"))], [0o755, 0o700]);
+        dev.interrupt().await;
+    }
+}
+
+#[tokio::test]
+async fn image_inspect_gets_credentials_from_dockers_helper() {
+    // It has no images, but says so only to the user `u` with the password `s`.
+    let registry = axum::Router::new().fallback(async |headers: http::HeaderMap| {
+        let given = headers.get(http::header::AUTHORIZATION);
+        let status = match given.is_some_and(|given| given == "Basic dTpz") {
+            true => http::StatusCode::NOT_FOUND,
+            false => http::StatusCode::UNAUTHORIZED,
+        };
+        (status, [("www-authenticate", "Basic realm=\"test\"")])
+    });
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let host = listener.local_addr().unwrap().to_string();
+    let server = tokio::spawn(axum::serve(listener, registry).into_future());
+
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    // A shell runs the file `get`. A script that was just written may be busy in another test's child process.
+    std::os::unix::fs::symlink("/bin/sh", home.join("docker-credential-test")).unwrap();
+    let script = format!(
+        r#"read -r server; [ "$server" = {host} ] && echo '{{"Username":"u","Secret":"s"}}'"#
+    );
+    std::fs::write(home.join("get"), script).unwrap();
+    for (store, expect) in [
+        ("test", None),
+        ("absent", Some("docker-credential-absent failed")),
+    ] {
+        let config = json!({"auths": {&host: {}}, "credsStore": store});
+        std::fs::write(home.join("config.json"), format!("\u{feff}{config}")).unwrap();
+        let mut inspect = euston(home);
+        inspect.env("DOCKER_CONFIG", home).env("PATH", home);
+        inspect.args(["image", "inspect", &format!("{host}/app:v1")]);
+        let error = fails(inspect.current_dir(home)).await;
+        let is_anonymous = error.contains("its credentials are missing");
+        assert_eq!(is_anonymous, expect.is_some(), "{error}");
+        assert!(error.contains(expect.unwrap_or("app:v1")), "{error}");
+    }
+    server.abort();
 }

@@ -43,7 +43,7 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
     let api_options = args.api.options()?;
     let provider_keys = args.encryption.load()?;
     let place = DataDir::open(args.data_dir.as_deref(), "euston-dev-")?;
-    let place = place.lock().await?;
+    let place = place.lock_shared_with_user().await?;
     // Bind the port first: a conflict is the most likely failure, and the cheapest to detect.
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.api_port));
     let of_agents = (1..=args.nodes)
