@@ -16,7 +16,7 @@
 //! | `delivery`, `egress` | Pass a request to a pod of this node or to an external host, subject to NetworkPolicies |
 //! | `activator` | Holds the requests of a Service that is scaled to zero |
 //! | [`traffic`] | Counts and traces requests per workload |
-//! | `server`, `stream_client`, `outside` | HTTP servers and clients; `message` has the rules for forwarding |
+//! | `server`, `stream_client`, `outside` | HTTP servers and clients; `message` has the rules for forwarding, and `identify` confirms which Service an address leads to |
 //! | `table` | [`ServiceTable`]: Services and endpoints, with one writer and lock-free readers. [`names`] resolves host names in it |
 //! | `handler`, `standby`, `socket_table`, `topology` | Tables of HTTP handlers, warm standbys, sockets and nodes |
 //! | [`netpolicy`], [`policy`] | Evaluate NetworkPolicies, and the rules for external addresses |
@@ -38,6 +38,7 @@ mod framing;
 mod gateway;
 mod handler;
 mod hostname;
+mod identify;
 mod ipam;
 mod message;
 pub mod netpolicy;
@@ -81,7 +82,7 @@ pub use protocol::BackendProtocol;
 pub use remote::RemoteTransport;
 pub use standby::{SetKey, WarmStandby, WarmStandbys};
 pub use table::{
-    Backend, Demand, Endpoint, EndpointSet, Hints, HostPort, LastEndpoint, Load, Location, PortDef,
-    PortRef, Scope, Service, ServiceDef, ServiceTable, SliceDef, Tried, names,
+    ActivitySampler, Backend, Demand, Endpoint, EndpointSet, Hints, HostPort, LastEndpoint, Load,
+    Location, PortDef, PortRef, Scope, Service, ServiceDef, ServiceTable, SliceDef, Tried, names,
 };
 pub use topology::PodNetConfig;

@@ -5,6 +5,7 @@
 //! connection itself.
 
 use crate::body::{Body, plain};
+use crate::identify;
 use crate::message::normalize_response;
 use crate::podnet::PodNet;
 use crate::server::{self, ConnectionLimit, TimeoutStream, closing, failure, with_read_timeout};
@@ -279,6 +280,10 @@ async fn serve(
         let connection = connection.clone();
         async move {
             let (net, forwarded_for) = &*connection;
+            let service = || Some(net.table().at(at, Use::Connections)?.0);
+            if let Some(response) = identify::respond(&request, service) {
+                return Ok(closing(response));
+            }
             // As at the gateway, close the connection after a chunked request, against request
             // smuggling.
             let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);

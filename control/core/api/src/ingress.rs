@@ -13,6 +13,13 @@ pub const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 pub const GATEWAY_PORTS: &str = "euston.dev/gateway";
 /// Annotation on an Ingress: `true` asks for its certificates to be obtained through ACME.
 pub const TLS_ACME: &str = "kubernetes.io/tls-acme";
+/// Header of `OPTIONS *` at a node port or gateway: the UID of the Service that the client expects there. In the node's
+/// response it is [`SERVICE_MATCH`], [`SERVICE_OTHER`] or `none`.
+pub const SERVICE_HEADER: &str = "euston-service";
+/// Requests reach that Service.
+pub const SERVICE_MATCH: &str = "match";
+/// Requests reach another Service.
+pub const SERVICE_OTHER: &str = "other";
 /// The API group of [`ACME_CHALLENGE_KIND`].
 pub const ACME_CHALLENGE_GROUP: &str = "euston.dev";
 /// The kind of a `resource` backend whose name is the response to an HTTP-01 challenge. No such object exists.

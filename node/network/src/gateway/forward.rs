@@ -3,10 +3,11 @@
 use super::routes::{Backend, Route, Routes};
 use crate::body::{Body, empty, full, plain};
 use crate::extensions::Admitted;
+use crate::identify;
 use crate::message::{self, ClientTls};
 use crate::podnet::PodNet;
 use crate::server::{boxed, closing, failure, with_read_timeout};
-use crate::table::Use;
+use crate::table::{Service, Use};
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http::{Version, header, request};
@@ -68,12 +69,25 @@ pub(super) struct Connection {
 impl Connection {
     /// Handles one request.
     pub(super) async fn handle(&self, request: Request<Incoming>) -> Response<Body> {
+        if let Some(response) = identify::respond(&request, || self.root_service(&request)) {
+            return closing(response);
+        }
         // `Content-Length` together with chunked encoding can smuggle a request past a proxy in
         // front (RFC 9112, 6.1). Hyper uses the chunks and hides the length, so the connection is
         // closed after every chunked request.
         let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
         let response = self.pass_on(request).await;
         if chunked { closing(response) } else { response }
+    }
+
+    /// The Service of the path `/` of the request's host.
+    fn root_service(&self, request: &Request<Incoming>) -> Option<Arc<Service>> {
+        let authority = Authority::try_from(request.headers().get(header::HOST)?.as_bytes());
+        let route = self.routes.find(authority.ok()?.host(), "/")?;
+        let Backend::Service(name, _) = &route.backend else {
+            return None;
+        };
+        self.net.table().by_name(&route.namespace, name)
     }
 
     async fn pass_on(&self, mut request: Request<Incoming>) -> Response<Body> {
