@@ -73,6 +73,11 @@ const ALLOWED: &[Rule] = &[
         "Spin's formats are shared by nodes, controllers and the CLI",
     ),
     (
+        "euston-project",
+        &["euston-api", "euston-spin", "fuzz-support"],
+        "euston.toml is parsed without a cluster",
+    ),
+    (
         "euston-knative",
         &["euston-api", "euston-json"],
         "Knative's rules are shared by admission and the controllers",
