@@ -1,9 +1,17 @@
-//! The flags that configure certificates for Ingresses.
+//! The flags that configure certificates for Ingresses, and the route that tells clients whether they are set.
 
 use std::path::PathBuf;
 
 use anyhow::Context;
+use axum::extract::Request;
+use axum::routing::get;
+use axum::{Json, Router};
 use euston_acme::Issuer;
+use euston_client::errors;
+use serde_json::{Value, json};
+
+use crate::management::is_allowed;
+use crate::text_file;
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct AcmeArgs {
@@ -23,11 +31,39 @@ impl AcmeArgs {
         let Some(directory) = &self.acme_directory else {
             return Ok(None);
         };
-        let read = |path: &PathBuf| {
-            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
-        };
-        let ca = self.acme_ca_file.as_ref().map(read).transpose()?;
+        let ca = self.acme_ca_file.as_deref().map(text_file::read);
+        let ca = ca.transpose()?.map(String::into_bytes);
         let issuer = Issuer::new(directory, self.acme_email.as_deref(), ca.as_deref());
         issuer.map(Some).context("invalid ACME settings")
+    }
+}
+
+const PATH: &str = "/euston/v1/acme";
+
+/// Responds to any authenticated user of the Kubernetes API `api`.
+pub(crate) fn router(api: Router, is_configured: bool) -> Router {
+    let respond = move |request: Request| async move {
+        let (caller, _) = request.into_parts();
+        // The review fails for an anonymous caller, whatever it asks.
+        let anything = json!({"verb": "list", "resource": "events"});
+        let review = is_allowed(&api, &caller, &anything).await;
+        review.map(|_| Json(json!({"configured": is_configured})))
+    };
+    Router::new().route(PATH, get(respond))
+}
+
+/// Whether the cluster obtains certificates; `None` if its server is too old to tell.
+///
+/// # Errors
+/// If the server does not respond.
+pub(crate) async fn is_configured(client: &kube::Client) -> anyhow::Result<Option<bool>> {
+    let request = http::Request::get(PATH).body(Vec::new())?;
+    match client.request::<Value>(request).await {
+        Ok(response) => Ok(response["configured"].as_bool()),
+        // An older server authorizes the unknown path before it looks for it.
+        Err(error) if errors::status(&error).is_some_and(|one| matches!(one.code, 403 | 404)) => {
+            Ok(None)
+        }
+        Err(error) => Err(error).context("cannot find out whether the cluster has ACME"),
     }
 }

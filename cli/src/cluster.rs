@@ -1,14 +1,16 @@
 //! Finds the cluster to connect to: as kubectl does, or else the running `euston dev`.
 
 use std::ffi::OsString;
+use std::fmt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use kube::Client;
-use kube::config::{Config, KubeConfigOptions, Kubeconfig};
+use kube::config::{Config, KubeConfigOptions};
 
-use crate::proxy;
+use crate::global::Global;
 use crate::sessions::{self, Session};
+use crate::{kubeconfig_file, proxy};
 
 /// Where a client's configuration comes from.
 #[derive(Debug, PartialEq, Eq)]
@@ -73,17 +75,122 @@ pub(crate) fn choose(around: Surroundings) -> anyhow::Result<Source> {
     }
 }
 
-/// A client of the cluster that `--kubeconfig` names or that is found, and that cluster's address.
+/// A client, and how its cluster was selected.
+#[derive(Clone)]
+pub(crate) struct Connection {
+    pub(crate) client: Client,
+    /// The URL of the API server.
+    pub(crate) server: String,
+    /// Empty if it is not known.
+    pub(crate) context: String,
+    /// Says that a running `euston dev` was not selected, and how to select it.
+    pub(crate) passed_over: Option<String>,
+    /// Whether the kubeconfig is that of a running `euston dev`.
+    is_dev: bool,
+}
+
+impl Connection {
+    pub(crate) fn new(client: Client, server: String) -> Self {
+        Self {
+            client,
+            server,
+            context: String::new(),
+            passed_over: None,
+            is_dev: false,
+        }
+    }
+}
+
+impl fmt::Display for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.is_dev, self.context.as_str()) {
+            (true, _) => write!(f, "{} (euston dev)", self.server),
+            (false, "") => write!(f, "{}", self.server),
+            (false, context) => write!(f, "{} (context {context})", self.server),
+        }
+    }
+}
+
+/// A client of the cluster that the global options select, and that cluster's address.
 ///
 /// # Errors
 /// When there is none, or its configuration cannot be used.
-pub(crate) async fn connect(option: Option<&Path>) -> anyhow::Result<(Client, String)> {
-    let source = choose(Surroundings::look(option))?;
-    let (kubeconfig, shown) = match &source {
-        Source::File(file) => (Kubeconfig::read_from(file), file.display().to_string()),
-        Source::Environment => (Kubeconfig::read(), "KUBECONFIG".to_owned()),
+pub(crate) async fn connect(global: &Global) -> anyhow::Result<(Client, String)> {
+    let connection = open(global, None).await?;
+    Ok((connection.client, connection.server))
+}
+
+/// As [`connect`]. `context` applies unless `--context` is given.
+pub(crate) async fn open(global: &Global, context: Option<&str>) -> anyhow::Result<Connection> {
+    let around = Surroundings::look(global.kubeconfig.as_deref());
+    let (sessions, variable) = (around.sessions.clone(), around.variable.clone());
+    let context = global.context.as_deref().or(context);
+    let source = choose(around)?;
+    let mut connection = load(&source, context).await?;
+    let (file, origin) = match source {
+        Source::File(file) => (file, "~/.kube/config"),
+        Source::Environment => (variable.unwrap_or_default().into(), "KUBECONFIG"),
     };
-    let kubeconfig = kubeconfig.with_context(|| format!("cannot use the kubeconfig {shown}"))?;
+    let file = file.canonicalize().ok();
+    let is_used = |dev: &Session| file.is_some() && dev.kubeconfig.canonicalize().ok() == file;
+    connection.is_dev = sessions.iter().any(is_used);
+    if global.kubeconfig.is_none() && context.is_none() {
+        connection.passed_over = passed_over(&sessions, &connection.server, origin);
+    }
+    Ok(connection)
+}
+
+fn passed_over(sessions: &[Session], server: &str, origin: &str) -> Option<String> {
+    let dev = sessions.first()?;
+    sessions.iter().all(|dev| dev.api != server).then(|| {
+        format!(
+            "{origin} selects {server}, not the running `euston dev`; to use that, pass --kubeconfig {}",
+            dev.kubeconfig.display()
+        )
+    })
+}
+
+/// Reads the configuration of a connection again, which a restart of its cluster may have replaced.
+///
+/// # Errors
+/// As [`connect`], or if the configuration now leads to another address.
+pub(crate) async fn reopen(global: &Global, old: &Connection) -> anyhow::Result<Connection> {
+    let server = &old.server;
+    let new = if old.is_dev {
+        let mut sessions = Surroundings::look(None).sessions.into_iter();
+        let dev = sessions.find(|dev| dev.api == *server);
+        let dev = dev.with_context(|| format!("no `euston dev` runs at {server}"))?;
+        Connection {
+            is_dev: true,
+            ..load(&Source::File(dev.kubeconfig), None).await?
+        }
+    } else {
+        open(global, Some(&old.context)).await?
+    };
+    ensure!(
+        new.server == *server,
+        "the kubeconfig now names {} instead of {server}",
+        new.server
+    );
+    Ok(new)
+}
+
+async fn load(source: &Source, context: Option<&str>) -> anyhow::Result<Connection> {
+    let (kubeconfig, shown) = match source {
+        Source::File(file) => (kubeconfig_file::read(file), file.display().to_string()),
+        Source::Environment => (kubeconfig_file::read_environment(), "KUBECONFIG".to_owned()),
+    };
+    let mut kubeconfig =
+        kubeconfig.with_context(|| format!("cannot use the kubeconfig {shown}"))?;
+    if let Some(context) = context {
+        let known = Vec::from_iter(kubeconfig.contexts.iter().map(|one| one.name.as_str()));
+        ensure!(
+            known.contains(&context),
+            "the kubeconfig {shown} has no context {context:?}, only {known:?}; select one with --context"
+        );
+        kubeconfig.current_context = Some(context.to_owned());
+    }
+    let context = kubeconfig.current_context.clone().unwrap_or_default();
     let proxy_url = proxy::configured(&kubeconfig);
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
         .await
@@ -93,7 +200,10 @@ pub(crate) async fn connect(option: Option<&Path>) -> anyhow::Result<(Client, St
     let url = config.cluster_url.to_string();
     let client = Client::try_from(config)
         .with_context(|| format!("cannot make a client from the kubeconfig {shown}"))?;
-    Ok((client, url.trim_end_matches('/').to_owned()))
+    Ok(Connection {
+        context,
+        ..Connection::new(client, url.trim_end_matches('/').to_owned())
+    })
 }
 
 /// The CA certificate of a cluster that `euston server` runs, in PEM. Other clusters, including
@@ -158,6 +268,19 @@ mod tests {
             ..nothing()
         };
         assert_eq!(choose(dev).unwrap(), file("/k1"));
+    }
+
+    #[test]
+    fn a_dev_cluster_is_passed_over_only_for_another_address() {
+        let dev = Session {
+            api: "https://dev".into(),
+            ..session(1)
+        };
+        let note = |sessions: &[Session], server| passed_over(sessions, server, "KUBECONFIG");
+        assert_eq!(note(&[], "https://prod"), None);
+        assert_eq!(note(&[session(2), dev.clone()], "https://dev"), None);
+        let note = note(&[dev], "https://prod").unwrap();
+        assert!(note.ends_with("pass --kubeconfig /k1"), "{note}");
     }
 
     #[test]

@@ -4,14 +4,16 @@ use std::io::Write;
 use std::process::Stdio;
 
 use anyhow::Context;
-use euston_dashboard::{Cluster, Dashboard, Deploy};
+use euston_api::names;
+use euston_dashboard::{Cluster, Dashboard, Delete, Deploy};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
+use crate::cluster::Connection;
 use crate::global::Global;
 use crate::output::Format;
 use crate::signals::Signals;
-use crate::{cluster, deploy, output};
+use crate::{app, cluster, deploy, output};
 
 #[derive(clap::Args, Debug, Clone)]
 pub(crate) struct DashboardArgs {
@@ -29,7 +31,8 @@ pub(crate) struct DashboardArgs {
 /// If there is no cluster configuration, or the port is not available.
 pub(crate) async fn run(args: DashboardArgs, global: &Global) -> anyhow::Result<()> {
     let mut signals = Signals::new()?;
-    let (client, server) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, server) = cluster::connect(global).await?;
+    let delete = deleter(client.clone(), server.clone());
     let cluster = Cluster {
         deploy: deployer(client.clone(), server.clone()),
         client,
@@ -38,6 +41,7 @@ pub(crate) async fn run(args: DashboardArgs, global: &Global) -> anyhow::Result<
     let port = args.port.unwrap_or(0);
     let dashboard = Dashboard::bind(port, cluster).await;
     let dashboard = dashboard.with_context(|| format!("cannot listen on 127.0.0.1:{port}"))?;
+    let dashboard = dashboard.with_delete(delete);
     let url = dashboard.url();
     output::text(&match global.output {
         Format::Json => format!("{}\n", json!({"url": url, "server": server})),
@@ -60,6 +64,22 @@ fn deployer(client: kube::Client, server: String) -> Deploy {
             Box::pin(deployed)
                 .await
                 .map_err(|error| output::sentence(&error))
+        })
+    })
+}
+
+fn deleter(client: kube::Client, server: String) -> Delete {
+    Box::new(move |namespace, name| {
+        let connection = Connection::new(client.clone(), server.clone());
+        Box::pin(async move {
+            if !names::dns1123_label(&namespace).is_empty() {
+                return Err(format!("invalid namespace {namespace:?}"));
+            }
+            let target = deploy::Target::new(connection, Some(&namespace));
+            match Box::pin(app::delete_application(&target, &name)).await {
+                Ok(report) => Ok(json!(report)),
+                Err(error) => Err(output::sentence(&error)),
+            }
         })
     })
 }

@@ -35,7 +35,7 @@ pub(crate) async fn run(count: u32, args: AgentArgs, global: &Global) -> anyhow:
     let mut signals = Signals::new()?;
     plane::raise_file_limit();
     let name = machine::name(Some(args.name.as_deref().unwrap_or(NAME)))?;
-    let (client, servers) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, servers) = cluster::connect(global).await?;
     let nodes = HollowNodes::start(HollowConfig {
         client,
         name: name.clone(),

@@ -92,7 +92,7 @@ struct Bucket {
 /// # Errors
 /// When there is no cluster, or it refuses.
 pub(crate) async fn run(options: KvArgs, global: &Global) -> anyhow::Result<()> {
-    let (client, _) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, _) = cluster::connect(global).await?;
     let of_context = client.default_namespace();
     if options.namespace.is_none() && of_context != DEFAULT_NAMESPACE {
         tracing::warn!(

@@ -62,7 +62,7 @@ pub(crate) enum AlarmCommand {
 /// # Errors
 /// When there is no cluster, or it refuses.
 pub(crate) async fn run(command: MemberCommand, global: &Global) -> anyhow::Result<()> {
-    let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, url) = cluster::connect(global).await?;
     cluster::ca_of_servers(&client, &url).await?;
     let members = match command {
         MemberCommand::List => list_members(&client).await?,

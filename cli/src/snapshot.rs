@@ -75,7 +75,7 @@ async fn save(file: &Path, global: &Global) -> anyhow::Result<()> {
     if file.exists() {
         bail!("cannot save a snapshot as {shown}: the file exists; choose another name");
     }
-    let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, url) = cluster::connect(global).await?;
     cluster::ca_of_servers(&client, &url).await?;
     let attempt = || format!("cannot save a snapshot of {url} as {shown}");
     let request = Request::get(backup::PATH).body(crate::streaming::unrepeatable(None).await?)?;

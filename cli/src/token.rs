@@ -50,7 +50,7 @@ pub(crate) enum TokenCommand {
 /// # Errors
 /// When there is no cluster, or it refuses.
 pub(crate) async fn run(command: TokenCommand, global: &Global) -> anyhow::Result<()> {
-    let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, url) = cluster::connect(global).await?;
     match command {
         TokenCommand::Create {
             role,

@@ -57,7 +57,7 @@ pub(crate) async fn run(args: &VersionArgs, global: &Global) -> anyhow::Result<(
 
 async fn ask(global: &Global) -> Result<(String, String), String> {
     let ask = async {
-        let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
+        let (client, url) = cluster::connect(global).await?;
         let version = client.apiserver_version().await?;
         anyhow::Ok((url, version.git_version))
     };

@@ -91,7 +91,7 @@ struct Claim {
 /// When the cluster, the claim or the file cannot be used.
 pub(crate) async fn run(args: VolumeArgs, global: &Global) -> anyhow::Result<()> {
     use VolumeCommand::{Export, Import, Move};
-    let (client, _) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, _) = cluster::connect(global).await?;
     let (Export { claim, .. } | Import { claim, .. } | Move { claim, .. }) = &args.command;
     let name = claim.strip_prefix("pvc/").unwrap_or(claim).to_owned();
     let namespace = (args.namespace).unwrap_or_else(|| client.default_namespace().to_owned());

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::cluster::{Cluster, free_port};
+use crate::cluster::{Cluster, binary, finish, free_port, guest};
 use crate::network::create;
 
 struct Process(Child);
@@ -289,4 +289,21 @@ async fn a_request_without_a_configured_ca_is_reported() {
     let client = cluster.client().await;
     create::<Ingress>(&client, ingress("shop", "shop.example", "shop-tls")).await;
     warned(&client, "shop", "without --acme-directory").await;
+}
+
+#[tokio::test]
+async fn a_deployed_domain_gets_a_certificate() {
+    let Some(setup) = setup(3600, true).await else {
+        return;
+    };
+    let mut command = Command::new(binary());
+    command.args(["deploy", &guest("hello.wasm"), "--domain", "localhost"]);
+    command.args(["--node-port", "30665", "--kubeconfig"]);
+    command
+        .arg(setup.cluster.kubeconfig())
+        .stdout(Stdio::piped());
+    let output = finish(command.spawn().unwrap(), "euston deploy");
+    let url = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(url, format!("https://localhost:{}\n", setup.https));
+    setup.served("localhost", None).await;
 }

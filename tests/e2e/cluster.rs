@@ -153,6 +153,14 @@ impl Cluster {
         again
     }
 
+    /// Kills it, and starts another cluster at the same ports and paths.
+    pub fn kill_and_start_empty(mut self) -> Self {
+        self.child.kill().unwrap();
+        self.child.wait().unwrap();
+        std::fs::remove_dir_all(&self.dir).unwrap();
+        self.kill_and_restart()
+    }
+
     /// Interrupts it, and returns whether it exited successfully and how long that took.
     pub fn interrupt(mut self) -> (bool, Duration) {
         let start = Instant::now();

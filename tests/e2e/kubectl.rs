@@ -17,6 +17,7 @@ mod knative_contract;
 mod life;
 mod objects;
 mod placing;
+mod project;
 mod seldom;
 mod services;
 mod session;

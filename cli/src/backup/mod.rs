@@ -148,7 +148,7 @@ async fn save(text: &str, s3: &S3Options, global: &Global) -> anyhow::Result<()>
         let (time, origin) = (Timestamp::now(), MANUAL.to_owned());
         Name { time, origin }.to_string()
     });
-    let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, url) = cluster::connect(global).await?;
     let (archive, scratch) = (location.describe(&name), scratch()?);
     let saved = async {
         let request = (Method::GET, &*format!("{ARCHIVE_PATH}?volumes=true"));

@@ -24,6 +24,8 @@ use crate::{cluster, output};
 pub(crate) use missing::check_ca;
 pub(crate) use renewer::Renewer;
 use report::{Machine, PATH, Progress, Report, Role, State, Survey};
+
+use crate::text_file;
 pub(crate) use service::Service;
 
 /// For one request, in which the server queries every machine.
@@ -84,7 +86,7 @@ pub(crate) async fn run(command: CertificateCommand, global: &Global) -> anyhow:
     {
         return show(&read_dir(dir)?, Vec::new(), global.output);
     }
-    let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, url) = cluster::connect(global).await?;
     let cluster = Cluster { client, url };
     match command {
         CertificateCommand::Check { .. } => show(
@@ -136,7 +138,7 @@ fn read_dir(data_dir: &Path) -> anyhow::Result<Survey> {
         let path = entry.with_context(context)?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if let Some(name) = name.strip_suffix(".crt") {
-            let pem = std::fs::read_to_string(&path).with_context(context)?;
+            let pem = text_file::read(&path)?;
             certificates.insert(name.to_owned(), pem);
         }
     }

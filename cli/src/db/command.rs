@@ -86,7 +86,7 @@ struct Session {
 /// # Errors
 /// When the cluster, the database or the file cannot be used.
 pub(crate) async fn run(args: DbArgs, global: &Global) -> anyhow::Result<()> {
-    let (client, _) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, _) = cluster::connect(global).await?;
     let namespace = (args.namespace).unwrap_or_else(|| client.default_namespace().to_owned());
     let is_valid = euston_api::names::dns1123_label(&namespace).is_empty();
     ensure!(is_valid, "{namespace:?} is not a valid name of a namespace");

@@ -3,32 +3,41 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, value_parser};
-use euston_api::names;
+use clap::{Args, Parser, value_parser};
 use euston_api::scaling::SANDBOX_REQUESTS_MAX;
+use euston_project::values::{self, SecretReference, Sql, Variable};
 
-use super::data::DEFAULT_LABEL;
+use crate::project::Project;
 
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct DeployArgs {
-    /// A .wasm file, the spin.toml of a built Spin project, or its directory
+    /// A directory with an euston.toml or a spin.toml, one of those files, or a .wasm file
     #[arg(default_value = ".")]
     pub(super) path: PathBuf,
     /// Name of the workload [default: the application's or the file's name]
-    #[arg(long, value_parser = |text: &str| checked(text, names::dns1035_label))]
+    #[arg(long, value_parser = values::name)]
     pub(super) name: Option<String>,
     /// Namespace [default: that of the kubeconfig context]
-    #[arg(short, long, value_parser = |text: &str| checked(text, names::dns1123_label))]
+    #[arg(short, long, value_parser = values::namespace)]
     pub(super) namespace: Option<String>,
-    /// Repository of the image in the cluster's registry, such as team/app [default: the workload's name]
+    /// Repository of the image in the cluster's registry, such as team/app [default: NAME, or NAMESPACE/NAME if you may push only there]
     #[arg(long, value_name = "NAME", value_parser = repository)]
     pub(super) repository: Option<String>,
     /// Set an environment variable; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = env)]
     pub(super) env: Vec<(String, String)>,
-    /// Set a Spin variable; may be repeated
+    /// Set the environment variables of a .env file, stored in a Secret; may be repeated
+    #[arg(long, value_name = "FILE")]
+    pub(super) env_file: Vec<PathBuf>,
+    /// Set a Spin variable; also NAME=@FILE, @FILE.json or @FILE.toml; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
-    pub(super) variable: Vec<(String, String)>,
+    pub(super) variable: Vec<Variable>,
+    /// Take an environment variable or Spin variable from a Secret; may be repeated
+    #[arg(long, value_name = "NAME=SECRET[/KEY]", value_parser = secret)]
+    pub(super) secret: Vec<SecretReference>,
+    /// Serve this host name through an Ingress, with HTTPS if the cluster has ACME; may be repeated
+    #[arg(long, value_name = "HOST", value_parser = values::domain)]
+    pub(super) domain: Vec<String>,
     /// Number of pods [default: the current number, or 1]
     #[arg(long, value_parser = value_parser!(i32).range(1..))]
     pub(super) replicas: Option<i32>,
@@ -51,13 +60,13 @@ pub(crate) struct DeployArgs {
     #[arg(long, value_name = "CLAIM:PATH", value_parser = volume)]
     pub(super) volume: Vec<(String, String)>,
     /// Allow a .wasm file to open this key-value bucket besides `default`; may be repeated
-    #[arg(long, value_name = "NAME", value_parser = bucket)]
+    #[arg(long, value_name = "NAME", value_parser = values::bucket)]
     pub(super) bucket: Vec<String>,
     /// `application` gives the workload key-value stores of its own; `namespace` shares them by name [default: the current scope, or namespace]
     #[arg(long, value_name = "SCOPE")]
     pub(super) bucket_scope: Option<euston_spin::BucketScope>,
     /// Run SQL before the rollout: a statement, @FILE, or @FILE:LABEL for another database than `default`; may be repeated
-    #[arg(long, value_name = "SQL", value_parser = sql, conflicts_with_all = ["dry_run", "local_data"])]
+    #[arg(long, value_name = "SQL", value_parser = values::sql, conflicts_with_all = ["dry_run", "local_data"])]
     pub(super) sqlite: Vec<Sql>,
     /// Use another database of the namespace for a label, as in default=shop.default; may be repeated
     #[arg(long, value_name = "LABEL=NAME", value_parser = database, conflicts_with = "local_data")]
@@ -65,93 +74,77 @@ pub(crate) struct DeployArgs {
     /// Keep SQLite databases and blobs in each pod instead of replicating them
     #[arg(long)]
     pub(super) local_data: bool,
-    /// Time limit for the push and the rollout
-    #[arg(long, default_value = "5m", value_parser = duration)]
-    pub(super) timeout: Duration,
+    /// Time limit for the push and the rollout [default: 5m]
+    #[arg(long, value_parser = values::duration)]
+    pub(super) timeout: Option<Duration>,
+    /// Do not run the build commands of a project with an euston.toml
+    #[arg(long)]
+    pub(super) no_build: bool,
     /// Print the manifests without contacting a cluster
     #[arg(long, conflicts_with = "watch")]
     pub(super) dry_run: bool,
-    /// Redeploy when a file changes, and stream logs, until Ctrl-C
+    /// Rebuild and redeploy when a file changes, and stream logs, until Ctrl-C
     #[arg(short, long)]
     pub(super) watch: bool,
     /// Arguments for the guest
     #[arg(last = true)]
     pub(super) args: Vec<String>,
+    /// Set by `with_project`.
+    #[arg(skip)]
+    pub(super) project: Option<Project>,
 }
 
-/// The value of `--sqlite`.
-#[derive(Clone, Debug)]
-pub(super) enum Sql {
-    Statement(String),
-    File { path: PathBuf, label: String },
+#[derive(Parser)]
+#[command(no_binary_name = true)]
+struct Flags {
+    #[command(flatten)]
+    args: DeployArgs,
 }
 
-/// As in `spin up`, the first colon ends the file's name, and spaces around the parts do not count.
-fn sql(text: &str) -> Result<Sql, String> {
-    let Some(file) = text.strip_prefix('@') else {
-        return Ok(Sql::Statement(text.to_owned()));
-    };
-    let (path, label) = file.split_once(':').unwrap_or((file, DEFAULT_LABEL));
-    match (path.trim(), label.trim()) {
-        ("", _) | (_, "") => Err("expected a statement, @FILE or @FILE:LABEL".to_owned()),
-        (path, label) => Ok(Sql::File {
-            path: path.into(),
-            label: label.to_owned(),
-        }),
+impl DeployArgs {
+    /// Parses the arguments after `euston deploy`.
+    pub(super) fn parse_flags(
+        flags: impl IntoIterator<Item = impl Into<std::ffi::OsString> + Clone>,
+    ) -> Result<Self, clap::Error> {
+        Ok(Flags::try_parse_from(flags)?.args)
+    }
+
+    pub(super) fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(Duration::from_secs(300))
     }
 }
 
 fn database(text: &str) -> Result<(String, String), String> {
     let (label, name) = text.split_once('=').ok_or("expected LABEL=NAME")?;
-    Ok((label.to_owned(), checked(name, names::dns1123_subdomain)?))
-}
-
-fn checked(text: &str, check: fn(&str) -> names::Problems) -> Result<String, String> {
-    check(text)
-        .into_iter()
-        .next()
-        .map_or(Ok(text.to_owned()), Err)
+    values::database(label, name)
 }
 
 fn env(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
-    Ok((checked(name, names::env_var_name)?, value.to_owned()))
+    values::env(name, value)
 }
 
-fn variable(text: &str) -> Result<(String, String), String> {
-    let (name, value) = env(text)?;
-    euston_spin::check_variable_name(&name).map_err(|error| error.to_string())?;
-    Ok((name, value))
-}
-
-/// Converts a name such as `user_data` as the node does.
-fn bucket(text: &str) -> Result<String, String> {
-    let is_label = !text.is_empty()
-        && text
-            .bytes()
-            .all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
-    match checked(text, names::dns1123_subdomain) {
-        Err(_) if is_label => Ok(euston_spin::bucket_name(text)),
-        name => name,
+fn variable(text: &str) -> Result<Variable, String> {
+    match (text.strip_prefix('@'), text.split_once('=')) {
+        (Some(path), _) if path.ends_with(".json") || path.ends_with(".toml") => {
+            Ok(Variable::Table(path.into()))
+        }
+        (None, Some((name, value))) => values::variable(name, value),
+        _ => Err("expected NAME=VALUE, NAME=@FILE, @FILE.json or @FILE.toml".to_owned()),
     }
+}
+
+fn secret(text: &str) -> Result<SecretReference, String> {
+    let (name, reference) = text.split_once('=').ok_or("expected NAME=SECRET[/KEY]")?;
+    values::secret(name, reference)
 }
 
 fn volume(text: &str) -> Result<(String, String), String> {
     let (claim, path) = text.split_once(":/").ok_or("expected CLAIM:/PATH")?;
-    Ok((
-        checked(claim, names::dns1123_subdomain)?,
-        format!("/{path}"),
-    ))
+    values::volume(&format!("/{path}"), claim)
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
-    match euston_api::cron::duration(text).map(u64::try_from) {
-        Ok(Ok(nanos @ 1..)) => Ok(Duration::from_nanos(nanos)),
-        _ => Err("expected a duration such as 30s or 5m".into()),
-    }
-}
-
-fn repository(text: &str) -> Result<String, String> {
+pub(super) fn repository(text: &str) -> Result<String, String> {
     match text.parse::<euston_images::Reference>() {
         Ok(reference) if reference.name == text => Ok(reference.name),
         Ok(_) => Err("expected a name without a host, tag or digest".to_owned()),
@@ -160,8 +153,5 @@ fn repository(text: &str) -> Result<String, String> {
 }
 
 fn idle(text: &str) -> Result<Duration, String> {
-    let idle = duration(text)
-        .ok()
-        .filter(|idle| (2..=3600).contains(&idle.as_secs()));
-    idle.ok_or("expected a duration from 2s to 1h; PATH must come before this flag".into())
+    values::idle(text).map_err(|why| format!("{why}; PATH must come before this flag"))
 }

@@ -3,15 +3,18 @@
 use std::fs::File;
 use std::path::PathBuf;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use euston_interfaces::Export;
+use euston_project::values::{DEFAULT_LABEL, Sql};
 use euston_sandbox::{ImageInfo, inspect};
 
-use super::args::{DeployArgs, Sql};
-use super::data::{DEFAULT_LABEL, Script};
-use super::plan::{Guest, Plan};
+use super::args::DeployArgs;
+use super::data::Script;
+use super::plan::{Guest, Inputs, Plan};
+use super::variables;
 use crate::db::client::read_script;
 use crate::image::Source;
+use crate::{output, text_file};
 
 /// Guests of this size contain an interpreter, whose memory is expensive to set up for each request.
 const LARGE_BYTES: u64 = 4 << 20;
@@ -43,9 +46,7 @@ impl Artifact {
             args.path.display(),
             problems.join("\n")
         );
-        let config = args.runtime_config_file.as_ref().map(|file| {
-            std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
-        });
+        let config = args.runtime_config_file.as_deref().map(text_file::read);
         let exports = source.info.as_ref().map_or(&[][..], |info| &info.exports);
         let (guest, mut inputs) = match &source.project {
             Some(project) => (Guest::Spin(&project.app), project.inputs.clone()),
@@ -55,13 +56,29 @@ impl Artifact {
         inputs.extend(args.runtime_config_file.clone());
         let scripts = args.sqlite.iter().map(|sql| script(sql, &mut inputs));
         let scripts = scripts.collect::<anyhow::Result<_>>()?;
-        let plan = Plan::new(
-            args,
-            (guest, &source.imports()),
-            &source.package().digest().to_string(),
-            config.transpose()?,
+        let app = source.project.as_ref().map(|project| &project.app);
+        let env = variables::load(args, app, &mut inputs)?;
+        let unused = app.map(|app| variables::unused(app, &args.path, &env));
+        let unused = unused.unwrap_or_default();
+        let read = Inputs {
+            env,
+            config: config.transpose()?,
             scripts,
-        )?;
+        };
+        let digest = source.package().digest().to_string();
+        let mut plan = match Plan::new(args, (guest, &source.imports()), &digest, read) {
+            Ok(plan) => plan,
+            // They may explain a missing variable.
+            Err(error) if !unused.is_empty() => {
+                return Err(anyhow!(
+                    "{}\n{}",
+                    output::sentence(&error),
+                    unused.join("\n")
+                ));
+            }
+            Err(error) => return Err(error),
+        };
+        plan.warnings.extend(unused);
         Ok(Self {
             suggests_reuse: args.sandbox_requests.is_none() && has_large_p2_handler(&source),
             source,
@@ -78,9 +95,7 @@ impl Artifact {
     }
 
     pub(super) fn print_warnings(&self) {
-        for warning in self.warnings() {
-            eprintln!("warning: {warning}");
-        }
+        output::warnings(&Vec::from_iter(self.warnings()));
         if self.suggests_reuse {
             eprintln!(
                 "hint: this large guest gets a new sandbox for each request. If requests may share memory, \

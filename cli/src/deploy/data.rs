@@ -10,8 +10,6 @@ use euston_data::names::{
 
 use super::args::DeployArgs;
 
-pub(super) const DEFAULT_LABEL: &str = "default";
-
 /// A SQLite database or the blob store of a guest.
 pub(super) struct Store {
     pub(super) label: String,
@@ -40,7 +38,7 @@ pub(super) struct Script {
 /// Scripts in order, by the name of their database.
 pub(super) type Migrations = BTreeMap<String, Vec<Script>>;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Data {
     /// For the pods. Empty if nothing is to be replicated or kept local.
     pub(super) annotations: BTreeMap<String, String>,
@@ -131,21 +129,13 @@ impl Data {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
+    use euston_project::values::{DEFAULT_LABEL, Sql};
 
-    use super::super::args::Sql;
     use super::*;
-
-    #[derive(Parser)]
-    #[command(no_binary_name = true)]
-    struct Flags {
-        #[command(flatten)]
-        args: DeployArgs,
-    }
 
     /// For a guest with the databases `default` and `logs`. A file's content is its name.
     fn plan(flags: &str) -> anyhow::Result<Data> {
-        let Flags { args } = Flags::try_parse_from(flags.split_whitespace())?;
+        let args = DeployArgs::parse_flags(flags.split_whitespace())?;
         let stores =
             [("default", "/.spin/sqlite_db.db"), ("logs", "/logs/a.db")].map(|(label, path)| {
                 Store {

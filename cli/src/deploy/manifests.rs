@@ -3,30 +3,68 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use euston_api::canary::ROLLOUT_CHECK;
+use euston_api::ingress::TLS_ACME;
 use euston_api::keyvalue;
-use euston_api::scaling::{SANDBOX_REQUESTS, SCALE_TO_ZERO};
+use euston_api::labels::RESTART_ON_CONFIG_CHANGE;
+use euston_api::scaling::{
+    REPLICAS_MAX, REPLICAS_MIN, REQUESTS_PER_POD, SANDBOX_REQUESTS, SCALE_TO_ZERO,
+};
 use euston_images::Digest;
-use euston_spin::RUNTIME_CONFIG_PATH;
+use euston_spin::{BucketScope, RUNTIME_CONFIG_PATH};
 use serde_json::{Value, json};
 
 use super::args::DeployArgs;
+use super::buckets;
 use super::plan::{CONFIG_KEY, Plan, Workload};
+use super::variables::Setting;
+use crate::project::{File, NAME_LABEL};
 
-/// The label on everything that `euston deploy` creates. Its value is the workload's name.
-pub(super) const NAME_LABEL: &str = "euston.dev/deploy";
+const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
 
-/// The label selector for the objects of a workload.
-pub(super) fn selector(name: &str) -> String {
-    format!("{NAME_LABEL}={name}")
+/// Where the certificate of the domains comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Https {
+    Off,
+    /// The user provides [`tls_secret`].
+    Secret,
+    Acme,
 }
 
-/// The objects in the order in which they are applied. The workload is last, and its pods have the annotations `data`.
+pub(super) fn tls_secret(name: &str) -> String {
+    format!("{name}-tls")
+}
+
+/// What depends on the cluster or on the existing workload.
+pub(super) struct Choices {
+    pub(super) replicas: i32,
+    pub(super) node_port: Option<u16>,
+    pub(super) https: Https,
+    /// The pods' annotations for their data.
+    pub(super) data: BTreeMap<String, String>,
+    pub(super) scope: BucketScope,
+}
+
+/// The objects of a first deployment to a cluster with every feature.
+pub(super) fn plain(plan: &Plan, args: &DeployArgs) -> anyhow::Result<Vec<Value>> {
+    let choices = Choices {
+        replicas: args.replicas.unwrap_or(1),
+        node_port: args.node_port,
+        https: Https::Acme,
+        data: plan.data.annotations.clone(),
+        scope: args.bucket_scope.unwrap_or(BucketScope::Namespace),
+    };
+    render(plan, args, &choices)
+}
+
+/// The objects in the order in which they are applied. The workload is last.
 pub(super) fn render(
     plan: &Plan,
     args: &DeployArgs,
-    replicas: i32,
-    data: &BTreeMap<String, String>,
-) -> Vec<Value> {
+    choices: &Choices,
+) -> anyhow::Result<Vec<Value>> {
+    let (replicas, no_file) = (choices.replicas, File::default());
+    let file = args.project.as_ref().map_or(&no_file, |one| &one.file);
     let selector = json!({NAME_LABEL: plan.name});
     let labels = json!({NAME_LABEL: plan.name, "app": plan.name});
     let object = |api_version: &str, kind: &str, name: &str, field: &str, content: Value| {
@@ -37,11 +75,9 @@ pub(super) fn render(
         json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, field: content})
     };
     let mut objects = Vec::new();
-    if !plan.secrets.is_empty() {
-        let data = plan
-            .secrets
-            .iter()
-            .map(|(key, value)| (key, BASE64_STANDARD.encode(value)));
+    let secrets = plan.secrets();
+    if !secrets.is_empty() {
+        let data = (secrets.into_iter()).map(|(key, value)| (key, BASE64_STANDARD.encode(value)));
         objects.push(object(
             "v1",
             "Secret",
@@ -50,25 +86,35 @@ pub(super) fn render(
             data.collect(),
         ));
     }
-    if let Some(port) = plan.workload.port() {
-        let mut port = json!({"protocol": "TCP", "port": port, "targetPort": port});
-        if let Some(node_port) = args.node_port {
+    if let Some(number) = plan.workload.port() {
+        let mut port = json!({"protocol": "TCP", "port": number, "targetPort": number});
+        if let Some(node_port) = choices.node_port {
             port["nodePort"] = json!(node_port);
         }
         let spec = json!({"type": "NodePort", "selector": selector, "ports": [port]});
         objects.push(object("v1", "Service", &plan.name, "spec", spec));
+        if !plan.domains.is_empty() {
+            let spec = ingress_spec(plan, number, choices.https);
+            let mut ingress = object("networking.k8s.io/v1", "Ingress", &plan.name, "spec", spec);
+            annotate(
+                &mut ingress,
+                TLS_ACME,
+                (choices.https == Https::Acme).then_some(true),
+            );
+            objects.push(ingress);
+        }
     }
     let buckets = Vec::from_iter(plan.buckets.iter().cloned()).join(",");
     let mut template = json!({
         "metadata": {"labels": labels, "annotations": {keyvalue::ANNOTATION: buckets}},
-        "spec": pod_spec(plan, args),
+        "spec": pod_spec(plan, args, file),
     });
-    for (key, value) in data {
-        template["metadata"]["annotations"][key] = json!(value);
+    for (key, value) in &choices.data {
+        annotate(&mut template, key, Some(value));
     }
-    if let Some(requests) = args.sandbox_requests {
-        template["metadata"]["annotations"][SANDBOX_REQUESTS] = json!(requests.to_string());
-    }
+    annotate(&mut template, SANDBOX_REQUESTS, args.sandbox_requests);
+    let timeout = file.request_timeout.map(|limit| limit.as_secs());
+    annotate(&mut template, REQUEST_TIMEOUT, timeout);
     let mut workload = if plan.workload == Workload::Job {
         template["spec"]["restartPolicy"] = json!("Never");
         let spec = json!({"completions": replicas, "parallelism": replicas, "backoffLimit": 0, "template": template});
@@ -79,37 +125,73 @@ pub(super) fn render(
         let spec = json!({"replicas": replicas, "selector": {"matchLabels": selector}, "strategy": strategy, "template": template});
         object("apps/v1", "Deployment", &plan.name, "spec", spec)
     };
-    if let Some(idle) = args.scale_to_zero {
-        workload["metadata"]["annotations"] =
-            json!({SCALE_TO_ZERO: format!("{}s", idle.as_secs())});
-    }
+    let idle = args
+        .scale_to_zero
+        .map(|idle| format!("{}s", idle.as_secs()));
+    annotate(&mut workload, SCALE_TO_ZERO, idle);
+    annotate(&mut workload, REPLICAS_MIN, file.replicas_min);
+    annotate(&mut workload, REPLICAS_MAX, file.replicas_max);
+    annotate(&mut workload, REQUESTS_PER_POD, file.requests_per_pod);
+    annotate(
+        &mut workload,
+        ROLLOUT_CHECK,
+        file.rollout_check.then_some(true),
+    );
+    let is_reference = |setting: &Setting| matches!(setting, Setting::Reference { .. });
+    let restarts = plan.workload != Workload::Job && plan.env.values().any(is_reference);
+    annotate(
+        &mut workload,
+        RESTART_ON_CONFIG_CHANGE,
+        restarts.then_some(true),
+    );
     objects.push(workload);
-    objects
+    buckets::annotate(&mut objects, plan, choices.scope)?;
+    Ok(objects)
+}
+
+fn annotate(object: &mut Value, key: &str, value: Option<impl ToString>) {
+    if let Some(value) = value {
+        object["metadata"]["annotations"][key] = json!(value.to_string());
+    }
+}
+
+fn ingress_spec(plan: &Plan, port: u16, https: Https) -> Value {
+    let backend = json!({"service": {"name": plan.name, "port": {"number": port}}});
+    let http = json!({"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]});
+    let rules = plan
+        .domains
+        .iter()
+        .map(|host| json!({"host": host, "http": http}));
+    let mut spec = json!({"rules": Vec::from_iter(rules)});
+    if https != Https::Off {
+        spec["tls"] = json!([{"hosts": plan.domains, "secretName": tls_secret(&plan.name)}]);
+    }
+    spec
 }
 
 /// Includes a hash of the contents, so that a change replaces the pods and a rollback restores the values.
 fn secret_name(plan: &Plan) -> String {
-    let digest = Digest::of(json!([plan.name, plan.secrets]).to_string().as_bytes()).to_string();
+    let digest = Digest::of(json!([plan.name, plan.secrets()]).to_string().as_bytes()).to_string();
     format!("{}-{:.10}", plan.name, digest.trim_start_matches("sha256:"))
 }
 
-fn pod_spec(plan: &Plan, args: &DeployArgs) -> Value {
+fn pod_spec(plan: &Plan, args: &DeployArgs, file: &File) -> Value {
     // Kubernetes expands `$(NAME)` in values and arguments.
     let literal = |text: &String| json!(text.replace('$', "$$"));
-    let mut env: Vec<_> = (plan.env.iter())
-        .map(|(name, value)| json!({"name": name, "value": literal(value)}))
-        .collect();
+    let generated = secret_name(plan);
+    let from_secret = |name: &String, secret: &String, key: &String| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}});
+    let env = plan.env.iter().map(|(name, setting)| match setting {
+        Setting::Plain(value) => json!({"name": name, "value": literal(value)}),
+        Setting::Hidden(_) => from_secret(name, &generated, name),
+        Setting::Reference { secret, key } => from_secret(name, secret, key),
+    });
+    let mut env = Vec::from_iter(env);
+    // The order of earlier versions, so that the same settings give the same pods.
+    env.sort_by_key(|variable| variable["valueFrom"].is_object());
     let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
-    let secret = secret_name(plan);
-    for key in plan.secrets.keys() {
-        if key == CONFIG_KEY {
-            volumes.push(json!({"name": "config", "secret": {"secretName": secret}}));
-            mounts.push(json!({"name": "config", "mountPath": RUNTIME_CONFIG_PATH, "subPath": key, "readOnly": true}));
-        } else {
-            env.push(
-                json!({"name": key, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}}),
-            );
-        }
+    if plan.config.is_some() {
+        volumes.push(json!({"name": "config", "secret": {"secretName": generated}}));
+        mounts.push(json!({"name": "config", "mountPath": RUNTIME_CONFIG_PATH, "subPath": CONFIG_KEY, "readOnly": true}));
     }
     let claims: BTreeSet<_> = args.volume.iter().map(|(claim, _)| claim).collect();
     for (index, claim) in claims.into_iter().enumerate() {
@@ -119,6 +201,11 @@ fn pod_spec(plan: &Plan, args: &DeployArgs) -> Value {
         mounts.extend(paths.map(|(_, path)| json!({"name": name, "mountPath": path})));
     }
     let mut container = json!({"name": plan.name, "image": plan.image, "terminationMessagePolicy": "FallbackToLogsOnError"});
+    for (resource, limit) in [("memory", &file.memory), ("cpu", &file.cpu)] {
+        if let Some(limit) = limit {
+            container["resources"]["limits"][resource] = json!(limit);
+        }
+    }
     if let Workload::Tcp(port) = plan.workload {
         container["readinessProbe"] = json!({"tcpSocket": {"port": port}, "periodSeconds": 1});
     }

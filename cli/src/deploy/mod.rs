@@ -1,68 +1,108 @@
-//! `euston deploy`: from a built guest to a URL. See docs/guides/deploy.md.
+//! `euston deploy`: from a project or a built guest to a URL. See docs/guides/deploy.md.
+//!
+//! - `settings` completes the flags from `euston.toml`, `build` runs the build, and `artifact` reads its result.
+//! - `plan` and `manifests` decide what to run, and `reset` how an existing workload changes.
+//! - `rollout` runs `apply` and `wait`, and then verifies the addresses with `url` and `domains`.
 
+mod apply;
 mod args;
 mod artifact;
 mod buckets;
+mod build;
 mod changes;
 mod data;
-mod json;
+mod domains;
+pub(crate) mod json;
 mod logs;
 mod manifests;
 mod migrate;
 mod plan;
-mod progress;
+mod probe;
+pub(crate) mod progress;
+mod removals;
+mod replace;
+mod reset;
 mod rollout;
+mod settings;
 mod target;
 pub(crate) mod upload;
-mod url;
+pub(crate) mod url;
+mod variables;
+mod wait;
 mod watch;
 
+use anyhow::bail;
 use serde_json::{Value, json};
 
 pub(crate) use self::args::DeployArgs;
 use self::artifact::Artifact;
+use self::build::Build;
 use self::data::Migrations;
-use self::target::Target;
+pub(crate) use self::target::Target;
+use crate::cluster::{self, Connection};
 use crate::global::Global;
-use crate::output::Format;
+use crate::output::{self, Format};
 use crate::signals::Signals;
-use crate::{cluster, output};
 
 /// Runs the command.
 ///
 /// # Errors
-/// If the guest cannot run, the cluster rejects the workload, or its pods do not start.
-pub(crate) async fn run(args: &DeployArgs, global: &Global) -> anyhow::Result<()> {
-    let artifact = Artifact::load(args).await?;
-    if args.dry_run {
-        artifact.print_warnings();
-        let (plan, replicas) = (&artifact.plan, args.replicas.unwrap_or(1));
-        let mut objects = manifests::render(plan, args, replicas, &plan.data.annotations);
-        let scope = args
-            .bucket_scope
-            .unwrap_or(euston_spin::BucketScope::Namespace);
-        buckets::annotate(&mut objects, plan, scope)?;
-        return print(&objects, global.output);
-    }
-    let (client, server) = cluster::connect(global.kubeconfig.as_deref()).await?;
-    let target = Target::new(client, server, args.namespace.as_deref());
+/// If the build fails, the guest cannot run, the cluster rejects the workload, or its pods do not start.
+pub(crate) async fn run(flags: &DeployArgs, global: &Global) -> anyhow::Result<()> {
+    let args = flags.with_project()?;
     if args.watch {
+        let connection = connect(&args, global).await?;
         let mut signals = Signals::new()?;
         return tokio::select! {
-            result = Box::pin(watch::run(&target, args, artifact, global.output)) => result,
+            result = Box::pin(watch::run(flags, &args, global, connection)) => result,
             () = signals.next() => Ok(()),
         };
     }
+    let Some(build) = Build::of(&args)? else {
+        return Box::pin(once(&args, global)).await;
+    };
+    if !args.dry_run {
+        // A missing cluster is reported before a long build.
+        cluster::open(global, args.context()).await?;
+    }
+    // Dropping the build ends its processes.
+    let mut signals = Signals::new()?;
+    let work = async {
+        build.run().await?;
+        once(&args, global).await
+    };
+    tokio::select! {
+        result = Box::pin(work) => result,
+        () = signals.next() => bail!("interrupted"),
+    }
+}
+
+async fn once(args: &DeployArgs, global: &Global) -> anyhow::Result<()> {
+    let artifact = Artifact::load(args).await?;
+    let Artifact { source, plan, .. } = &artifact;
     artifact.print_warnings();
-    rollout::run(
-        &target,
-        args,
-        &artifact.source,
-        &artifact.plan,
-        &mut Migrations::new(),
-    )
-    .await?
-    .print(global.output)
+    if args.dry_run {
+        if !plan.data.migrations.is_empty() {
+            eprintln!("warning: the manifests do not include the scripts of stores.sqlite");
+        }
+        return print(&manifests::plain(plan, args)?, global.output);
+    }
+    let target = Target::new(connect(args, global).await?, args.namespace.as_deref());
+    let migrated = &mut Migrations::new();
+    let deployed = Box::pin(rollout::run(&target, args, source, plan, migrated)).await?;
+    deployed.print(&target, global.output)
+}
+
+/// Names the cluster before anything is changed in it.
+async fn connect(args: &DeployArgs, global: &Global) -> anyhow::Result<Connection> {
+    let connection = cluster::open(global, args.context()).await?;
+    if global.output == Format::Text {
+        eprintln!("Deploying to {connection}");
+    }
+    if let Some(note) = &connection.passed_over {
+        eprintln!("warning: {note}");
+    }
+    Ok(connection)
 }
 
 fn print(objects: &[Value], format: Format) -> anyhow::Result<()> {

@@ -1,18 +1,20 @@
 //! Checks the flags against the guest and decides what to run. No I/O.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use anyhow::{anyhow, bail, ensure};
 use euston_api::keyvalue::DEFAULT_BUCKET;
-use euston_api::names;
 use euston_interfaces::{Provider, uses};
+use euston_project::values::DEFAULT_LABEL;
 use euston_spin::{
     AllowedHosts, App, ENV_LISTEN_ADDR, RuntimeConfig, Variables, variable_env_name,
 };
 
 use super::args::DeployArgs;
-use super::data::{DEFAULT_LABEL, Data, Script, Store};
+use super::data::{Data, Script, Store};
+use super::variables::{Environment, Setting};
+use crate::project::workload_name;
 
 /// The key of the runtime configuration in the Secret.
 pub(super) const CONFIG_KEY: &str = "runtime-config.toml";
@@ -43,16 +45,33 @@ impl Workload {
             Self::Worker | Self::Job => None,
         }
     }
+
+    pub(super) fn kind(self) -> &'static str {
+        match self {
+            Self::Job => "Job",
+            _ => "Deployment",
+        }
+    }
 }
 
+/// The contents of the files that the settings name.
+pub(super) struct Inputs {
+    pub(super) env: Environment,
+    /// Spin's runtime configuration.
+    pub(super) config: Option<String>,
+    pub(super) scripts: Vec<Script>,
+}
+
+#[derive(Clone)]
 pub(super) struct Plan {
     pub(super) name: String,
     pub(super) repository: String,
     pub(super) image: String,
     pub(super) workload: Workload,
-    pub(super) env: BTreeMap<String, String>,
-    /// Environment variables and [`CONFIG_KEY`].
-    pub(super) secrets: BTreeMap<String, String>,
+    pub(super) env: Environment,
+    /// Spin's runtime configuration.
+    pub(super) config: Option<String>,
+    pub(super) domains: Vec<String>,
     pub(super) buckets: BTreeSet<String>,
     /// Whether the guest can open one of them.
     pub(super) uses_buckets: bool,
@@ -66,25 +85,30 @@ impl Plan {
         args: &DeployArgs,
         (guest, imports): (Guest, &[String]),
         digest: &str,
-        config: Option<String>,
-        scripts: Vec<Script>,
+        Inputs {
+            env,
+            config,
+            scripts,
+        }: Inputs,
     ) -> anyhow::Result<Self> {
-        let name = args
-            .name
-            .clone()
-            .map_or_else(|| default_name(&args.path, guest), Ok)?;
-        let variables = args
-            .variable
-            .iter()
-            .map(|(name, value)| (variable_env_name(name), value.clone()));
+        let name = match (&args.name, guest) {
+            (Some(name), _) => name.clone(),
+            (None, Guest::Spin(app)) => workload_name(&app.name)?,
+            (None, _) => {
+                workload_name(&args.path.file_stem().unwrap_or_default().to_string_lossy())?
+            }
+        };
+        let mut seen = BTreeSet::new();
+        let domains = args.domain.iter().filter(|host| seen.insert(*host));
         let repository = args.repository.clone().unwrap_or_else(|| name.clone());
         let mut plan = Self {
             image: format!("{repository}@{digest}"),
             repository,
             name,
             workload: workload(args, guest)?,
-            env: args.env.iter().cloned().chain(variables).collect(),
-            secrets: BTreeMap::new(),
+            env,
+            config,
+            domains: domains.cloned().collect(),
             buckets: BTreeSet::new(),
             uses_buckets: false,
             data: Data::default(),
@@ -100,11 +124,11 @@ impl Plan {
                 args.bucket.is_empty(),
                 "--bucket does not apply to a Spin application; set key_value_stores in spin.toml"
             );
-            plan.spin_variables(args, app)?;
-            stores = plan.spin_stores(app, config, &scripts)?;
+            plan.spin_variables(app)?;
+            stores = plan.spin_stores(app, &scripts)?;
         } else {
             ensure!(
-                config.is_none(),
+                plan.config.is_none(),
                 "--runtime-config-file requires a Spin application"
             );
             plan.buckets.insert(DEFAULT_BUCKET.to_owned());
@@ -125,46 +149,55 @@ impl Plan {
         Ok(plan)
     }
 
-    fn spin_variables(&mut self, args: &DeployArgs, app: &App) -> anyhow::Result<()> {
-        if let Some((name, _)) = args
-            .variable
-            .iter()
-            .find(|(name, _)| !app.variables.contains_key(name))
-        {
-            bail!(
-                "--variable {name}: the application declares only {:?}",
-                app.variables.keys()
-            );
-        }
-        let variables = Variables::resolve(app, |name| self.env.get(name).cloned())
+    pub(super) fn in_repository(mut self, repository: String) -> Self {
+        self.image = self.image.replacen(&self.repository, &repository, 1);
+        self.repository = repository;
+        self
+    }
+
+    /// The content of the generated Secret: environment variables and [`CONFIG_KEY`].
+    pub(super) fn secrets(&self) -> BTreeMap<&str, &str> {
+        let hidden = self.env.iter().filter_map(|(name, setting)| match setting {
+            Setting::Hidden(value) => Some((name.as_str(), value.as_str())),
+            _ => None,
+        });
+        let config = self.config.as_deref().map(|text| (CONFIG_KEY, text));
+        hidden.chain(config).collect()
+    }
+
+    fn spin_variables(&mut self, app: &App) -> anyhow::Result<()> {
+        let is_complete = Cell::new(true);
+        let value = |name: &str| match self.env.get(name)? {
+            Setting::Plain(value) | Setting::Hidden(value) => Some(value.clone()),
+            Setting::Reference { .. } => {
+                is_complete.set(false);
+                Some(String::new())
+            }
+        };
+        let variables = Variables::resolve(app, value)
             .map_err(|error| anyhow!("{error}; use --variable NAME=VALUE"))?;
-        for component in &app.components {
+        // The node checks hosts that may depend on a Secret.
+        for component in app.components.iter().filter(|_| is_complete.get()) {
             AllowedHosts::new(component, &variables)?;
         }
         for (name, _) in app.variables.iter().filter(|(_, variable)| variable.secret) {
             for name in [variable_env_name(name), name.to_ascii_uppercase()] {
-                self.secrets.extend(self.env.remove_entry(&name));
+                if let Some(Setting::Plain(value)) = self.env.get(&name).cloned() {
+                    self.env.insert(name, Setting::Hidden(value));
+                }
             }
         }
         if let Some(port) = self.workload.port() {
-            let given = self
-                .env
-                .insert(ENV_LISTEN_ADDR.into(), format!("0.0.0.0:{port}"));
+            let address = Setting::Plain(format!("0.0.0.0:{port}"));
+            let given = self.env.insert(ENV_LISTEN_ADDR.into(), address);
             ensure!(given.is_none(), "use --port instead of {ENV_LISTEN_ADDR}");
         }
         Ok(())
     }
 
     /// Returns the SQLite databases that are not on a libSQL server.
-    fn spin_stores(
-        &mut self,
-        app: &App,
-        file: Option<String>,
-        scripts: &[Script],
-    ) -> anyhow::Result<Vec<Store>> {
-        let config = RuntimeConfig::parse(file.as_deref().unwrap_or_default(), app)?;
-        self.secrets
-            .extend(file.map(|text| (CONFIG_KEY.to_owned(), text)));
+    fn spin_stores(&mut self, app: &App, scripts: &[Script]) -> anyhow::Result<Vec<Store>> {
+        let config = RuntimeConfig::parse(self.config.as_deref().unwrap_or_default(), app)?;
         let stores = app.key_value_stores().into_iter();
         self.buckets
             .extend(stores.filter_map(|label| config.key_value_store(label).bucket()));
@@ -203,9 +236,23 @@ fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
         "the guest has no port to expose; it must handle HTTP, or be a command with --port"
     );
     ensure!(
-        args.sandbox_requests.is_none() || matches!(workload, Workload::Http(_)),
-        "--sandbox-requests requires a guest that handles HTTP requests"
+        args.domain.is_empty() || workload.port().is_some(),
+        "a domain requires a guest that serves HTTP"
     );
+    let file = args.project.as_ref().map(|project| &project.file);
+    for (setting, is_set) in [
+        ("--sandbox-requests", args.sandbox_requests.is_some()),
+        ("rollout-check", file.is_some_and(|file| file.rollout_check)),
+        (
+            "limits.request-timeout",
+            file.is_some_and(|file| file.request_timeout.is_some()),
+        ),
+    ] {
+        ensure!(
+            !is_set || matches!(workload, Workload::Http(_)),
+            "{setting} requires a guest that handles HTTP requests"
+        );
+    }
     let can_wake = match guest {
         Guest::Spin(app) => !app.needs_pod(),
         _ => matches!(workload, Workload::Http(_)),
@@ -215,19 +262,4 @@ fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
         "--scale-to-zero requires a guest that handles only HTTP requests and cron events"
     );
     Ok(workload)
-}
-
-fn default_name(path: &Path, guest: Guest) -> anyhow::Result<String> {
-    let original = match guest {
-        Guest::Spin(app) => app.name.as_str().into(),
-        _ => path.file_stem().unwrap_or_default().to_string_lossy(),
-    };
-    let words = original.split(|c: char| !c.is_ascii_alphanumeric());
-    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
-    let name = words.join("-").to_ascii_lowercase();
-    ensure!(
-        names::dns1035_label(&name).is_empty(),
-        "cannot derive a workload name from {original:?}; use --name"
-    );
-    Ok(name)
 }

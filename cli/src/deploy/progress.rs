@@ -1,11 +1,12 @@
 //! Evaluates a rollout from the objects in the cluster. No I/O.
 
+use euston_api::canary;
 use serde_json::Value;
 
 use super::json::{condition, items, number, text};
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Progress {
+pub(crate) enum Progress {
     Done,
     /// All pods of a Job have started, and some still run.
     Running,
@@ -20,8 +21,25 @@ fn is_owned_by(object: &Value, owner: &Value) -> bool {
     owners.any(|reference| reference["uid"] == owner["metadata"]["uid"])
 }
 
+/// The condition of the rollout check, if it has this reason.
+fn check<'a>(deployment: &'a Value, reason: &str) -> Option<&'a Value> {
+    let mut conditions = items(&deployment["status"]["conditions"]).iter();
+    conditions.find(|one| one["type"] == canary::CONDITION && one["reason"] == reason)
+}
+
+/// Why the cluster rolled the Deployment back, unless it had done so in the state `previous`.
+pub(super) fn rejection<'a>(deployment: &'a Value, previous: &Value) -> Option<&'a str> {
+    let found = check(deployment, canary::ROLLED_BACK)?;
+    (Some(found) != check(previous, canary::ROLLED_BACK)).then(|| text(&found["message"]))
+}
+
+/// Why rollouts are not checked although the Deployment asks for it.
+pub(super) fn why_unchecked(deployment: &Value) -> Option<String> {
+    Some(text(&check(deployment, canary::UNSUPPORTED)?["message"]).to_owned())
+}
+
 /// A Deployment is done when its new pods are ready and are the only ready endpoints. `slices` is `None` without a Service.
-pub(super) fn of_deployment(
+pub(crate) fn of_deployment(
     deployment: &Value,
     sets: &[Value],
     pods: &[Value],
@@ -50,11 +68,15 @@ pub(super) fn of_deployment(
         .filter(|pod| is_owned_by(pod, newest) && is_active(pod));
     let (ready, unready): (Vec<_>, Vec<_>) =
         pods.partition(|pod| condition(pod, "Ready", "True").is_some());
+    if let Some(checking) = check(deployment, canary::CHECKING) {
+        let problem = unready.into_iter().find_map(pod_problem);
+        let problem = problem.or(creation_problem(newest));
+        return problem.unwrap_or(Progress::Pending(text(&checking["message"]).into()));
+    }
     let wanted = number(&deployment["spec"]["replicas"]);
     if (ready.len() as i64) < wanted {
-        let rejected = condition(newest, "ReplicaFailure", "True");
         return (unready.into_iter().find_map(pod_problem))
-            .or(rejected.map(|failure| Progress::Blocked(text(&failure["message"]).into())))
+            .or(creation_problem(newest))
             .unwrap_or(Progress::Pending(format!(
                 "{} of {wanted} pods are ready",
                 ready.len()
@@ -80,7 +102,7 @@ pub(super) fn of_deployment(
     Progress::Pending("waiting for traffic to move to the new pods".into())
 }
 
-pub(super) fn of_job(job: &Value, pods: &[Value]) -> Progress {
+pub(crate) fn of_job(job: &Value, pods: &[Value]) -> Progress {
     let pods = || pods.iter().filter(|pod| is_owned_by(pod, job));
     let count = |phase: &str| pods().filter(|pod| pod["status"]["phase"] == phase).count() as i64;
     let exited_cleanly =
@@ -100,7 +122,12 @@ pub(super) fn of_job(job: &Value, pods: &[Value]) -> Progress {
     }
 }
 
-fn pod_problem(pod: &Value) -> Option<Progress> {
+fn creation_problem(set: &Value) -> Option<Progress> {
+    let failure = condition(set, "ReplicaFailure", "True")?;
+    Some(Progress::Blocked(text(&failure["message"]).into()))
+}
+
+pub(crate) fn pod_problem(pod: &Value) -> Option<Progress> {
     let describe = |state: &Value, detail: &str| {
         let parts = [
             text(&pod["metadata"]["name"]),

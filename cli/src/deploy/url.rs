@@ -1,46 +1,193 @@
-//! Finds the URL of a workload's node port.
+//! Finds a workload's URLs, and verifies that its node port leads to it.
 
-use std::time::Duration;
+use std::net::IpAddr;
+use std::ops::Range;
 
-use serde_json::Value;
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use anyhow::{bail, ensure};
+use serde_json::{Value, json};
 
-use super::json::{condition, items, text};
+use super::json::{condition, items, number, text};
 use super::plan::{Plan, Workload};
+use super::probe::{self, Peer};
 use super::target::Target;
+use crate::db::client::why_disabled;
+use crate::project;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const CONNECT_RETRY: Duration = Duration::from_millis(20);
+/// The node ports that are tried when the allocated one is in use, and how many.
+const SPARE_PORTS: Range<u16> = 31_000..32_768;
+const ATTEMPTS_MAX: usize = 8;
 
-/// Returns once the port accepts connections, or warns that it does not.
-pub(super) async fn find(target: &Target, plan: &Plan) -> anyhow::Result<Option<String>> {
-    let scheme = match plan.workload {
-        Workload::Http(_) => "http",
-        Workload::Tcp(_) => "tcp",
-        Workload::Worker | Workload::Job => return Ok(None),
-    };
-    let service = target.get("Service", &plan.name).await?;
-    // A user with rights in one namespace cannot list nodes.
-    let nodes = target.list("Node", "").await.unwrap_or_default();
-    let server: http::Uri = target.server.parse()?;
-    let host = host(&nodes, server.host().unwrap_or_default());
-    let address = format!("{host}:{}", service["spec"]["ports"][0]["nodePort"]);
-    let connect = async {
-        while TcpStream::connect(&address).await.is_err() {
-            sleep(CONNECT_RETRY).await;
-        }
-    };
-    if timeout(CONNECT_TIMEOUT, connect).await.is_err() {
-        eprintln!(
-            "warning: {address} is not reachable from this machine; try `kubectl port-forward`"
-        );
+/// Where this machine expects the node ports.
+struct Host {
+    name: String,
+    /// False if it may be a load balancer, whose responses prove nothing.
+    is_node: bool,
+}
+
+impl Host {
+    async fn of(target: &Target) -> anyhow::Result<Self> {
+        // A user with rights in one namespace cannot list nodes.
+        let nodes = target.list("Node", "").await.unwrap_or_default();
+        let server: http::Uri = target.server.parse()?;
+        let name = host(&nodes, server.host().unwrap_or_default());
+        let address = name.trim_matches(['[', ']']).parse::<IpAddr>();
+        let is_loopback = name == "localhost" || address.is_ok_and(|ip| ip.is_loopback());
+        Ok(Self {
+            is_node: is_loopback || !nodes.is_empty(),
+            name,
+        })
     }
-    Ok(Some(format!("{scheme}://{address}")))
+
+    async fn probe(&self, expected: Peer, port: i64, uid: &str) -> Peer {
+        let address = format!("{}:{port}", self.name);
+        probe::until(expected, &address, &address, uid).await
+    }
+
+    /// Whether a port of the workload's Service certainly leads elsewhere.
+    async fn is_taken(&self, target: &Target, peer: Peer) -> bool {
+        match peer {
+            Peer::OtherService => true,
+            // During an upgrade, it may be a node that does not know the probe.
+            Peer::OtherProgram if self.is_node => {
+                matches!(why_disabled(&target.client).await, Ok(None))
+            }
+            _ => false,
+        }
+    }
+
+    fn conflict(&self, port: i64) -> String {
+        format!(
+            "port {port} of {} is used by another program or cluster; choose another with --node-port",
+            self.name
+        )
+    }
+}
+
+/// Zero if the Service has none.
+pub(super) fn node_port(service: &Value) -> i64 {
+    number(&service["spec"]["ports"][0]["nodePort"])
+}
+
+/// Fails if something serves a port that no Service of the cluster has.
+pub(super) async fn ensure_free(target: &Target, port: i64) -> anyhow::Result<()> {
+    let host = Host::of(target).await?;
+    match host.probe(Peer::Unreachable, port, "-").await {
+        Peer::OtherProgram if !host.is_node => Ok(()),
+        Peer::Unreachable => Ok(()),
+        _ => bail!(host.conflict(port)),
+    }
+}
+
+/// Moves a new Service to another node port while the one that the cluster allocated is in use.
+pub(super) async fn avoid_conflict(target: &Target, mut service: Value) -> anyhow::Result<()> {
+    let host = Host::of(target).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        let uid = text(&service["metadata"]["uid"]);
+        let peer = host.probe(Peer::Match, node_port(&service), uid).await;
+        if !host.is_taken(target, peer).await {
+            return Ok(());
+        }
+        let offset = uuid::Uuid::new_v4().as_u128() as u16 % SPARE_PORTS.len() as u16;
+        let mut ports = service["spec"]["ports"].clone();
+        ports[0]["nodePort"] = json!(SPARE_PORTS.start + offset);
+        let metadata = json!({"name": service["metadata"]["name"]});
+        let patch = json!({"kind": "Service", "metadata": metadata, "spec": {"ports": ports}});
+        // Another Service may have that port.
+        if let Ok(moved) = target.merge(&patch, false).await {
+            service = moved;
+        }
+    }
+    bail!(host.conflict(node_port(&service)))
+}
+
+/// The URL of the node port, and a warning if it could not be verified.
+///
+/// # Errors
+/// If it leads to something else.
+pub(super) async fn find(
+    target: &Target,
+    plan: &Plan,
+    service: &Value,
+) -> anyhow::Result<(String, Option<String>)> {
+    let (port, uid) = (node_port(service), text(&service["metadata"]["uid"]));
+    let mut host = Host::of(target).await?;
+    let address = format!("{}:{port}", host.name);
+    let unreachable =
+        format!("{address} is not reachable from this machine; try `kubectl port-forward`");
+    if let Workload::Tcp(_) = plan.workload {
+        // The guest gets these connections itself, so the port was probed before it had any.
+        let warning = probe::connect(&address)
+            .await
+            .is_none()
+            .then_some(unreachable);
+        return Ok((format!("tcp://{address}"), warning));
+    }
+    let peer = host.probe(Peer::Match, port, uid).await;
+    if peer == Peer::Match {
+        return Ok((format!("http://{address}"), None));
+    }
+    // The API server may be behind a load balancer. Every user can see the addresses of its pods' nodes.
+    let pods = target.list("Pod", &project::selector(&plan.name)).await?;
+    let nodes = pods
+        .iter()
+        .filter_map(|pod| pod["status"]["hostIP"].as_str());
+    let nodes = Vec::from_iter(nodes.map(bracketed));
+    host.is_node |= nodes.contains(&host.name);
+    if let Some(node) = nodes.iter().find(|node| **node != host.name) {
+        let address = format!("{node}:{port}");
+        if probe::once(&address, &address, uid).await == Peer::Match {
+            return Ok((format!("http://{address}"), None));
+        }
+    }
+    ensure!(
+        !host.is_taken(target, peer).await,
+        "{} is running, but {}",
+        plan.name,
+        host.conflict(port)
+    );
+    let warning = match peer {
+        Peer::Unreachable => unreachable,
+        _ => format!("cannot verify that {address} leads to {}", plan.name),
+    };
+    Ok((format!("http://{address}"), Some(warning)))
+}
+
+/// The HTTP port of the gateways in an Ingress's status, and their HTTPS port if it has `tls`.
+pub(super) fn gateway_ports(ingress: &Value) -> (Option<i64>, Option<i64>) {
+    let ports = items(&ingress["status"]["loadBalancer"]["ingress"][0]["ports"]);
+    let has_tls = !items(&ingress["spec"]["tls"]).is_empty();
+    match Vec::from_iter(ports.iter().map(|port| number(&port["port"])))[..] {
+        [http, https] => (Some(http), has_tls.then_some(https)),
+        // The status does not say which of the two is off.
+        [https] if has_tls && https % 1000 == 443 => (None, Some(https)),
+        [http] => (Some(http), None),
+        _ => (Some(80), has_tls.then_some(443)),
+    }
+}
+
+/// The URL of each host of an Ingress.
+pub(crate) fn of_ingress(ingress: &Value) -> Vec<String> {
+    let (scheme, port) = match gateway_ports(ingress) {
+        (_, Some(port)) => ("https", Some(port).filter(|port| *port != 443)),
+        (port, None) => ("http", port.filter(|port| *port != 80)),
+    };
+    let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+    let rules = items(&ingress["spec"]["rules"]).iter();
+    let hosts = rules.filter_map(|rule| rule["host"].as_str());
+    hosts
+        .map(|host| format!("{scheme}://{host}{port}"))
+        .collect()
+}
+
+pub(super) fn bracketed(host: &str) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]"),
+        false => host.to_owned(),
+    }
 }
 
 /// The address of a ready node: the API server's if it is one, else an external one, else an internal one.
-fn host(nodes: &[Value], server: &str) -> String {
+pub(crate) fn host(nodes: &[Value], server: &str) -> String {
     let server = server.trim_matches(['[', ']']);
     let ready = nodes
         .iter()
@@ -49,17 +196,31 @@ fn host(nodes: &[Value], server: &str) -> String {
         .flat_map(|node| items(&node["status"]["addresses"]))
         .filter(|entry| matches!(text(&entry["type"]), "ExternalIP" | "InternalIP"))
         .min_by_key(|entry| (entry["address"] != server, entry["type"] != "ExternalIP"));
-    match best.map_or(server, |entry| text(&entry["address"])) {
-        ipv6 if ipv6.contains(':') => format!("[{ipv6}]"),
-        host => host.to_owned(),
-    }
+    bracketed(best.map_or(server, |entry| text(&entry["address"])))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+
+    #[test]
+    fn a_domain_has_the_scheme_and_port_of_the_gateway() {
+        for (has_tls, ports, expected) in [
+            (false, &[80][..], "http://a.test"),
+            (false, &[8080], "http://a.test:8080"),
+            (true, &[80, 443], "https://a.test"),
+            (true, &[8080, 8444], "https://a.test:8444"),
+            (true, &[8080], "http://a.test:8080"),
+            (true, &[], "https://a.test"),
+        ] {
+            let ports = Vec::from_iter(ports.iter().map(|port| json!({"port": port})));
+            let ingress = json!({
+                "spec": {"rules": [{"host": "a.test"}], "tls": has_tls.then_some([json!({})])},
+                "status": {"loadBalancer": {"ingress": [{"ports": ports}]}},
+            });
+            assert_eq!(of_ingress(&ingress), [expected]);
+        }
+    }
 
     #[test]
     fn the_host_is_a_ready_node() {

@@ -64,7 +64,7 @@ pub(crate) async fn run(command: EncryptionCommand, global: &Global) -> anyhow::
             };
         }
     };
-    let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, url) = cluster::connect(global).await?;
     let response = tokio::time::timeout(REQUEST_TIMEOUT, client.request(request.body(Vec::new())?));
     let response = response.await.with_context(|| {
         format!("{url} did not respond within {REQUEST_TIMEOUT:?}; a migration continues, see `euston encryption status`")

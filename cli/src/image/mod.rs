@@ -2,6 +2,7 @@
 
 mod args;
 mod check;
+mod docker_login;
 mod inspect;
 mod prune;
 mod report;
@@ -37,7 +38,7 @@ pub(crate) async fn run(command: ImageCommand, global: &Global) -> anyhow::Resul
     if let ImageCommand::Inspect { name } = &command {
         return inspect(name, global).await;
     }
-    let (client, url) = cluster::connect(global.kubeconfig.as_deref()).await?;
+    let (client, url) = cluster::connect(global).await?;
     let images = ImageClient::new(client);
     let done = execute(command, &images, &url, global.output).await;
     done.map_err(|e| in_cluster(&e, &url))
@@ -61,7 +62,7 @@ async fn inspect(name: &str, global: &Global) -> anyhow::Result<()> {
     let report = if let Some(file) = inspect::file(name) {
         inspect::of_file(&file).await?
     } else {
-        let cluster = cluster::connect(global.kubeconfig.as_deref()).await;
+        let cluster = cluster::connect(global).await;
         let name = cluster
             .as_ref()
             .map_or(name, |(_, url)| local_name(name, url));

@@ -153,6 +153,7 @@ impl Plane {
             .merge(routes(&api, &data));
         let router = router.merge(certificates.router()).merge(at_rest.router());
         let router = router.merge(volumes).merge(databases);
+        let router = router.merge(crate::acme::router(api.router(), config.issuer.is_some()));
         let router = router.merge(data_log::router(data.clone()));
         parts.spawn(
             "API server",

@@ -42,7 +42,7 @@ fn fails(directory: &Path, path: &str, flags: &str, message: &str) {
 
 /// No retry: the URL must serve the new version as soon as it is printed.
 #[track_caller]
-fn serves(url: &str, text: &str) {
+pub(super) fn serves(url: &str, text: &str) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let body = runtime.block_on(web::get_once(url)).unwrap();
     assert!(body.contains(text), "{url}: {body}");

@@ -56,16 +56,17 @@ async fn a_team_changes_only_its_own_repositories() {
         command.args(["deploy", &hello, "-n", "shop", "-o", "json"]);
         run(command.args(flags).arg("--kubeconfig").arg(&team), "")
     };
-    let error = deploy(&[]).unwrap_err();
+    let error = deploy(&["--repository", "hello"]).unwrap_err();
     assert!(
         error.contains(r#"shop:ci" cannot post path "/v2/hello/"#),
         "{error}"
     );
     let error = deploy(&["--repository", "shop/hello:v1"]).unwrap_err();
     assert!(error.contains("without a host, tag or digest"), "{error}");
-    let deployed = deploy(&["--repository", "shop/hello"]).unwrap();
+    let deployed = deploy(&["--domain", "localhost"]).unwrap();
     assert!(
-        deployed.contains(r#""image":"shop/hello@sha256:"#),
+        deployed.contains(r#""image":"shop/hello@sha256:"#)
+            && deployed.contains(r#""url":"http://localhost"#),
         "{deployed}"
     );
 

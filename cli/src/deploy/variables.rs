@@ -1,0 +1,229 @@
+//! Collects the container's environment from the project, the flags and the files that they name.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow, bail};
+use euston_project::values::{self, SecretReference, Variable};
+use euston_spin::{App, variable_env_name};
+
+use super::args::DeployArgs;
+use crate::text_file;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Setting {
+    /// In the pod template.
+    Plain(String),
+    /// In the workload's generated Secret.
+    Hidden(String),
+    /// In an existing Secret.
+    Reference { secret: String, key: String },
+}
+
+pub(super) type Environment = BTreeMap<String, Setting>;
+
+struct Loader<'a> {
+    app: Option<&'a App>,
+    inputs: &'a mut Vec<PathBuf>,
+    env: Environment,
+}
+
+/// Adds the files that it reads to `inputs`. Flags override the project.
+pub(super) fn load(
+    args: &DeployArgs,
+    app: Option<&App>,
+    inputs: &mut Vec<PathBuf>,
+) -> anyhow::Result<Environment> {
+    let env = Environment::new();
+    let mut loader = Loader { app, inputs, env };
+    if let Some(project) = &args.project {
+        let file = &project.file;
+        let sources = (&file.env[..], &file.variables[..], &file.secrets[..]);
+        loader.add(&project.directory, &file.env_files, sources)?;
+    }
+    let sources = (&args.env[..], &args.variable[..], &args.secret[..]);
+    loader.add(Path::new(""), &args.env_file, sources)?;
+    Ok(loader.env)
+}
+
+impl Loader<'_> {
+    /// Later sources take precedence.
+    fn add(
+        &mut self,
+        directory: &Path,
+        env_files: &[PathBuf],
+        (env, variables, secrets): (&[(String, String)], &[Variable], &[SecretReference]),
+    ) -> anyhow::Result<()> {
+        for path in env_files {
+            let path = directory.join(path);
+            let entries = parse_dotenv(&self.read(&path)?);
+            for (name, value) in entries.with_context(|| path.display().to_string())? {
+                self.env.insert(name, Setting::Hidden(value));
+            }
+        }
+        for (name, value) in env {
+            self.env.insert(name.clone(), Setting::Plain(value.clone()));
+        }
+        for variable in variables {
+            match variable {
+                Variable::Literal(name, value) => self.set_variable(name, value.clone())?,
+                Variable::File(name, path) => {
+                    let value = self.read(&directory.join(path));
+                    self.set_variable(name, value.with_context(|| format!("variable {name}"))?)?;
+                }
+                Variable::Table(path) => {
+                    let path = directory.join(path);
+                    for (name, value) in parse_table(&path, &self.read(&path)?)? {
+                        self.set_variable(&name, value)?;
+                    }
+                }
+            }
+        }
+        for SecretReference { name, secret, key } in secrets.iter().cloned() {
+            let name = match self.app {
+                Some(app) if app.variables.contains_key(&name) => variable_env_name(&name),
+                _ => name,
+            };
+            self.env.insert(name, Setting::Reference { secret, key });
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, path: &Path) -> anyhow::Result<String> {
+        self.inputs.push(path.to_owned());
+        Ok(text_file::read(path)?)
+    }
+
+    fn set_variable(&mut self, name: &str, value: String) -> anyhow::Result<()> {
+        euston_spin::check_variable_name(name)?;
+        if let Some(app) = self.app.filter(|app| !app.variables.contains_key(name)) {
+            let declared = app.variables.keys();
+            bail!("variable {name}: the application declares only {declared:?}");
+        }
+        let name = variable_env_name(name);
+        self.env.insert(name, Setting::Plain(value));
+        Ok(())
+    }
+}
+
+/// An error does not quote the text, which may hold a credential.
+fn parse_dotenv(text: &str) -> anyhow::Result<Vec<(String, String)>> {
+    // dotenvy rejects trailing spaces in a last line without a line end.
+    let text = format!("{text}\n");
+    let mut entries: Vec<(String, String)> = Vec::new();
+    for entry in dotenvy::from_read_iter(text.as_bytes()) {
+        let Ok((name, value)) = entry else {
+            let place = match entries.last() {
+                Some((name, _)) => format!("the entry after {name}"),
+                None => "the first entry".to_owned(),
+            };
+            bail!("{place} is not NAME=VALUE; put a value with spaces or `\\` in single quotes");
+        };
+        entries.push(values::env(&name, &value).map_err(|why| anyhow!("{name}: {why}"))?);
+    }
+    Ok(entries)
+}
+
+fn parse_table(path: &Path, text: &str) -> anyhow::Result<BTreeMap<String, String>> {
+    let table = match path.extension().is_some_and(|end| end == "json") {
+        true => serde_json::from_str(text).ok(),
+        false => toml::from_str(text).ok(),
+    };
+    table.with_context(|| format!("{} is not a table of names and strings", path.display()))
+}
+
+/// Warnings for the values that `spin up` would take from the shell or `.env`. A deployment does not, because those are
+/// usually meant for this machine.
+pub(super) fn unused(app: &App, manifest: &Path, env: &Environment) -> Vec<String> {
+    let mut files = vec![PathBuf::from(".env")];
+    files.push(match manifest.is_dir() {
+        true => manifest.join(".env"),
+        false => manifest.with_file_name(".env"),
+    });
+    let files = Vec::from_iter(files.into_iter().filter_map(|path| {
+        let text = text_file::read(&path).ok()? + "\n";
+        let entries = dotenvy::from_read_iter(text.as_bytes()).flatten();
+        Some((path, Vec::from_iter(entries.map(|(name, _)| name))))
+    }));
+    let warning = |name: &String| {
+        let key = variable_env_name(name);
+        if env.contains_key(&key) || env.contains_key(&name.to_ascii_uppercase()) {
+            return None;
+        }
+        if std::env::var_os(&key).is_some() {
+            return Some(format!(
+                "{key} is set in this shell but is not deployed; pass --variable {name}=\"${key}\""
+            ));
+        }
+        let (path, _) = files.iter().find(|(_, names)| names.contains(&key))?;
+        let path = path.display();
+        Some(format!(
+            "{key} is set in {path} but is not deployed; pass --env-file {path}"
+        ))
+    };
+    app.variables.keys().filter_map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn env_files_have_the_usual_quoting_and_errors_reveal_no_value() {
+        let text = "# note\nexport A=\"one two\"\nB = 2 # two\nC='$A'\nD=\"a\nb\"\nE=5 ";
+        let entries = parse_dotenv(text).unwrap();
+        let entries = entries
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"));
+        assert_eq!(
+            Vec::from_iter(entries),
+            ["A=one two", "B=2", "C=$A", "D=a\nb", "E=5"]
+        );
+        let error = parse_dotenv("A=1\nB=top secret").unwrap_err().to_string();
+        assert!(
+            error.contains("after A") && !error.contains("secret"),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn flags_override_the_project_and_values_override_files() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path();
+        for (name, text) in [
+            ("a.env", "A=file\nB=file\nC=file\nD=file"),
+            ("b.env", "\u{feff}C=flag-file\r\nD=flag-file\r\n"),
+            ("name.txt", "text\n"),
+            ("more.json", r#"{"two": "json"}"#),
+            ("more.toml", "three = 'toml'"),
+            (
+                "euston.toml",
+                "source = 'a.wasm'\nenv-files = ['a.env']\nenv = { B = 'key', C = 'key' }\n\
+                 variables = { one = '@name.txt', two = 'key' }\nsecrets.E = 'vault/e'",
+            ),
+        ] {
+            std::fs::write(dir.join(name), text).unwrap();
+        }
+        let flags = "DIR --env-file DIR/b.env -e D=flag --variable @DIR/more.json --variable @DIR/more.toml";
+        let flags = flags
+            .split(' ')
+            .map(|flag| flag.replace("DIR", dir.to_str().unwrap()));
+        let args = DeployArgs::parse_flags(flags).unwrap();
+        let mut inputs = Vec::new();
+        let env = load(&args.with_project().unwrap(), None, &mut inputs).unwrap();
+        assert_eq!(
+            Vec::from_iter(env.iter().map(|(name, value)| format!("{name} {value:?}"))),
+            [
+                r#"A Hidden("file")"#,
+                r#"B Plain("key")"#,
+                r#"C Hidden("flag-file")"#,
+                r#"D Plain("flag")"#,
+                r#"E Reference { secret: "vault", key: "e" }"#,
+                r#"SPIN_VARIABLE_ONE Plain("text\n")"#,
+                r#"SPIN_VARIABLE_THREE Plain("toml")"#,
+                r#"SPIN_VARIABLE_TWO Plain("json")"#,
+            ]
+        );
+        assert_eq!(inputs.len(), 5);
+    }
+}

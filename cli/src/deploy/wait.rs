@@ -1,0 +1,88 @@
+//! Waits for a rollout. Callers set the time limit.
+
+use std::mem::discriminant;
+use std::time::{Duration, Instant};
+
+use anyhow::{bail, ensure};
+use euston_api::labels::SERVICE_NAME;
+use indicatif::ProgressBar;
+use serde_json::Value;
+
+use super::json::{items, text};
+use super::progress::{self, Progress};
+use super::target::Target;
+
+/// How long a rollout may be blocked before it fails, and how long a Job is observed for early failure.
+const GRACE: Duration = Duration::from_secs(3);
+const POLL_MIN: Duration = Duration::from_millis(20);
+const POLL_MAX: Duration = Duration::from_millis(500);
+
+pub(super) struct Rollout<'a> {
+    pub(super) kind: &'a str,
+    pub(super) name: &'a str,
+    /// The end of the image's name. Admission may add a registry to its start.
+    pub(super) image: &'a str,
+    pub(super) has_service: bool,
+    /// The Deployment before this rollout could be rejected, or null.
+    pub(super) previous: &'a Value,
+}
+
+impl Rollout<'_> {
+    /// Returns the workload.
+    pub(super) async fn wait(
+        &self,
+        target: &Target,
+        spinner: &ProgressBar,
+    ) -> anyhow::Result<Value> {
+        let (started, Self { kind, name, .. }) = (Instant::now(), self);
+        let (mut stage, mut since) = (None, started);
+        loop {
+            tokio::time::sleep((started.elapsed() / 40).clamp(POLL_MIN, POLL_MAX)).await;
+            let workload = target.get(kind, name).await?;
+            ensure!(!workload.is_null(), "{kind} {name} was deleted");
+            let progress = self.observe(target, &workload).await?;
+            if stage != Some(discriminant(&progress)) {
+                (stage, since) = (Some(discriminant(&progress)), Instant::now());
+            }
+            match (progress, since.elapsed() >= GRACE) {
+                (Progress::Done, _) | (Progress::Running, true) => return Ok(workload),
+                (Progress::Failed(why), _) | (Progress::Blocked(why), true) => {
+                    bail!("{name} failed: {why}")
+                }
+                (Progress::Pending(state) | Progress::Blocked(state), _) => {
+                    spinner.set_message(state);
+                }
+                (Progress::Running, false) => spinner.set_message("running"),
+            }
+        }
+    }
+
+    async fn observe(&self, target: &Target, workload: &Value) -> anyhow::Result<Progress> {
+        let name = self.name;
+        if let Some(why) = progress::rejection(workload, self.previous) {
+            bail!("{name} was rolled back: {why}");
+        }
+        let containers = items(&workload["spec"]["template"]["spec"]["containers"]);
+        let is_ours = |container: &Value| text(&container["image"]).ends_with(self.image);
+        ensure!(
+            containers.iter().any(is_ours),
+            "the image of {name} was changed by another client"
+        );
+        let labels = workload["spec"]["selector"]["matchLabels"].as_object();
+        let labels = labels.into_iter().flatten();
+        let labels = labels.map(|(key, value)| format!("{key}={}", text(value)));
+        let selector = Vec::from_iter(labels).join(",");
+        let pods = target.list("Pod", &selector).await?;
+        if self.kind == "Job" {
+            return Ok(progress::of_job(workload, &pods));
+        }
+        let sets = target.list("ReplicaSet", &selector).await?;
+        let of_service = format!("{SERVICE_NAME}={name}");
+        let slices = match self.has_service {
+            true => Some(target.list("EndpointSlice", &of_service).await?),
+            false => None,
+        };
+        let slices = slices.as_deref();
+        Ok(progress::of_deployment(workload, &sets, &pods, slices))
+    }
+}

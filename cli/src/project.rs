@@ -1,0 +1,142 @@
+//! Finds a project's `euston.toml`, and the names by which its objects are found.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+pub(crate) use euston_project::File;
+use euston_project::{SpinManifest, values};
+use euston_spin::MANIFEST_FILE;
+
+use crate::text_file;
+
+pub(crate) const FILE: &str = "euston.toml";
+/// The label on everything that `euston deploy` creates. Its value is the workload's name.
+pub(crate) const NAME_LABEL: &str = "euston.dev/deploy";
+
+/// The label selector for the objects of a workload.
+pub(crate) fn selector(name: &str) -> String {
+    format!("{NAME_LABEL}={name}")
+}
+
+/// A directory with an `euston.toml`.
+#[derive(Clone, Debug)]
+pub(crate) struct Project {
+    /// Empty for the current directory, so that paths in messages stay short.
+    pub(crate) directory: PathBuf,
+    pub(crate) file: File,
+    /// A `.wasm` file or a Spin manifest.
+    pub(crate) source: PathBuf,
+}
+
+/// Where the `euston.toml` of a directory or TOML file would be; `None` for any other file.
+pub(crate) fn file_of(path: &Path) -> Option<PathBuf> {
+    if path == Path::new(".") {
+        Some(FILE.into())
+    } else if path.is_dir() {
+        Some(path.join(FILE))
+    } else {
+        is_toml(path).then(|| path.with_file_name(FILE))
+    }
+}
+
+fn is_toml(path: &Path) -> bool {
+    path.extension().is_some_and(|end| end == "toml")
+}
+
+impl Project {
+    /// The project of a directory, an `euston.toml`, or a Spin manifest beside one.
+    ///
+    /// # Errors
+    /// If the file cannot be read or is invalid.
+    pub(crate) fn find(path: &Path) -> anyhow::Result<Option<Self>> {
+        let Some(location) = file_of(path) else {
+            return Ok(None);
+        };
+        let text = if location == path {
+            Some(text_file::read(&location)?)
+        } else {
+            text_file::read_optional(&location)?
+        };
+        let Some(text) = text else {
+            return Ok(None);
+        };
+        let file = File::parse(&text).with_context(|| location.display().to_string())?;
+        let directory = location.parent().unwrap_or(&location).to_owned();
+        let source = match &file.source {
+            _ if location != path && !path.is_dir() => path.to_owned(),
+            Some(source) => directory.join(source),
+            None => {
+                let manifest = directory.join(MANIFEST_FILE);
+                ensure!(
+                    manifest.exists(),
+                    "{} needs `source = \"PATH.wasm\"`, or a {MANIFEST_FILE} beside it",
+                    location.display()
+                );
+                manifest
+            }
+        };
+        Ok(Some(Self {
+            directory,
+            file,
+            source: match source.is_dir() {
+                true => source.join(MANIFEST_FILE),
+                false => source,
+            },
+        }))
+    }
+
+    /// `None` if the source is a `.wasm` file.
+    ///
+    /// # Errors
+    /// If the manifest cannot be read or is invalid.
+    pub(crate) fn spin_manifest(&self) -> anyhow::Result<Option<SpinManifest>> {
+        let read = || read_spin_manifest(&self.source);
+        is_toml(&self.source).then(read).transpose()
+    }
+}
+
+fn read_spin_manifest(path: &Path) -> anyhow::Result<SpinManifest> {
+    SpinManifest::parse(&text_file::read(path)?).with_context(|| path.display().to_string())
+}
+
+/// What selects a project's application.
+pub(crate) struct Identity {
+    pub(crate) name: String,
+    pub(crate) namespace: Option<String>,
+    pub(crate) context: Option<String>,
+}
+
+/// The project in the current directory, which need not be built.
+///
+/// # Errors
+/// If its `euston.toml` or `spin.toml` is invalid.
+pub(crate) fn current() -> anyhow::Result<Option<Identity>> {
+    let (file, source) = match Project::find(Path::new("."))? {
+        Some(project) => (project.file, project.source),
+        None if Path::new(MANIFEST_FILE).exists() => (File::default(), MANIFEST_FILE.into()),
+        None => return Ok(None),
+    };
+    let name = match file.name {
+        Some(name) => name,
+        None if is_toml(&source) => {
+            workload_name(&read_spin_manifest(&source)?.name.unwrap_or_default())?
+        }
+        None => workload_name(&source.file_stem().unwrap_or_default().to_string_lossy())?,
+    };
+    Ok(Some(Identity {
+        name,
+        namespace: file.namespace,
+        context: file.context,
+    }))
+}
+
+/// Converts the name of an application or file.
+///
+/// # Errors
+/// If the result is not a valid name.
+pub(crate) fn workload_name(original: &str) -> anyhow::Result<String> {
+    let words = original.split(|c: char| !c.is_ascii_alphanumeric());
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    let name = values::name(&words.join("-").to_ascii_lowercase()).ok();
+    name.with_context(|| format!("cannot derive a workload name from {original:?}; use --name"))
+}
