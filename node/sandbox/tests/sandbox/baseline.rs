@@ -25,10 +25,10 @@ impl CodeSource for Delay {
 }
 
 fn runtime() -> (Runtime, TempDir) {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().expect("a directory");
     let mut config = RuntimeConfig::new(dir.path());
     config.memory_budget_bytes = Some(1 << 30);
-    (Runtime::for_development(config).unwrap(), dir)
+    (Runtime::for_development(config).expect("a runtime"), dir)
 }
 
 /// Appends a custom section of 4 MiB, without a name.
