@@ -1,12 +1,13 @@
 //! Resource usage of pods and the node, in the kubelet's formats.
 //!
 //! - [`resource`] formats `/metrics/resource`, [`summary`] `/stats/summary` (for `kubectl top`), and [`own`] `/metrics`.
-//! - [`traffic`] formats `/stats/traffic` and the workload metrics of `/metrics`.
+//! - [`traffic`] formats `/stats/traffic` and the workload metrics of `/metrics`. [`history`] keeps `/stats/history`.
 //! - [`machine`] samples the machine, and [`text`] writes the Prometheus text format.
 //!
 //! Sandboxes keep their own counters. A sample every few seconds makes current usage an average over the last seconds,
 //! not over the pod's lifetime.
 
+pub(crate) mod history;
 pub(crate) mod machine;
 pub(crate) mod own;
 pub(crate) mod resource;
@@ -45,6 +46,7 @@ pub(crate) struct NodeMetrics {
     pub(crate) sandboxes: Runtime,
     pub(crate) net: Arc<PodNet>,
     pub(crate) databases: euston_data_node::Manager,
+    pub(crate) history: parking_lot::Mutex<history::History>,
 }
 
 /// Advances the windows of recent usage until `shutdown`. `mark_pods` does so for the containers.
@@ -64,6 +66,9 @@ pub(crate) async fn sample(
         node.machine.mark();
         mark_pods();
         node.net.traffic().mark(Instant::now());
+        // Directly after a mark, the recent counts are those since the previous one.
+        let interval = node.net.recent_traffic();
+        node.history.lock().record(interval, Timestamp::now());
     }
 }
 

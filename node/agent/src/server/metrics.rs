@@ -17,6 +17,7 @@ pub(super) fn routes() -> Router<Api> {
         .route("/metrics/resource", get(resources))
         .route("/stats/summary", get(stats))
         .route("/stats/traffic", get(recent_traffic))
+        .route("/stats/history", get(traffic_history))
 }
 
 type Peer = Option<Extension<PeerIdentity>>;
@@ -79,12 +80,25 @@ async fn recent_traffic(
     if let Some(refusal) = refusal(peer.as_ref(), MASTERS) {
         return refusal;
     }
-    let json = traffic::json(&api.net.recent_traffic(), params.namespace.as_deref());
-    (
-        [(header::CONTENT_TYPE, "application/json")],
-        json.to_string(),
-    )
-        .into_response()
+    let recent = api.net.recent_traffic();
+    in_json(&traffic::json(&recent, params.namespace.as_deref()))
+}
+
+async fn traffic_history(
+    State(api): State<Api>,
+    peer: Peer,
+    Query(params): Query<StatsParams>,
+) -> Response {
+    if let Some(refusal) = refusal(peer.as_ref(), MASTERS) {
+        return refusal;
+    }
+    let json = api.metrics.history.lock().json(params.namespace.as_deref());
+    in_json(&json)
+}
+
+fn in_json(json: &serde_json::Value) -> Response {
+    let headers = [(header::CONTENT_TYPE, "application/json")];
+    (headers, json.to_string()).into_response()
 }
 
 fn in_text(text: Result<String, prometheus::Error>) -> Response {

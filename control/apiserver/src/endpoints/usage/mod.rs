@@ -2,6 +2,7 @@
 //! `metrics.euston.dev`). Selectors are evaluated on the cached nodes and pods, and the metrics are
 //! fetched from the nodes.
 
+pub mod history;
 mod nodes;
 mod summary;
 pub mod traffic;
@@ -76,7 +77,8 @@ impl Source<'_> {
         if Subject::of(resource) == Subject::Workload {
             let selection = Selection::parse(resource.kind, namespace, query)?;
             let mut page = Page::at(self.registry.storage().fresh().await?);
-            page.entries = self.workloads(resource, namespace).await?;
+            let with_history = query.flag("history");
+            page.entries = self.workloads(resource, namespace, with_history).await?;
             page.entries
                 .retain(|entry| selection.matches(resource.kind, entry));
             return Ok(page);
@@ -101,7 +103,7 @@ impl Source<'_> {
     pub async fn get(&self, resource: Resource<'_>, key: &ObjectKey) -> Result<Arc<Entry>> {
         if Subject::of(resource) == Subject::Workload {
             let namespace = key.as_str().split_once('/').map(|(namespace, _)| namespace);
-            let all = self.workloads(resource, namespace).await?;
+            let all = self.workloads(resource, namespace, false).await?;
             let found = all.into_iter().find(|entry| entry.key == *key);
             return found.ok_or_else(|| resource.not_found(crate::resources::name_of(key)));
         }
@@ -122,19 +124,22 @@ impl Source<'_> {
         &self,
         resource: Resource<'_>,
         namespace: Option<&str>,
+        with_history: bool,
     ) -> Result<Vec<Arc<Entry>>> {
         let nodes = self.things(resource)?.cache.snapshot();
         let nodes: Vec<String> = nodes.values().map(|node| node.name().to_owned()).collect();
-        let reports = self
-            .figures
-            .traffic
-            .of(self.registry, self.client, nodes)
-            .await;
-        let reports = reports.values().map(Arc::as_ref);
+        let asked = Vec::from_iter(nodes.iter().filter(|_| with_history).cloned());
+        let (reports, past) = tokio::join!(
+            self.figures.traffic.of(self.registry, self.client, nodes),
+            self.figures.history.of(self.registry, self.client, asked),
+        );
+        let now = jiff::Timestamp::now();
+        let current = traffic::workloads(reports.values().map(Arc::as_ref), namespace, now);
         let mut entries = Vec::new();
-        for object in traffic::workloads(reports, namespace, jiff::Timestamp::now()) {
-            let name = object.metadata.name.as_deref().unwrap_or_default();
-            let key = ObjectKey::new(object.metadata.namespace.as_deref(), name);
+        for object in history::extend(current, past.values().map(Arc::as_ref), namespace, now) {
+            let metadata = &object.current.metadata;
+            let name = metadata.name.as_deref().unwrap_or_default();
+            let key = ObjectKey::new(metadata.namespace.as_deref(), name);
             let json = json(&object)?.into();
             entries.push(Arc::new(Entry::of(resource.kind, key, 0, json)));
         }

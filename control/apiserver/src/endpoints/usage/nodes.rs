@@ -12,6 +12,7 @@ use http_body_util::{BodyExt, Limited};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::history::History;
 use super::summary::Summary;
 use super::traffic::Traffic;
 use crate::endpoints::subresources::agent::no_body;
@@ -37,6 +38,7 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 pub struct NodeFigures {
     pub(super) usage: Reports<Summary>,
     pub(super) traffic: Reports<Traffic>,
+    pub(super) history: Reports<History>,
 }
 
 /// A document that every node serves.
@@ -59,6 +61,14 @@ impl Report for Traffic {
     const PATH: &'static str = "/stats/traffic";
     /// Shorter, because dashboards poll it.
     const TIMEOUT: Duration = Duration::from_secs(3);
+    fn decode(json: &[u8]) -> Result<Self> {
+        Self::read(json)
+    }
+}
+
+impl Report for History {
+    const PATH: &'static str = "/stats/history";
+    const TIMEOUT: Duration = Duration::from_secs(5);
     fn decode(json: &[u8]) -> Result<Self> {
         Self::read(json)
     }
