@@ -1,25 +1,19 @@
 //! Deploys a file that the dashboard received.
 
 use anyhow::{Context, anyhow};
-use clap::Parser;
 use euston_dashboard::Upload;
 use serde_json::{Value, json};
 
 use super::args::DeployArgs;
 use super::artifact::Artifact;
 use super::data::Migrations;
-use super::rollout;
 use super::target::Target;
+use super::{replace, rollout};
+use crate::cluster::Connection;
 use crate::output;
+use crate::project::NAME_LABEL;
 
-#[derive(Parser)]
-#[command(no_binary_name = true)]
-struct Flags {
-    #[command(flatten)]
-    args: DeployArgs,
-}
-
-/// Returns the output of `euston deploy -o json`, with `warnings`.
+/// Returns at least `kind`, `namespace`, `name` and `warnings`. An existing Deployment keeps its settings.
 ///
 /// # Errors
 /// If a flag is invalid, or as [`super::run`].
@@ -28,7 +22,7 @@ pub(crate) async fn run(
     server: String,
     upload: Upload,
 ) -> anyhow::Result<Value> {
-    let Flags { mut args } = Flags::try_parse_from(upload.flags).map_err(|error| {
+    let mut args = DeployArgs::parse_flags(upload.flags).map_err(|error| {
         let text = error.to_string();
         let line = text.lines().next().unwrap_or_default();
         anyhow!("{}", line.trim_start_matches("error: "))
@@ -43,10 +37,29 @@ pub(crate) async fn run(
         let prefix = format!("{}/", dir.path().display());
         anyhow!(output::sentence(&error).replace(&prefix, ""))
     })?;
-    let target = Target::new(client, server, args.namespace.as_deref());
+    let target = Target::new(Connection::new(client, server), args.namespace.as_deref());
     let (source, plan) = (&artifact.source, &artifact.plan);
-    let result = rollout::run(&target, &args, source, plan, &mut Migrations::new()).await?;
-    let mut deployed = json!(result);
-    deployed["warnings"] = artifact.warnings().chain(result.warnings).collect();
+    let (name, limit) = (&plan.name, args.timeout());
+    let work = async {
+        let existing = target.get("Deployment", name).await?;
+        if existing["metadata"]["labels"][NAME_LABEL] == *name {
+            let warnings = replace::run(&target, &args, &artifact, &existing).await?;
+            return anyhow::Ok(Some(warnings));
+        }
+        Ok(None)
+    };
+    let replaced = tokio::time::timeout(limit, Box::pin(work)).await;
+    let replaced = replaced.map_err(|_| anyhow!("{name} timed out after {limit:?}"))??;
+    let (mut deployed, warnings) = match replaced {
+        Some(warnings) => {
+            let app = json!({"kind": "Deployment", "namespace": target.namespace, "name": name});
+            (app, warnings)
+        }
+        None => {
+            let result = rollout::run(&target, &args, source, plan, &mut Migrations::new()).await?;
+            (json!(result), result.warnings)
+        }
+    };
+    deployed["warnings"] = artifact.warnings().chain(warnings).collect();
     Ok(deployed)
 }

@@ -7,13 +7,15 @@ use axum::http::Method;
 /// The methods for a resource or a subresource.
 fn methods(group: &str, resource: &str, subresource: Option<&str>) -> &'static [&'static str] {
     match (group, resource, subresource) {
-        ("apps", "deployments" | "statefulsets", None | Some("scale"))
-        | ("apps", "daemonsets", None)
-        | ("serving.knative.dev", "services", None) => &["GET", "PATCH"],
+        ("apps", "deployments" | "statefulsets", Some("scale")) => &["GET", "PATCH"],
+        ("apps", "deployments" | "statefulsets" | "daemonsets", None)
+        | ("batch", "cronjobs", None)
+        | ("core.spinkube.dev", "spinapps", None)
+        | ("serving.knative.dev", "services", None) => &["GET", "PATCH", "DELETE"],
+        ("batch", "jobs", None) => &["GET", "POST", "DELETE"],
         ("", "namespaces" | "nodes" | "pods" | "events" | "services", None)
         | ("", "pods", Some("log"))
         | ("apps", "replicasets" | "controllerrevisions", None)
-        | ("batch", "jobs", None)
         | ("networking.k8s.io", "ingresses", None)
         | ("serving.knative.dev", "revisions", None)
         | ("metrics.k8s.io", "nodes", None)
@@ -37,7 +39,11 @@ pub(crate) fn is_allowed(method: &Method, path: &str) -> bool {
         return false;
     }
     let (group, rest) = match segments.as_slice() {
-        ["", "version"] | ["", "euston", "v1", "members"] => return method == Method::GET,
+        ["", "version"]
+        | ["", "euston", "v1", "members"]
+        | ["", "euston", "v1", "logs", _, _, _] => {
+            return method == Method::GET;
+        }
         ["", "api", "v1", rest @ ..] => ("", rest),
         ["", "apis", group, _version, rest @ ..] => (*group, rest),
         _ => return false,
@@ -46,7 +52,8 @@ pub(crate) fn is_allowed(method: &Method, path: &str) -> bool {
         ["namespaces", _, rest @ ..] if !rest.is_empty() => rest,
         rest => rest,
     };
-    let allowed = match rest {
+    let allowed: &[&str] = match rest {
+        [_] if method == Method::DELETE => &[],
         [resource] | [resource, _] => methods(group, resource, None),
         [resource, _, subresource] => methods(group, resource, Some(subresource)),
         _ => &[],
@@ -68,7 +75,11 @@ mod tests {
             ("GET /api/v1/namespaces/a", true),
             ("GET /api/v1/namespaces/proxy/pods/proxy/log", true),
             ("PATCH /apis/apps/v1/namespaces/a/deployments/b/scale", true),
-            ("DELETE /apis/apps/v1/namespaces/a/deployments/b", false),
+            ("DELETE /apis/apps/v1/namespaces/a/deployments/b", true),
+            ("DELETE /apis/apps/v1/namespaces/a/deployments", false),
+            ("DELETE /apis/batch/v1/jobs", false),
+            ("DELETE /api/v1/namespaces/a", false),
+            ("GET /euston/v1/logs/a/Deployment/b", true),
             ("GET /apis/data.euston.dev/v1/databases", true),
             ("GET /euston/v1/databases/a/b/file", false),
             ("POST /euston/v1/members", false),

@@ -1,6 +1,7 @@
 //! The dashboard: its assets, and the proxy to the API. See docs/guides/dashboard.md.
 
 mod allowed;
+mod delete;
 mod deploy;
 mod failure;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -19,6 +20,7 @@ use axum::serve::ListenerExt;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
+pub use self::delete::Delete;
 pub use self::deploy::{Deploy, Upload};
 use self::guard::Guard;
 
@@ -35,6 +37,7 @@ pub struct Cluster {
 /// The state of all requests.
 struct Shared {
     cluster: Cluster,
+    delete: Option<Delete>,
     guard: Guard,
     /// Bounds the Wasm binaries that are in memory for deployments and inspections.
     binaries: Arc<Semaphore>,
@@ -44,7 +47,7 @@ struct Shared {
 pub struct Dashboard {
     listener: TcpListener,
     url: String,
-    shared: Arc<Shared>,
+    shared: Shared,
 }
 
 impl Dashboard {
@@ -61,12 +64,20 @@ impl Dashboard {
         Ok(Self {
             listener,
             url: format!("http://{address}/#token={token}"),
-            shared: Arc::new(Shared {
+            shared: Shared {
                 cluster,
+                delete: None,
                 guard: Guard::new(address.port(), &token),
                 binaries: Arc::new(Semaphore::new(2)),
-            }),
+            },
         })
+    }
+
+    /// Lets the page delete the applications of `euston deploy`.
+    #[must_use]
+    pub fn with_delete(mut self, delete: Delete) -> Self {
+        self.shared.delete = Some(delete);
+        self
     }
 
     /// The URL to open. It contains the token.
@@ -83,6 +94,6 @@ impl Dashboard {
         let listener = self
             .listener
             .tap_io(|stream| drop(stream.set_nodelay(true)));
-        axum::serve(listener, routes::router(self.shared)).await
+        axum::serve(listener, routes::router(Arc::new(self.shared))).await
     }
 }

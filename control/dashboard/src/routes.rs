@@ -9,7 +9,7 @@ use axum::{Json, Router};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::{Shared, deploy, images, proxy};
+use crate::{Shared, delete, deploy, images, proxy};
 
 const HEADERS: [(&str, &str); 6] = [
     (
@@ -59,6 +59,9 @@ async fn dispatch(shared: &Shared, request: Request) -> Result<Response, Failure
             images::inspect(shared, uri.query().unwrap_or_default()).await?
         }
         ("POST", "/dashboard/deploy") => deploy::run(shared, request).await?,
+        ("POST", "/dashboard/delete") => {
+            delete::run(shared, uri.query().unwrap_or_default()).await?
+        }
         _ => return proxy::forward(cluster, request).await,
     };
     Ok(Json(body).into_response())

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Type-checks and lints the dashboard, and checks that the committed bundle matches its source.
+# Type-checks, lints and tests the dashboard, and checks that the committed bundle matches its source.
 set -eu
 cd "$(dirname "$0")"
 
@@ -9,8 +9,9 @@ trap 'rm -rf "$fresh"' EXIT
 
 npm ci --silent --no-fund --no-audit --ignore-scripts
 npx tsc
-npx prettier --print-width 140 --log-level warn --check src build.mjs "$tests"/*.mjs
-npx oxlint --deny-warnings src build.mjs "$tests"/*.mjs
+npx prettier --print-width 140 --log-level warn --check src build.mjs test.mjs "$tests"/*.mjs
+npx oxlint --deny-warnings src build.mjs test.mjs "$tests"/*.mjs
+npx esbuild test.mjs --bundle --platform=node --format=esm --log-level=warning | node --input-type=module
 node build.mjs "$fresh"
 diff -rq dist "$fresh" || {
     echo "check.sh: the bundle is outdated; run 'npm run build' in control/dashboard/web" >&2

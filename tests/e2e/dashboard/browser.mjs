@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
-import { euston, eventually, guest, PATIENCE_MS, startBrowser, startCluster, startDashboard, stopAll } from "./harness.mjs";
+import { euston, eventually, guest, PATIENCE_MS, root, startBrowser, startCluster, startDashboard, stopAll } from "./harness.mjs";
 
 const MARKUP = '<img src=x onerror="alert(1)"><b id="injected">bold</b>';
 const DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments";
@@ -15,7 +15,7 @@ const { api } = cluster;
 const [agent, dashboard] = await Promise.all([
   cluster.startAgent("worker-1"),
   startDashboard(cluster.kubeconfig),
-  ...["counter", "crasher", "tally"].map(cluster.push),
+  ...["counter", "crasher", "tally", "toolbox"].map(cluster.push),
 ]);
 const errors = [];
 let traffic;
@@ -46,6 +46,15 @@ const body = async (url) => (await fetch(url, { signal: AbortSignal.timeout(PATI
 
 async function screenshot(name) {
   if (process.env.EUSTON_SCREENSHOTS) await page.screenshot({ path: `${process.env.EUSTON_SCREENSHOTS}/${name}.png`, fullPage: true });
+}
+
+/** Checks that the page fits a phone without scrolling sideways. */
+async function onPhone(name) {
+  const size = page.viewportSize();
+  await page.setViewportSize({ width: 390, height: 844 });
+  await eventually(async () => assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390));
+  await screenshot(`phone-${name}`);
+  await page.setViewportSize(size);
 }
 
 async function submit(verb) {
@@ -132,6 +141,103 @@ step("an application is scaled, restarted and rolled back", async () => {
   await row("Revisions", /^#4.*100%.*Current/).waitFor();
   await eventually(async () => assert.match(await body(hello), /first/));
   await screenshot("application");
+  await onPhone("application");
+});
+
+step("a dropped file keeps the settings, and variables are read as .env text", async () => {
+  const container = async () => (await api("GET", `${DEPLOYMENTS}/backend`)).spec.template.spec.containers[0];
+  await api("PATCH", `${DEPLOYMENTS}/backend`, {
+    spec: { replicas: 2, template: { metadata: { annotations: { "euston.dev/sandbox-requests": "9" } } } },
+  });
+  await go("apps/default/Deployment/backend");
+  await role("tab", "Variables").click();
+  await role("button", "Edit").click();
+  await page.getByLabel("Variables, as in").fill('A="one two"\nB');
+  await role("button", "Save").click();
+  await see("Line 2: expected NAME=value");
+  await page.getByLabel("Variables, as in").fill('A="one two"\nB = 1');
+  await onPhone("editor");
+  await submit("Save");
+  await row("Environment", /^Aone two$/).waitFor();
+  await screenshot("variables");
+  const before = await container();
+  await drop("hello", "B = 2\nC='$(A)'");
+  await role("textbox", "Name").fill("backend");
+  await see("its settings are kept");
+  await screenshot("replace");
+  await submit("Deploy");
+  const { spec } = await api("GET", `${DEPLOYMENTS}/backend`);
+  assert.deepEqual([spec.replicas, spec.template.metadata.annotations["euston.dev/sandbox-requests"]], [2, "9"]);
+  assert.notEqual((await container()).image, before.image);
+  assert.deepEqual(
+    (await container()).env.map(({ name, value }) => `${name}=${value}`),
+    ["A=one two", "B=2", "C=$$(A)"],
+  );
+});
+
+step("an application that fails its requests comes first, shows its traps, and is deleted", async () => {
+  await drop("hello");
+  await role("textbox", "Name").fill("zebra");
+  await submit("Deploy");
+  await role("heading", "zebra").waitFor();
+  await body(`${await page.getByRole("link", { name: /^http:/ }).getAttribute("href")}/panic`);
+  await see(/^Unhealthy100% of the latest requests/, page.getByRole("alert"));
+  await role("tab", "Logs").click();
+  await see(/wasm trap/, role("region", "Last traps"));
+  await screenshot("traps");
+  await onPhone("traps");
+  await role("link", "Applications").first().click();
+  await eventually(async () => assert.match(await page.getByRole("row").allTextContents().then(String), /zebraUnhealthy.*backend/));
+  await onPhone("applications");
+  await role("link", "zebra").click();
+  await role("button", "Delete").click();
+  await screenshot("delete");
+  await submit("Delete");
+  await role("heading", "Applications").waitFor();
+  for (const path of [DEPLOYMENTS, "/api/v1/namespaces/default/services"]) await assert.rejects(api("GET", `${path}/zebra`), /NotFound/);
+});
+
+step("a CronJob is run, its log has colours and a search, and it is suspended", async () => {
+  const path = "/apis/batch/v1/namespaces/default/cronjobs";
+  const containers = [{ name: "main", image: "toolbox:v1", args: ["echo", `plain\n\x1b[31mred\x1b[0m ${MARKUP}`] }];
+  const jobTemplate = { spec: { template: { spec: { restartPolicy: "Never", containers } } } };
+  await api("POST", path, { metadata: { name: "report" }, spec: { schedule: "0 0 29 2 *", jobTemplate } });
+  await role("link", "report").click();
+  await role("button", "Run now").click();
+  await submit("Run now");
+  await row("Runs", /^report-.*Complete/).waitFor();
+  await screenshot("cronjob");
+  await role("tab", "Logs").click();
+  const log = role("region", "Log").locator("pre");
+  assert.equal(await log.getByText("red", { exact: true }).evaluate((span) => getComputedStyle(span).color), "rgb(255, 123, 131)");
+  await screenshot("logs");
+  await page.getByPlaceholder("Search").fill("RED <img");
+  await log.getByText("plain").waitFor({ state: "detached" });
+  assert.ok((await log.textContent()).endsWith(` red ${MARKUP}\n`));
+  await role("button", "Suspend").click();
+  await submit("Suspend");
+  await see("Suspended");
+});
+
+step("a SpinApp itself is scaled, changed and deleted", async () => {
+  const path = "/apis/core.spinkube.dev/v1alpha1/namespaces/default/spinapps";
+  await euston(["image", "push", `${root}/wasm-examples/spin-bank`, "bank:v1", "--kubeconfig", cluster.kubeconfig]);
+  const spec = { image: "bank:v1", executor: "containerd-shim-spin", enableAutoscaling: false, replicas: 1 };
+  await api("POST", path, { apiVersion: "core.spinkube.dev/v1alpha1", kind: "SpinApp", metadata: { name: "spin" }, spec });
+  await go("apps/default/Deployment/spin");
+  await role("heading", "spin").waitFor();
+  await role("button", "Scale").click();
+  await role("spinbutton", "Replicas").fill("2");
+  await submit("Scale");
+  await see("2 of 2 ready");
+  await role("tab", "Variables").click();
+  await role("button", "Edit").click();
+  await page.getByLabel("Variables, as in").fill("name=shop");
+  await submit("Save");
+  assert.deepEqual((await api("GET", `${path}/spin`)).spec, { ...spec, replicas: 2, variables: [{ name: "name", value: "shop" }] });
+  await role("button", "Delete").click();
+  await submit("Delete");
+  await assert.rejects(api("GET", `${path}/spin`), /NotFound/);
 });
 
 step("a Knative Service shows its split, and its traffic is routed to one revision", async () => {
@@ -231,6 +337,7 @@ step("a crash's reason is shown, and markup stays text", async () => {
   await go("");
   await seeMarkup(row("Warnings", "Markup"));
   await screenshot("overview");
+  await onPhone("overview");
 });
 
 step("capabilities, images, buckets and databases are shown", async () => {
@@ -312,6 +419,13 @@ step("a user who may only view one namespace is refused", async () => {
   await assert.rejects(api("GET", `${DEPLOYMENTS}/refused`), /NotFound/);
   await page.close();
   page = administrator;
+});
+
+step("the cluster keeps the history of a deleted application", async () => {
+  await eventually(async () => {
+    const { items } = await api("GET", "/apis/metrics.euston.dev/v1/workloadmetrics?history=true");
+    assert.ok(items.find(({ workload }) => workload.name === "zebra").history[0].errorsPerSecond > 0);
+  });
 });
 
 step("a failed node and a lost cluster are shown without a reload", async () => {

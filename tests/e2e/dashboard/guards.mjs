@@ -47,7 +47,8 @@ test("requests need the token of this launch", async () => {
   for (const headers of [{}, other, { "x-euston-token": "" }, { cookie: `x-euston-token=${secret}` }]) {
     for (const path of ["/api/v1/pods", "/dashboard/context", "/dashboard/images", `/version?token=${secret}`])
       await assertRejected(401, path, headers);
-    await assertRejected(401, "/dashboard/deploy?name=a", headers, "POST");
+    for (const path of ["/dashboard/deploy?name=a", "/dashboard/delete?namespace=a&name=a"])
+      await assertRejected(401, path, headers, "POST");
   }
   assert.equal((await send("/version", token)).statusCode, 200);
 });
@@ -103,6 +104,13 @@ test("a bad deployment is rejected before it reaches the cluster", async () => {
   assert.match(await deploy(422, "name=../a"), /invalid value '..\/a' for '--name/);
   assert.match(await deploy(422, "name=a"), /^cannot deploy a\.wasm: /);
   assert.match(await assertRejected(422, `/dashboard/inspect?image=127.0.0.1:${api.address().port}/app:v1`, token), /another registry/);
+});
+
+test("a deletion needs one valid name", async () => {
+  await assertRejected(400, "/dashboard/delete?namespace=a", token, "POST");
+  for (const query of ["namespace=a&name=", "namespace=a&name=b,c", "namespace=..&name=b"])
+    await assertRejected(422, `/dashboard/delete?${query}`, token, "POST");
+  await assertRejected(403, "/apis/apps/v1/namespaces/a/deployments", token, "DELETE");
 });
 
 test("the browser gets the token in a private file, not as an argument", async () => {

@@ -20,7 +20,7 @@ export class ApiError extends Error {
 }
 
 export function asApiError(error: unknown): ApiError {
-  return error instanceof ApiError ? error : new ApiError(500, String(error));
+  return error instanceof ApiError ? error : new ApiError(500, error instanceof Error ? error.message : String(error));
 }
 
 /** Moves the launch token from the URL to storage, which, unlike a cookie, is private to this port. */
@@ -73,6 +73,8 @@ const RESOURCES = {
   DaemonSet: ["/apis/apps/v1", "daemonsets"],
   ControllerRevision: ["/apis/apps/v1", "controllerrevisions"],
   Job: ["/apis/batch/v1", "jobs"],
+  CronJob: ["/apis/batch/v1", "cronjobs"],
+  SpinApp: ["/apis/core.spinkube.dev/v1alpha1", "spinapps"],
   KnativeService: ["/apis/serving.knative.dev/v1", "services"],
   KnativeRevision: ["/apis/serving.knative.dev/v1", "revisions"],
   NodeMetrics: ["/apis/metrics.k8s.io/v1beta1", "nodes"],

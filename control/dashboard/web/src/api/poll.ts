@@ -27,7 +27,7 @@ export function refresh(): void {
 }
 
 /** Loads `path` while the tab is visible, less often if it is slow. Data remains while `identity` is the same and the cluster is unreachable. */
-export function usePoll<T>(path: string | undefined, { identity = path, once = false } = {}): Loaded<T> {
+export function usePoll<T>(path: string | undefined, { identity = path, once = false, intervalMinMs = 0 } = {}): Loaded<T> {
   const [state, setState] = useState<Loaded<T> & { identity?: string }>({});
   // A layout effect sends the request before the browser paints.
   useLayoutEffect(() => {
@@ -49,9 +49,9 @@ export function usePoll<T>(path: string | undefined, { identity = path, once = f
       setState((old) => ({ identity, error, data: error?.disconnected && old.identity === identity ? old.data : data }));
       const interval = started < fastUntil ? FAST_INTERVAL_MS : INTERVAL_MS;
       const wait = error?.status === 401 || error?.status === 403 ? INTERVAL_MAX_MS : Math.max(interval, 4 * (performance.now() - started));
-      if (!once) timer = setTimeout(load, Math.min(wait, INTERVAL_MAX_MS));
+      if (!once) timer = setTimeout(load, Math.max(error ? 0 : intervalMinMs, Math.min(wait, INTERVAL_MAX_MS)));
     };
-    const triggers = once ? [] : ["visibilitychange", REFRESH];
+    const triggers = once ? [] : ["visibilitychange", ...(intervalMinMs ? [] : [REFRESH])];
     for (const name of triggers) document.addEventListener(name, load);
     void load();
     return () => {

@@ -1,13 +1,15 @@
 // What all pages share: the cluster, the selected namespace and recent traffic.
 
 import { createContext } from "preact";
-import { useContext, useEffect, useState } from "preact/hooks";
-import { keyOf, refOf, type Sample } from "../model/traffic";
-import { type ApiError, get, pathOf, post } from "./client";
+import { useContext, useEffect, useMemo, useState } from "preact/hooks";
+import { keyOf, minutesOf, type Recorded, refOf, type Sample } from "../model/traffic";
+import { type ApiError, get, pathOf, post, withQuery } from "./client";
 import { usePoll } from "./poll";
 import type { List, WorkloadMetrics } from "./types";
 
 const HISTORY_SECONDS = 300;
+/** The page's own samples cover the time in between. */
+const MINUTES_INTERVAL_MS = HISTORY_SECONDS * 1000;
 
 export interface Launch {
   server: string;
@@ -17,8 +19,7 @@ export interface Launch {
   clusterWide: boolean;
 }
 
-export interface Traffic {
-  history: Sample[];
+export interface Traffic extends Recorded {
   error?: ApiError;
 }
 
@@ -54,9 +55,13 @@ export async function loadLaunch(): Promise<Launch> {
   return { ...context, clusterWide: access.status.allowed, user: identity?.status.userInfo.username };
 }
 
-/** The API has no history, so the page records its own. */
+/** The cluster has the last hour by minute. The page records finer samples while it is open. */
 export function useTraffic(namespace: string): Traffic {
   const { data, error } = usePoll<List<WorkloadMetrics>>(pathOf("WorkloadMetrics", namespace));
+  const hour = usePoll<List<WorkloadMetrics>>(withQuery(pathOf("WorkloadMetrics", namespace), { history: true }), {
+    intervalMinMs: MINUTES_INTERVAL_MS,
+  }).data;
+  const minutes = useMemo(() => minutesOf(hour?.items ?? [], Date.now() / 1000), [hour]);
   const [history, setHistory] = useState<Sample[]>([]);
   useEffect(() => setHistory([]), [namespace]);
   useEffect(() => {
@@ -64,5 +69,5 @@ export function useTraffic(namespace: string): Traffic {
     const sample = { time: Date.now() / 1000, workloads: new Map(data.items.map((item) => [keyOf(refOf(item)), item])) };
     setHistory((old) => [...old.filter(({ time }) => time > sample.time - HISTORY_SECONDS), sample]);
   }, [data]);
-  return { history: error && !error.disconnected ? [] : history, error };
+  return { history: error && !error.disconnected ? [] : history, minutes, error };
 }

@@ -29,9 +29,17 @@ export interface Condition {
   message?: string;
 }
 
+export interface Variable {
+  name: string;
+  value?: string;
+  valueFrom?: Record<string, { name?: string; key?: string; fieldPath?: string; resource?: string }>;
+}
+
 export interface Container {
   name: string;
   image: string;
+  env?: Variable[];
+  envFrom?: { secretRef?: { name: string }; configMapRef?: { name: string } }[];
   volumeMounts?: { mountPath: string; readOnly?: boolean }[];
 }
 
@@ -64,7 +72,7 @@ export interface Pod extends Resource {
 }
 
 export interface Template {
-  metadata?: { labels?: Labels; annotations?: Labels };
+  metadata?: { name?: string; labels?: Labels; annotations?: Labels };
   spec: { containers: Container[] };
 }
 
@@ -86,6 +94,19 @@ export interface Workload extends Resource {
     succeeded?: number;
     conditions?: Condition[];
   };
+}
+
+export interface CronJob extends Resource {
+  spec: {
+    schedule: string;
+    timeZone?: string;
+    suspend?: boolean;
+    jobTemplate: { metadata?: Template["metadata"]; spec: { template: Template } };
+  };
+}
+
+export interface SpinApp extends Resource {
+  spec: { enableAutoscaling?: boolean; variables?: Variable[] };
 }
 
 export interface ControllerRevision extends Resource {
@@ -161,14 +182,27 @@ export interface Ref {
   name: string;
 }
 
-export interface WorkloadMetrics extends Resource, Rates {
-  workload: { kind: string; name: string };
+export interface Figures extends Rates {
   latencySeconds?: { p50: number; p95: number; p99: number };
   queued?: number;
   coldStarts?: number;
   traps?: number;
   inbound?: (Ref & Rates)[];
   outbound?: (Ref & Rates)[];
+}
+
+export interface WorkloadMetrics extends Resource, Figures {
+  workload: { kind: string; name: string };
+  timestamp: string;
+  history?: (Figures & { timestamp: string })[];
+}
+
+export interface WorkloadLogs {
+  lines: { time: string; pod: string; text: string }[];
+  traps: { time: string; pod: string; message: string; output?: string[] }[];
+  cursor: string;
+  gap?: boolean;
+  unavailable?: string[];
 }
 
 export interface Database extends Resource {

@@ -1,11 +1,13 @@
-// An application is a workload, or a Knative Service with the Deployments of its revisions.
+// An application is a workload, a Knative Service with the Deployments of its revisions, or a CronJob with its Jobs.
 
-import type { KnativeService, Ref, Resource, Selector, Template, Workload } from "../api/types";
+import type { CronJob, KnativeService, Ref, Resource, Selector, Template, Workload } from "../api/types";
 import { condition, isTrue, type Status } from "./status";
 
-export const APP_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "Job", "KnativeService"] as const;
+export const APP_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob", "KnativeService"] as const;
 export type AppKind = (typeof APP_KINDS)[number];
 export const KNATIVE_SERVICE = "serving.knative.dev/service";
+export const DEPLOY_LABEL = "euston.dev/deploy";
+const ROLLOUT_CHECK = "RolloutCheck";
 export const SCALE_TO_ZERO = "euston.dev/scale-to-zero";
 
 export interface App extends Ref {
@@ -23,6 +25,10 @@ export interface App extends Ref {
   workloads: Ref[];
   paused?: boolean;
   knative?: KnativeService["status"];
+  /** The SpinApp that owns it, and undoes changes to it. */
+  spinApp?: string;
+  /** The Jobs are sorted newest first. */
+  cron?: CronJob["spec"] & { jobs: App[] };
 }
 
 export function kindName(kind: string): string {
@@ -50,6 +56,9 @@ function statusOf(kind: AppKind, workload: Workload, ready: number, desired: num
   const { metadata, status = {} } = workload;
   if (desired === 0) return { label: metadata.annotations?.[SCALE_TO_ZERO] ? "Scaled to zero" : "No replicas", tone: "idle" };
   if (ready === 0) return { label: "Unavailable", tone: "bad" };
+  const check = condition(workload, ROLLOUT_CHECK)?.reason;
+  if (check === "Checking") return { label: "Checking the rollout", tone: "warn" };
+  if (check === "RolledBack") return { label: "Rolled back", tone: "warn" };
   const updated = status.updatedReplicas ?? status.updatedNumberScheduled ?? 0;
   if (updated < desired || status.observedGeneration !== metadata.generation) return { label: "Updating", tone: "warn" };
   if (ready < desired) return { label: "Degraded", tone: "warn" };
@@ -64,7 +73,7 @@ export function ofWorkload(kind: AppKind, object: Workload): App {
   const ready = status.readyReplicas ?? status.numberReady ?? status.succeeded ?? 0;
   const desired = spec.replicas ?? status.desiredNumberScheduled ?? spec.completions ?? 1;
   const failure = status.conditions?.find((entry) =>
-    ["ReplicaFailure=True", "Failed=True", "Progressing=False"].includes(`${entry.type}=${entry.status}`),
+    ["ReplicaFailure=True", "Failed=True", "Progressing=False", `${ROLLOUT_CHECK}=False`].includes(`${entry.type}=${entry.status}`),
   );
   return {
     ...ref,
@@ -77,6 +86,36 @@ export function ofWorkload(kind: AppKind, object: Workload): App {
     selector: selectorText(spec.selector),
     workloads: [ref],
     paused: spec.paused,
+    spinApp: metadata.ownerReferences?.find((owner) => owner.controller && owner.kind === "SpinApp")?.name,
+  };
+}
+
+export function ofCronJob(object: CronJob, all: Workload[]): App {
+  const { name, namespace = "", uid } = object.metadata;
+  const created = (job: Workload): string => job.metadata.creationTimestamp ?? "";
+  const jobs = all
+    .filter((job) => job.metadata.ownerReferences?.some((owner) => owner.uid === uid))
+    .sort((a, b) => created(b).localeCompare(created(a)))
+    .map((job) => ofWorkload("Job", job));
+  const running = jobs.filter((job) => job.status.label === "Running");
+  const finished = jobs.find((job) => !running.includes(job));
+  const failed = finished?.status.tone === "bad" ? finished : undefined;
+  let status: Status = { label: running.length ? "Running" : "Scheduled", tone: "good" };
+  if (failed) status = { label: "Last run failed", tone: "bad" };
+  if (object.spec.suspend) status = { label: "Suspended", tone: "idle" };
+  return {
+    namespace,
+    kind: "CronJob",
+    name,
+    object,
+    template: object.spec.jobTemplate.spec.template,
+    ready: running.length,
+    desired: running.length,
+    status,
+    problem: failed && `${failed.name}: ${failed.problem ?? "failed"}`,
+    selector: "",
+    workloads: jobs.flatMap((job) => job.workloads),
+    cron: { ...object.spec, jobs },
   };
 }
 

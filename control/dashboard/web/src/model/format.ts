@@ -36,6 +36,11 @@ export function age(timestamp: string | undefined): string {
   return `${Math.floor(seconds / size)}${unit}`;
 }
 
+/** The local time of day. */
+export function clock(seconds: number): string {
+  return new Date(seconds * 1000).toTimeString().slice(0, 8);
+}
+
 export function shortImage(image: string): string {
   return image.replace(/(sha256:[0-9a-f]{12})[0-9a-f]{52}$/, "$1");
 }

@@ -8,6 +8,13 @@ export interface Sample {
   workloads: Map<string, WorkloadMetrics>;
 }
 
+export interface Recorded {
+  /** The page's own samples of the last minutes, oldest first. */
+  history: Sample[];
+  /** The cluster's samples of the last hour, each at the start of its minute. */
+  minutes: Sample[];
+}
+
 export interface Totals extends Rates {
   queued: number;
   coldStarts: number;
@@ -38,4 +45,27 @@ export function totals(sample: Sample | undefined, workloads?: Ref[]): Totals {
     }
   }
   return result;
+}
+
+/** A sample for every minute since the one before the first request. `now` is when the items arrived, by the browser's clock. */
+export function minutesOf(items: WorkloadMetrics[], now: number): Sample[] {
+  const seconds = (timestamp: string): number => Date.parse(timestamp) / 1000;
+  const byStart = new Map<number, Sample["workloads"]>();
+  for (const item of items) {
+    for (const { timestamp, ...figures } of item.history ?? []) {
+      const workloads = byStart.get(seconds(timestamp)) ?? new Map();
+      byStart.set(seconds(timestamp), workloads.set(keyOf(refOf(item)), { ...item, latencySeconds: undefined, ...figures }));
+    }
+  }
+  const clusterNow = seconds(items[0]?.timestamp ?? "");
+  const first = Math.min(...byStart.keys()) - 60;
+  const samples = [];
+  for (let start = Math.floor(clusterNow / 60) * 60; start >= Math.max(first, clusterNow - 3600); start -= 60)
+    samples.unshift({ time: start + now - clusterNow, workloads: byStart.get(start) ?? new Map() });
+  return samples;
+}
+
+/** The minutes before the page's own samples. */
+export function earlier({ history, minutes }: Recorded): Sample[] {
+  return minutes.filter(({ time }) => time < (history[0]?.time ?? Infinity));
 }

@@ -1,18 +1,22 @@
-// Changes to an application: scale, restart and roll back.
+// Changes to an application: scale, restart, roll back and delete.
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { patch, pathOf } from "../api/client";
+import { get, patch, pathOf, send, withQuery } from "../api/client";
 import { useList } from "../api/poll";
-import type { Resource } from "../api/types";
-import { type App, SCALE_TO_ZERO } from "../model/apps";
+import type { Resource, SpinApp } from "../api/types";
+import { type App, DEPLOY_LABEL, kindName, SCALE_TO_ZERO } from "../model/apps";
 import { age, number, shortImage } from "../model/format";
 import { type Revision, revisionsOf } from "../model/revisions";
 import { Dialog } from "../ui/dialog";
 import { Badge, Card, Empty, Meter } from "../ui/parts";
+import { href } from "../ui/route";
 import { Table } from "../ui/table";
+import { CronActions } from "./cron";
 
 const MIN_SCALE = "autoscaling.knative.dev/min-scale";
+/** Longer than the server's limit. */
+const DELETE_TIMEOUT_MS = 190_000;
 const NEW_REVISION = "This creates a revision. It receives requests unless traffic is pinned to an earlier one.";
 
 function annotateTemplate(app: App, key: string, value: string): Promise<void> {
@@ -23,10 +27,14 @@ function annotateTemplate(app: App, key: string, value: string): Promise<void> {
 
 function Scale({ app, onClose }: { app: App; onClose: () => void }): VNode {
   const [initial] = useState(app.knative ? (app.template.metadata?.annotations?.[MIN_SCALE] ?? "0") : String(app.desired));
-  const run = (form: FormData): Promise<void> => {
+  const run = async (form: FormData): Promise<void> => {
     const replicas = Number(form.get("replicas"));
     if (app.knative) return annotateTemplate(app, MIN_SCALE, String(replicas));
-    return patch(`${pathOf(app.kind, app.namespace, app.name)}/scale`, { type: "merge", body: { spec: { replicas } } });
+    // A SpinApp sets the count of its Deployment, unless it leaves that to an autoscaler.
+    const owner = app.spinApp && pathOf("SpinApp", app.namespace, app.spinApp);
+    const path =
+      owner && !(await get<SpinApp>(owner)).spec.enableAutoscaling ? owner : `${pathOf(app.kind, app.namespace, app.name)}/scale`;
+    return patch(path, { type: "merge", body: { spec: { replicas } } });
   };
   return (
     <Dialog title={`Scale ${app.name}`} verb="Scale" run={run} onClose={onClose}>
@@ -40,17 +48,44 @@ function Scale({ app, onClose }: { app: App; onClose: () => void }): VNode {
   );
 }
 
-export function Actions({ app }: { app: App }): VNode | null {
-  const [open, setOpen] = useState<"scale" | "restart">();
+function Delete({ app, onClose }: { app: App; onClose: () => void }): VNode {
+  const { namespace, name, spinApp } = app;
+  const deployed = app.object.metadata.labels?.[DEPLOY_LABEL] === name && !app.object.metadata.ownerReferences?.length;
+  const run = async (): Promise<void> => {
+    const signal = AbortSignal.timeout(DELETE_TIMEOUT_MS);
+    const path = spinApp ? pathOf("SpinApp", namespace, spinApp) : pathOf(app.kind, namespace, name);
+    if (deployed) await send(withQuery("/dashboard/delete", { namespace, name: `${app.kind}/${name}` }), { method: "POST", signal });
+    else await send(withQuery(path, { propagationPolicy: "Background" }), { method: "DELETE", signal });
+    location.hash = href("apps");
+  };
+  return (
+    <Dialog title={`Delete ${name}`} verb="Delete" danger run={run} onClose={onClose}>
+      <p>
+        This deletes the {spinApp ? "SpinApp" : kindName(app.kind)} in the namespace <b>{namespace}</b> and its pods
+        {deployed && ", with the Service, Ingress, Secrets and image that were deployed for it"}. Databases, buckets and volumes are kept.
+      </p>
+    </Dialog>
+  );
+}
+
+export function Actions({ app }: { app: App }): VNode {
+  const [open, setOpen] = useState<"scale" | "restart" | "delete">();
   const onClose = (): void => setOpen(undefined);
   const restart = (): Promise<void> => annotateTemplate(app, "kubectl.kubernetes.io/restartedAt", new Date().toISOString());
-  if (app.kind === "Job") return null;
+  const serves = app.kind !== "Job" && !app.cron;
   return (
     <>
-      {app.kind !== "DaemonSet" && <button onClick={() => setOpen("scale")}>Scale</button>}
-      <button disabled={app.paused} onClick={() => setOpen("restart")}>
-        Restart
+      {serves && app.kind !== "DaemonSet" && <button onClick={() => setOpen("scale")}>Scale</button>}
+      {serves && (
+        <button disabled={app.paused} onClick={() => setOpen("restart")}>
+          Restart
+        </button>
+      )}
+      {app.cron && <CronActions app={app} />}
+      <button class="bad" onClick={() => setOpen("delete")}>
+        Delete
       </button>
+      {open === "delete" && <Delete app={app} onClose={onClose} />}
       {open === "scale" && <Scale app={app} onClose={onClose} />}
       {open === "restart" && (
         <Dialog title={`Restart ${app.name}`} verb="Restart" run={restart} onClose={onClose}>
@@ -86,7 +121,12 @@ export function Revisions({ app }: { app: App }): VNode {
             revision.current ? (
               <Badge label="Current" tone="good" />
             ) : (
-              <button class="small" disabled={app.paused} onClick={() => setTarget(revision)}>
+              <button
+                class="small"
+                disabled={app.paused || !!app.spinApp}
+                title={app.spinApp && "Change the SpinApp instead"}
+                onClick={() => setTarget(revision)}
+              >
                 {verb}
               </button>
             ),

@@ -5,9 +5,10 @@ import { useNetwork } from "../api/apps";
 import { pathOf } from "../api/client";
 import { useList, usePoll } from "../api/poll";
 import { useSession } from "../api/session";
-import type { KnativeService, Pod, Workload } from "../api/types";
-import { type App, type AppKind, kindName, KNATIVE_SERVICE, ofKnative, ofWorkload, SCALE_TO_ZERO } from "../model/apps";
+import type { CronJob, KnativeService, Pod, Workload } from "../api/types";
+import { type App, type AppKind, kindName, KNATIVE_SERVICE, ofCronJob, ofKnative, ofWorkload, SCALE_TO_ZERO } from "../model/apps";
 import { age, number, percent, shortImage } from "../model/format";
+import { withErrors } from "../model/health";
 import { podProblems, podStatus } from "../model/status";
 import { totals } from "../model/traffic";
 import { type Split, splitsOf, urlsOf } from "../model/urls";
@@ -16,7 +17,10 @@ import { Events } from "../ui/events";
 import { Card, ExternalLink, Facts, Header, Meter, Missing, Notice, Tabs, Yaml } from "../ui/parts";
 import { href } from "../ui/route";
 import { Actions, Revisions } from "./actions";
+import { Runs } from "./cron";
+import { AppLogs } from "./logs";
 import { PodTable } from "./pods";
+import { Variables } from "./variables";
 
 function SplitCard({ service, targets }: Split): VNode {
   const sum = targets.reduce((total, { weight }) => total + weight, 0);
@@ -25,6 +29,27 @@ function SplitCard({ service, targets }: Split): VNode {
     <Card title={`Traffic split of the Service ${service}`}>
       <Facts facts={Object.fromEntries(meters)} />
     </Card>
+  );
+}
+
+function Images({ app }: { app: App }): VNode {
+  return <code>{app.template.spec.containers.map(({ image }) => shortImage(image)).join(", ")}</code>;
+}
+
+function CronSummary({ app, cron }: { app: App; cron: NonNullable<App["cron"]> }): VNode {
+  return (
+    <>
+      <div class="card">
+        <Facts
+          facts={{
+            Schedule: <code>{`${cron.schedule} ${cron.timeZone ?? ""}`}</code>,
+            Image: <Images app={app} />,
+            Age: age(app.object.metadata.creationTimestamp),
+          }}
+        />
+      </div>
+      <Runs jobs={cron.jobs} />
+    </>
   );
 }
 
@@ -40,7 +65,6 @@ function Summary({ app }: { app: App }): VNode {
   const idle = annotations?.[SCALE_TO_ZERO];
   return (
     <>
-      {app.problem && <Notice title={app.status.label}>{app.problem}</Notice>}
       {app.paused && (
         <Notice tone="warn" title="The rollout is paused">
           Resume it with kubectl rollout resume to restart or roll back.
@@ -56,8 +80,8 @@ function Summary({ app }: { app: App }): VNode {
           facts={{
             Replicas: `${number(app.ready)} of ${number(app.desired)} ${app.kind === "Job" ? "completed" : "ready"}${idle ? `; scales to zero after ${idle}` : ""}`,
             URL: urls.length ? urls.map((url) => <ExternalLink url={url} />) : "Not exposed outside the cluster",
-            Image: <code>{app.template.spec.containers.map(({ image }) => shortImage(image)).join(", ")}</code>,
-            ...(owner && { "Managed by": `${owner.kind} ${owner.name}, which may undo changes` }),
+            Image: <Images app={app} />,
+            ...(owner && { "Managed by": `${owner.kind} ${owner.name}` }),
           }}
         />
         <Facts
@@ -80,12 +104,18 @@ function Summary({ app }: { app: App }): VNode {
   );
 }
 
+function appOf(kind: AppKind, object: Workload | KnativeService | CronJob, parts: Workload[]): App {
+  if (kind === "KnativeService") return ofKnative(object as KnativeService, parts);
+  return kind === "CronJob" ? ofCronJob(object as CronJob, parts) : ofWorkload(kind, object as Workload);
+}
+
 export function AppPage({ namespace, kind, name }: { namespace: string; kind: AppKind; name: string }): VNode {
-  const { data, error } = usePoll<Workload | KnativeService>(pathOf(kind, namespace, name));
+  const { data, error } = usePoll<Workload | KnativeService | CronJob>(pathOf(kind, namespace, name));
   const knative = kind === "KnativeService";
-  const deployments = useList<Workload>(knative ? "Deployment" : undefined, namespace, { labelSelector: `${KNATIVE_SERVICE}=${name}` });
-  const app = data && (knative ? ofKnative(data as KnativeService, deployments.data ?? []) : ofWorkload(kind, data as Workload));
-  const loading = !app || (knative && !deployments.data && !deployments.error);
+  const partKind = knative ? "Deployment" : kind === "CronJob" ? "Job" : undefined;
+  const parts = useList<Workload>(partKind, namespace, { labelSelector: knative && `${KNATIVE_SERVICE}=${name}` });
+  const [app] = withErrors(data ? [appOf(kind, data, parts.data ?? [])] : [], useSession().traffic, Date.now() / 1000);
+  const loading = !app || (partKind !== undefined && !parts.data && !parts.error);
   return (
     <>
       <Header
@@ -95,12 +125,19 @@ export function AppPage({ namespace, kind, name }: { namespace: string; kind: Ap
       >
         {app && <Actions app={app} />}
       </Header>
+      {app?.problem && (
+        <Notice tone={app.status.tone === "bad" ? "bad" : "warn"} title={app.status.label}>
+          {app.problem}
+        </Notice>
+      )}
       {loading ? (
         <Missing error={error} />
       ) : (
         <Tabs
           tabs={{
-            Summary: <Summary app={app} />,
+            Summary: app.cron ? <CronSummary app={app} cron={app.cron} /> : <Summary app={app} />,
+            Logs: <AppLogs app={app} />,
+            Variables: <Variables app={app} />,
             Events: <Events namespace={namespace} uid={app.object.metadata.uid} />,
             YAML: <Yaml object={app.object} />,
           }}

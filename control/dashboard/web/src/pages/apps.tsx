@@ -43,10 +43,10 @@ export function AppTable({
       }
       columns={{
         Name: (app) => <a href={hrefOf(app)}>{app.name}</a>,
-        Namespace: !namespace && ((app) => app.namespace),
-        Kind: (app) => kindName(app.kind),
         Status: (app) => <Badge {...app.status} />,
-        Replicas: (app) => `${number(app.ready)} / ${number(app.desired)}`,
+        Namespace: !namespace && ((app) => app.namespace),
+        Kind: (app) => (app.spinApp ? "SpinApp" : kindName(app.kind)),
+        Replicas: (app) => (app.cron ? <code>{app.cron.schedule}</code> : `${number(app.ready)} / ${number(app.desired)}`),
         "Requests/s": metric((now) => number(now.requestsPerSecond)),
         Errors: metric((now) => percent(now.errorsPerSecond, now.requestsPerSecond)),
         p95: metric((now) => latency(now.p95)),

@@ -1,9 +1,13 @@
 // Deploys a .wasm file, as `euston deploy` does.
 
 import type { VNode } from "preact";
-import { ApiError, send } from "../api/client";
+import { useState } from "preact/hooks";
+import { ApiError, pathOf, send } from "../api/client";
+import { usePoll } from "../api/poll";
 import { useSession } from "../api/session";
-import type { Ref } from "../api/types";
+import type { Ref, Resource } from "../api/types";
+import { DEPLOY_LABEL } from "../model/apps";
+import { parseEnv } from "../model/env";
 import { bytes } from "../model/format";
 import { Dialog } from "../ui/dialog";
 
@@ -24,15 +28,17 @@ function nameOf(file: File): string {
 }
 
 export function DeployDialog({ file, onDone, onClose }: { file: File; onDone: (app: Deployed) => void; onClose: () => void }): VNode {
-  const { namespace, launch } = useSession();
+  const session = useSession();
+  const [name, setName] = useState(nameOf(file));
+  const [namespace, setNamespace] = useState(session.namespace || session.launch.namespace);
+  const found = usePoll<Resource>(name && namespace ? pathOf("Deployment", namespace, name) : undefined, { once: true }).data;
+  const exists = found?.metadata.labels?.[DEPLOY_LABEL] === name;
   const run = async (form: FormData): Promise<void> => {
     if (file.size > FILE_BYTES_MAX) throw new ApiError(413, `The file is larger than ${bytes(FILE_BYTES_MAX)}.`);
-    const options = [...form].flatMap(([name, value]) =>
-      String(value)
-        .split(/\r?\n/)
-        .filter(Boolean)
-        .map((line) => [name, line]),
-    );
+    const options = [...form].flatMap(([option, value]) => {
+      const values = option === "env" ? [...parseEnv(String(value))].map((pair) => pair.join("=")) : [String(value)];
+      return values.filter(Boolean).map((one) => [option, one]);
+    });
     const init = { method: "POST", body: file, signal: AbortSignal.timeout(TIMEOUT_MS) };
     onDone(await (await send(`/dashboard/deploy?${new URLSearchParams(options)}`, init)).json());
   };
@@ -44,30 +50,37 @@ export function DeployDialog({ file, onDone, onClose }: { file: File; onDone: (a
       <div class="pair">
         <label>
           Name
-          <input name="name" required defaultValue={nameOf(file)} />
+          <input name="name" required value={name} onInput={(event) => setName(event.currentTarget.value)} />
         </label>
         <label>
           Namespace
-          <input name="namespace" required defaultValue={namespace || launch.namespace} />
+          <input name="namespace" required value={namespace} onInput={(event) => setNamespace(event.currentTarget.value)} />
         </label>
-        <label>
-          Replicas
-          <input name="replicas" type="number" min={1} placeholder="Unchanged, or 1" />
-        </label>
-        <label>
-          Port
-          <input name="port" type="number" min={1} max={65535} placeholder="80 for HTTP handlers" />
-        </label>
+        {!exists && (
+          <>
+            <label>
+              Replicas
+              <input name="replicas" type="number" min={1} placeholder="1" />
+            </label>
+            <label>
+              Port
+              <input name="port" type="number" min={1} max={65535} placeholder="80 for HTTP handlers" />
+            </label>
+          </>
+        )}
       </div>
       <label>
-        Environment variables
-        <textarea name="env" rows={2} placeholder="NAME=value, one per line" />
+        Environment variables{exists && " to add or change"}
+        <textarea name="env" rows={2} spellcheck={false} placeholder="NAME=value, as in a .env file" />
       </label>
-      <label class="row">
-        <input type="checkbox" name="scale-to-zero" value="60s" />
-        Scale to zero after a minute without requests
-      </label>
-      <p class="muted">This replaces an earlier deployment of that name and its settings.</p>
+      {exists ? (
+        <p class="muted">This replaces the program of {name}. Its other variables and its settings are kept.</p>
+      ) : (
+        <label class="row">
+          <input type="checkbox" name="scale-to-zero" value="60s" />
+          Scale to zero after a minute without requests
+        </label>
+      )}
     </Dialog>
   );
 }

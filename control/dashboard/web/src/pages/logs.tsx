@@ -1,13 +1,16 @@
-// The log of a container, streamed.
+// The log of a container, streamed, and that of an application.
 
 import type { VNode } from "preact";
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { type ApiError, asApiError, pathOf, send, withQuery } from "../api/client";
+import { LINES_MAX, useWorkloadLogs } from "../api/logs";
 import type { Pod } from "../api/types";
+import type { App } from "../model/apps";
+import { age, clock } from "../model/format";
 import { containerStatuses } from "../model/status";
-import { Card, Empty, Missing } from "../ui/parts";
+import { Coloured, LogCard } from "../ui/log";
+import { Card, Notice } from "../ui/parts";
 
-const LINES = 1000;
 const CHARACTERS_MAX = 300_000;
 const RENDER_MS = 100;
 const RECONNECT_MS = 3000;
@@ -60,14 +63,17 @@ export function Logs({ pod }: { pod: Pod }): VNode {
   const hasPrevious = status?.lastState?.terminated !== undefined;
   const previous = hasPrevious && wantsPrevious;
   const path = `${pathOf("Pod", pod.metadata.namespace, pod.metadata.name)}/log`;
-  const { text, error } = useLog(withQuery(path, { container, previous, follow: !previous, tailLines: LINES }));
-  const view = useRef<HTMLPreElement>(null);
-  const atEnd = useRef(true);
-  useLayoutEffect(() => {
-    if (atEnd.current) view.current?.scrollTo(0, view.current.scrollHeight);
-  }, [text]);
-  const controls = (
-    <>
+  const { text, error } = useLog(withQuery(path, { container, previous, follow: !previous, tailLines: LINES_MAX }));
+  const lines = useMemo(
+    () =>
+      text
+        ?.match(/[^\n]*\n|[^\n]+/g)
+        ?.slice(-LINES_MAX)
+        .map((line) => ({ text: line.trimEnd() })) ?? [],
+    [text],
+  );
+  return (
+    <LogCard data={text === undefined ? undefined : lines} error={error}>
       <label class="row">
         <input type="checkbox" disabled={!hasPrevious} checked={previous} onChange={(event) => setPrevious(event.currentTarget.checked)} />
         Previous run
@@ -77,25 +83,39 @@ export function Logs({ pod }: { pod: Pod }): VNode {
           <option>{name}</option>
         ))}
       </select>
-    </>
+    </LogCard>
+  );
+}
+
+export function AppLogs({ app }: { app: App }): VNode {
+  const { data, error } = useWorkloadLogs(app.workloads, app.object.metadata.creationTimestamp);
+  const source = (pod: string): string => pod.slice(pod.lastIndexOf("-") + 1);
+  const lines = useMemo(
+    () => data?.lines.map(({ time, pod, text }) => ({ prefix: `${clock(Date.parse(time) / 1000)} ${source(pod)} `, text })),
+    [data],
   );
   return (
-    <Card title="Log" aside={controls}>
-      {text === undefined && <Missing error={error} />}
-      {text === "" && <Empty title="No output yet" />}
-      {text && (
-        <pre
-          class="log"
-          ref={view}
-          tabIndex={0}
-          onScroll={({ currentTarget: { scrollHeight, scrollTop, clientHeight } }) =>
-            (atEnd.current = scrollHeight - scrollTop - clientHeight < 20)
-          }
-        >
-          {text}
-        </pre>
+    <>
+      {!!data?.unavailable?.length && (
+        <Notice tone="warn" title="Lines are missing">
+          These nodes do not respond: {data.unavailable.join(", ")}.
+        </Notice>
       )}
-      {text !== undefined && error && <footer>Reconnecting: {error.message}</footer>}
-    </Card>
+      <LogCard data={lines} error={error}>
+        {data?.gap && <span class="muted">Some lines were skipped</span>}
+      </LogCard>
+      {!!data?.traps.length && (
+        <Card title="Last traps">
+          <pre class="log traps" tabIndex={0}>
+            {data.traps.toReversed().map(({ time, pod, message, output = [] }) => (
+              <p>
+                <span class="prefix">{`${age(time)} ago in ${pod}\n`}</span>
+                <Coloured text={[...output, message].join("\n")} />
+              </p>
+            ))}
+          </pre>
+        </Card>
+      )}
+    </>
   );
 }

@@ -5,6 +5,7 @@ import { useApps } from "../api/apps";
 import { type Listed, useList } from "../api/poll";
 import { useSession } from "../api/session";
 import { bytes, number, percent, quantity } from "../model/format";
+import { rank } from "../model/health";
 import { isTrue } from "../model/status";
 import { TrafficCharts } from "../ui/charts";
 import { Events } from "../ui/events";
@@ -45,9 +46,7 @@ export function OverviewPage(): VNode {
   const pods = useList("Pod", namespace, {}, 1);
   const pending = useList("Pod", namespace, { fieldSelector: "status.phase=Pending" }, 1);
   const ready = nodes.data?.filter((node) => isTrue(node, "Ready")).length ?? 0;
-  const rank = (tone: string): number => ["bad", "warn", "good", "idle"].indexOf(tone);
-  const sorted = apps.data?.toSorted((a, b) => rank(a.status.tone) - rank(b.status.tone));
-  const unhealthy = sorted?.filter((app) => rank(app.status.tone) < 2).length;
+  const unhealthy = apps.data?.filter((app) => rank(app.status) < 2).length;
   return (
     <>
       <Header title="Overview" />
@@ -59,8 +58,12 @@ export function OverviewPage(): VNode {
         >
           {note(nodes, ready === nodes.data?.length ? "All ready" : `${(nodes.data?.length ?? 0) - ready} not ready`)}
         </Stat>
-        <Stat label="Applications" value={apps.data && number(apps.data.length)}>
-          {note(apps, unhealthy ? `${unhealthy} not healthy` : "No missing replicas")}
+        <Stat
+          label="Applications"
+          value={apps.data && number(apps.data.length)}
+          tone={apps.data?.[0]?.status.tone === "bad" ? "bad" : undefined}
+        >
+          {note(apps, unhealthy ? `${unhealthy} not healthy` : "No problems")}
         </Stat>
         <Stat label="Pods" value={pods.total === undefined ? undefined : number(pods.total)}>
           {note({ ...pending, loadMore: undefined }, `${pending.total === undefined ? "Several" : number(pending.total)} pending`)}
@@ -70,7 +73,7 @@ export function OverviewPage(): VNode {
       </div>
       <TrafficCharts />
       <Card title="Applications" aside={<a href="#/apps">View all</a>}>
-        <AppTable apps={{ ...apps, data: sorted }} pageSize={6} />
+        <AppTable apps={apps} pageSize={6} />
       </Card>
       <div class="grid halves">
         <Card title="Nodes" aside={<a href="#/nodes">View all</a>}>

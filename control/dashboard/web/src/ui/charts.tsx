@@ -5,8 +5,8 @@ import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
 import { useSession } from "../api/session";
 import type { Ref } from "../api/types";
-import { latency, number, percent } from "../model/format";
-import { type Totals, totals } from "../model/traffic";
+import { clock, latency, number, percent } from "../model/format";
+import { earlier, type Totals, totals } from "../model/traffic";
 import { Card, Missing } from "./parts";
 
 const HEIGHT = 140;
@@ -29,13 +29,18 @@ function timeRange({ data: [times = []] }: uPlot): [number, number] {
   return [Math.min(times[0] ?? last, last - SPAN_MIN_SECONDS), last];
 }
 
+/** The values without a neighbour, which a line would not show. */
+function isolated({ data }: uPlot, series: number): number[] {
+  const has = (index: number): boolean => typeof data[series]?.[index] === "number";
+  return Array.from(data[0], (_, index) => index).filter((index) => has(index) && !has(index - 1) && !has(index + 1));
+}
+
 function Chart({ points, series, format, floor }: Props): VNode {
   const element = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot>();
   useEffect(() => {
     const parent = element.current;
     if (!parent) return;
-    const clock = (time: number): string => new Date(time * 1000).toTimeString().slice(0, 8);
     const options: uPlot.Options = {
       width: parent.clientWidth,
       height: HEIGHT,
@@ -56,7 +61,7 @@ function Chart({ points, series, format, floor }: Props): VNode {
           stroke,
           width: 2,
           fill: series.length === 1 ? `${stroke}22` : undefined,
-          points: { show: false },
+          points: { show: false, size: 5, fill: stroke, filter: isolated },
           value: (_, value) => (value === null || value === undefined ? "" : format(value)),
         })),
       ],
@@ -71,13 +76,14 @@ function Chart({ points, series, format, floor }: Props): VNode {
   }, []);
   useEffect(() => {
     plot.current?.setData([points.map(([time]) => time), ...series.map(([field]) => points.map(([, values]) => values?.[field] ?? null))]);
-  }, [points.at(-1)?.[0]]);
+  }, [points.length, points.at(-1)?.[0]]);
   return <div class="chart" ref={element} />;
 }
 
-/** The traffic of the given workloads, or of all in the selected namespace. */
+/** The last hour of traffic of the given workloads, or of all in the selected namespace. */
 export function TrafficCharts({ workloads }: { workloads?: Ref[] }): VNode {
-  const { history, error } = useSession().traffic;
+  const { traffic } = useSession();
+  const { history, error } = traffic;
   if (error && history.length === 0) {
     return (
       <Card title="Traffic">
@@ -85,11 +91,12 @@ export function TrafficCharts({ workloads }: { workloads?: Ref[] }): VNode {
       </Card>
     );
   }
-  const points = history.flatMap((sample, index): Props["points"] => {
+  const recent = history.flatMap((sample, index): Props["points"] => {
     const gap = sample.time - (history[index - 1] ?? sample).time > GAP_SECONDS;
     const point: [number, Totals] = [sample.time, totals(sample, workloads)];
     return gap ? [[sample.time - 1, undefined], point] : [point];
   });
+  const points = [...earlier(traffic).map((sample): [number, Totals] => [sample.time, totals(sample, workloads)]), ...recent];
   const now = totals(history.at(-1), workloads);
   return (
     <div class="grid charts">

@@ -10,12 +10,13 @@ interface Props {
   title: string;
   /** The label of the submit button. */
   verb: string;
+  danger?: boolean;
   run: (form: FormData) => Promise<unknown>;
   onClose: () => void;
   children: ComponentChildren;
 }
 
-export function Dialog({ title, verb, run, onClose, children }: Props): VNode {
+export function Dialog({ title, verb, danger, run, onClose, children }: Props): VNode {
   const dialog = useRef<HTMLDialogElement>(null);
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState<ApiError>();
@@ -43,7 +44,7 @@ export function Dialog({ title, verb, run, onClose, children }: Props): VNode {
           <button type="button" disabled={busy} onClick={() => dialog.current?.close()}>
             Cancel
           </button>
-          <button class="primary" disabled={busy}>
+          <button class={danger ? "primary danger" : "primary"} disabled={busy}>
             {busy ? "Working…" : verb}
           </button>
         </div>
