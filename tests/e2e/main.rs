@@ -4,6 +4,7 @@
 
 mod acme;
 mod browser;
+mod canary;
 mod clients;
 mod cloud;
 mod cluster;
@@ -25,5 +26,6 @@ mod servers;
 mod spin;
 mod standby;
 mod telemetry;
+mod templates;
 mod web;
 mod wire;
