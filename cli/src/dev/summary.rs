@@ -15,6 +15,13 @@ use super::manifest::Applied;
 use super::nodes;
 use super::rollout::{RolledOut, State};
 
+const FIRST_APPLICATION: &str = "
+Next, run the export line in another terminal, and then
+
+  euston new greeter --template rust   # or typescript, python
+  cd greeter && euston deploy
+";
+
 /// A description of the cluster; `-o json` prints it unchanged.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -159,7 +166,7 @@ impl Summary {
             self.api
         ));
         if self.images.is_empty() && self.deployments.is_empty() {
-            text.push_str("  euston image push app.wasm app:v1\n");
+            text.push_str(FIRST_APPLICATION);
         }
         text.push_str("\nCtrl-C stops it.\n");
         text

@@ -1,6 +1,7 @@
 //! The manual agrees with the repository and with the binary.
 
 mod annotations;
+mod examples;
 mod links;
 pub mod markdown;
 mod quick_start;

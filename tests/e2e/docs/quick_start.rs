@@ -1,11 +1,10 @@
-//! Runs the commands of docs/guides/quick-start.md against the real binary, with stock kubectl and curl.
+//! Runs the commands of docs/guides/quick-start.md against the real binary, with Cargo and curl.
 //!
 //! Every command of an `sh` block must succeed. A `text` block after it is the expected output of its last command,
 //! which is repeated until it matches. The test re-executes itself in a network namespace, so the documented ports
 //! conflict with nothing.
 
 use std::fs::{self, File};
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -13,22 +12,19 @@ use euston_tests::wait::until;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::markdown::Page;
-use super::{read, root};
-use crate::cluster::{binary, finish, guest};
+use super::read;
+use crate::cluster::{binary, finish};
+use crate::templates::{offline, share_rust_cache};
 
 const NAME: &str = "docs::quick_start::the_quick_start_works_as_written";
 /// Set in the second execution.
 const IN_NAMESPACE: &str = "EUSTON_OWN_NETWORK";
-const KUBECTL_DIR: &str = "target/tools/kubectl-1.37";
 
 #[test]
 fn the_quick_start_works_as_written() {
     if std::env::var_os(IN_NAMESPACE).is_some() {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         return runtime.block_on(follow_the_page());
-    }
-    if !root().join(KUBECTL_DIR).join("kubectl").exists() {
-        return test_support::missing("kubectl-1.37; run tests/fetch-kubectl.sh");
     }
     if !succeeds(Command::new("curl").arg("--version")) {
         return test_support::missing("curl");
@@ -97,50 +93,45 @@ fn matches(output: &str, expected: &str) -> bool {
         .is_some()
 }
 
-/// The reader's terminal, in a directory that stands for the clone.
+/// The reader's terminal, which starts in an empty home directory.
 struct Terminal {
-    dir: tempfile::TempDir,
-    /// The `export` commands so far.
-    exports: String,
+    home: tempfile::TempDir,
+    current_dir: PathBuf,
+    /// The exported variables.
+    variables: Vec<(String, String)>,
 }
 
 impl Terminal {
     fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let examples = dir.path().join("wasm-examples");
-        fs::create_dir_all(examples.join("dist")).unwrap();
-        let manifest = root().join("wasm-examples/shop.yaml");
-        symlink(manifest, examples.join("shop.yaml")).unwrap();
+        let home = tempfile::tempdir().unwrap();
         Self {
-            dir,
-            exports: String::new(),
+            current_dir: home.path().to_owned(),
+            home,
+            variables: Vec::new(),
         }
     }
 
-    /// In place of `build.sh`, which `tests/run.sh` has already run: provides the named guests and no others.
-    fn provide_guests(&self, names: &str) {
-        for name in names.split_whitespace() {
-            let file = format!("{name}.wasm");
-            let link = self.dir.path().join("wasm-examples/dist").join(&file);
-            symlink(guest(&file), link).unwrap();
-        }
+    fn export(&mut self, assignment: &str) {
+        let (name, _) = assignment.split_once('=').unwrap();
+        let value = self.run(&format!("sh -ec '{assignment}; printf %s \"${name}\"'"));
+        let value = value.unwrap_or_else(|output| panic!("`{assignment}` failed: {output}"));
+        self.variables.push((name.to_owned(), value));
     }
 
     fn shell(&self, script: &str) -> Command {
-        let own = [
-            binary().parent().map(Path::to_owned).unwrap(),
-            root().join(KUBECTL_DIR),
-        ];
+        let own = binary().parent().map(Path::to_owned);
         let system = std::env::var_os("PATH").unwrap();
         let path = own.into_iter().chain(std::env::split_paths(&system));
         let mut command = Command::new("sh");
         command
-            .args(["-ec", &format!("{}{script}", self.exports)])
-            .current_dir(self.dir.path())
+            .args(["-ec", script])
+            .current_dir(&self.current_dir)
             .env_clear()
+            .envs(offline())
+            .envs(self.variables.clone())
             .env("PATH", std::env::join_paths(path).unwrap())
-            .env("HOME", self.dir.path())
-            .env("TMPDIR", self.dir.path())
+            .env("HOME", self.home.path())
+            .env("TMPDIR", self.home.path())
             .stdin(Stdio::null());
         command
     }
@@ -168,7 +159,7 @@ struct Foreground {
 
 impl Foreground {
     fn start(terminal: &Terminal, script: &str) -> Self {
-        let log = terminal.dir.path().join("dev.log");
+        let log = terminal.home.path().join("dev.log");
         let mut command = terminal.shell(&format!("exec {script}"));
         let child = command.stdout(File::create(&log).unwrap()).spawn().unwrap();
         Self { child, log }
@@ -211,10 +202,11 @@ async fn follow_the_page() {
     assert!(steps.iter().filter(|step| step.expected.is_some()).count() > 1);
     for Step { command, expected } in steps {
         println!("$ {command}");
-        if let Some(names) = command.strip_prefix("wasm-examples/build.sh ") {
-            terminal.provide_guests(names);
-        } else if command.starts_with("export ") {
-            terminal.exports.extend([command.as_str(), "\n"]);
+        if let Some(project) = command.strip_prefix("cd ") {
+            terminal.current_dir.push(project);
+            share_rust_cache(&terminal.current_dir);
+        } else if let Some(assignment) = command.strip_prefix("export ") {
+            terminal.export(assignment);
         } else if command.starts_with("euston dev") {
             let log = &cluster.insert(Foreground::start(&terminal, &command)).log;
             let ready = expected.expect("the page shows when the cluster is ready");
