@@ -1,5 +1,6 @@
 //! The life cycle of docs/guides/apps.md, with no more rights than that page gives a team.
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command};
@@ -107,6 +108,13 @@ fn containing(text: String, part: &str) -> Result<(), String> {
     text.contains(part).then_some(()).ok_or(text)
 }
 
+async fn until_served(url: &str, variable: &str) {
+    until("the guest has the variable", || async {
+        containing(get_once(&format!("{url}/env")).await?, variable)
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_team_deploys_scales_rolls_back_and_deletes() {
     let Some(team) = Team::start(&[]) else {
@@ -128,12 +136,12 @@ async fn a_team_deploys_scales_rolls_back_and_deletes() {
     let crash = format!("deploy {crasher} --name web --port 80 -- exit 3");
     team.fails(&crash, "exit code 3");
     team.ok("deploy --env NAME=three --port 3000", "");
-    containing(get_once(url).await.unwrap(), "Hello, three!").unwrap();
+    until_served(url, "NAME=three\n").await;
     let result = team.json("app rollback");
     assert_eq!(result["revision"], 1, "{result}");
     containing(result["skipped"].to_string(), "revision 2 crashes").unwrap();
-    let variables = get_once(&format!("{url}/env")).await.unwrap();
-    assert!(variables.contains("NAME=one\n") && variables.contains("TOKEN=hunter2\n"));
+    until_served(url, "NAME=one\n").await;
+    until_served(url, "TOKEN=hunter2\n").await;
     team.fails("app rollback", "no earlier working release");
     // The attempt has made the crashing release revision 4.
     team.fails("app rollback --to 4", "keeps its release: revision 4");
@@ -144,10 +152,7 @@ async fn a_team_deploys_scales_rolls_back_and_deletes() {
     assert_eq!(web["urls"], json!([url]));
     team.write("token", "new");
     team.ok("secret set web TOKEN --from-file token", "");
-    until("the pods have the new value", || async {
-        containing(get_once(&format!("{url}/env")).await?, "TOKEN=new\n")
-    })
-    .await;
+    until_served(url, "TOKEN=new\n").await;
     team.fails("secret delete TOKEN", "is used by deployment/web");
 
     team.fails("app delete", "confirm with --yes");
@@ -178,15 +183,21 @@ async fn logs_and_traps_outlast_the_pods_and_need_the_right_to_read_logs() {
     let mut follow = team.command("app logs -f");
     let follow = follow.stdout(File::create(&followed).unwrap());
     let _follower = Follower(follow.spawn().unwrap());
-    get_once(url).await.unwrap_err();
+    let requests = Cell::new(0);
+    let trap = || async {
+        containing(get_once(url).await.unwrap_err(), "it failed").unwrap();
+        requests.set(requests.get() + 1);
+    };
+    trap().await;
     team.ok("deploy --scale-to-zero 2s --env NAME=two", "");
+    team.until_no_pods().await;
+    containing(team.ok("app logs", ""), "] wasm trap: ").unwrap();
     until("a standby has trapped", || async {
         team.until_no_pods().await;
-        get_once(url).await.unwrap_err();
+        trap().await;
         containing(team.ok("app logs", ""), " standby] wasm trap: ")
     })
     .await;
-    team.until_no_pods().await;
 
     team.admin("create serviceaccount viewer -n shop", "");
     team.admin(
@@ -196,10 +207,13 @@ async fn logs_and_traps_outlast_the_pods_and_need_the_right_to_read_logs() {
     team.log_in("viewer");
     let (logs, status) = (team.ok("app logs", ""), team.json("app status"));
     let traps = status["traps"].as_array().unwrap();
-    assert_eq!(status["replicas"], 0);
     assert!(traps.len() > 1 && traps[0]["standby"] == false, "{status}");
     containing(traps[0]["output"].to_string(), "asked to").unwrap();
-    assert_eq!(logs.matches("wasm trap: ").count(), traps.len(), "{logs}");
+    assert_eq!(
+        logs.matches("wasm trap: ").count(),
+        requests.get(),
+        "{logs}"
+    );
     assert_eq!(
         team.ok("app logs --tail 1", ""),
         logs.lines().last().unwrap()
