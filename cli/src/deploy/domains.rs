@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use euston_api::ingress::TLS_ACME;
 use euston_tls::Certificate;
@@ -90,14 +90,18 @@ pub(super) async fn verify(
         (Some(gateway), Some(port)) => {
             let address = format!("{}:{port}", url::bracketed(gateway));
             for (host, url) in plan.domains.iter().zip(&urls) {
-                if probe::until(Peer::Match, &address, host, uid).await == Peer::OtherService {
-                    bail!(
-                        "{} is running, but an older Ingress serves the domain {host}",
-                        plan.name
-                    );
-                }
+                let at_gateway = probe::until(Peer::Match, &address, host, uid).await;
+                ensure!(
+                    at_gateway != Peer::OtherService,
+                    "{} is running, but an older Ingress serves the domain {host}",
+                    plan.name
+                );
                 match probe::once(&format!("{host}:{port}"), host, uid).await {
                     Peer::Match => reachable.push(url.clone()),
+                    // The gateway may be too old to know the probe.
+                    Peer::OtherProgram if at_gateway == Peer::OtherProgram => {
+                        warnings.push(format!("cannot verify that {host} leads to {}", plan.name));
+                    }
                     _ => warnings.push(format!(
                         "{host} does not lead to the cluster from this machine; point its DNS record to {}",
                         gateways.join(", ")
