@@ -445,7 +445,7 @@ const WITHIN: &[(&str, &str, &[&str], &str)] = &[
     (
         "control/apiserver/src/endpoints",
         "euston_kinds::",
-        &["usage", "subresources"],
+        &["usage", "subresources", "workload_logs"],
         "verbs, codecs and discovery are generic over kinds",
     ),
     (
