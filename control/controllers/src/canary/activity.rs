@@ -40,6 +40,13 @@ impl Activity {
     }
 
     pub(super) fn record(&mut self, requests: u64, has_earlier_requests: bool, now: Instant) {
+        // Steady traffic that has ended says nothing about the next request.
+        if self
+            .steady_pause()
+            .is_some_and(|pause| now - self.last > pause)
+        {
+            self.samples.clear();
+        }
         self.last = now;
         if has_earlier_requests {
             self.unknown_until = Some(now + PAUSE_MAX);
@@ -60,14 +67,18 @@ impl Activity {
 
     /// The time without a request after which no more are expected; `None` for a few isolated requests.
     fn pause(&self) -> Option<Duration> {
+        let requests = self.samples.iter().map(|(_, requests)| *requests);
+        let is_burst = requests.fold(0, u64::saturating_add) >= BURST_REQUESTS;
+        self.steady_pause().or(is_burst.then_some(BURST_PAUSE))
+    }
+
+    fn steady_pause(&self) -> Option<Duration> {
         let (first, last) = (self.samples.front()?.0, self.samples.back()?.0);
         let count = u32::try_from(self.samples.len()).unwrap_or(u32::MAX);
-        if count >= STEADY_SAMPLES {
+        (count >= STEADY_SAMPLES).then(|| {
             let gap = (last - first) / (count - 1);
-            return Some((gap * 4).saturating_sub(SAMPLE).clamp(PAUSE_MIN, PAUSE_MAX));
-        }
-        let requests = self.samples.iter().map(|(_, requests)| *requests);
-        (requests.fold(0, u64::saturating_add) >= BURST_REQUESTS).then_some(BURST_PAUSE)
+            (gap * 4).saturating_sub(SAMPLE).clamp(PAUSE_MIN, PAUSE_MAX)
+        })
     }
 }
 
@@ -96,6 +107,7 @@ mod tests {
         assert_eq!(wait(&[(0, 30)], false), 2);
         assert_eq!(wait(&[(0, 900), (1, 900), (2, 900)], false), 4);
         assert_eq!(wait(&[(0, 1), (3, 1), (6, 1)], false), 10);
+        assert_eq!(wait(&[(0, 9), (1, 9), (2, 9), (11, 1)], false), 0);
         assert_eq!(wait(&[(0, 0)], true), 10);
     }
 }
