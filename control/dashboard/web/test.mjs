@@ -45,7 +45,7 @@ test("an edit keeps references and unchanged values, and escapes new ones", () =
 });
 
 test("colours become styles, and no escape character remains", () => {
-  assert.deepEqual(spansOf("a\x1b[1;48;5;31;38;5;196mb\x1b[m\x1b[2K\x1b]8;;http://x\x1b\\c"), [
+  assert.deepEqual(spansOf("a\x1b[1;38;5;196;48;5;31mb\x1b[m\x1b[2K\x1b]8;;http://x\x1b\\c"), [
     { text: "a", style: {} },
     { text: "b", style: { fontWeight: "bold", color: "rgb(255 0 0)" } },
     { text: "c", style: {} },
