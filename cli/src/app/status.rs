@@ -42,11 +42,18 @@ impl Routes {
             list("Node")
         )?;
         let server: http::Uri = target.server.parse()?;
+        let mut host = url::host(&nodes, server.host().unwrap_or_default());
+        if nodes.is_empty() {
+            let pods = target.list_optional("Pod").await?;
+            host = url::confirmed_host(&host, &pods, &services)
+                .await
+                .unwrap_or(host);
+        }
         Ok(Self {
             services,
             ingresses,
             metrics,
-            host: url::host(&nodes, server.host().unwrap_or_default()),
+            host,
         })
     }
 

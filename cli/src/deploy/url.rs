@@ -1,5 +1,6 @@
 //! Finds a workload's URLs, and verifies that its node port leads to it.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;
 
@@ -16,6 +17,8 @@ use crate::project;
 /// The node ports that are tried when the allocated one is in use, and how many.
 const SPARE_PORTS: Range<u16> = 31_000..32_768;
 const ATTEMPTS_MAX: usize = 8;
+/// The hosts that are probed for one URL.
+const HOSTS_MAX: usize = 3;
 
 /// Where this machine expects the node ports.
 struct Host {
@@ -126,18 +129,11 @@ pub(super) async fn find(
     if peer == Peer::Match {
         return Ok((format!("http://{address}"), None));
     }
-    // The API server may be behind a load balancer. Every user can see the addresses of its pods' nodes.
-    let pods = target.list("Pod", &project::selector(&plan.name)).await?;
-    let nodes = pods
-        .iter()
-        .filter_map(|pod| pod["status"]["hostIP"].as_str());
-    let nodes = Vec::from_iter(nodes.map(bracketed));
+    let mut nodes = nodes_of(&target.list("Pod", &project::selector(&plan.name)).await?);
     host.is_node |= nodes.contains(&host.name);
-    if let Some(node) = nodes.iter().find(|node| **node != host.name) {
-        let address = format!("{node}:{port}");
-        if probe::once(&address, &address, uid).await == Peer::Match {
-            return Ok((format!("http://{address}"), None));
-        }
+    nodes.retain(|node| *node != host.name);
+    if let Some(node) = first_serving(&nodes, service).await {
+        return Ok((format!("http://{node}:{port}"), None));
     }
     ensure!(
         !host.is_taken(target, peer).await,
@@ -150,6 +146,54 @@ pub(super) async fn find(
         _ => format!("cannot verify that {address} leads to {}", plan.name),
     };
     Ok((format!("http://{address}"), Some(warning)))
+}
+
+/// The addresses of the pods' nodes, those of ready pods first. A user that cannot list nodes can still see these.
+fn nodes_of(pods: &[Value]) -> Vec<String> {
+    let (ready, others): (Vec<_>, Vec<_>) = pods
+        .iter()
+        .partition(|pod| condition(pod, "Ready", "True").is_some());
+    let addresses = ready
+        .into_iter()
+        .chain(others)
+        .filter_map(|pod| pod["status"]["hostIP"].as_str());
+    let mut seen = BTreeSet::new();
+    addresses
+        .filter(|address| seen.insert(*address))
+        .map(bracketed)
+        .collect()
+}
+
+/// The first host at which the node port of an HTTP Service leads to it.
+async fn first_serving<'a>(hosts: &'a [String], service: &Value) -> Option<&'a str> {
+    for host in hosts.iter().take(HOSTS_MAX) {
+        let address = format!("{host}:{}", node_port(service));
+        if probe::once(&address, &address, text(&service["metadata"]["uid"])).await == Peer::Match {
+            return Some(host);
+        }
+    }
+    None
+}
+
+/// The host of node ports for a user that cannot list nodes: `server`, unless that is only a load balancer before the API.
+/// `pods` and `services` are those of the namespace. `None` if no deployed HTTP application can confirm a host.
+pub(crate) async fn confirmed_host(
+    server: &str,
+    pods: &[Value],
+    services: &[Value],
+) -> Option<String> {
+    // A command that listens on a socket would get the probe itself.
+    let mut http = pods
+        .iter()
+        .filter(|pod| pod["spec"]["containers"][0]["readinessProbe"]["tcpSocket"].is_null());
+    let service = http.find_map(|pod| {
+        let name = pod["metadata"]["labels"][project::NAME_LABEL].as_str()?;
+        services
+            .iter()
+            .find(|service| service["metadata"]["name"] == name && node_port(service) != 0)
+    })?;
+    let hosts = [vec![server.to_owned()], nodes_of(pods)].concat();
+    first_serving(&hosts, service).await.map(str::to_owned)
 }
 
 /// The HTTP port of the gateways in an Ingress's status, and their HTTPS port if it has `tls`.
@@ -220,6 +264,33 @@ mod tests {
             });
             assert_eq!(of_ingress(&ingress), [expected]);
         }
+    }
+
+    #[tokio::test]
+    async fn behind_a_load_balancer_the_host_is_a_node_that_responds() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+        let node = tokio::net::TcpListener::bind("127.33.9.1:0").await.unwrap();
+        let port = node.local_addr().unwrap().port();
+        tokio::spawn(async move {
+            while let Ok((mut client, _)) = node.accept().await {
+                assert!(client.read(&mut [0; 1024]).await.unwrap() > 0);
+                let response = b"HTTP/1.1 200 OK\r\neuston-service: match\r\n\r\n";
+                client.write_all(response).await.unwrap();
+            }
+        });
+        let services =
+            [json!({"metadata": {"name": "web"}, "spec": {"ports": [{"nodePort": port}]}})];
+        let pod = |node| json!({"metadata": {"labels": {project::NAME_LABEL: "web"}}, "status": {"hostIP": node}});
+        // The balancer has no such port, and the node of the first pods is lost.
+        let mut pods = ["127.33.9.2", "127.33.9.2", "127.33.9.1"].map(pod);
+        let host = confirmed_host("127.33.9.50", &pods, &services).await;
+        assert_eq!(host.as_deref(), Some("127.33.9.1"));
+
+        for pod in &mut pods {
+            pod["spec"] = json!({"containers": [{"readinessProbe": {"tcpSocket": {}}}]});
+        }
+        assert_eq!(confirmed_host("127.33.9.50", &pods, &services).await, None);
     }
 
     #[test]

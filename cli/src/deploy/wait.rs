@@ -60,7 +60,7 @@ impl Rollout<'_> {
     async fn observe(&self, target: &Target, workload: &Value) -> anyhow::Result<Progress> {
         let name = self.name;
         if let Some(why) = progress::rejection(workload, self.previous) {
-            bail!("{name} was rolled back: {why}");
+            bail!("the rollout of {name} failed. {why}");
         }
         let containers = items(&workload["spec"]["template"]["spec"]["containers"]);
         let is_ours = |container: &Value| text(&container["image"]).ends_with(self.image);

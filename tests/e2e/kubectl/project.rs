@@ -184,7 +184,7 @@ fn a_release_that_is_rolled_back_fails_the_command() {
         }
     });
     let error = release("hello.wasm").unwrap_err();
-    assert!(error.contains("web was rolled back: "), "{error}");
+    assert!(error.contains("rollout of web failed. Revision"), "{error}");
     load.abort();
     // The condition of that rollout is still there.
     release("tally.wasm").unwrap();
