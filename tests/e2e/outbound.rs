@@ -98,10 +98,11 @@ async fn sockets_have_the_specified_addresses_and_error_codes() {
     cluster.push_guests(&["netcheck"]);
     let ip = json!({ "name": "IP", "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } } });
     let container = json!({ "args": ["sockets", "$(IP)"], "env": [ip] });
-    assert_eq!(
-        run(&cluster.client().await, "sockets", container).await,
-        "std: Ok(())\n0.2: Ok(())\n0.3: Ok(())\n"
-    );
+    let log = run(&cluster.client().await, "sockets", container).await;
+    // The guest connects to a closed port of the pod.
+    let (hint, results) = log.split_once('\n').unwrap();
+    assert!(hint.contains("localhost is this pod"), "{log}");
+    assert_eq!(results, "std: Ok(())\n0.2: Ok(())\n0.3: Ok(())\n");
 }
 
 #[tokio::test]

@@ -87,8 +87,8 @@ async fn the_compiler_is_confined_before_it_reads_an_image() {
         .stdin(OwnedFd::from(theirs))
         .spawn()
         .unwrap();
-    // A module; CPU seconds; memory; its length; for this CPU.
-    let request = [0, 60, 8 << 30, wasm.len() as u64, 0];
+    // A module; optimised; CPU seconds; memory; its length; for this CPU.
+    let request = [0, 0, 60, 8 << 30, wasm.len() as u64, 0];
     socket
         .write_all(request.map(u64::to_le_bytes).as_flattened())
         .unwrap();

@@ -32,7 +32,8 @@ async fn handle(request: Request) -> Response {
         "mqtt" => format!(
             "{:?}",
             mqtt::Connection::open(argument, "", "", 30).and_then(|broker| {
-                broker.publish("orders/blocking", &b"oat".to_vec(), mqtt::Qos::ExactlyOnce)
+                let payload = Vec::from("oat");
+                broker.publish("orders/blocking", &payload, mqtt::Qos::ExactlyOnce)
             })
         ),
         "fetch" => match send::<_, Response>(Request::get(argument)).await {

@@ -43,7 +43,8 @@ pub(crate) fn decide(
         Call::ClearContainer(call) => reply.more = store.clear(call)?,
         Call::ListObjects(call) => (reply.names, reply.more) = store.list(call)?,
         Call::StatObject(object) => reply.info = store.stat(object, random)?,
-        Call::PutObject(call) => store.put(call, random, capacity)?,
+        Call::PutObject(call) if call.upload.is_empty() => store.put(call, random, capacity)?,
+        Call::PutObject(call) => reply.info = Some(store.put_upload(call, random, capacity)?),
         Call::DeleteObjects(call) => store.delete(call)?,
         Call::MoveObject(call) => store.rename(call)?,
         _ => return Err(Error::Invalid("this is no call to a blob store".into())),
@@ -221,6 +222,23 @@ impl BlobStore<'_, '_> {
         self.tx.put(records::object(self.name, &call.name), &object);
         self.save();
         Ok(())
+    }
+
+    /// Returns the handle of the new content. An upload has its file already, so `random` stays secret and can become the key.
+    fn put_upload(
+        &mut self,
+        call: &PutObject,
+        random: &Bytes,
+        capacity: &Capacity,
+    ) -> Result<Info, Error> {
+        if self.database.content_key.is_empty() {
+            self.database.content_key = random.clone();
+        }
+        self.put(call, random, capacity)?;
+        Ok(Info {
+            content: content::handle(&self.database, &call.upload),
+            ..Info::default()
+        })
     }
 
     fn delete(&mut self, call: &DeleteObjects) -> Result<(), Error> {

@@ -150,7 +150,7 @@ impl ReplicatedBlobs {
         while let Some(chunk) = chunks.try_next().await? {
             upload.write(chunk).await?;
         }
-        upload.put(to).await
+        upload.put(to).await.map(drop)
     }
 }
 
@@ -266,7 +266,8 @@ impl Upload {
         self.store.call(Call::Append(append)).await.map(drop)
     }
 
-    async fn put(mut self, name: BlobName) -> io::Result<()> {
+    /// Returns the handle of the content, if that exceeds one chunk.
+    async fn put(mut self, name: BlobName) -> io::Result<Bytes> {
         if !self.id.is_empty() {
             self.send_buffer().await?;
         }
@@ -275,9 +276,9 @@ impl Upload {
             data: std::mem::take(&mut self.buffer).into(),
             upload: self.id.clone(),
         };
-        self.store.call(Call::PutObject(put)).await?;
+        let reply = self.store.call(Call::PutObject(put)).await?;
         self.id.clear();
-        Ok(())
+        Ok(reply.info.unwrap_or_default().content)
     }
 }
 
@@ -305,12 +306,12 @@ impl BlobUpload for Upload {
                 upload.buffer.clone_from(&self.buffer);
                 upload.put(copy).await?;
             }
-            return self.put(name).await;
+            return self.put(name).await.map(drop);
         }
-        // An upload's ID becomes that of the content, so the copies are of this version even if `name` is replaced meanwhile.
-        let (store, content) = (self.store.clone(), self.id.clone());
+        let store = self.store.clone();
         let size = self.sent + self.buffer.len() as u64;
-        self.put(name).await?;
+        // The copies are of this version even if `name` is replaced meanwhile.
+        let content = self.put(name).await?;
         for copy in copies {
             store.copy_content(content.clone(), size, copy).await?;
         }
