@@ -16,6 +16,7 @@ use super::target::Target;
 const GRACE: Duration = Duration::from_secs(3);
 const POLL_MIN: Duration = Duration::from_millis(20);
 const POLL_MAX: Duration = Duration::from_millis(500);
+const RECONNECTS_MAX: usize = 10;
 
 pub(super) struct Rollout<'a> {
     pub(super) kind: &'a str,
@@ -38,9 +39,12 @@ impl Rollout<'_> {
         let (mut stage, mut since) = (None, started);
         loop {
             tokio::time::sleep((started.elapsed() / 40).clamp(POLL_MIN, POLL_MAX)).await;
-            let workload = target.get(kind, name).await?;
-            ensure!(!workload.is_null(), "{kind} {name} was deleted");
-            let progress = self.observe(target, &workload).await?;
+            let poll = || async {
+                let workload = target.get(kind, name).await?;
+                ensure!(!workload.is_null(), "{kind} {name} was deleted");
+                Ok((self.observe(target, &workload).await?, workload))
+            };
+            let (progress, workload) = reconnecting(poll).await?;
             if stage != Some(discriminant(&progress)) {
                 (stage, since) = (Some(discriminant(&progress)), Instant::now());
             }
@@ -84,5 +88,43 @@ impl Rollout<'_> {
         };
         let slices = slices.as_deref();
         Ok(progress::of_deployment(workload, &sets, &pods, slices))
+    }
+}
+
+/// Repeats a read whose connection failed. Behind a load balancer, another server responds when one is lost.
+async fn reconnecting<T, F>(read: impl Fn() -> F) -> anyhow::Result<T>
+where
+    F: Future<Output = anyhow::Result<T>>,
+{
+    for _ in 0..RECONNECTS_MAX {
+        match read().await {
+            // `Target` keeps the client's error only if there was no response.
+            Err(error) if error.is::<kube::Error>() => tokio::time::sleep(POLL_MAX).await,
+            result => return result,
+        }
+    }
+    read().await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use anyhow::anyhow;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_failed_connection_is_repeated() {
+        let calls = AtomicUsize::new(0);
+        let read = || async {
+            match calls.fetch_add(1, Relaxed) {
+                0 => Err(anyhow!(kube::Error::Service("reset".into())).context("cannot reach it")),
+                1 => Err(anyhow!("forbidden")),
+                _ => Ok(()),
+            }
+        };
+        let error = reconnecting(read).await.unwrap_err();
+        assert_eq!(error.to_string(), "forbidden");
     }
 }
