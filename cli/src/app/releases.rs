@@ -3,14 +3,13 @@
 use std::cmp::Reverse;
 
 use euston_api::canary;
-use euston_api::labels::{CONFIG_CHANGED_AT, DEPLOYMENT_REVISION, POD_TEMPLATE_HASH, ROLLED_BACK};
+use euston_api::labels::{DEPLOYMENT_REVISION, POD_TEMPLATE_HASH, ROLLED_BACK};
 use serde_json::{Value, json};
 
 use super::model::{App, SPIN_APP, annotation, is_controlled_by};
+use crate::deploy::RESTARTS;
 use crate::deploy::json::{items, number, text};
 
-/// The template annotations that only restart the pods.
-const RESTARTS: [&str; 2] = [CONFIG_CHANGED_AT, "kubectl.kubernetes.io/restartedAt"];
 const VARIABLE_PREFIX: &str = "SPIN_VARIABLE_";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -129,6 +128,8 @@ pub(super) fn spec_fields(app: &App, template: &Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::super::model::tests::app;
+    use euston_api::labels::CONFIG_CHANGED_AT;
+
     use super::*;
 
     /// Each word is a revision, from 1 to the current one: its image, followed by `!` if it was rolled back, `?` for a stale

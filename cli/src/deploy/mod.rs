@@ -38,6 +38,7 @@ pub(crate) use self::args::DeployArgs;
 use self::artifact::Artifact;
 use self::build::Build;
 use self::data::Migrations;
+pub(crate) use self::reset::RESTARTS;
 pub(crate) use self::target::Target;
 use crate::cluster::{self, Connection};
 use crate::global::Global;

@@ -33,7 +33,7 @@ const POD_ANNOTATIONS: [&str; 5] = [
 ];
 const CONTAINER_FIELDS: [&str; 6] = ["command", "args", "env", "envFrom", "ports", "volumeMounts"];
 /// These record a restart. Removing one would replace the pods again.
-const RESTARTS: [&str; 2] = ["kubectl.kubernetes.io/restartedAt", CONFIG_CHANGED_AT];
+pub(crate) const RESTARTS: [&str; 2] = ["kubectl.kubernetes.io/restartedAt", CONFIG_CHANGED_AT];
 
 /// With `has_file`, a Deployment's whole spec is replaced. Without, fields for which there is no flag stay.
 pub(super) fn patch(wanted: &Value, live: &Value, has_file: bool) -> Value {
