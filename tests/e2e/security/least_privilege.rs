@@ -10,9 +10,10 @@ async fn controllers_have_only_their_own_rights_and_need_no_others() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("audit.log");
     let policy = dir.path().join("policy.yaml");
+    // kube-apiserver accepts keys without values.
     std::fs::write(
         &policy,
-        "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]",
+        "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages:\nrules:\n- level: Metadata\n  verbs:\n",
     )
     .unwrap();
     let (log_flag, policy_flag) = (

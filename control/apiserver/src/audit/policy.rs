@@ -4,7 +4,7 @@ use euston_access::{Action, RequestAttributes, User};
 use euston_api::field::{ErrorList, Path};
 use euston_api::names;
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 const API_VERSION: &str = "audit.k8s.io/v1";
 
@@ -38,12 +38,17 @@ pub struct Policy(Document);
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 struct Document {
+    #[serde(deserialize_with = "or_default")]
     api_version: String,
+    #[serde(deserialize_with = "or_default")]
     kind: String,
     #[serde(rename = "metadata")]
     _metadata: IgnoredAny,
+    #[serde(deserialize_with = "list")]
     rules: Vec<Rule>,
+    #[serde(deserialize_with = "or_default")]
     omit_stages: Vec<Stage>,
+    #[serde(deserialize_with = "or_default")]
     omit_managed_fields: bool,
 }
 
@@ -51,13 +56,19 @@ struct Document {
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 struct Rule {
     level: Option<Level>,
+    #[serde(deserialize_with = "list")]
     users: Vec<String>,
+    #[serde(deserialize_with = "list")]
     user_groups: Vec<String>,
+    #[serde(deserialize_with = "list")]
     verbs: Vec<String>,
+    #[serde(deserialize_with = "list")]
     resources: Vec<GroupResources>,
+    #[serde(deserialize_with = "list")]
     namespaces: Vec<String>,
-    #[serde(rename = "nonResourceURLs")]
+    #[serde(rename = "nonResourceURLs", deserialize_with = "list")]
     non_resource_urls: Vec<String>,
+    #[serde(deserialize_with = "or_default")]
     omit_stages: Vec<Stage>,
     omit_managed_fields: Option<bool>,
 }
@@ -65,9 +76,27 @@ struct Rule {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 struct GroupResources {
+    #[serde(deserialize_with = "or_default")]
     group: String,
+    #[serde(deserialize_with = "list")]
     resources: Vec<String>,
+    #[serde(deserialize_with = "list")]
     resource_names: Vec<String>,
+}
+
+/// Kubernetes reads a key without a value, which is null, as the zero value.
+fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
+}
+
+/// [`or_default`] for a list and its items.
+fn list<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<Vec<T>, D::Error> {
+    let items: Vec<Option<T>> = or_default(from)?;
+    Ok(items.into_iter().map(Option::unwrap_or_default).collect())
 }
 
 /// What is recorded of one request.
@@ -252,6 +281,18 @@ mod tests {
         check("userGroups: [ops, dev]", "get pods", true);
         check("userGroups: [ops]", "get pods", false);
         check("verbs: [list]", "get pods", false);
+        check(
+            "verbs: null, users: null, omitStages: null",
+            "get pods",
+            true,
+        );
+        check(
+            "resources: [{group: null, resources: null}]",
+            "get pods",
+            true,
+        );
+        check("resources: [{group: null}]", "get deployments.apps", false);
+        check("namespaces: [null]", "get pods a", false);
         check("namespaces: [a]", "get pods a", true);
         check("namespaces: [a]", "get pods b", false);
         check("namespaces: ['']", "get nodes", true);
@@ -332,6 +373,8 @@ mod tests {
             ("{users: [a]}", "rules[0].level: Required value"),
             ("{level: None}, {level: All}", "rules[1].level"),
             ("{level: None, user: [a]}", "unknown field `user`"),
+            ("{level: null}", "rules[0].level: Required value"),
+            ("{level: None, verb: null}", "unknown field `verb`"),
             ("{level: None, users: a}", "rules[0].users"),
             ("{level: None, omitStages: [End]}", "rules[0].omitStages[0]"),
             (
