@@ -51,6 +51,17 @@ spec:
   resources: { requests: { storage: 1Gi } }
 "#;
 
+const BAD_FLOW_SCHEMA: &str = r#"
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: FlowSchema
+metadata: {name: e2e}
+spec:
+  priorityLevelConfiguration: {name: workload-low}
+  rules:
+  - subjects: [{kind: Group, group: {name: dev}}]
+    nonResourceRules: [{verbs: [get], nonResourceURLs: ["/a*"]}]
+"#;
+
 const WEBHOOK: &str = r#"
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
@@ -164,5 +175,6 @@ pub const STEPS: &[Step] = &[
     ("get apiservices v1.apps", "", true, "Local"),
     ("get servicecidrs", "", true, "10.96.0.0/16"),
     ("get flowschemas catch-all", "", true, "ByUser"),
+    ("create -f -", BAD_FLOW_SCHEMA, false, "suffix matching"),
     ("explain resourcequota.spec.hard", "", true, "hard"),
 ];

@@ -143,8 +143,33 @@ fn validate_rule(rule: &PolicyRulesWithSubjects, path: &Path, errors: &mut Error
         validate_verbs(&rule.verbs, &path, errors);
         let words = "nonResourceURLs must contain at least one value";
         let (urls, path) = (&rule.non_resource_urls, path.child("nonResourceURLs"));
-        needs_some(urls, words, "non-resource URLs", path, errors);
+        needs_some(urls, words, "non-resource URLs", path.clone(), errors);
+        if urls.iter().any(|url| url == "*") {
+            continue;
+        }
+        for (index, url) in urls.iter().enumerate() {
+            if let Some(rule) = broken_url_rule(url) {
+                errors.invalid(path.index(index), url, rule);
+            }
+        }
     }
+}
+
+fn broken_url_rule(url: &str) -> Option<&'static str> {
+    let literal = url.strip_suffix("/*").unwrap_or(url);
+    let rules = [
+        (url.is_empty(), "must not be empty"),
+        (!url.starts_with('/'), "must start with slash"),
+        (url.contains(' '), "must not contain white-space"),
+        (url.contains("//"), "must not contain double slash"),
+        (
+            literal.contains('*'),
+            "wildcard can only do suffix matching",
+        ),
+    ];
+    rules
+        .into_iter()
+        .find_map(|(is_broken, rule)| is_broken.then_some(rule))
 }
 
 /// The list must not be empty, and `*` must be its only entry if present. `what` names the entries
@@ -304,6 +329,25 @@ mod tests {
                 "spec.rules[0].nonResourceRules[0].nonResourceURLs: Required value",
             ],
         );
+        let urls = |urls: Value| {
+            json!({"rules": [{
+                "subjects": [{"kind": "Group", "group": {"name": "dev"}}],
+                "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": urls}],
+            }]})
+        };
+        check(urls(json!(["/", "/*", "/a/*", "/a/b/"])), &[]);
+        for (url, rule) in [
+            ("", "must not be empty"),
+            ("a", "must start with slash"),
+            ("/a b", "must not contain white-space"),
+            ("/a//b", "must not contain double slash"),
+            ("/a*", "wildcard can only do suffix matching"),
+            ("/*/*", "wildcard can only do suffix matching"),
+        ] {
+            let field = "spec.rules[0].nonResourceRules[0].nonResourceURLs[1]";
+            let expected = format!("{field}: Invalid value: {url:?}: {rule}");
+            check(urls(json!(["/a", url])), &[&expected]);
+        }
         let made = serde_json::to_value(created(&FlowSchemaStrategy, &schema(json!({})))).unwrap();
         let row = [
             ("PriorityLevel", "low"),
