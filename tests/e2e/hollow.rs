@@ -140,6 +140,20 @@ async fn hollow_nodes_run_pods_where_the_scheduler_of_their_choice_puts_them() {
     })
     .await;
 
+    for amount in [json!("4"), Value::Null] {
+        let patch = Patch::Merge(json!({"status": {"capacity": {"example.com/dongle": amount}}}));
+        nodes
+            .patch_status("hollow-5", &PatchParams::default(), &patch)
+            .await
+            .unwrap();
+        until("an extended resource is allocatable", || async {
+            let status = json!(nodes.get("hollow-5").await.unwrap().status);
+            let found = &status["allocatable"]["example.com/dongle"];
+            (*found == amount).then_some(()).ok_or(found.to_string())
+        })
+        .await;
+    }
+
     let deployments: Api<Deployment> = Api::default_namespaced(client.clone());
     let pods: Api<Pod> = Api::default_namespaced(client);
     for (name, scheduler, replicas, expect) in [

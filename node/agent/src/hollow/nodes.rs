@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use super::{RANGE_BITS, Shared, TAINT, range_of};
 use crate::config::Capacity;
 use crate::health::Health;
+use crate::node::extended::allocatable_patch;
 use crate::node::{
     Description, LEASE_EVERY, LEASE_NAMESPACE, LEASE_SECONDS, REQUEST_TIMEOUT, RETRY, STATUS_EVERY,
     architecture, describe, renew_time,
@@ -110,6 +111,7 @@ async fn in_turns<F>(
 
 /// Immediately rewrites the status of nodes that were marked lost. A control plane that was too
 /// busy to accept their leases would otherwise evict their pods before their next turn.
+/// The same applies to nodes whose extended resources have changed.
 pub(super) async fn contradict(shared: Arc<Shared>, stopping: CancellationToken) {
     let given_up: WorkQueue<u32> = WorkQueue::default();
     let nodes = Informer::builder(Api::<ApiNode>::all(without_managed_fields(
@@ -122,7 +124,7 @@ pub(super) async fn contradict(shared: Arc<Shared>, stopping: CancellationToken)
         let (queue, shared) = (given_up.clone(), shared.clone());
         move |delta| {
             if let Some(node) = delta.new
-                && !is_ready(node)
+                && (!is_ready(node) || allocatable_patch(node).is_some())
                 && let Some(index) = shared.index_of(node.metadata.name.as_deref().unwrap_or(""))
                 && shared.uid(index).is_some()
             {
@@ -151,9 +153,12 @@ fn trim(node: &mut ApiNode) {
     node.metadata.labels = None;
     node.metadata.annotations = None;
     node.spec = None;
-    let conditions = node.status.take().and_then(|status| status.conditions);
+    let is_outdated = allocatable_patch(node).is_some();
+    let status = node.status.take().unwrap_or_default();
     node.status = Some(NodeStatus {
-        conditions,
+        conditions: status.conditions,
+        capacity: status.capacity.filter(|_| is_outdated),
+        allocatable: status.allocatable.filter(|_| is_outdated),
         ..NodeStatus::default()
     });
 }
@@ -254,11 +259,16 @@ impl Shared {
         let api: Api<ApiNode> = Api::all(self.config.client.clone());
         let patch = Patch::Strategic(json!({"status": self.status(index)}));
         let (name, params) = (self.name_of(index), PatchParams::default());
-        match api.patch_status(&name, &params, &patch).await {
-            // Someone deleted it while it was in use: it is made again, as a kubelet would.
-            Err(error) if errors::is_not_found(&error) => self.register(index).await,
-            other => other.map(|_| ()),
+        let stored = match api.patch_status(&name, &params, &patch).await {
+            // A node that was deleted while in use is registered again, as by a kubelet.
+            Err(error) if errors::is_not_found(&error) => return self.register(index).await,
+            other => other?,
+        };
+        if let Some(patch) = allocatable_patch(&stored) {
+            api.patch_status(&name, &params, &Patch::Strategic(patch))
+                .await?;
         }
+        Ok(())
     }
 
     async fn renew(&self, index: u32) -> Result<(), kube::Error> {
