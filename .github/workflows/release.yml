@@ -39,6 +39,7 @@ jobs:
         if: github.ref_type == 'tag'
         run: test "v$(cargo pkgid euston | sed 's/.*[#@]//')" = "$GITHUB_REF_NAME"
       - run: cli/packaging/build.sh
+      - run: sudo apt-get update && sudo apt-get install --yes lintian && lintian --fail-on error target/packages/*.deb
       - name: Install the package and deploy an application
         run: |
           sudo apt-get install --yes ./target/packages/*.deb

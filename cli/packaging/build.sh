@@ -105,15 +105,26 @@ tar --create --directory "$stage" --transform "s/^tree/$name/" --sort=name --own
     --mtime="@$SOURCE_DATE_EPOCH" tree | gzip -n >"$out/$name.tar.gz"
 
 deb=$stage/deb
-mkdir -p "$deb"/{DEBIAN,etc}
+mkdir -p "$deb"/{DEBIAN,etc/euston}
 mv "$stage/tree/lib" "$deb/lib"
-mv "$share/euston" "$deb/etc/euston"
+mv "$share"/euston/*.yaml "$deb/etc/euston"
+# Version 0.1.0 installed the provider here.
+ln -s /usr/share/euston/euston-cloud-aws "$deb/etc/euston/euston-cloud-aws"
 mv "$share/zsh/site-functions" "$share/zsh/vendor-completions"
 rm "$share/doc/euston/LICENSE"
 {
     cat "$root/NOTICE"
     printf '\nEuston is licensed under the Apache License 2.0: /usr/share/common-licenses/Apache-2.0.\n'
 } >"$share/doc/euston/copyright"
+maintainer=${EUSTON_MAINTAINER:-Euston maintainers <euston@example.org>}
+gzip -9n <"$root/CHANGELOG.md" >"$share/doc/euston/NEWS.gz"
+gzip -9n >"$share/doc/euston/changelog.gz" <<EOF
+euston (${version/-/\~}) stable; urgency=medium
+
+  * The changes of each release are in NEWS.gz.
+
+ -- $maintainer  $(date --utc --rfc-email --date "@$SOURCE_DATE_EPOCH")
+EOF
 mv "$stage/tree" "$deb/usr"
 install -t "$deb/DEBIAN" "$files"/debian/{postinst,prerm,postrm}
 printf '/etc/euston/%s.yaml\n' agent server >"$deb/DEBIAN/conffiles"
@@ -124,10 +135,11 @@ cat >"$deb/DEBIAN/control" <<EOF
 Package: euston
 Version: ${version/-/\~}
 Architecture: $architecture
-Maintainer: ${EUSTON_MAINTAINER:-Euston maintainers <root@localhost>}
+Maintainer: $maintainer
 Installed-Size: $(du -sk --apparent-size "$deb" | cut -f 1)
-Depends: libc6 (>= ${glibc#GLIBC_}), libgcc-s1, init-system-helpers, passwd
+Depends: libc6 (>= ${glibc#GLIBC_}), libgcc-s1, passwd
 Recommends: ca-certificates
+Suggests: python3, python3-boto3
 Section: admin
 Priority: optional
 Description: Kubernetes for WebAssembly

@@ -56,6 +56,7 @@ fn both_packages_are_complete_and_deploy_an_application() {
         ("lib/systemd/system/euston-server.service", ""),
         ("share/bash-completion/completions/euston", "usr/"),
         ("share/doc/euston/NOTICE", "usr/"),
+        ("share/euston/euston-cloud-aws", "usr/"),
         ("share/fish/vendor_completions.d/euston.fish", "usr/"),
         ("share/man/man1/euston-image-push.1.gz", "usr/"),
         ("share/man/man1/euston.1.gz", "usr/"),
@@ -65,6 +66,15 @@ fn both_packages_are_complete_and_deploy_an_application() {
             &format!("test -s tar/{file}; cmp tar/{file} deb/{in_deb}{file}"),
         );
     }
+    let released = stdout(dir, "readlink deb/etc/euston/euston-cloud-aws");
+    assert_eq!(released.trim(), "/usr/share/euston/euston-cloud-aws");
+    stdout(dir, "test -x deb/usr/share/euston/euston-cloud-aws");
+    // Debian's policy requires a changelog, and that every file in /etc is a conffile.
+    stdout(dir, "gzip -t deb/usr/share/doc/euston/changelog.gz");
+    assert_eq!(
+        stdout(dir, "cd deb; find etc -type f -printf '/%p\\n' | sort"),
+        stdout(dir, "dpkg-deb --info *.deb conffiles")
+    );
     let licenses = stdout(dir, "gzip -dc tar/share/doc/euston/THIRD-PARTY-LICENSES.gz");
     assert!(licenses.contains("==== wasmtime v") && licenses.contains("Tokio Contributors"));
     let version = stdout(dir, "dpkg-deb --field *.deb Version");
