@@ -33,6 +33,12 @@ impl Collector {
             let records = shared.clone();
             async move {
                 let (head, body) = request.into_parts();
+                if !head.uri.path().starts_with("/v1/") {
+                    return Ok(http::Response::builder()
+                        .status(404)
+                        .body(String::new())
+                        .unwrap());
+                }
                 assert_eq!(head.headers["x-key"], "a b");
                 assert_eq!(head.headers["content-type"], "application/x-protobuf");
                 let body = body.collect().await.unwrap().to_bytes();

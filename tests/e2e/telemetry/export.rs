@@ -145,11 +145,13 @@ async fn requests_do_not_wait_for_a_collector_and_drops_are_counted() {
     // The kernel completes connections to this listener, which never responds.
     let hanging = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let traces = format!("http://{}", hanging.local_addr().unwrap());
+    let collector = Collector::start().await;
+    let logs = format!("{}/absent", collector.url);
     let env = [
         ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", &*traces),
         ("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "3600000"),
         ("OTEL_BSP_MAX_QUEUE_SIZE", "4"),
-        ("OTEL_EXPORTER_OTLP_LOGS_ENDPOINT", "http://127.0.0.1:1"),
+        ("OTEL_EXPORTER_OTLP_LOGS_ENDPOINT", &*logs),
         ("OTEL_BLRP_SCHEDULE_DELAY", "10"),
     ];
     let cluster = Cluster::start_with_env(&["--workload-metrics=false"], &env);
@@ -173,16 +175,21 @@ async fn requests_do_not_wait_for_a_collector_and_drops_are_counted() {
 }
 
 #[test]
-fn an_unsupported_protocol_is_an_error_at_start() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut dev = Command::new(binary());
-    dev.args(["dev", "--data-dir"]).arg(dir.path());
-    dev.env("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1");
-    dev.env("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc");
-    let output = finish(dev.stderr(Stdio::piped()).spawn().unwrap(), "euston dev");
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        !output.status.success() && error.contains("use http/protobuf"),
-        "{error}"
-    );
+fn an_unsupported_protocol_or_an_unusable_ca_file_is_an_error_at_start() {
+    for (name, value, expect) in [
+        ("PROTOCOL", "grpc", "use http/protobuf"),
+        ("CERTIFICATE", "/dev/zero", "it is larger than 1 MiB"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut dev = Command::new(binary());
+        dev.args(["dev", "--data-dir"]).arg(dir.path());
+        dev.env("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1");
+        dev.env(format!("OTEL_EXPORTER_OTLP_{name}"), value);
+        let output = finish(dev.stderr(Stdio::piped()).spawn().unwrap(), "euston dev");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && error.contains(expect),
+            "{error}"
+        );
+    }
 }

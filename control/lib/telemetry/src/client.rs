@@ -1,46 +1,37 @@
 //! The exporters' HTTP client.
-//!
-//! An exporter encodes one resource at a time, and a batch has one for each pod. Concatenated protobuf messages merge their
-//! repeated fields, so the client collects the bodies of a batch and sends them as one request.
 
-use crate::Error;
 use crate::config::Signal;
-use http::{Request, Response};
+use crate::outcome::Outcome;
+use crate::{Error, ReadFile};
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, USER_AGENT};
+use http::{HeaderValue, Request};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{self, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use opentelemetry_http::{Bytes, HttpClient, HttpError};
-use parking_lot::Mutex;
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
+use std::time::SystemTime;
+use tokio::time::{Instant, timeout_at};
 
+const AGENT: &str = concat!("euston/", env!("CARGO_PKG_VERSION"));
 /// A collector responds with a status of a few bytes.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Client {
     http: legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    pub(crate) batch: Mutex<Batch>,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Batch {
-    /// The next body is the last, and is sent together with the collected ones.
-    pub(crate) is_complete: bool,
-    collected: Vec<u8>,
-    /// Why the last attempt got no response. The exporter does not pass that on.
-    pub(crate) failure: Option<String>,
+    signal: Signal,
 }
 
 impl Client {
-    pub(crate) fn new(signal: &Signal) -> Result<Self, Error> {
+    pub(crate) fn new(signal: &Signal, read: &ReadFile) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
         if let Some(file) = &signal.certificate {
-            let read = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
-            let read: Vec<_> = read.map_err(|error| {
-                Error(format!("cannot read the OTLP certificate {file}: {error}"))
-            })?;
+            let pem = read(file.as_ref()).map_err(Error)?;
+            let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+            let read = read.map_err(|error| Error(format!("cannot read {file}: {error}")))?;
             if roots.add_parsable_certificates(read).0 == 0 {
                 return Err(Error(format!("{file} contains no PEM certificate")));
             }
@@ -54,31 +45,34 @@ impl Client {
         let http = legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .build(connector);
-        let batch = Mutex::default();
-        Ok(Self { http, batch })
+        let mut signal = signal.clone();
+        let protobuf = HeaderValue::from_static("application/x-protobuf");
+        signal.headers.insert(CONTENT_TYPE, protobuf);
+        let agent = signal.headers.entry(USER_AGENT);
+        agent.or_insert(HeaderValue::from_static(AGENT));
+        Ok(Self { http, signal })
     }
 
-    async fn send(&self, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, HttpError> {
-        let (head, body) = self.http.request(request).await?.into_parts();
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
-        Ok(Response::from_parts(head, body.to_bytes()))
-    }
-}
-
-#[async_trait::async_trait]
-impl HttpClient for Client {
-    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let request = {
-            let mut batch = self.batch.lock();
-            if !batch.is_complete {
-                batch.collected.extend_from_slice(request.body());
-                return Ok(Response::default());
-            }
-            request.map(|last| Full::from([&batch.collected[..], &last[..]].concat()))
+    /// Sends an export request once.
+    pub(crate) async fn send(&self, body: Bytes) -> Outcome {
+        let mut request = match Request::post(&self.signal.endpoint).body(Full::new(body)) {
+            Ok(request) => request,
+            Err(error) => return Outcome::Refused(error.to_string()),
         };
-        let response = self.send(request).await;
-        let failure = response.as_ref().err();
-        self.batch.lock().failure = failure.map(|error| euston_tls::chain(error.as_ref()));
-        response
+        request.headers_mut().clone_from(&self.signal.headers);
+        let limit = self.signal.timeout;
+        let deadline = Instant::now() + limit;
+        let (head, body) = match timeout_at(deadline, self.http.request(request)).await {
+            Ok(Ok(response)) => response.into_parts(),
+            Ok(Err(error)) => return Outcome::unanswered(euston_tls::chain(&error)),
+            Err(_) => return Outcome::unanswered(format!("no response within {limit:?}")),
+        };
+        // The status holds without its body: a batch that was accepted must not be sent again.
+        let body =
+            match timeout_at(deadline, Limited::new(body, RESPONSE_BYTES_MAX).collect()).await {
+                Ok(Ok(body)) => body.to_bytes(),
+                _ => Bytes::new(),
+            };
+        Outcome::of(head.status, &head.headers, &body, SystemTime::now())
     }
 }

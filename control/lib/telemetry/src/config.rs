@@ -3,7 +3,7 @@
 //! The SDK replaces an invalid value with its default, so every variable is validated here, including those that it reads itself.
 
 use crate::Error;
-use http::{HeaderName, HeaderValue, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +17,8 @@ const SAMPLERS: [&str; 6] = [
     "parentbased_always_off",
     "parentbased_traceidratio",
 ];
+/// The default limit of a queue's text, which is that of the standard 2,048 records with the longest log lines.
+const QUEUE_BYTES_MAX: usize = 32 << 20;
 
 pub(crate) type Pairs = Vec<(String, String)>;
 
@@ -35,12 +37,14 @@ pub(crate) struct Config {
 pub(crate) struct Signal {
     pub(crate) name: &'static str,
     pub(crate) endpoint: String,
-    pub(crate) headers: Pairs,
+    pub(crate) headers: HeaderMap,
     /// A PEM file with additional certificate authorities.
     pub(crate) certificate: Option<String>,
+    /// Of one request.
     pub(crate) timeout: Duration,
     pub(crate) delay: Duration,
     pub(crate) queue_max: usize,
+    pub(crate) queue_bytes_max: usize,
     pub(crate) batch_max: usize,
 }
 
@@ -114,8 +118,9 @@ impl Config {
         if choice(vars.get("SDK_DISABLED"), &["true", "false"])? == Some("true") {
             return Ok(Self::default());
         }
-        let traces = Signal::parse(vars, "traces", "BSP", 5000)?;
-        let logs = Signal::parse(vars, "logs", "BLRP", 1000)?;
+        let traces = Signal::parse(vars, "traces", "BSP", 5000, 2048)?;
+        // A container writes lines in bursts that are much longer than the standard queue of 2,048.
+        let logs = Signal::parse(vars, "logs", "BLRP", 1000, 65_536)?;
         if traces.is_none() && logs.is_none() {
             return Ok(Self::default());
         }
@@ -165,6 +170,7 @@ impl Signal {
         name: &'static str,
         processor: &str,
         delay_millis: u32,
+        queue_default: u32,
     ) -> Result<Option<Self>, Error> {
         let signal = &name.to_ascii_uppercase();
         let exporter = choice(vars.get(&format!("{signal}_EXPORTER")), &["otlp", "none"])?;
@@ -185,19 +191,23 @@ impl Signal {
                 return Err(file.invalid("a credential in OTEL_EXPORTER_OTLP_HEADERS"));
             }
         }
-        let mut headers = Pairs::new();
+        let mut headers = HeaderMap::new();
         if let Some(variable) = vars.option(signal, "HEADERS") {
-            headers = variable.pairs()?;
-            let is_valid = |(name, value): &(String, String)| {
-                HeaderName::try_from(name).is_ok() && HeaderValue::try_from(value).is_ok()
-            };
-            if !headers.iter().all(is_valid) {
-                return Err(Error(format!("{} has an invalid header", variable.name)));
+            for (name, value) in variable.pairs()? {
+                let header =
+                    (HeaderName::try_from(name).ok()).zip(HeaderValue::try_from(value).ok());
+                let is_added =
+                    header.is_some_and(|(name, value)| headers.try_insert(name, value).is_ok());
+                if !is_added {
+                    return Err(Error(format!("{} has an invalid header", variable.name)));
+                }
             }
         }
+        let queue_size = vars.get(&format!("{processor}_MAX_QUEUE_SIZE"));
+        let queue_bytes_max = queue_size.as_ref().map_or(QUEUE_BYTES_MAX, |_| usize::MAX);
+        let queue_max = number(queue_size, queue_default)? as usize;
         let mut batching = |key, default| number(vars.get(&format!("{processor}_{key}")), default);
         let delay = Duration::from_millis(batching("SCHEDULE_DELAY", delay_millis)?.into());
-        let queue_max = batching("MAX_QUEUE_SIZE", 2048)? as usize;
         let batch_max = queue_max.min(batching("MAX_EXPORT_BATCH_SIZE", 512)? as usize);
         let timeout = batching("EXPORT_TIMEOUT", u32::MAX)?;
         let timeout = timeout.min(number(vars.option(signal, "TIMEOUT"), 10_000)?);
@@ -209,6 +219,7 @@ impl Signal {
             timeout: Duration::from_millis(timeout.into()),
             delay,
             queue_max,
+            queue_bytes_max,
             batch_max,
         }))
     }

@@ -2,23 +2,26 @@
 
 use crate::client::Client;
 use crate::config::{Pairs, Signal};
-use crate::export::{self, Exporter, Running};
-use crate::queue::Queue;
+use crate::export::{self, Running};
+use crate::queue::{Queue, Record};
 use crate::{Counts, Error, Source};
-use opentelemetry::InstrumentationScope;
-use opentelemetry::logs::{LogRecord, Logger, LoggerProvider};
+use opentelemetry::KeyValue;
+use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
+use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, any_value::Value};
+use opentelemetry_proto::tonic::logs::v1::{LogRecord, ResourceLogs, ScopeLogs};
+use opentelemetry_proto::tonic::resource;
+use opentelemetry_proto::transform::common::tonic::{Attributes, ResourceAttributesWithSchema};
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::error::OTelSdkResult;
-use opentelemetry_sdk::logs::{LogBatch, LogExporter, SdkLogger, SdkLoggerProvider};
-use std::sync::{Arc, OnceLock};
+use prost::Message;
+use std::sync::OnceLock;
 use std::time::SystemTime;
 
 static QUEUE: OnceLock<Queue<Line>> = OnceLock::new();
 
-struct Line {
-    at: SystemTime,
-    stream: &'static str,
-    text: String,
+pub(crate) struct Line {
+    pub(crate) at: SystemTime,
+    pub(crate) stream: &'static str,
+    pub(crate) text: String,
 }
 
 /// Whether [`log`] has an effect.
@@ -35,45 +38,50 @@ pub fn log(source: &Source, at: SystemTime, stream: &'static str, line: &[u8]) {
 }
 
 pub(crate) fn counts() -> Option<Counts> {
-    Some(*QUEUE.get()?.counts.lock())
+    Some(QUEUE.get()?.tally.counts())
 }
 
-pub(crate) fn start(signal: &Signal, resource: &Pairs) -> Result<Running, Error> {
-    let client = Arc::new(Client::new(signal)?);
-    let builder = opentelemetry_otlp::LogExporter::builder().with_http();
-    let otlp = export::configure(builder, signal, &client).build();
-    let exporter = Logs {
-        otlp: otlp.map_err(export::failed)?,
-        logger: SdkLoggerProvider::builder().build().logger("euston"),
-    };
+pub(crate) fn start(signal: &Signal, client: Client, resource: &Pairs) -> Result<Running, Error> {
     if exports_logs() {
         return Err(export::failed("it is running already"));
     }
-    let queue = QUEUE.get_or_init(|| Queue::new(signal));
-    export::spawn(queue, exporter, client, resource)
+    export::spawn(QUEUE.get_or_init(|| Queue::new(signal)), client, resource)
 }
 
-struct Logs {
-    otlp: opentelemetry_otlp::LogExporter,
-    logger: SdkLogger,
-}
+impl Record for Line {
+    fn bytes(&self) -> usize {
+        self.text.len()
+    }
 
-impl Exporter for Logs {
-    type Item = Line;
-
-    async fn send(&mut self, resource: &Resource, lines: Vec<Line>) -> OTelSdkResult {
-        let record = |line: Line| {
-            let mut record = self.logger.create_log_record();
-            record.set_timestamp(line.at);
-            record.set_observed_timestamp(line.at);
-            record.set_body(line.text.into());
-            record.add_attribute("log.iostream", line.stream);
-            record
+    fn encode(resource: &Resource, lines: Vec<Self>) -> Vec<u8> {
+        let record = |line: Self| {
+            let since_epoch = line.at.duration_since(SystemTime::UNIX_EPOCH);
+            let nanos = since_epoch.unwrap_or_default().as_nanos() as u64;
+            let value = Some(Value::StringValue(line.text));
+            LogRecord {
+                time_unix_nano: nanos,
+                observed_time_unix_nano: nanos,
+                body: Some(AnyValue { value }),
+                attributes: Attributes::from([KeyValue::new("log.iostream", line.stream)]).0,
+                ..LogRecord::default()
+            }
         };
-        let records: Vec<_> = lines.into_iter().map(record).collect();
-        let scope = InstrumentationScope::builder("euston").build();
-        let batch: Vec<_> = records.iter().map(|record| (record, &scope)).collect();
-        self.otlp.set_resource(resource);
-        self.otlp.export(LogBatch::new(&batch)).await
+        let scope = ScopeLogs {
+            scope: Some(InstrumentationScope {
+                name: "euston".into(),
+                ..InstrumentationScope::default()
+            }),
+            log_records: lines.into_iter().map(record).collect(),
+            ..ScopeLogs::default()
+        };
+        let resource_logs = vec![ResourceLogs {
+            resource: Some(resource::v1::Resource {
+                attributes: ResourceAttributesWithSchema::from(resource).attributes.0,
+                ..resource::v1::Resource::default()
+            }),
+            scope_logs: vec![scope],
+            ..ResourceLogs::default()
+        }];
+        ExportLogsServiceRequest { resource_logs }.encode_to_vec()
     }
 }

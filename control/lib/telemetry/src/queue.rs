@@ -2,20 +2,20 @@
 
 use crate::Source;
 use crate::config::Signal;
+use crate::tally::{Loss, Tally};
+use opentelemetry_sdk::Resource;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
-/// What became of the spans or log records of this process.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// In a request that the collector accepted.
-    pub exported: u64,
-    /// Dropped because the queue was full.
-    pub queue_full: u64,
-    /// Dropped because their export failed.
-    pub export_failed: u64,
+/// A span or log line.
+pub(crate) trait Record: Send + Sized + 'static {
+    /// What counts toward the queue's limit in bytes.
+    fn bytes(&self) -> usize;
+
+    /// Encodes an export request. Requests can be concatenated, because protobuf merges their repeated fields.
+    fn encode(resource: &Resource, records: Vec<Self>) -> Vec<u8>;
 }
 
 /// Wakes and stops the exporter.
@@ -34,48 +34,67 @@ impl Control {
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
     }
+
+    pub(crate) async fn closed(&self) {
+        while !self.is_closed() {
+            self.wake.notified().await;
+        }
+    }
+}
+
+struct Waiting<T> {
+    records: VecDeque<(Source, T)>,
+    bytes: usize,
 }
 
 pub(crate) struct Queue<T> {
-    items: Mutex<VecDeque<(Source, T)>>,
-    pub(crate) counts: Mutex<Counts>,
+    waiting: Mutex<Waiting<T>>,
+    pub(crate) tally: Tally,
     pub(crate) signal: Signal,
     pub(crate) control: Control,
 }
 
-impl<T> Queue<T> {
+impl<T: Record> Queue<T> {
     pub(crate) fn new(signal: &Signal) -> Self {
+        let records = VecDeque::new();
         Self {
-            items: Mutex::default(),
-            counts: Mutex::default(),
+            waiting: Mutex::new(Waiting { records, bytes: 0 }),
+            tally: Tally::new(signal.name),
             signal: signal.clone(),
             control: Control::default(),
         }
     }
 
-    /// Drops the item if the queue is full.
-    pub(crate) fn push(&self, source: Source, item: T) {
-        let mut items = self.items.lock();
-        if items.len() >= self.signal.queue_max {
-            drop(items);
-            self.counts.lock().queue_full += 1;
-            return;
+    /// Drops the record if the queue is full.
+    pub(crate) fn push(&self, source: Source, record: T) {
+        let mut waiting = self.waiting.lock();
+        let bytes = waiting.bytes + record.bytes();
+        if waiting.records.len() >= self.signal.queue_max || bytes > self.signal.queue_bytes_max {
+            drop(waiting);
+            let cause = "they are produced faster than the collector accepts them";
+            return self.tally.lost(Loss::QueueFull, 1, cause);
         }
-        items.push_back((source, item));
-        let has_batch = items.len() == self.signal.batch_max;
-        drop(items);
+        waiting.records.push_back((source, record));
+        waiting.bytes = bytes;
+        let has_batch = waiting.records.len() == self.signal.batch_max;
+        drop(waiting);
         if has_batch {
             self.control.wake.notify_one();
         }
     }
 
-    pub(crate) fn has_batch(&self) -> bool {
-        self.items.lock().len() >= self.signal.batch_max
+    pub(crate) fn len(&self) -> usize {
+        self.waiting.lock().records.len()
     }
 
     pub(crate) fn take_batch(&self) -> Vec<(Source, T)> {
-        let mut items = self.items.lock();
-        let length = items.len().min(self.signal.batch_max);
-        items.drain(..length).collect()
+        let mut waiting = self.waiting.lock();
+        let length = waiting.records.len().min(self.signal.batch_max);
+        let batch: Vec<_> = waiting.records.drain(..length).collect();
+        waiting.bytes -= batch.iter().map(|(_, one)| one.bytes()).sum::<usize>();
+        if waiting.records.is_empty() {
+            waiting.records.shrink_to(2 * self.signal.batch_max);
+        }
+        batch
     }
 }

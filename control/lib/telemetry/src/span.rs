@@ -2,8 +2,8 @@
 
 use crate::client::Client;
 use crate::config::{Pairs, Signal};
-use crate::export::{self, Exporter, Running};
-use crate::queue::Queue;
+use crate::export::{self, Running};
+use crate::queue::{Queue, Record};
 use crate::{Counts, Error, Source};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
@@ -12,12 +12,14 @@ use opentelemetry::trace::{
 };
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_http::HeaderInjector;
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::transform::trace::tonic::group_spans_by_resource_and_scope;
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider, SpanData, SpanExporter};
+use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider, SpanData};
+use prost::Message;
 use std::borrow::Cow;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::SystemTime;
 
 /// Longer attributes are truncated and longer trace headers ignored, which bounds the memory of the queue.
@@ -43,14 +45,10 @@ pub fn is_tracing() -> bool {
 }
 
 pub(crate) fn counts() -> Option<Counts> {
-    Some(*TRACING.get()?.queue.counts.lock())
+    Some(TRACING.get()?.queue.tally.counts())
 }
 
-pub(crate) fn start(signal: &Signal, resource: &Pairs) -> Result<Running, Error> {
-    let client = Arc::new(Client::new(signal)?);
-    let builder = opentelemetry_otlp::SpanExporter::builder().with_http();
-    let exporter = export::configure(builder, signal, &client).build();
-    let exporter = exporter.map_err(export::failed)?;
+pub(crate) fn start(signal: &Signal, client: Client, resource: &Pairs) -> Result<Running, Error> {
     if is_tracing() {
         return Err(export::failed("it is running already"));
     }
@@ -58,15 +56,18 @@ pub(crate) fn start(signal: &Signal, resource: &Pairs) -> Result<Running, Error>
         tracer: SdkTracerProvider::builder().build().tracer("euston"),
         queue: Queue::new(signal),
     });
-    export::spawn(&tracing.queue, exporter, client, resource)
+    export::spawn(&tracing.queue, client, resource)
 }
 
-impl Exporter for opentelemetry_otlp::SpanExporter {
-    type Item = SpanData;
+impl Record for SpanData {
+    /// The number of spans bounds their memory, because attributes are truncated.
+    fn bytes(&self) -> usize {
+        0
+    }
 
-    async fn send(&mut self, resource: &Resource, spans: Vec<SpanData>) -> OTelSdkResult {
-        self.set_resource(resource);
-        self.export(spans).await
+    fn encode(resource: &Resource, spans: Vec<Self>) -> Vec<u8> {
+        let resource_spans = group_spans_by_resource_and_scope(spans, &resource.into());
+        ExportTraceServiceRequest { resource_spans }.encode_to_vec()
     }
 }
 

@@ -145,6 +145,7 @@ pub(crate) fn text(node: &NodeMetrics, pods: &[PodMetrics]) -> prometheus::Resul
             [
                 ("queue_full", counts.queue_full),
                 ("export_failed", counts.export_failed),
+                ("rejected", counts.rejected),
             ]
             .map(|(reason, count)| {
                 Sample::new(&[("signal", signal), ("reason", reason)], count as f64)
