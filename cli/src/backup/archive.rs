@@ -7,6 +7,7 @@
 //! store/000000, ...         a snapshot of the store in pieces, since tar needs each size in advance
 //! data/000000, ...          a snapshot of the data log in pieces, if the cluster has one. Since format 2
 //! images/blobs/sha256/HEX   the registry's content
+//! images/blobs/sha512/A/B   the same, with the digest in halves, since a name has at most 100 bytes. Since format 2
 //! volumes/N/...             each claim's files; see `volume_entries`. Since format 2
 //! checksum                  the SHA-256 of all bytes before its content; last
 //! ```
@@ -16,18 +17,18 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
+use euston_images::{Algorithm, Digest, Hasher};
 use euston_tls::Authority;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use super::files::create;
 use super::volume_entries::{self, Destination, Volume};
 
-/// The newest format. An archive without volumes and databases is written in format 1, which older versions read.
+/// The newest format. An archive without volumes, databases and sha512 blobs is written in format 1, which older versions read.
 pub(super) const FORMAT: u32 = 2;
 pub(super) const TOKENS: [&str; 2] = ["server", "agent"];
-pub(super) const BLOBS: &str = "images/blobs/sha256";
+const BLOBS: &str = "images/blobs";
 /// The file in which the pieces of the snapshot are joined.
 pub(super) const SNAPSHOT: &str = "snapshot.db";
 /// The same for the data log.
@@ -84,15 +85,15 @@ pub(super) enum Extract<'a> {
 /// Hashes and counts the bytes that pass through.
 struct Hashed<T> {
     inner: T,
-    hasher: Sha256,
+    hasher: Hasher,
     bytes: u64,
 }
 
 impl<T> Hashed<T> {
-    fn new(inner: T) -> Self {
+    fn new(inner: T, algorithm: Algorithm) -> Self {
         Self {
             inner,
-            hasher: Sha256::new(),
+            hasher: Hasher::new(algorithm),
             bytes: 0,
         }
     }
@@ -103,8 +104,8 @@ impl<T> Hashed<T> {
         bytes.len()
     }
 
-    fn hex(&self) -> String {
-        format!("{:x}", self.hasher.clone().finalize())
+    fn digest(&self) -> Digest {
+        self.hasher.clone().finish()
     }
 }
 
@@ -138,7 +139,7 @@ pub(super) struct Writer<W> {
 impl<W: Write> Writer<W> {
     pub(super) fn new(out: W, manifest: &Manifest) -> io::Result<Self> {
         let mut writer = Self {
-            out: Hashed::new(out),
+            out: Hashed::new(out, Algorithm::Sha256),
             modified: u64::try_from(manifest.created.as_second()).unwrap_or_default(),
         };
         writer.add_bytes(MANIFEST, &serde_json::to_vec_pretty(manifest)?)?;
@@ -164,7 +165,7 @@ impl<W: Write> Writer<W> {
 
     pub(super) fn finish(mut self) -> io::Result<()> {
         self.header(CHECKSUM, CHECKSUM_BYTES as u64)?;
-        let checksum = self.out.hex();
+        let checksum = self.out.digest().hex();
         self.out.write_all(checksum.as_bytes())?;
         self.out.write_all(&TRAILER)?;
         self.out.flush()
@@ -194,6 +195,26 @@ pub(super) fn data_piece(index: usize) -> String {
     format!("data/{index:06}")
 }
 
+/// The name of an image blob.
+pub(super) fn blob(digest: &Digest) -> String {
+    let mut hex = digest.hex();
+    if digest.algorithm() == Algorithm::Sha512 {
+        hex.insert(hex.len() / 2, '/');
+    }
+    format!("{}/{hex}", blob_dir(digest.algorithm()))
+}
+
+/// The directory of image blobs, in an archive and in a data directory.
+pub(super) fn blob_dir(algorithm: Algorithm) -> String {
+    format!("{BLOBS}/{}", algorithm.name())
+}
+
+fn parse_blob(name: &str) -> Option<Digest> {
+    let (algorithm, hex) = name.strip_prefix(BLOBS)?.get(1..)?.split_once('/')?;
+    let digest = format!("{algorithm}:{}", hex.replace('/', "")).parse().ok();
+    digest.filter(|digest| blob(digest) == name)
+}
+
 /// Whether a file with these first 100 bytes is a backup.
 pub(crate) fn is_archive(start: &[u8]) -> bool {
     start.split(|byte| *byte == 0).next() == Some(MANIFEST.as_bytes())
@@ -208,7 +229,7 @@ pub(super) fn peek(start: &[u8]) -> Option<Manifest> {
 /// Reads a whole archive and verifies every byte.
 pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Contents> {
     const TRUNCATED: &str = "the archive is truncated";
-    let input = RefCell::new(Hashed::new(input));
+    let input = RefCell::new(Hashed::new(input, Algorithm::Sha256));
     let mut archive = tar::Archive::new(SharedReader(&input));
     // Raw, because `tar` would read long-name entries of any size into memory.
     let mut entries = archive.entries()?.raw(true);
@@ -249,8 +270,7 @@ pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
             }
             continue;
         }
-        let is_hex = |text: &str| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit());
-        let (mut file, mut digest) = (None, None);
+        let (mut file, digest) = (None, parse_blob(&name));
         let is_piece = name == piece(pieces);
         match name.rsplit_once('/') {
             _ if is_piece => pieces += 1,
@@ -258,23 +278,28 @@ pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
                 ca_files += usize::from(Authority::FILES[..2].contains(&file));
             }
             Some(("tokens", file)) if TOKENS.contains(&file) => {}
-            Some((BLOBS, hex)) if is_hex(hex) => (blobs, digest) = (blobs + 1, Some(hex)),
+            _ if digest.is_some() => blobs += 1,
             _ => bail!("the archive is damaged: it has the unexpected entry {name:?}"),
         }
         if let (Extract::All(dir), false) = (extract, is_piece) {
-            file = Some(create(&dir.join(&name))?);
+            file = Some(create(&match digest {
+                Some(digest) => dir.join(blob_dir(digest.algorithm())).join(digest.hex()),
+                None => dir.join(&name),
+            })?);
         }
         let mut discard = io::sink();
-        let mut out = Hashed::<&mut dyn Write>::new(match (&mut file, &mut snapshot) {
+        let out: &mut dyn Write = match (&mut file, &mut snapshot) {
             (Some(file), _) => file,
             (None, Some(snapshot)) if is_piece => snapshot,
             _ => &mut discard,
-        });
+        };
+        let algorithm = digest.map_or(Algorithm::Sha256, |digest| digest.algorithm());
+        let mut out = Hashed::new(out, algorithm);
         let copied =
             io::copy(&mut entry, &mut out).with_context(|| format!("cannot extract {name}"))?;
         ensure!(copied == entry.size(), TRUNCATED);
         ensure!(
-            digest.is_none_or(|digest| digest == out.hex()),
+            digest.is_none_or(|digest| digest == out.digest()),
             "the archive is damaged: {name} does not match its digest"
         );
         if let Some(file) = file {
@@ -282,7 +307,7 @@ pub(super) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
                 .with_context(|| format!("cannot extract {name}"))?;
         }
     }
-    let expected = [input.borrow().hex().as_bytes(), &TRAILER].concat();
+    let expected = [input.borrow().digest().hex().as_bytes(), &TRAILER].concat();
     let mut rest = Vec::new();
     SharedReader(&input)
         .take(expected.len() as u64 + 1)
@@ -342,7 +367,7 @@ mod tests {
     }
 
     fn blob() -> String {
-        format!("{BLOBS}/{:x}", Sha256::digest("wasm"))
+        format!("images/blobs/sha256/{}", Digest::of(b"wasm").hex())
     }
 
     fn archive(manifest: &Manifest, entries: &[(&str, &str)]) -> Vec<u8> {
@@ -407,6 +432,19 @@ mod tests {
         ] {
             assert_eq!(fs::read_to_string(dir.path().join(file)).unwrap(), content);
         }
+    }
+
+    #[test]
+    fn a_sha512_blob_is_verified_and_extracted_where_the_registry_reads_it() {
+        let digest = Algorithm::Sha512.digest(b"wasm");
+        let name = super::blob(&digest);
+        let with = |content| archive(&manifest(), &[("store/000000", "s"), (&name, content)]);
+        let dir = tempfile::tempdir().unwrap();
+        read(&with("wasm")[..], Extract::All(dir.path())).unwrap();
+        let file = dir.path().join("images/blobs/sha512").join(digest.hex());
+        assert_eq!(fs::read(file).unwrap(), b"wasm");
+        let error = read(&with("rot")[..], Extract::Nothing).unwrap_err();
+        assert!(error.to_string().contains("does not match"), "{error}");
     }
 
     #[test]

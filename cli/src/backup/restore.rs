@@ -159,7 +159,8 @@ impl Restore<'_> {
 }
 
 fn install(staging: &Path, dir: &Path) -> io::Result<()> {
-    let blobs = Path::new(archive::BLOBS).ancestors();
+    let blobs = euston_images::Algorithm::ALL.map(archive::blob_dir);
+    let blobs = blobs.iter().flat_map(|dir| Path::new(dir).ancestors());
     for created in blobs.chain(["pki", "tokens", STAGED].map(Path::new)) {
         if let Ok(created) = File::open(staging.join(created)) {
             created.sync_all()?;

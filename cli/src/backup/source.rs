@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use bytes::Bytes;
-use euston_images::{Digest, Registry};
+use euston_images::{Algorithm, Digest, Registry};
 use euston_tls::Authority;
 use jiff::Timestamp;
 use raft_store::{Backup, Store};
@@ -58,8 +58,9 @@ impl Source {
             "this cluster has replicated databases, which your release of `euston` cannot back up; upgrade it"
         );
         let data = (self.data.backup().await).context("cannot read the databases")?;
+        let only_sha256 = (blobs.iter()).all(|blob| blob.algorithm() == Algorithm::Sha256);
         let manifest = Manifest {
-            format: if volumes.is_empty() && data.is_none() {
+            format: if volumes.is_empty() && data.is_none() && only_sha256 {
                 1
             } else {
                 archive::FORMAT
@@ -117,7 +118,7 @@ impl Source {
                 let (file, size) = self.images.open_blob(*digest).await?;
                 io::Result::Ok((file.into_std().await, size))
             })?;
-            writer.add(&format!("{}/{}", archive::BLOBS, digest.hex()), size, file)?;
+            writer.add(&archive::blob(digest), size, file)?;
         }
         self.volumes.write(&mut writer, volumes)?;
         writer.finish()

@@ -152,6 +152,7 @@ const MORE: &[(&str, &str, Open)] = &[
     ("GET", "/euston/v1/logs/default/Pod/victim", Administrator),
     ("PUT", "/euston/v1/retired/1", Administrator),
     ("GET", "/v2/hello/tags/list", Node),
+    ("GET", "/v2/hello/referrers/sha256:HEX", Node),
     ("GET", "/v2/hello/_euston/images", Node),
     ("DELETE", "/v2/hello/_euston/unused", Administrator),
     ("GET HEAD", "/v2/hello/blobs/sha256:HEX", Node),

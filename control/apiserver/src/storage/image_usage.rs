@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use euston_images::{Digest, ImageNames, Reference, Version};
+use euston_images::{Algorithm, Digest, ImageNames, Reference, Version};
 use euston_model::error::{ApiError, Result};
 use raft_store::{KeyRange, KeyValue, RangeRequest};
 
@@ -16,8 +16,6 @@ use super::{ROOT, Storage, from};
 const PAGE: usize = 2000;
 /// Groups and resources that do not count: a Node lists its cache, an Event the past, and a Secret is encoded.
 const IGNORED: [(&str, &str); 3] = [("core", "nodes"), ("core", "events"), ("core", "secrets")];
-const ALGORITHM: &str = "sha256:";
-const HEX_DIGITS: usize = 64;
 /// The fields that hold a reference: of a container or SpinApp, and of an image volume.
 const REFERENCE_FIELDS: [&str; 2] = [r#""image":""#, r#""reference":""#];
 
@@ -113,10 +111,10 @@ fn locate(key: &str) -> Option<Location> {
 }
 
 fn digests(json: &str) -> impl Iterator<Item = Digest> {
-    json.match_indices(ALGORITHM).filter_map(|(at, _)| {
-        json.get(at..at + ALGORITHM.len() + HEX_DIGITS)?
-            .parse()
-            .ok()
+    Algorithm::ALL.into_iter().flat_map(move |algorithm| {
+        let length = algorithm.name().len() + 1 + algorithm.hex_digits();
+        json.match_indices(algorithm.name())
+            .filter_map(move |(at, _)| json.get(at..at + length)?.parse().ok())
     })
 }
 
@@ -202,9 +200,11 @@ mod tests {
             before in r"(sha256:|[a-f0-9]{0,70}|\PC{0,4}){0,4}",
             after in r"(sha256:|[a-f0-9]{0,70}|\PC{0,4}){0,4}",
         ) {
-            let digest = Digest::of(before.as_bytes());
-            let text = format!("{before}{digest}{after}");
-            prop_assert!(digests(&text).any(|found| found == digest));
+            for algorithm in Algorithm::ALL {
+                let digest = algorithm.digest(before.as_bytes());
+                let text = format!("{before}{digest}{after}");
+                prop_assert!(digests(&text).any(|found| found == digest));
+            }
         }
     }
 }

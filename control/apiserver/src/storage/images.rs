@@ -13,6 +13,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// Every key of the index begins with this; a repository's name follows.
 const ROOT: &str = "/euston/images/";
+/// The feature level from which servers read sha512 digests.
+const SHA512_SINCE_FEATURE_LEVEL: u32 = 5;
 
 /// The index of images that all servers share. A repository's version is the revision that wrote it.
 #[derive(Debug)]
@@ -103,6 +105,10 @@ impl Catalog for ImageCatalog {
 
     fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
+    }
+
+    fn accepts_sha512(&self) -> bool {
+        self.store.feature_level() >= SHA512_SINCE_FEATURE_LEVEL
     }
 }
 

@@ -1,43 +1,142 @@
-//! `sha256:...` digests.
+//! Content digests, with the two algorithms that the OCI image specification registers.
 
 use std::fmt;
+use std::io;
 use std::str::FromStr;
 
-use sha2::{Digest as _, Sha256};
+use sha2::{Digest as _, Sha256, Sha512};
 
-/// A SHA-256 digest as OCI writes it: `sha256:` and 64 lower-case hexadecimal digits.
-///
-/// Other algorithms that OCI allows are refused: nothing in the field produces them for images.
+/// The hash function of a [`Digest`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Algorithm {
+    /// The default.
+    Sha256,
+    /// Used only where a client asks for it. Version 0.1.0 cannot read it.
+    Sha512,
+}
+
+impl Algorithm {
+    /// Every algorithm.
+    pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
+
+    /// The part of a digest before the colon.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Sha256 => "sha256",
+            Self::Sha512 => "sha512",
+        }
+    }
+
+    /// The number of digits after the colon.
+    pub fn hex_digits(self) -> usize {
+        match self {
+            Self::Sha256 => 64,
+            Self::Sha512 => 128,
+        }
+    }
+
+    /// The digest of `bytes`.
+    pub fn digest(self, bytes: &[u8]) -> Digest {
+        let mut hasher = Hasher::new(self);
+        hasher.update(bytes);
+        hasher.finish()
+    }
+}
+
+/// Computes a [`Digest`] incrementally.
+#[derive(Clone, Debug)]
+pub struct Hasher(State);
+
+#[derive(Clone, Debug)]
+enum State {
+    Sha256(Sha256),
+    Sha512(Sha512),
+}
+
+impl Hasher {
+    /// A hasher that has seen no bytes.
+    pub fn new(algorithm: Algorithm) -> Self {
+        Self(match algorithm {
+            Algorithm::Sha256 => State::Sha256(Sha256::new()),
+            Algorithm::Sha512 => State::Sha512(Sha512::new()),
+        })
+    }
+
+    /// Adds bytes.
+    pub fn update(&mut self, bytes: &[u8]) {
+        match &mut self.0 {
+            State::Sha256(state) => state.update(bytes),
+            State::Sha512(state) => state.update(bytes),
+        }
+    }
+
+    /// The digest of all bytes that were added.
+    pub fn finish(self) -> Digest {
+        Digest(match self.0 {
+            State::Sha256(state) => Value::Sha256(state.finalize().into()),
+            State::Sha512(state) => Value::Sha512(state.finalize().into()),
+        })
+    }
+}
+
+impl io::Write for Hasher {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A digest as OCI writes it: `sha256:` and 64 lower-case hexadecimal digits, or `sha512:` and 128.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Digest([u8; 32]);
+pub struct Digest(Value);
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+enum Value {
+    Sha256([u8; 32]),
+    Sha512([u8; 64]),
+}
 
 impl Digest {
-    /// The digest of `bytes`.
+    /// The SHA-256 digest of `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
-        Self(Sha256::digest(bytes).into())
+        Algorithm::Sha256.digest(bytes)
     }
 
-    pub(crate) fn from_hasher(hasher: Sha256) -> Self {
-        Self(hasher.finalize().into())
-    }
-
-    /// The digest whose hexadecimal part is `hex`.
+    /// The digest whose hexadecimal part is `hex`. Its length selects the algorithm.
     pub(crate) fn from_hex(hex: &str) -> Option<Self> {
-        let mut bytes = [0; 32];
-        hex::decode_to_slice(hex, &mut bytes).ok()?;
+        fn decode<const N: usize>(hex: &str) -> Option<[u8; N]> {
+            let mut bytes = [0; N];
+            hex::decode_to_slice(hex, &mut bytes).ok().map(|()| bytes)
+        }
+        let value = (decode(hex).map(Value::Sha256)).or_else(|| decode(hex).map(Value::Sha512))?;
         // The OCI image specification forbids upper case.
-        (!hex.bytes().any(|digit| digit.is_ascii_uppercase())).then_some(Self(bytes))
+        (!hex.bytes().any(|digit| digit.is_ascii_uppercase())).then_some(Self(value))
+    }
+
+    /// Its hash function.
+    pub fn algorithm(&self) -> Algorithm {
+        match self.0 {
+            Value::Sha256(_) => Algorithm::Sha256,
+            Value::Sha512(_) => Algorithm::Sha512,
+        }
     }
 
     /// The hexadecimal part.
     pub fn hex(&self) -> String {
-        hex::encode(self.0)
+        match &self.0 {
+            Value::Sha256(bytes) => hex::encode(bytes),
+            Value::Sha512(bytes) => hex::encode(bytes),
+        }
     }
 }
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "sha256:{}", self.hex())
+        write!(f, "{}:{}", self.algorithm().name(), self.hex())
     }
 }
 
@@ -49,15 +148,19 @@ impl fmt::Debug for Digest {
 
 /// A text that is not a digest.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a digest: sha256: and 64 lower-case hexadecimal digits are expected")]
+#[error(
+    "{0:?} is not a digest: sha256: and 64 lower-case hexadecimal digits are expected, or sha512: and 128"
+)]
 pub struct DigestError(String);
 
 impl FromStr for Digest {
     type Err = DigestError;
 
     fn from_str(text: &str) -> Result<Self, DigestError> {
+        let digest = text.split_once(':').and_then(|(name, hex)| {
+            Self::from_hex(hex).filter(|digest| digest.algorithm().name() == name)
+        });
         // Quote only the start of the input in the error.
-        let digest = text.strip_prefix("sha256:").and_then(Self::from_hex);
         digest.ok_or_else(|| DigestError(text.chars().take(80).collect()))
     }
 }
@@ -84,7 +187,14 @@ mod tests {
         let empty = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
         assert_eq!(Digest::of(b"").to_string(), empty);
         assert_eq!(empty.parse(), Ok(Digest::of(b"")));
+        // The example of FIPS 180.
+        let abc = "sha512:ddaf35a193617abacc417349ae20413112e6fa4e89a97ea20a9eeee64b55d39a\
+                   2192992a274fc1a836ba3c23a3feebbd454d4423643ce80e2a9ac94fa54ca49f";
+        assert_eq!(Algorithm::Sha512.digest(b"abc").to_string(), abc);
+        assert_eq!(abc.parse(), Ok(Algorithm::Sha512.digest(b"abc")));
         for bad in [
+            abc.replace("sha512", "sha256").as_str(),
+            &abc.replace("sha512", "sha384"),
             "",
             "sha256:",
             "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",

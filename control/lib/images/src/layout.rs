@@ -102,6 +102,8 @@ pub(crate) struct Manifest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) media_type: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) artifact_type: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) config: Option<Descriptor>,
     #[serde(
         default,
@@ -221,6 +223,16 @@ impl Descriptor {
     pub(crate) fn title(&self) -> Option<&str> {
         let title = self.annotations.get(TITLE).map(String::as_str);
         title.filter(|title| !title.is_empty())
+    }
+
+    /// Whether clients may leave the layer out when they push its image.
+    pub(crate) fn is_non_distributable(&self) -> bool {
+        [
+            "application/vnd.oci.image.layer.nondistributable.",
+            "application/vnd.docker.image.rootfs.foreign.",
+        ]
+        .iter()
+        .any(|prefix| self.media_type.starts_with(prefix))
     }
 
     /// Tools have coined many media types for Wasm layers; all have this suffix.

@@ -31,14 +31,15 @@ mod spin;
 
 pub use bundle::{Bundle, ProgramError};
 pub use client::{
-    Found, FoundFiles, ImageClient, ImageError, Inspected, Listed, Mirror, Opened, Pulled, Puller,
-    Pushed, RegistryCa, RegistrySettings, names_server,
+    CredentialProviders, Found, FoundFiles, ImageClient, ImageError, Inspected, Listed, Mirror,
+    Opened, ProviderConfigError, Pulled, Puller, Pushed, RegistryCa, RegistrySettings,
+    names_server,
 };
 pub use compat::*;
 pub use config::{RunConfig, SearchPath};
 pub use contents::{Contents, Kind, NotWasm};
 pub use credentials::{Credential, Keyring};
-pub use digest::Digest;
+pub use digest::{Algorithm, Digest, Hasher};
 pub use euston_interfaces::policy::Capabilities;
 pub use files::{Entry, Files};
 pub use layout::{Layout, LayoutError};

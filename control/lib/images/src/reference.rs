@@ -21,6 +21,16 @@ pub enum Version {
     Digest(Digest),
 }
 
+impl Version {
+    /// The digest of a manifest that is addressed by this version: in the algorithm of a digest, and SHA-256 for a tag.
+    pub(crate) fn digest_of(&self, manifest: &[u8]) -> Digest {
+        match self {
+            Self::Digest(digest) => digest.algorithm().digest(manifest),
+            Self::Tag(_) => Digest::of(manifest),
+        }
+    }
+}
+
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -73,7 +83,9 @@ impl FromStr for Reference {
         let (rest, digest) = match text.split_once('@') {
             Some((rest, digest)) => {
                 let digest = digest.parse::<Digest>().map_err(|_| {
-                    wrong("after @, a digest is expected: sha256: and 64 hexadecimal digits")
+                    wrong(
+                        "after @, a digest is expected, such as sha256: and 64 hexadecimal digits",
+                    )
                 })?;
                 (rest, Some(digest))
             }

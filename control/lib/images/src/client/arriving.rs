@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
 use super::error::chain;
 use super::read::ReplyBody;
-use crate::Digest;
+use crate::{Algorithm, Digest, Hasher};
 
 /// Buffered chunks, of about 16 KiB each. A full buffer applies backpressure to the registry.
 const PIECES_MAX: usize = 32;
@@ -23,7 +22,7 @@ type Piece = Result<Bytes, String>;
 pub(super) struct Arriving {
     pieces: mpsc::Receiver<Piece>,
     now: Bytes,
-    hash: Sha256,
+    hash: Hasher,
     /// Bytes that the manifest declares and that have not arrived yet.
     left: u64,
     ended: bool,
@@ -31,12 +30,12 @@ pub(super) struct Arriving {
 
 impl Arriving {
     /// Both ends, for a blob of this many bytes.
-    pub(super) fn new(size: u64) -> (mpsc::Sender<Piece>, Self) {
+    pub(super) fn new(size: u64, algorithm: Algorithm) -> (mpsc::Sender<Piece>, Self) {
         let (sender, pieces) = mpsc::channel(PIECES_MAX);
         let arriving = Self {
             pieces,
             now: Bytes::new(),
-            hash: Sha256::new(),
+            hash: Hasher::new(algorithm),
             left: size,
             ended: false,
         };
@@ -52,7 +51,7 @@ impl Arriving {
         if self.left > 0 {
             return Err(format!("the response ended {} bytes early", self.left));
         }
-        Ok(Digest::from_hasher(self.hash))
+        Ok(self.hash.finish())
     }
 
     fn next(&mut self) -> io::Result<()> {

@@ -113,7 +113,7 @@ impl Reader {
         let path = format!("/v2/{}/manifests/{version}", self.name);
         let response = self.request(Method::GET, &path, Some(&accept)).await?;
         let bytes = self.small(response).await?;
-        let digest = Digest::of(&bytes);
+        let digest = version.digest_of(&bytes);
         if let Version::Digest(wanted) = version
             && *wanted != digest
         {
@@ -175,7 +175,7 @@ impl Reader {
     ) -> Result<T, ImageError> {
         let path = format!("/v2/{}/blobs/{}", self.name, layer.digest);
         let body = self.request(Method::GET, &path, None).await?.into_body();
-        let (pieces, mut arriving) = Arriving::new(layer.size);
+        let (pieces, mut arriving) = Arriving::new(layer.size, layer.digest.algorithm());
         let work = tokio::task::spawn_blocking(move || {
             match take(&mut arriving) {
                 // The rest of the blob cannot change this error.

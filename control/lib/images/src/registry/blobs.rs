@@ -9,12 +9,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
-use sha2::{Digest as _, Sha256};
 use tokio::sync::Notify;
 
 use super::OpenError;
-use super::uploads::Scratch;
-use crate::Digest;
+use crate::{Algorithm, Digest, Hasher};
 
 /// Read-ahead from disk per download.
 pub(super) const READ_BYTES: usize = 64 << 10;
@@ -23,7 +21,7 @@ const VERIFIED_FOR: Duration = Duration::from_secs(30);
 /// Larger files are hashed one at a time, and readers of the same file share the result. Smaller ones never wait.
 const SMALL_BYTES_MAX: u64 = 4 << 20;
 
-/// The folder of blobs, one file each, named by its hexadecimal digest.
+/// The folder of blobs, one file each, named `ALGORITHM/HEX`.
 ///
 /// A file's modification time is when it was last needed: see [`Blobs::touch`].
 pub(super) struct Blobs {
@@ -34,6 +32,24 @@ pub(super) struct Blobs {
     hashing_large: Arc<tokio::sync::Mutex<()>>,
     /// Notified when a damaged file was removed.
     pub(super) dropped: Arc<Notify>,
+}
+
+/// A temporary file, removed on drop unless it was moved.
+pub(super) struct Scratch(pub(super) PathBuf);
+
+impl Scratch {
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Scratch {
+    /// If removal fails, the next start removes the file.
+    fn drop(&mut self) {
+        if let Err(error) = present(fs::remove_file(&self.0)) {
+            tracing::debug!(path = %self.0.display(), %error, "cannot remove an upload");
+        }
+    }
 }
 
 /// The metadata that changes when a file is written or replaced.
@@ -58,7 +74,10 @@ impl Stamp {
 
 impl Blobs {
     pub(super) fn open(dir: &Path) -> Result<Self, OpenError> {
-        fs::create_dir_all(dir).map_err(OpenError::at("create", dir))?;
+        for algorithm in Algorithm::ALL {
+            let dir = dir.join(algorithm.name());
+            fs::create_dir_all(&dir).map_err(OpenError::at("create", &dir))?;
+        }
         Ok(Self {
             dir: dir.to_path_buf(),
             verified: Arc::default(),
@@ -68,7 +87,7 @@ impl Blobs {
     }
 
     fn path(&self, digest: &Digest) -> PathBuf {
-        self.dir.join(digest.hex())
+        self.dir.join(digest.algorithm().name()).join(digest.hex())
     }
 
     /// Restarts the grace period of a blob without verifying it. Returns its size; `None` if it is not here.
@@ -155,7 +174,8 @@ impl Blobs {
     /// Makes a finished file the blob `digest`. The caller has checked the content and synced the
     /// file; what this adds is that the name survives a crash.
     pub(super) async fn adopt(&self, file: Scratch, digest: Digest) -> io::Result<()> {
-        let (dir, path, verified) = (self.dir.clone(), self.path(&digest), self.verified.clone());
+        let dir = self.dir.join(digest.algorithm().name());
+        let (path, verified) = (self.path(&digest), self.verified.clone());
         blocking(move || {
             {
                 let mut verified = verified.lock();
@@ -182,12 +202,15 @@ impl Blobs {
                 .lock()
                 .retain(|_, (_, at)| at.elapsed() < VERIFIED_FOR);
             let mut missing = referenced.as_ref().clone();
-            for entry in fs::read_dir(dir)? {
-                let entry = entry?;
-                let digest = entry.file_name().to_str().and_then(Digest::from_hex);
-                if !digest.is_some_and(|digest| missing.remove(&digest)) {
-                    let _order = verified.lock();
-                    remove_unused(&entry.path(), cutoff);
+            for algorithm in Algorithm::ALL {
+                for entry in fs::read_dir(dir.join(algorithm.name()))? {
+                    let entry = entry?;
+                    let digest = entry.file_name().to_str().and_then(Digest::from_hex);
+                    let digest = digest.filter(|digest| digest.algorithm() == algorithm);
+                    if !digest.is_some_and(|digest| missing.remove(&digest)) {
+                        let _order = verified.lock();
+                        remove_unused(&entry.path(), cutoff);
+                    }
                 }
             }
             Ok(missing.into_iter().collect())
@@ -216,13 +239,13 @@ impl Check {
         if self.is_verified(stamp) {
             return Ok(true);
         }
-        let mut hasher = Sha256::new();
-        let mut reader = BufReader::with_capacity(READ_BYTES, &*file);
-        if let Err(error) = io::copy(&mut reader, &mut hasher) {
-            tracing::warn!(%digest, %error, "cannot read this server's copy of an image blob");
-            return Ok(false);
-        }
-        let is_intact = Digest::from_hasher(hasher) == digest;
+        let is_intact = match hash(file, digest.algorithm()) {
+            Ok(found) => found == digest,
+            Err(error) => {
+                tracing::warn!(%digest, %error, "cannot read this server's copy of an image blob");
+                return Ok(false);
+            }
+        };
         let mut verified = self.verified.lock();
         if is_intact {
             verified.insert(digest, (stamp, Instant::now()));
@@ -236,6 +259,13 @@ impl Check {
         }
         Ok(is_intact)
     }
+}
+
+/// The digest of the rest of a file.
+pub(super) fn hash(file: &File, algorithm: Algorithm) -> io::Result<Digest> {
+    let mut hasher = Hasher::new(algorithm);
+    io::copy(&mut BufReader::with_capacity(READ_BYTES, file), &mut hasher)?;
+    Ok(hasher.finish())
 }
 
 fn remove_unused(path: &Path, cutoff: SystemTime) {

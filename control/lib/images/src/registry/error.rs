@@ -211,9 +211,10 @@ impl From<RouteError> for OciError {
                 "MANIFEST_INVALID",
                 format!("{:?} is not a tag", cut(tag)),
             ),
-            RouteError::BadDigest(digest) => {
-                Self::digest_invalid(format!("{:?} is not a sha256 digest", cut(digest)))
-            }
+            RouteError::BadDigest(digest) => Self::digest_invalid(format!(
+                "{:?} is not a sha256 or sha512 digest",
+                cut(digest)
+            )),
         }
     }
 }

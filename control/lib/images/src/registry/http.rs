@@ -1,27 +1,19 @@
-//! Dispatches requests, serves reads, and accepts manifests.
-
-use std::collections::BTreeSet;
-use std::time::SystemTime;
+//! Dispatches requests, and serves reads.
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, LINK};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, Method};
-use jiff::Timestamp;
 use serde_json::json;
-use tokio::time::timeout;
 
-use super::copies::{Effort, Incoming, Missing};
+use super::copies::{Effort, Incoming};
 use super::error::OciError;
-use super::protocol::{CONTENT_DIGEST, Query, created};
-use super::repository::{self, Entry, Push};
+use super::protocol::{CONTENT_DIGEST, Query, next_page};
 use super::route::{self, Route};
 use super::{Registry, upload_api};
-use crate::layout::{DOCKER_LIST, DOCKER_MANIFEST, INDEX, MANIFEST, Manifest};
 use crate::{Digest, Version};
 
 const API_VERSION: HeaderName = HeaderName::from_static("docker-distribution-api-version");
@@ -66,6 +58,9 @@ impl Registry {
             (&Method::DELETE, Route::Manifest { name, version }) => {
                 self.delete_manifest(&name, &version, &parts).await
             }
+            (_, Route::Referrers { name, subject }) if read => {
+                self.referrers(&name, subject, &query).await
+            }
             (&Method::GET, Route::Images { name }) => self.images(&name).await,
             (&Method::DELETE, Route::Unused { name }) => self.delete_unused(&name, &parts).await,
             (_, Route::Blob { digest, .. }) if read => {
@@ -88,7 +83,7 @@ impl Registry {
         let n = query.page_size()?;
         let names = self.inner.index.names(query.last.as_deref(), n).await;
         let (names, more) = names.map_err(|e| OciError::index("", e))?;
-        let next = next_page("/v2/_catalog", n, &names, more);
+        let next = next_names("/v2/_catalog", n, &names, more);
         Ok((next, axum::Json(json!({"repositories": names}))).into_response())
     }
 
@@ -97,7 +92,7 @@ impl Registry {
         let tags = self.inner.index.tags(name, query.last.as_deref(), n).await;
         let tags = tags.map_err(|e| OciError::index(name, e))?;
         let (tags, more) = tags.ok_or_else(|| OciError::name_unknown(name))?;
-        let next = next_page(&format!("/v2/{name}/tags/list"), n, &tags, more);
+        let next = next_names(&format!("/v2/{name}/tags/list"), n, &tags, more);
         Ok((next, axum::Json(json!({"name": name, "tags": tags}))).into_response())
     }
 
@@ -143,147 +138,11 @@ impl Registry {
         ];
         Ok((headers, body).into_response())
     }
-
-    async fn put_manifest(
-        &self,
-        name: &str,
-        version: &Version,
-        headers: &HeaderMap,
-        body: Body,
-    ) -> Result<Response, OciError> {
-        let _place = self.inner.pushes.try_acquire().map_err(|_| {
-            OciError::too_many("too many pushes are in progress; try again shortly".to_owned())
-        })?;
-        let bytes = self.manifest_bytes(body).await?;
-        let digest = Digest::of(&bytes);
-        if let Version::Digest(expected) = version
-            && *expected != digest
-        {
-            return Err(OciError::digest_invalid(format!(
-                "the manifest's digest is {digest} and not {expected}"
-            )));
-        }
-        let content_type = headers
-            .get(CONTENT_TYPE)
-            .and_then(|v| v.to_str().ok())
-            .map(|v| v.split(';').next().unwrap_or(v).trim());
-        let (entry, parts) = describe(&bytes, content_type)?;
-        let tag = match version {
-            Version::Tag(tag) if repository::is_reserved(tag) => {
-                let why = format!("the tag {tag:?} is reserved");
-                return Err(OciError::manifest_invalid(why));
-            }
-            Version::Tag(tag) => Some(tag.as_str()),
-            Version::Digest(_) => None,
-        };
-        self.place(digest, &bytes, &entry).await?;
-        let push = Push {
-            tag,
-            digest,
-            entry: &entry,
-            at: Timestamp::now().as_second(),
-        };
-        let index = &self.inner.index;
-        let put = index.put(name, &push, &parts, self.recent_since()).await;
-        put.map_err(|e| OciError::index(name, e))?;
-        Ok(created(&format!("/v2/{name}/manifests/{digest}"), digest))
-    }
-
-    /// Stores a manifest and everything that it refers to on this server and on a majority, where
-    /// they are kept until the index refers to them.
-    async fn place(&self, digest: Digest, bytes: &[u8], entry: &Entry) -> Result<(), OciError> {
-        let (copies, limits) = (&self.inner.copies, &self.inner.limits);
-        // Wall-clock time, which advances during suspend, as the age of blobs does.
-        let began = SystemTime::now();
-        copies.store(digest, bytes).await?;
-        let mut needed = BTreeSet::from([digest]);
-        needed.extend(&entry.references);
-        let needed: Vec<Digest> = needed.into_iter().collect();
-        let work = async {
-            for blob in &needed {
-                copies.bring(*blob).await.map_err(|missing| match missing {
-                    Missing::Nowhere => OciError::manifest_blob_unknown(blob),
-                    unreachable => OciError::missing(blob, unreachable),
-                })?;
-            }
-            let spread = copies.spread(&needed).await;
-            spread.map_err(|e| OciError::unavailable(e.to_string()))
-        };
-        timeout(limits.push_max, work).await.map_err(|_| {
-            let max = limits.push_max;
-            OciError::unavailable(format!("the other servers took longer than {max:?}"))
-        })??;
-        // The blobs' grace period must not expire before the index refers to them.
-        if began.elapsed().is_ok_and(|took| took < limits.grace / 2) {
-            return Ok(());
-        }
-        let why = "the push took so long that its blobs may be gone";
-        Err(OciError::unavailable(why.to_owned()))
-    }
-
-    async fn manifest_bytes(&self, body: Body) -> Result<Bytes, OciError> {
-        let limits = &self.inner.limits;
-        let max = limits.manifest_bytes_max;
-        let whole = axum::body::to_bytes(body, max);
-        match timeout(limits.body_idle, whole).await {
-            Ok(Ok(bytes)) => Ok(bytes),
-            Ok(Err(e)) => Err(OciError::too_large(format!(
-                "cannot read the manifest, which may have at most {max} bytes: {e}"
-            ))),
-            Err(_) => Err(OciError::manifest_invalid(format!(
-                "the manifest did not arrive within {:?}",
-                limits.body_idle
-            ))),
-        }
-    }
 }
 
-/// Reads a manifest far enough to know its type, what it needs, and the manifests that it lists.
-fn describe(bytes: &[u8], content_type: Option<&str>) -> Result<(Entry, Vec<Digest>), OciError> {
-    let manifest: Manifest = serde_json::from_slice(bytes)
-        .map_err(|e| OciError::manifest_invalid(format!("the manifest cannot be read: {e}")))?;
-    if manifest.schema_version != 2 {
-        return Err(OciError::manifest_invalid(format!(
-            "schemaVersion is {} and 2 is expected",
-            manifest.schema_version
-        )));
+fn next_names(path: &str, n: usize, names: &[String], more: bool) -> HeaderMap {
+    match names.last() {
+        Some(last) if more => next_page(path, &[("n", &n.to_string()), ("last", last)]),
+        _ => HeaderMap::new(),
     }
-    let named = manifest.media_type.as_deref();
-    let given = content_type.filter(|t| *t != "application/json");
-    if let (Some(named), Some(given)) = (named, given)
-        && named != given
-    {
-        return Err(OciError::manifest_invalid(format!(
-            "mediaType is {named} and Content-Type is {given}"
-        )));
-    }
-    let fallback = if manifest.config.is_some() {
-        MANIFEST
-    } else {
-        INDEX
-    };
-    // BuildKit's cache lists layers in an index.
-    let types = [MANIFEST, INDEX, DOCKER_MANIFEST, DOCKER_LIST];
-    let parts = manifest.manifests.iter();
-    let parts = parts.filter(|part| types.contains(&part.media_type.as_str()));
-    let entry = Entry {
-        media_type: named.or(given).unwrap_or(fallback).to_owned(),
-        size: bytes.len() as u64,
-        references: manifest.references().map(|d| d.digest).collect(),
-    };
-    Ok((entry, parts.map(|part| part.digest).collect()))
-}
-
-fn next_page(path: &str, n: usize, names: &[String], more: bool) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    if let (true, Some(last)) = (more, names.last()) {
-        let query = form_urlencoded::Serializer::new(String::new())
-            .append_pair("n", &n.to_string())
-            .append_pair("last", last)
-            .finish();
-        if let Ok(value) = format!("<{path}?{query}>; rel=\"next\"").parse() {
-            headers.insert(LINK, value);
-        }
-    }
-    headers
 }

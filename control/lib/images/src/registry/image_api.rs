@@ -18,18 +18,23 @@ use http::{HeaderValue, StatusCode};
 
 use super::Registry;
 use super::error::OciError;
+use super::manifests::READS_AT_ONCE;
 use super::repository::Repository;
 use super::usage::{ImageNames, Usage};
 use crate::layout::CREATED;
 use crate::listing::{Image, Images};
 use crate::{Digest, Version};
 
-/// Manifests that one listing reads at a time.
-const READS_AT_ONCE: usize = 16;
-
 impl Registry {
+    /// Leaves out the untagged referrers whose subject exists. While a manifest cannot be read, it lists them too.
     pub(super) async fn images(&self, name: &str) -> Result<Response, OciError> {
-        let images = self.describe(self.existing(name).await?.images()).await;
+        let repository = self.existing(name).await?;
+        let mut images = repository.images();
+        let untagged = images.iter().filter(|(_, tags)| tags.is_empty());
+        let untagged = untagged.map(|(digest, _)| *digest).collect();
+        let subjects = self.subjects(untagged).await.unwrap_or_default();
+        images.retain(|digest, _| !repository.has(subjects.get(digest)));
+        let images = self.describe(images).await;
         Ok(Json(Images { images }).into_response())
     }
 
@@ -104,7 +109,7 @@ impl Registry {
     /// An image whose manifest is lost is included, so that it can be found and deleted.
     async fn describe(&self, images: BTreeMap<Digest, Vec<String>>) -> Vec<Image> {
         let describe = |(digest, tags)| async move {
-            let manifest = self.read_manifest(digest).await;
+            let manifest = self.read_manifest(digest).await.ok().flatten();
             let parts = manifest.iter().flat_map(|manifest| manifest.references());
             Image {
                 digest,

@@ -53,6 +53,11 @@ impl Index {
         }
     }
 
+    /// See [`Catalog::accepts_sha512`].
+    pub(super) fn accepts_sha512(&self) -> bool {
+        self.catalog.accepts_sha512()
+    }
+
     /// A repository as it is now, with its version; `None` if there is no such repository.
     pub(super) async fn versioned(
         &self,

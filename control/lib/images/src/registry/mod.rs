@@ -1,7 +1,7 @@
 //! An OCI Distribution registry over a folder.
 //!
 //! ```text
-//! DIR/blobs/sha256/HEX          content, shared by all repositories
+//! DIR/blobs/ALGORITHM/HEX       content, shared by all repositories
 //! DIR/repositories/NAME.json    tags and manifests of one repository ('/' in NAME becomes '+'),
 //!                               where the index is not shared
 //! DIR/uploads/ID                uploads in progress; emptied when the registry opens
@@ -19,8 +19,8 @@
 //! then on is repaired like any missing one. `prune` removes untagged images that the cluster's [`Usage`] does not name.
 //!
 //! ```text
-//! http -> copies.bring, copies.spread   every blob on a majority, kept for the grace period
-//!      -> index.put                     compare and swap; then the push is visible everywhere
+//! push_api -> copies.bring, copies.spread   every blob on a majority, kept for the grace period
+//!          -> index.put                     compare and swap; then the push is visible everywhere
 //! ```
 
 mod blobs;
@@ -33,10 +33,13 @@ mod http_peers;
 mod image_api;
 mod index;
 mod maintenance;
+mod manifests;
 mod peer_api;
 mod peers;
 mod protocol;
 mod prune;
+mod push_api;
+mod referrers_api;
 mod repository;
 mod route;
 mod scrub;
@@ -56,6 +59,7 @@ use catalog::{Files, Kept};
 use copies::Copies;
 use index::Index;
 use maintenance::Maintenance;
+use manifests::SubjectCache;
 use uploads::Uploads;
 
 pub use catalog::{Catalog, CatalogError, Stored, Swap};
@@ -151,6 +155,7 @@ struct Inner {
     limits: Limits,
     copies: Arc<Copies>,
     index: Arc<Index>,
+    subjects: SubjectCache,
     /// Permits for concurrent manifest pushes.
     pushes: Semaphore,
     _maintenance: AbortOnDropHandle<()>,
@@ -260,6 +265,7 @@ impl Registry {
                 limits,
                 copies,
                 index,
+                subjects: SubjectCache::default(),
                 pushes: Semaphore::new(limits.uploads_max.min(PUSHES_MAX)),
                 _scrub: AbortOnDropHandle::new(tokio::spawn(scrub)),
                 _maintenance: AbortOnDropHandle::new(tokio::spawn(maintenance.run())),
@@ -294,7 +300,7 @@ fn copies(
     limits: Limits,
     peers: Arc<dyn RegistryPeers>,
 ) -> Result<Arc<Copies>, OpenError> {
-    let blobs = Blobs::open(&dir.join("blobs").join("sha256"))?;
+    let blobs = Blobs::open(&dir.join("blobs"))?;
     let uploads = Uploads::open(&dir.join("uploads"), limits)?;
     Ok(Arc::new(Copies::new(blobs, uploads, limits, peers)))
 }

@@ -2,7 +2,7 @@
 //! here.
 //!
 //! ```text
-//! GET, HEAD, PUT                 /euston/v1/blobs/sha256/HEX
+//! GET, HEAD, PUT                 /euston/v1/blobs/ALGORITHM/HEX
 //! HEAD, GET, PATCH, PUT, DELETE  /euston/v1/uploads/v2/NAME/blobs/uploads/ID
 //! ```
 //! They use only this server's disk, so that requests between servers cannot loop.
@@ -23,6 +23,7 @@ use tokio_util::io::ReaderStream;
 use super::blobs::READ_BYTES;
 use super::copies::Copies;
 use super::error::OciError;
+use super::protocol::parse_digest;
 use super::route::{self, Route};
 use super::upload_api::{self, FORWARDED};
 use crate::Digest;
@@ -33,7 +34,8 @@ const RECEIVING_MAX: usize = 16;
 
 /// The path of a blob in the peer API.
 pub(super) fn path(digest: &Digest) -> String {
-    format!("/euston/v1/blobs/sha256/{}", digest.hex())
+    let (algorithm, hex) = (digest.algorithm().name(), digest.hex());
+    format!("/euston/v1/blobs/{algorithm}/{hex}")
 }
 
 #[derive(Clone)]
@@ -55,7 +57,7 @@ pub(super) fn router(
     };
     Router::new()
         .route(
-            "/euston/v1/blobs/sha256/{hex}",
+            "/euston/v1/blobs/{algorithm}/{hex}",
             get(give).head(tell).put(take),
         )
         .route(&format!("{FORWARDED}/{{*path}}"), any(continue_upload))
@@ -82,21 +84,22 @@ impl PeerApi {
         found.ok_or_else(|| OciError::blob_unknown(digest))
     }
 
-    fn enter(&self, extensions: &Extensions, hex: &str) -> Result<Digest, OciError> {
+    fn enter(
+        &self,
+        extensions: &Extensions,
+        (algorithm, hex): &(String, String),
+    ) -> Result<Digest, OciError> {
         self.authorize(extensions)?;
-        Digest::from_hex(hex).ok_or_else(|| {
-            let hex: String = hex.chars().take(80).collect();
-            OciError::digest_invalid(format!("{hex:?} is not a digest's hexadecimal part"))
-        })
+        parse_digest(&format!("{algorithm}:{hex}"))
     }
 }
 
 async fn tell(
     State(door): State<PeerApi>,
-    Path(hex): Path<String>,
+    Path(blob): Path<(String, String)>,
     request: Request,
 ) -> Result<Response, OciError> {
-    let digest = door.enter(request.extensions(), &hex)?;
+    let digest = door.enter(request.extensions(), &blob)?;
     door.copies.blobs.touch(&digest).await?;
     let (_, size) = door.open(&digest).await?;
     Ok([(CONTENT_LENGTH, size)].into_response())
@@ -104,10 +107,10 @@ async fn tell(
 
 async fn give(
     State(door): State<PeerApi>,
-    Path(hex): Path<String>,
+    Path(blob): Path<(String, String)>,
     request: Request,
 ) -> Result<Response, OciError> {
-    let digest = door.enter(request.extensions(), &hex)?;
+    let digest = door.enter(request.extensions(), &blob)?;
     let (file, size) = door.open(&digest).await?;
     let body = Body::from_stream(ReaderStream::with_capacity(file, READ_BYTES));
     Ok(([(CONTENT_LENGTH, size)], body).into_response())
@@ -115,10 +118,10 @@ async fn give(
 
 async fn take(
     State(door): State<PeerApi>,
-    Path(hex): Path<String>,
+    Path(blob): Path<(String, String)>,
     request: Request,
 ) -> Result<Response, OciError> {
-    let digest = door.enter(request.extensions(), &hex)?;
+    let digest = door.enter(request.extensions(), &blob)?;
     let limits = &door.copies.limits;
     let Ok(Ok(_place)) = timeout(limits.sibling_idle, door.receiving.acquire()).await else {
         let why = format!("this server is receiving {RECEIVING_MAX} blobs already");
@@ -127,7 +130,7 @@ async fn take(
     let mut upload = door.copies.uploads.scratch().await?;
     let (body, bytes_max) = (request.into_body(), limits.content_bytes_max());
     upload.append(body, bytes_max, limits.body_idle).await?;
-    let (file, found) = upload.finish().await?;
+    let (file, found) = upload.finish(digest.algorithm()).await?;
     if found != digest {
         let why = format!("the bytes that were sent have the digest {found} and not {digest}");
         return Err(OciError::digest_invalid(why));

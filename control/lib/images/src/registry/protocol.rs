@@ -1,8 +1,8 @@
 //! Query parameters and response headers that several handlers share.
 
 use axum::response::{IntoResponse, Response};
-use http::header::LOCATION;
-use http::{HeaderName, StatusCode};
+use http::header::{LINK, LOCATION};
+use http::{HeaderMap, HeaderName, StatusCode};
 
 use super::error::OciError;
 use crate::Digest;
@@ -15,6 +15,8 @@ const PAGE_MAX: usize = 1000;
 #[derive(Default)]
 pub(super) struct Query {
     pub(super) digest: Option<String>,
+    pub(super) digest_algorithm: Option<String>,
+    pub(super) artifact_type: Option<String>,
     pub(super) mount: Option<String>,
     n: Option<String>,
     pub(super) last: Option<String>,
@@ -26,6 +28,9 @@ impl Query {
         for (key, value) in form_urlencoded::parse(query.unwrap_or("").as_bytes()) {
             match key.as_ref() {
                 "digest" => found.digest = Some(value.into_owned()),
+                "digest-algorithm" => found.digest_algorithm = Some(value.into_owned()),
+                // A media type has no spaces, so one stands for a `+` that was not escaped.
+                "artifactType" => found.artifact_type = Some(value.replace(' ', "+")),
                 "mount" => found.mount = Some(value.into_owned()),
                 "n" => found.n = Some(value.into_owned()),
                 "last" => found.last = Some(value.into_owned()),
@@ -57,4 +62,13 @@ pub(super) fn created(location: &str, digest: Digest) -> Response {
         (CONTENT_DIGEST, digest.to_string()),
     ];
     (StatusCode::CREATED, headers).into_response()
+}
+
+/// The header that points to the next page of a list.
+pub(super) fn next_page(path: &str, query: &[(&str, &str)]) -> HeaderMap {
+    let query = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(query)
+        .finish();
+    let link = format!("<{path}?{query}>; rel=\"next\"").parse();
+    link.into_iter().map(|value| (LINK, value)).collect()
 }

@@ -1,4 +1,4 @@
-//! Removes untagged images that nothing uses.
+//! Removes untagged images that nothing uses. A referrer stays as long as its subject.
 //!
 //! A repository is read before the workloads, and replaced only if it has not been written since. Every push writes it,
 //! so a push that overlaps with pruning either comes first and is seen, or comes second and adds its image again.
@@ -7,16 +7,15 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
 use super::Registry;
 use super::error::index_sentence;
 use super::index::IndexError;
-use super::repository::Repository;
+use super::repository::{Repository, Subjects};
 use super::usage::{Usage, UsageError};
 use crate::Digest;
-use crate::layout::{AUTO_PRUNE, Manifest};
+use crate::layout::AUTO_PRUNE;
 
 /// Attempts to prune a repository that keeps receiving pushes. Each reads all workloads.
 const ATTEMPTS_MAX: usize = 8;
@@ -27,7 +26,7 @@ pub enum PruneError {
     /// The workloads could not be read.
     #[error(transparent)]
     Usage(#[from] UsageError),
-    /// The index could not be read or written. The message says why.
+    /// The index could not be read or written, or a manifest could not be read. The message says why.
     #[error("{0}")]
     Index(String),
     /// Every attempt overlapped with a push.
@@ -54,10 +53,12 @@ impl Registry {
             let Some((version, repository)) = index.versioned(name).await? else {
                 return Ok(None);
             };
-            let mut unused = self.unused(&repository, |_| false);
+            let since = self.recent_since();
+            let subjects = self.untagged_subjects(&repository, since).await?;
+            let mut unused = repository.unused(since, &subjects, |_| false);
             if !unused.is_empty() {
                 let used = usage.digests().await?;
-                unused = self.unused(&repository, |digest| used.contains(digest));
+                unused = repository.unused(since, &subjects, |digest| used.contains(digest));
             }
             let next = repository.without_all(&unused);
             if unused.is_empty() || dry_run || index.replace(name, version, &next).await? {
@@ -67,8 +68,15 @@ impl Registry {
         Err(PruneError::Busy)
     }
 
-    fn unused(&self, repository: &Repository, keep: impl Fn(&Digest) -> bool) -> BTreeSet<Digest> {
-        repository.unused(self.recent_since(), keep)
+    /// The subjects of the manifests that may be pruned. The decision must use the same `recent_since`, or it would cover
+    /// manifests that were not read.
+    async fn untagged_subjects(
+        &self,
+        repository: &Repository,
+        recent_since: i64,
+    ) -> Result<Subjects, PruneError> {
+        let subjects = self.subjects(untagged(repository, recent_since)).await;
+        subjects.map_err(|error| PruneError::Index(error.to_string()))
     }
 
     /// A manifest that was pushed by digest after this Unix time may belong to a push or deployment in progress.
@@ -76,21 +84,14 @@ impl Registry {
         let grace = i64::try_from(self.inner.limits.grace.as_secs()).unwrap_or(i64::MAX);
         Timestamp::now().as_second().saturating_sub(grace)
     }
-
-    /// A stored manifest; `None` if it cannot be read now.
-    pub(super) async fn read_manifest(&self, digest: Digest) -> Option<Manifest> {
-        let copies = &self.inner.copies;
-        let (mut file, _) = match copies.blobs.open_blob(&digest).await.ok()? {
-            Some(opened) => opened,
-            None => self.open_blob(digest).await.ok()?,
-        };
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes).await.ok()?;
-        serde_json::from_slice(&bytes).ok()
-    }
 }
 
-/// Prunes the images that [ask for it](crate::Package::auto_pruned), once they have been unused for some time.
+/// The manifests that stay only if they are in use or their subject stays.
+fn untagged(repository: &Repository, recent_since: i64) -> Vec<Digest> {
+    Vec::from_iter(repository.unused(recent_since, &Subjects::new(), |_| false))
+}
+
+/// Prunes the images that [ask for it](crate::Package::auto_pruned), with their referrers, once they have been unused for some time.
 #[derive(Debug)]
 pub struct AutoPruner {
     registry: Registry,
@@ -119,29 +120,37 @@ impl AutoPruner {
     pub async fn round(&mut self, usage: &dyn Usage) -> Result<usize, PruneError> {
         let before = std::mem::take(&mut self.unused_since);
         let repositories = self.registry.inner.index.repositories().await?;
-        let untagged = repositories
+        let recent_since = self.registry.recent_since();
+        let candidates = repositories
             .iter()
-            .flat_map(|(_, _, repository)| self.registry.unused(repository, |_| false));
-        self.read_annotations(untagged.collect()).await;
+            .flat_map(|(_, _, repository)| untagged(repository, recent_since))
+            .collect();
+        self.read_annotations(candidates).await;
         if !self.annotated.values().any(|annotated| *annotated) {
             return Ok(0);
         }
         let used = usage.digests().await?;
-        let keep =
-            |digest: &Digest| used.contains(digest) || self.annotated.get(digest) != Some(&true);
         let (now, mut removed) = (Instant::now(), 0);
         for (name, version, repository) in repositories {
+            let subjects = self.registry.untagged_subjects(&repository, recent_since);
+            let subjects = subjects.await?;
+            // It needs neither the annotation nor a delay of its own.
+            let follows_subject = |digest: &Digest| repository.has(subjects.get(digest));
+            let keep = |digest: &Digest| {
+                used.contains(digest)
+                    || self.annotated.get(digest) != Some(&true) && !follows_subject(digest)
+            };
             let mut due = BTreeSet::new();
-            for digest in self.registry.unused(&repository, keep) {
+            for digest in repository.unused(recent_since, &subjects, keep) {
                 let key = (name.clone(), digest);
                 let since = before.get(&key).copied().unwrap_or(now);
                 self.unused_since.insert(key, since);
-                if now - since >= self.delay {
+                if now - since >= self.delay || follows_subject(&digest) {
                     due.insert(digest);
                 }
             }
-            // An index that is not due yet keeps its manifests.
-            let due = self.registry.unused(&repository, |one| !due.contains(one));
+            // An image that is not due yet keeps its parts and referrers.
+            let due = repository.unused(recent_since, &subjects, |one| !due.contains(one));
             if due.is_empty() {
                 continue;
             }
@@ -160,7 +169,7 @@ impl AutoPruner {
         self.annotated.retain(|digest, _| untagged.contains(digest));
         for digest in untagged {
             if !self.annotated.contains_key(&digest)
-                && let Some(manifest) = self.registry.read_manifest(digest).await
+                && let Ok(Some(manifest)) = self.registry.read_manifest(digest).await
             {
                 let value = manifest.annotations.get(AUTO_PRUNE);
                 let annotated = value.is_some_and(|value| value == "true");

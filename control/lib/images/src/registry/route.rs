@@ -20,6 +20,8 @@ pub(super) enum Route {
     Unused { name: String },
     /// `/v2/NAME/manifests/REFERENCE`
     Manifest { name: String, version: Version },
+    /// `/v2/NAME/referrers/DIGEST`
+    Referrers { name: String, subject: Digest },
     /// `/v2/NAME/blobs/DIGEST`
     Blob { name: String, digest: Digest },
     /// `/v2/NAME/blobs/uploads/`
@@ -76,18 +78,25 @@ pub(super) fn parse(path: &str) -> Result<Route, RouteError> {
             id: last.to_owned(),
         });
     }
+    let digest = || {
+        last.parse::<Digest>()
+            .map_err(|_| RouteError::BadDigest(last.to_owned()))
+    };
     if let Some(name) = head.strip_suffix("/blobs") {
         return Ok(Route::Blob {
             name: named(name)?,
-            digest: last
-                .parse()
-                .map_err(|_| RouteError::BadDigest(last.to_owned()))?,
+            digest: digest()?,
+        });
+    }
+    if let Some(name) = head.strip_suffix("/referrers") {
+        return Ok(Route::Referrers {
+            name: named(name)?,
+            subject: digest()?,
         });
     }
     if let Some(name) = head.strip_suffix("/manifests") {
         let version = if last.contains(':') {
-            let digest = last.parse();
-            Version::Digest(digest.map_err(|_| RouteError::BadDigest(last.to_owned()))?)
+            Version::Digest(digest()?)
         } else if is_tag(last) {
             Version::Tag(last.to_owned())
         } else {
@@ -204,7 +213,10 @@ mod tests {
             ),
             ("/v2/_euston/unused".into(), Err(RouteError::NoSuchPath)),
             ("/v2/a".into(), Err(RouteError::NoSuchPath)),
-            ("/v2/a/referrers/x".into(), Err(RouteError::NoSuchPath)),
+            (
+                "/v2/a/referrers/x".into(),
+                Err(RouteError::BadDigest("x".into())),
+            ),
             ("/v2x/a/tags/list".into(), Err(RouteError::NoSuchPath)),
             ("/v2/%ff/tags/list".into(), Err(RouteError::NoSuchPath)),
         ] {

@@ -17,7 +17,7 @@ use super::copies::{Copies, within};
 use super::error::OciError;
 use super::protocol::{CONTENT_DIGEST, Query, created, parse_digest};
 use super::uploads::{SharedUpload, Upload};
-use crate::Digest;
+use crate::{Algorithm, Digest};
 
 const UPLOAD_ID: HeaderName = HeaderName::from_static("docker-upload-uuid");
 /// Precedes the client's path in a forwarded request.
@@ -35,6 +35,12 @@ pub(super) async fn begin(
     query: &Query,
     body: Body,
 ) -> Result<Response, OciError> {
+    if let Some(name) = &query.digest_algorithm
+        && !Algorithm::ALL.iter().any(|known| known.name() == name)
+    {
+        let why = "digest-algorithm must be sha256 or sha512";
+        return Err(OciError::digest_invalid(why.to_owned()));
+    }
     // All repositories share blobs, so a mount only checks that the blob exists.
     if let Some(mount) = &query.mount {
         let digest = parse_digest(mount)?;
@@ -185,7 +191,7 @@ async fn finish(
     append(copies, slot.as_mut().ok_or_else(unknown)?, range, body).await?;
     let upload = slot.take().ok_or_else(unknown)?;
     copies.uploads.forget(id);
-    let (file, digest) = upload.finish().await?;
+    let (file, digest) = upload.finish(expected.algorithm()).await?;
     if digest != expected {
         return Err(OciError::digest_invalid(format!(
             "the uploaded bytes have the digest {digest} and not {expected}"

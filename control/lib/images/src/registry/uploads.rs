@@ -9,39 +9,24 @@ use std::time::Duration;
 
 use axum::body::Body;
 use futures::StreamExt;
-use sha2::{Digest as _, Sha256};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
+use super::blobs::{Scratch, blocking, hash};
 use super::{Limits, OpenError};
-use crate::Digest;
+use crate::{Algorithm, Digest, Hasher};
 
 /// When there is no room for another upload, one of the same repository is discarded only if it has been idle for so long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
-
-/// A temporary file, removed on drop unless it was moved.
-pub(super) struct Scratch(PathBuf);
-
-impl Scratch {
-    pub(super) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Scratch {
-    /// If removal fails, the next start removes the file.
-    fn drop(&mut self) {
-        remove(&self.0);
-    }
-}
 
 /// One upload.
 pub(super) struct Upload {
     scratch: Scratch,
     /// Closed between requests, so that abandoned uploads hold no file descriptors.
     file: Option<File>,
-    hasher: Sha256,
+    /// SHA-256, because a client need not name the algorithm before its last request.
+    hasher: Hasher,
     size: u64,
 }
 
@@ -63,7 +48,7 @@ impl Upload {
         Ok(Self {
             scratch: Scratch(path),
             file: Some(file),
-            hasher: Sha256::new(),
+            hasher: Hasher::new(Algorithm::Sha256),
             size: 0,
         })
     }
@@ -139,7 +124,7 @@ impl Upload {
     }
 
     /// Syncs the file and hands it out with the digest of its content.
-    pub(super) async fn finish(mut self) -> io::Result<(Scratch, Digest)> {
+    pub(super) async fn finish(mut self, algorithm: Algorithm) -> io::Result<(Scratch, Digest)> {
         // Only flushing reports a failure of the last write.
         self.flush().await?;
         let file = self.file().await?;
@@ -150,15 +135,12 @@ impl Upload {
             let why = format!("{stored} of {} bytes were stored", self.size);
             return Err(io::Error::other(why));
         }
-        Ok((self.scratch, Digest::from_hasher(self.hasher)))
-    }
-}
-
-fn remove(path: &Path) {
-    if let Err(e) = fs::remove_file(path)
-        && e.kind() != io::ErrorKind::NotFound
-    {
-        tracing::debug!(path = %path.display(), error = %e, "cannot remove an upload");
+        let mut digest = self.hasher.finish();
+        if digest.algorithm() != algorithm {
+            let path = self.scratch.path().to_owned();
+            digest = blocking(move || hash(&fs::File::open(path)?, algorithm)).await?;
+        }
+        Ok((self.scratch, digest))
     }
 }
 
@@ -193,7 +175,7 @@ impl Uploads {
             .map_err(OpenError::at("list", dir))?
             .flatten()
         {
-            remove(&entry.path());
+            drop(Scratch(entry.path()));
         }
         Ok(Self {
             dir: dir.to_path_buf(),

@@ -7,15 +7,14 @@ use std::path::{Path, PathBuf};
 
 use euston_spin::{App, Content, MANIFEST_FILE, Project};
 use parking_lot::Mutex;
-use sha2::{Digest as _, Sha256};
 
 use super::{ARCHIVE_LAYER, DESCRIPTION, binaries, files_path, wasm_path};
-use crate::Digest;
 use crate::bundle::{self, WASM_BYTES_MAX};
 use crate::config::RunConfig;
 use crate::layout::{Descriptor, LayoutError};
 use crate::rootfs::tree::{FileId, Node};
 use crate::rootfs::{self, Builder, UnpackError, archive};
+use crate::{Algorithm, Hasher};
 
 fn invalid(error: impl std::fmt::Display) -> UnpackError {
     UnpackError::Invalid(format!("its Spin application cannot be used: {error}"))
@@ -79,12 +78,12 @@ impl Unpacker {
         }
         // The description refers to the files of an archive by digest, not by name.
         let store = |content: &mut dyn Read, _| {
-            let (file, mut hasher) = (self.builder.store(content, None)?, Sha256::new());
+            let file = self.builder.store(content, None)?;
+            let mut hasher = Hasher::new(Algorithm::Sha256);
             let mut written =
                 fs::File::open(self.builder.path(file)).map_err(UnpackError::Write)?;
             rootfs::copy(&mut written, &mut hasher)?;
-            self.stored
-                .insert(Digest::from_hasher(hasher).to_string(), file);
+            self.stored.insert(hasher.finish().to_string(), file);
             Ok(file)
         };
         archive::read(content, archive::LAYER_BYTES_MAX, store).map(drop)

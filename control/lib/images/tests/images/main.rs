@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+mod content;
 mod elsewhere;
 mod prune;
+mod referrers;
 mod registry;
 mod repair;
 mod shared;

@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use http::Request;
 use serde_json::json;
 
-use crate::support::{Cluster, MANIFEST, get, manifest, put_manifest};
+use crate::support::{Cluster, MANIFEST, attach, get, manifest, put_manifest};
 
 /// The digests in use, or `None` if they cannot be read.
 #[derive(Default)]
@@ -194,4 +194,50 @@ async fn only_annotated_images_are_pruned_automatically_and_only_after_the_delay
     assert_eq!(pruner.round(&*workloads).await.unwrap(), 1);
     let left = digests(client.list_all().await.unwrap());
     assert_eq!(left, of(&[&pushed, &revision, &current]));
+}
+
+#[tokio::test]
+async fn referrers_are_pruned_with_their_subject_and_not_before() {
+    for automatically in [false, true] {
+        let (cluster, workloads, client) = start().await;
+        let [old, used, tagged] = [0, 1, 2].map(|number| build(number).auto_pruned());
+        let mut families = Vec::new();
+        for package in [&old, &used, &tagged] {
+            client.push_package("app:v1", package).await.unwrap();
+            let sbom = attach(cluster.router(0), "app", package.digest(), "sbom").await;
+            let signature = attach(cluster.router(0), "app", sbom, "signature").await;
+            families.push([package.digest(), sbom, signature]);
+        }
+        let listed = digests(client.list_all().await.unwrap());
+        assert_eq!(listed, of(&[&old, &used, &tagged]));
+
+        workloads.set(&[&used]);
+        if automatically {
+            let registry = cluster.servers[0].registry.clone().unwrap();
+            let mut pruner = AutoPruner::new(registry, Duration::from_nanos(1));
+            assert_eq!(pruner.round(&*workloads).await.unwrap(), 0);
+            assert_eq!(pruner.round(&*workloads).await.unwrap(), 3);
+        } else {
+            let pruned = digests(client.prune("app", false).await.unwrap());
+            assert_eq!(pruned, HashSet::from(families[0]));
+        }
+        for (family, status) in families.iter().zip([404, 200, 200]) {
+            for digest in family {
+                let request = get(format!("/v2/app/manifests/{digest}"));
+                assert_eq!(cluster.send(0, request).await.status, status);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_referrer_survives_pruning_until_its_subject_arrives() {
+    let (cluster, _workloads, client) = start().await;
+    let image = build(0);
+    let signature = attach(cluster.router(0), "app", image.digest(), "signature").await;
+    assert_eq!(client.prune("app", false).await.unwrap(), []);
+    let listed = digests(client.list_all().await.unwrap());
+    assert_eq!(listed, HashSet::from([signature]));
+    client.push_package("app:v1", &image).await.unwrap();
+    assert_eq!(digests(client.list_all().await.unwrap()), of(&[&image]));
 }

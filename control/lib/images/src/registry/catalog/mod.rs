@@ -74,4 +74,9 @@ pub trait Catalog: Send + Sync + 'static {
 
     /// Changes some time after every swap, by whichever server, and may change for no reason.
     fn changes(&self) -> watch::Receiver<u64>;
+
+    /// Whether every server can decode a repository that has sha512 digests.
+    fn accepts_sha512(&self) -> bool {
+        true
+    }
 }

@@ -223,7 +223,7 @@ impl Copies {
             upload.flush().await.map_err(disk)?;
         }
         let written = upload.size();
-        let (file, found) = upload.finish().await.map_err(disk)?;
+        let (file, found) = upload.finish(digest.algorithm()).await.map_err(disk)?;
         if found != digest {
             let why = format!("it sent {written} of {size} bytes, whose digest is {found}");
             return Err(PeerError::new(why));

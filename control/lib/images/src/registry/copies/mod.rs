@@ -65,7 +65,7 @@ impl Copies {
         }
         let mut upload = self.uploads.scratch().await?;
         upload.write(bytes).await?;
-        let (file, found) = upload.finish().await?;
+        let (file, found) = upload.finish(digest.algorithm()).await?;
         debug_assert_eq!(found, digest, "the caller computed it");
         self.blobs.adopt(file, found).await
     }

@@ -25,11 +25,15 @@ pub(super) struct Repository {
     pushed: BTreeMap<Digest, i64>,
 }
 
+/// The subject of each manifest that has one.
+pub(super) type Subjects = BTreeMap<Digest, Digest>;
+
 /// A manifest that a client pushes.
 pub(super) struct Push<'a> {
     pub(super) tag: Option<&'a str>,
     pub(super) digest: Digest,
     pub(super) entry: &'a Entry,
+    pub(super) subject: Option<Digest>,
     /// The Unix time.
     pub(super) at: i64,
 }
@@ -112,17 +116,24 @@ impl Repository {
         next.pushed.retain(|digest, at| {
             *at > recent_since && *digest != push.digest && !push.entry.references.contains(digest)
         });
-        if push.tag.is_none() {
+        // A referrer stays as long as its subject, and needs no record of its own.
+        if push.tag.is_none() && !self.has(push.subject.as_ref()) {
             next.pushed.insert(push.digest, push.at);
         }
         next
     }
 
+    /// Whether there is a subject, and it is one of the manifests.
+    pub(super) fn has(&self, subject: Option<&Digest>) -> bool {
+        subject.is_some_and(|subject| self.manifests.contains_key(subject))
+    }
+
     /// The manifests that have no tag, were not pushed by digest after `recent_since`, are not selected by `keep`,
-    /// and do not belong to an index that stays.
+    /// and are neither part of an index that stays nor referrers of a manifest that stays.
     pub(super) fn unused(
         &self,
         recent_since: i64,
+        subjects: &Subjects,
         keep: impl Fn(&Digest) -> bool,
     ) -> BTreeSet<Digest> {
         let mut unused: BTreeSet<Digest> = self.manifests.keys().copied().collect();
@@ -131,11 +142,16 @@ impl Repository {
             .chain(self.tags.values())
             .chain(recent.map(|(digest, _)| digest))
             .collect();
+        let mut referrers: BTreeMap<&Digest, Vec<&Digest>> = BTreeMap::new();
+        for (referrer, subject) in subjects {
+            referrers.entry(subject).or_default().push(referrer);
+        }
         while let Some(digest) = staying.pop() {
             if unused.remove(digest)
                 && let Some(entry) = self.manifests.get(digest)
             {
                 staying.extend(&entry.references);
+                staying.extend(referrers.remove(digest).unwrap_or_default());
             }
         }
         unused

@@ -77,6 +77,7 @@ fn push(
         tag,
         digest: Digest::of(content),
         entry: &entry(parts),
+        subject: None,
         at,
     };
     to.after(&push, at - 100)
@@ -88,7 +89,8 @@ fn digests(contents: &[&[u8]]) -> BTreeSet<Digest> {
 
 #[test]
 fn a_push_by_digest_is_kept_until_it_is_old_or_referred_to() {
-    let unused = |repository: &Repository, since| repository.unused(since, |_| false);
+    let unused =
+        |repository: &Repository, since| repository.unused(since, &Subjects::new(), |_| false);
     let part = push(&Repository::default(), None, b"part", &[b"layer"], 1000);
     assert_eq!(unused(&part, 999), digests(&[]));
     assert_eq!(unused(&part, 1000), digests(&[b"part"]));
@@ -96,7 +98,8 @@ fn a_push_by_digest_is_kept_until_it_is_old_or_referred_to() {
     assert_eq!(unused(&index, 2000), digests(&[]));
     let moved = push(&index, Some("v1"), b"other", &[], 1002);
     assert_eq!(unused(&moved, 0), digests(&[b"part", b"index"]));
-    let using = |content: &[u8]| moved.unused(0, |digest| *digest == Digest::of(content));
+    let using =
+        |content: &[u8]| moved.unused(0, &Subjects::new(), |digest| *digest == Digest::of(content));
     assert_eq!(using(b"index"), digests(&[]));
     assert_eq!(using(b"part"), digests(&[b"index"]));
 }
@@ -120,6 +123,7 @@ proptest! {
     fn pushes_are_stored_as_valid_tags_and_pruning_leaves_whole_images(
         pushes in prop::collection::vec((prop::option::of("[ab]"), 0..8_u8, 0..300_i64), 1..20),
         used in 0..8_u8,
+        subjects in prop::collection::btree_map(0..8_u8, 0..8_u8, 0..4),
     ) {
         let mut repository = Repository::default();
         for (tag, id, at) in &pushes {
@@ -137,7 +141,15 @@ proptest! {
         prop_assert!(raw.tags.keys().all(|tag| crate::reference::is_tag(tag)));
 
         let used = Digest::of(&[used]);
-        let pruned = repository.without_all(&repository.unused(150, |digest| *digest == used));
+        let subjects: Subjects = (subjects.into_iter())
+            .map(|(referrer, subject)| (Digest::of(&[referrer]), Digest::of(&[subject])))
+            .collect();
+        let pruned = repository.without_all(&repository.unused(150, &subjects, |digest| *digest == used));
+        for (referrer, subject) in &subjects {
+            if pruned.has(Some(subject)) {
+                prop_assert_eq!(pruned.has(Some(referrer)), repository.has(Some(referrer)));
+            }
+        }
         prop_assert_eq!(&pruned.tags, &repository.tags);
         prop_assert_eq!(pruned.manifests.contains_key(&used), repository.manifests.contains_key(&used));
         prop_assert!(pruned.references().all(|digest| pruned.manifests.contains_key(&digest)));

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -71,6 +72,8 @@ pub fn no_faults() -> Faults {
 pub struct Memory {
     state: Mutex<(u64, BTreeMap<String, Stored>)>,
     changes: watch::Sender<u64>,
+    /// Whether the cluster has a server of an earlier release.
+    pub is_mixed: AtomicBool,
     pub faults: Mutex<Faults>,
 }
 
@@ -79,6 +82,7 @@ impl Memory {
         Arc::new(Self {
             state: Mutex::default(),
             changes: watch::Sender::new(0),
+            is_mixed: AtomicBool::new(false),
             faults: Mutex::new(no_faults()),
         })
     }
@@ -162,6 +166,10 @@ impl Catalog for Memory {
 
     fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
+    }
+
+    fn accepts_sha512(&self) -> bool {
+        !self.is_mixed.load(Ordering::Relaxed)
     }
 }
 
@@ -295,15 +303,15 @@ impl Cluster {
     }
 
     pub fn blob(&self, index: usize, digest: &Digest) -> PathBuf {
-        let dir = self.servers[index].dir.join("blobs/sha256");
-        dir.join(digest.hex())
+        let dir = self.servers[index].dir.join("blobs");
+        dir.join(digest.algorithm().name()).join(digest.hex())
     }
 
     /// How many servers have a blob, with the right bytes, whether they run or not.
     pub fn copies(&self, digest: &Digest) -> usize {
         let has = |index: &usize| {
             let bytes = std::fs::read(self.blob(*index, digest));
-            bytes.is_ok_and(|bytes| Digest::of(&bytes) == *digest)
+            bytes.is_ok_and(|bytes| digest.algorithm().digest(&bytes) == *digest)
         };
         (0..self.servers.len()).filter(has).count()
     }
@@ -406,6 +414,21 @@ pub async fn push(router: Router, name: &str, tag: &str, layer: &[u8]) -> Collec
         }
     }
     send(router, put_manifest(name, tag, &manifest(layer))).await
+}
+
+/// Pushes, by digest, an artifact of the layer `content` that refers to `subject`. Returns its digest.
+pub async fn attach(router: Router, name: &str, subject: Digest, content: &str) -> Digest {
+    let mut referrer = manifest(content.as_bytes());
+    referrer["subject"] = json!({"mediaType": MANIFEST, "digest": subject, "size": 1});
+    referrer["artifactType"] = json!(format!("application/{content}+json"));
+    for blob in ["{}", content] {
+        send(router.clone(), post_blob(name, blob.to_owned())).await;
+    }
+    let digest = Digest::of(referrer.to_string().as_bytes());
+    let answer = send(router, put_manifest(name, &digest.to_string(), &referrer)).await;
+    assert_eq!(answer.status, StatusCode::CREATED, "{answer:?}");
+    assert_eq!(answer.headers["oci-subject"], subject.to_string());
+    digest
 }
 
 /// Waits until `done` says so.
