@@ -5,6 +5,7 @@ Reads one JSON request from stdin and writes one JSON response to stdout. Needs 
 """
 
 import hashlib
+import ipaddress
 import json
 import shlex
 import sys
@@ -24,6 +25,9 @@ NODE_TAG = "euston.dev/node"
 ZONE_LABEL = "topology.kubernetes.io/zone"
 ANNOTATION_PREFIX = "service.beta.kubernetes.io/aws-load-balancer-"
 BINARY = "/usr/bin/euston"
+ANY_CLIENT = "0.0.0.0/0"
+# The statuses of a spot request during the two minutes before its instance ends.
+INTERRUPTIONS = ["marked-for-termination", "marked-for-stop"]
 
 # Settings that a pool may override, and those of the whole cluster.
 POOL_SETTINGS = {
@@ -37,7 +41,8 @@ CAPACITY_ERRORS = {
 }
 # Client errors that pass: throttling, and objects whose state has not propagated.
 TRANSIENT_ERRORS = {
-    "IncorrectInstanceState", "InvalidTarget", "RequestExpired", "RequestLimitExceeded", "ResourceInUse", "Throttling",
+    "DependencyViolation", "IncorrectInstanceState", "InvalidGroup.Duplicate", "InvalidGroup.NotFound", "InvalidSecurityGroup",
+    "InvalidTarget", "RequestExpired", "RequestLimitExceeded", "ResourceInUse", "Throttling",
 }
 
 
@@ -143,7 +148,19 @@ class Provider:
         if node:
             filters.append({"Name": f"tag:{NODE_TAG}", "Values": [node]})
         reservations = pages(self.ec2, "describe_instances", "Reservations", Filters=filters, PaginationConfig={"PageSize": 1000})
-        return [self.describe(instance) for reservation in reservations for instance in reservation["Instances"]]
+        return [instance for reservation in reservations for instance in reservation["Instances"]]
+
+    def list_instances(self) -> Json:
+        instances, interrupted, response = self.instances(), set(), {}
+        if any(instance.get("InstanceLifecycle") == "spot" for instance in instances):
+            filters = [{"Name": "status-code", "Values": INTERRUPTIONS}]
+            try:
+                requests = pages(self.ec2, "describe_spot_instance_requests", "SpotInstanceRequests", Filters=filters)
+                interrupted = {request.get("InstanceId") for request in requests}
+            except (BotoCoreError, ClientError) as error:
+                # The listing is still complete, and the cluster cannot scale without it.
+                response["warning"] = f"cannot read spot interruption notices: {error}"
+        return response | {"instances": [self.describe(one) | {"interrupted": one["InstanceId"] in interrupted} for one in instances]}
 
     def subnet(self, new: Json, settings: Json) -> str:
         """The same for every attempt: with a subnet, a client token is idempotent only within its zone."""
@@ -157,7 +174,7 @@ class Provider:
 
     def create_instance(self, new: Json) -> Json:
         if existing := self.instances(new["name"]):
-            return existing[0]
+            return self.describe(existing[0])
         settings = self.config | self.config.get("pools", {}).get(new["pool"], {})
         ours = {CLUSTER_TAG: self.cluster, POOL_TAG: new["pool"], NODE_TAG: new["name"]}
         tags = tag_list({"Name": new["name"]} | settings.get("tags", {}) | ours)
@@ -171,7 +188,8 @@ class Provider:
             "UserData": user_data(new, settings),
             # Tagged in the same call, so that no instance exists that a listing cannot find.
             "TagSpecifications": [{"ResourceType": kind, "Tags": tags} for kind in ("instance", "volume")],
-            "MetadataOptions": {"HttpTokens": "required"},
+            # An account may enable tags in the metadata by default, and then refuses tag keys with a slash.
+            "MetadataOptions": {"HttpTokens": "required", "InstanceMetadataTags": "disabled"},
             "InstanceInitiatedShutdownBehavior": "terminate",
             "SecurityGroupIds": settings.get("securityGroupIds"),
             "KeyName": settings.get("keyName"),
@@ -204,7 +222,7 @@ class Provider:
 
 
 class Balancer:
-    """One Network Load Balancer, with a listener and a target group for each port."""
+    """One Network Load Balancer, with a listener and a target group for each port, and a security group if it has source ranges."""
 
     def __init__(self, provider: Provider, name: str) -> None:
         self.provider = provider
@@ -230,19 +248,69 @@ class Balancer:
         groups = pages(self.elb, "describe_target_groups", "TargetGroups")
         return {group["TargetGroupName"]: group["TargetGroupArn"] for group in groups if group["TargetGroupName"].startswith(self.group_prefix)}
 
+    def security_group(self) -> Json | None:
+        filters = [{"Name": "group-name", "Values": [self.group_prefix + "clients"]}, {"Name": f"tag:{CLUSTER_TAG}", "Values": [self.provider.cluster]}]
+        return next(pages(self.provider.ec2, "describe_security_groups", "SecurityGroups", Filters=filters), None)
+
+    def allow(self, ranges: set[str], subnet: str) -> str:
+        """Returns the ID of a security group that admits exactly these ranges."""
+        ec2 = self.provider.ec2
+        group = self.security_group() or ec2.create_security_group(
+            GroupName=self.group_prefix + "clients", Description=f"Clients of the load balancer {self.name}",
+            VpcId=ec2.describe_subnets(SubnetIds=[subnet])["Subnets"][0]["VpcId"],
+            TagSpecifications=[{"ResourceType": "security-group", "Tags": self.tags}],
+        )
+        rules = (rule for rule in group.get("IpPermissions", []) if rule["IpProtocol"] == "-1")
+        current = {one["CidrIp"] for rule in rules for one in rule["IpRanges"]}
+        for change, cidrs in ((ec2.revoke_security_group_ingress, current - ranges), (ec2.authorize_security_group_ingress, ranges - current)):
+            if cidrs:
+                change(GroupId=group["GroupId"], IpPermissions=[{"IpProtocol": "-1", "IpRanges": [{"CidrIp": one} for one in sorted(cidrs)]}])
+        return str(group["GroupId"])
+
+    def refuse(self, balancer: Json | None, why: str) -> Failure:
+        """Closes a load balancer that would admit more clients than its Service allows."""
+        if balancer:
+            for listener in list(pages(self.elb, "describe_listeners", "Listeners", LoadBalancerArn=balancer["LoadBalancerArn"])):
+                self.elb.delete_listener(ListenerArn=listener["ListenerArn"])
+        return Failure("Invalid", f"the load balancer serves no client: {why}")
+
+    def restrict(self, balancer: Json | None, wanted: Json, scheme: str, subnet: str) -> list[str]:
+        """Enforces the Service's restrictions, and returns the security groups for a new load balancer."""
+        if unknown := set(wanted.get("restrictions", [])) - {ANNOTATION_PREFIX + "scheme", ANNOTATION_PREFIX + "internal"}:
+            raise self.refuse(balancer, f"not supported: {', '.join(sorted(unknown))}")
+        if balancer and scheme == "internal" != balancer["Scheme"]:
+            raise self.refuse(balancer, "its scheme cannot change; recreate the Service")
+        try:
+            networks = [ipaddress.ip_network(one, strict=False) for one in wanted["sourceRanges"] or [ANY_CLIENT]]
+        except ValueError as error:
+            raise self.refuse(balancer, f"sourceRanges: {error}") from error
+        # The load balancer has only IPv4 addresses.
+        ranges = {str(network) for network in networks if network.version == 4}
+        has_group = bool(balancer and balancer.get("SecurityGroups"))
+        if ANY_CLIENT in ranges and not has_group:
+            return []
+        if balancer and not has_group:
+            raise self.refuse(balancer, "it was created without sourceRanges, and AWS cannot add a security group to it; recreate the Service")
+        return [self.allow(ranges, subnet)]
+
     def ensure(self, wanted: Json) -> list[Json]:
         annotations = wanted["annotations"].items()
         options = {key.removeprefix(ANNOTATION_PREFIX): value for key, value in annotations if key.startswith(ANNOTATION_PREFIX)}
-        unsupported = [ANNOTATION_PREFIX + key for key in options.keys() - {"scheme"}]
-        unsupported += [field for field in ("loadBalancerIP", "sourceRanges") if wanted[field]]
+        is_internal = options.get("internal", "false").lower() not in ("", "false")
+        scheme = "internal" if is_internal else options.get("scheme", "internet-facing").strip().lower()
+        config, balancer = self.provider.config, self.find()
+        subnets = config.get("loadBalancerSubnetIds") or config["subnetIds"]
+        security_groups = self.restrict(balancer, wanted, scheme, subnets[0])
+        unsupported = [ANNOTATION_PREFIX + key for key in options.keys() - {"scheme", "internal"}]
+        if wanted["loadBalancerIP"]:
+            unsupported.append("loadBalancerIP")
         if len({port["port"] for port in wanted["ports"]}) < len(wanted["ports"]):
             unsupported.append("TCP and UDP on one port")
         if unsupported:
             raise Failure("Invalid", f"not supported: {', '.join(sorted(unsupported))}")
-        config, scheme = self.provider.config, options.get("scheme", "internet-facing")
-        subnets = config.get("loadBalancerSubnetIds") or config["subnetIds"]
-        balancer = self.find() or self.elb.create_load_balancer(
-            Name=self.name, Type="network", Scheme=scheme, Subnets=subnets, Tags=self.tags
+        balancer = balancer or self.elb.create_load_balancer(
+            Name=self.name, Type="network", Scheme=scheme, Subnets=subnets, Tags=self.tags,
+            **({"SecurityGroups": security_groups} if security_groups else {}),
         )["LoadBalancers"][0]
         if balancer["Scheme"] != scheme:
             raise Failure("Invalid", "the scheme of a load balancer cannot change; recreate the Service")
@@ -283,6 +351,15 @@ class Balancer:
             self.elb.delete_load_balancer(LoadBalancerArn=balancer["LoadBalancerArn"])
         for group in self.groups().values():
             self.elb.delete_target_group(TargetGroupArn=group)
+        try:
+            security_group = self.security_group()
+        except ClientError as error:
+            # Credentials that cannot list security groups have not created one.
+            if error_code(error) == "UnauthorizedOperation":
+                return
+            raise
+        if security_group:
+            self.provider.ec2.delete_security_group(GroupId=security_group["GroupId"])
 
 
 def handle(request: Json) -> Json:
@@ -293,7 +370,7 @@ def handle(request: Json) -> Json:
         case "createInstance":
             return {"instance": provider.create_instance(request["instance"])}
         case "listInstances":
-            return {"instances": provider.instances()}
+            return provider.list_instances()
         case "deleteInstance":
             provider.delete_instance(request["providerID"])
         case "ensureLoadBalancer":

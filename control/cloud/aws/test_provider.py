@@ -7,6 +7,7 @@ import base64
 import http.server
 import json
 import os
+import pathlib
 import re
 import threading
 import unittest
@@ -35,7 +36,7 @@ class Proxy(http.server.BaseHTTPRequestHandler):
         fields = dict(urllib.parse.parse_qsl(body.decode()))
         self.requests.append(fields)
         queued = self.faults.get(fields["Action"])
-        if fault := queued.pop(0) if queued else None:
+        if fault := queued.pop(0) if queued else refusal(fields):
             status, response = fault
         else:
             body = re.sub(rb"MaxResults=\d+", b"MaxResults=5", body)
@@ -58,6 +59,19 @@ def error(status, code):
     return status, f"<Response><Errors><Error><Code>{code}</Code><Message>injected</Message></Error></Errors></Response>".encode()
 
 
+def refusal(fields):
+    """The account has the manual's IAM policy, and enables tags in the instance metadata by default."""
+    action = fields["Action"]
+    if action not in PERMITTED and not (action.startswith("Describe") and fields["Version"] == elb.meta.service_model.api_version):
+        return error(403, "UnauthorizedOperation")
+    has_slash = any("/" in value for name, value in fields.items() if name.endswith(".Key"))
+    if action == "RunInstances" and has_slash and fields.get("MetadataOptions.InstanceMetadataTags") != "disabled":
+        return error(400, "InvalidParameterValue")
+    return None
+
+
+MANUAL = (pathlib.Path(__file__).parents[3] / "docs/operations/cloud-providers.md").read_text()
+PERMITTED = set(re.findall(r"`(?:\w+:)?(\w+)`", MANUAL.partition("| IAM actions |")[2].partition("\n\n")[0]))
 NOTHING = 200, b"<DescribeInstancesResponse><reservationSet/></DescribeInstancesResponse>"
 proxy = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy)
 threading.Thread(target=proxy.serve_forever, daemon=True).start()
@@ -81,6 +95,14 @@ class Provider(unittest.TestCase):
     def create(self, name, token="token", labels=None, **more):
         new = {"name": name, "pool": "web", "instanceType": None, "labels": labels or {}, "agentArgs": ["--x=a b'$(c)"], "token": token}
         return self.call("createInstance", instance=new, **more)
+
+    def ensure(self, ports, nodes, **more):
+        balancer = {
+            "name": "ashop", "annotations": {}, "loadBalancerIP": None, "sourceRanges": [], "healthCheckNodePort": None,
+            "ports": [{"protocol": "TCP", "port": port, "nodePort": node_port} for port, node_port in ports.items()],
+            "nodes": [{"providerID": node} for node in nodes],
+        }
+        return self.call("ensureLoadBalancer", loadBalancer=balancer | more)
 
     def sent(self, action):
         return [fields for fields in Proxy.requests if fields["Action"] == action]
@@ -129,26 +151,54 @@ class Provider(unittest.TestCase):
 
     def test_a_load_balancer_follows_its_ports_and_nodes(self):
         ids = [self.create(name)["instance"]["providerID"] for name in ("web-a", "web-b")]
-
-        def ensure(ports, nodes, cluster=None, **more):
-            balancer = {
-                "name": "ashop", "annotations": {}, "loadBalancerIP": None, "sourceRanges": [], "healthCheckNodePort": None,
-                "ports": [{"protocol": "TCP", "port": port, "nodePort": node_port} for port, node_port in ports.items()],
-                "nodes": [{"providerID": node} for node in nodes],
-            }
-            return self.call("ensureLoadBalancer", cluster, loadBalancer=balancer | more)
-
+        ensure = self.ensure
         self.assertIn("ashop", ensure({80: 30080, 81: 30081}, ids)["ingress"][0]["hostname"])
         ensure({80: 30080}, ids[1:] + [None])
         (group,) = elb.describe_target_groups()["TargetGroups"]
         (listener,) = elb.describe_listeners(LoadBalancerArn=group["LoadBalancerArns"][0])["Listeners"]
         (target,) = elb.describe_target_health(TargetGroupArn=group["TargetGroupArn"])["TargetHealthDescriptions"]
         self.assertEqual((listener["Port"], group["Port"], target["Target"]["Id"]), (80, 30080, ids[1].rpartition("/")[2]))
-        self.assertIn("sourceRanges", ensure({80: 30080}, ids, sourceRanges=["10.0.0.0/8"])["error"]["message"])
         self.assertIn("does not belong", self.call("deleteLoadBalancer", "other", name="ashop")["error"]["message"])
+        Proxy.faults["DescribeSecurityGroups"] = [error(403, "UnauthorizedOperation")]
         for _ in range(2):
             self.assertEqual(self.call("deleteLoadBalancer", name="ashop"), {})
         self.assertEqual(elb.describe_target_groups()["TargetGroups"] + elb.describe_load_balancers()["LoadBalancers"], [])
+
+    def test_source_ranges_become_a_security_group(self):
+        for ranges, expect in [(["192.0.2.1/24", "::/0"], ["192.0.2.0/24"]), ([], ["0.0.0.0/0"]), (["::/0"], [])]:
+            self.assertIn("ingress", self.ensure({80: 30080}, [], sourceRanges=ranges))
+            (balancer,) = elb.describe_load_balancers()["LoadBalancers"]
+            (group,) = ec2.describe_security_groups(GroupIds=balancer["SecurityGroups"])["SecurityGroups"]
+            self.assertEqual([one["CidrIp"] for rule in group["IpPermissions"] for one in rule["IpRanges"]], expect)
+        # The load balancer's network interfaces outlast it.
+        Proxy.faults["DeleteSecurityGroup"] = [error(400, "DependencyViolation")]
+        self.assertEqual(self.call("deleteLoadBalancer", name="ashop")["error"]["code"], "Transient")
+        self.assertEqual(self.call("deleteLoadBalancer", name="ashop"), {})
+        self.assertNotIn(group["GroupId"], [one["GroupId"] for one in ec2.describe_security_groups()["SecurityGroups"]])
+
+    def test_a_restriction_that_cannot_be_enforced_closes_the_load_balancer(self):
+        self.addCleanup(self.call, "deleteLoadBalancer", name="ashop")
+        for restriction in [
+            {"sourceRanges": ["10.0.0.0/8"]},
+            {"annotations": {"service.beta.kubernetes.io/aws-load-balancer-internal": "true"}},
+            {"restrictions": ["networking.gke.io/load-balancer-type"]},
+        ]:
+            self.assertIn("ingress", self.ensure({80: 30080}, []))
+            self.assertIn("serves no client", self.ensure({80: 30080}, [], **restriction)["error"]["message"])
+            (balancer,) = elb.describe_load_balancers()["LoadBalancers"]
+            self.assertEqual(elb.describe_listeners(LoadBalancerArn=balancer["LoadBalancerArn"])["Listeners"], [])
+
+    def test_a_spot_interruption_notice_is_listed(self):
+        marked = self.create("web-a", settings={"spot": True})["instance"]["providerID"].rpartition("/")[2]
+        self.create("web-b", settings={"spot": True})
+        item = f"<item><instanceId>{marked}</instanceId><status><code>marked-for-termination</code></status></item>"
+        notice = f"<Response><spotInstanceRequestSet>{item}</spotInstanceRequestSet></Response>"
+        Proxy.faults["DescribeSpotInstanceRequests"] = [(200, notice.encode()), error(403, "UnauthorizedOperation")]
+        for interrupted, has_warning in [(True, False), (False, True), (False, False)]:
+            listing = self.call("listInstances")
+            self.assertEqual({one["name"]: one["interrupted"] for one in listing["instances"]}, {"web-a": interrupted, "web-b": False})
+            self.assertEqual("warning" in listing, has_warning)
+        self.assertEqual(self.sent("DescribeSpotInstanceRequests")[0]["Filter.1.Value.1"], "marked-for-termination")
 
 
 if __name__ == "__main__":

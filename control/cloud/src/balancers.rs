@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use euston_api::exposure::{self, CLOUD_FINALIZER as FINALIZER};
 use euston_client::{
     Api, EventRecorder, EventType, Informer, Next, ObjectKey, RateLimit, Selection, WorkQueue,
     reference, run_workers,
@@ -21,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 use crate::api::{COMPONENT, Result, request};
 use crate::nodes::{self, TAINT_DRAINING};
 use crate::provider::{Backend, CloudProvider, LoadBalancer, Port, timed};
+use crate::targets::{SharedTargets, Targets};
 
-const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
 const EXCLUDE: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 const WORKERS: usize = 4;
 /// Clouds limit their request rates.
@@ -46,6 +47,7 @@ struct Balancers {
     services: Informer<Service>,
     events: EventRecorder,
     ensured: Mutex<HashMap<ObjectKey, Ensured>>,
+    targets: SharedTargets,
 }
 
 pub(crate) async fn run(
@@ -53,9 +55,11 @@ pub(crate) async fn run(
     nodes: Informer<Node>,
     provider: Arc<dyn CloudProvider>,
     cluster: &str,
+    targets: SharedTargets,
     stop: &CancellationToken,
 ) {
     if !provider.has_load_balancers() {
+        *targets.lock() = Targets::default();
         return;
     }
     let services: Informer<Service> =
@@ -63,10 +67,8 @@ pub(crate) async fn run(
     let queue = WorkQueue::new(RETRY);
     let keys = queue.clone();
     services.on_change(move |delta| {
-        if let Some(service) = delta
-            .latest()
-            .filter(|service| wants_balancer(service) || has_finalizer(service))
-        {
+        let mut both = delta.old.into_iter().chain(delta.new);
+        if let Some(service) = both.find(|one| wants_balancer(one) || has_finalizer(one)) {
             keys.add(ObjectKey::of(&service.metadata));
         }
     });
@@ -78,6 +80,12 @@ pub(crate) async fn run(
             }
         }
     });
+    if !services.synced().await {
+        return;
+    }
+    let mut serving = services.list();
+    serving.retain(|service| has_finalizer(service) && !addresses(service).is_empty());
+    *targets.lock() = Targets::inherited(serving.iter().map(|one| ObjectKey::of(&one.metadata)));
     let events = EventRecorder::new(client.clone(), COMPONENT, None);
     let (cluster, ensured) = (cluster.to_owned(), Mutex::default());
     let balancers = Arc::new(Balancers {
@@ -88,6 +96,7 @@ pub(crate) async fn run(
         services,
         events,
         ensured,
+        targets,
     });
     let reconcile = move |key: ObjectKey| {
         let balancers = balancers.clone();
@@ -123,6 +132,13 @@ fn has_finalizer(service: &Service) -> bool {
             .iter()
             .flatten()
             .any(|one| one == FINALIZER)
+}
+
+fn addresses(service: &Service) -> &[LoadBalancerIngress] {
+    let status = service.status.as_ref();
+    status
+        .and_then(|status| status.load_balancer.as_ref()?.ingress.as_deref())
+        .unwrap_or_default()
 }
 
 fn backend(node: &Node) -> Option<Backend> {
@@ -165,12 +181,15 @@ fn describe(service: &Service, nodes: &[Arc<Node>]) -> Result<LoadBalancer> {
     nodes.sort();
     let mut annotations = service.metadata.annotations.clone().unwrap_or_default();
     annotations.remove(euston_api::labels::LAST_APPLIED);
+    let ranges = exposure::source_ranges(service).into_iter();
+    let restrictions = exposure::service_restrictions(service);
     Ok(LoadBalancer {
         name: balancer_name(service),
         service: ObjectKey::of(&service.metadata).to_string(),
         annotations,
         ip: spec.load_balancer_ip,
-        source_ranges: spec.load_balancer_source_ranges.unwrap_or_default(),
+        source_ranges: ranges.map(str::to_owned).collect(),
+        restrictions: restrictions.map(str::to_owned).collect(),
         health_check_node_port: number(spec.health_check_node_port),
         ports: ports
             .collect::<Option<_>>()
@@ -183,6 +202,7 @@ impl Balancers {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next> {
         let Some(service) = self.services.get_key(key) else {
             self.ensured.lock().remove(key);
+            self.targets.lock().remove(key);
             return Ok(Next::Done);
         };
         let mut finalizers = service.metadata.finalizers.clone().unwrap_or_default();
@@ -192,7 +212,10 @@ impl Balancers {
             service.metadata.resource_version.clone(),
         );
         let (ingress, next) = match (wants_balancer(&service), has_finalizer(&service)) {
-            (false, false) => return Ok(Next::Done),
+            (false, false) => {
+                self.targets.lock().remove(key);
+                return Ok(Next::Done);
+            }
             // The finalizer is stored before anything is created. Its write queues the Service again.
             (true, false) => {
                 finalizers.push(FINALIZER.to_owned());
@@ -212,6 +235,7 @@ impl Balancers {
                 let name = balancer_name(&service);
                 let deleted = timed(self.provider.delete_load_balancer(&self.cluster, &name)).await;
                 self.reported(&service, deleted.map_err(|error| error.message))?;
+                self.targets.lock().remove(key);
                 self.events.event(
                     &reference(&*service),
                     EventType::Normal,
@@ -222,11 +246,7 @@ impl Balancers {
                 (Some(Vec::new()), Next::Done)
             }
         };
-        let current = service
-            .status
-            .as_ref()
-            .and_then(|status| status.load_balancer.as_ref()?.ingress.as_deref());
-        if let Some(ingress) = ingress.filter(|wanted| wanted != current.unwrap_or_default()) {
+        if let Some(ingress) = ingress.filter(|wanted| wanted != addresses(&service)) {
             let patch = json!({"metadata": {"resourceVersion": version}, "status": {"loadBalancer": {"ingress": ingress}}});
             version = request(api.patch_status(&key.name, &params, &Patch::Merge(patch)))
                 .await?
@@ -251,6 +271,7 @@ impl Balancers {
         }
         // A call that fails may have changed part of the load balancer.
         self.ensured.lock().remove(key);
+        self.targets.lock().ensuring(key, &wanted.nodes);
         let started = Instant::now();
         let addresses = timed(self.provider.ensure_load_balancer(&self.cluster, &wanted)).await;
         let ingress = addresses
@@ -263,6 +284,7 @@ impl Balancers {
                 ports: None,
             });
         let ingress: Vec<_> = ingress.collect();
+        self.targets.lock().ensured(key, &wanted.nodes);
         let message = format!("The load balancer has {} node(s)", wanted.nodes.len());
         self.events.event(
             &reference(service),

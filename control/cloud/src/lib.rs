@@ -7,6 +7,7 @@
 //! api                     what that loop needs of the Kubernetes API
 //! autoscaler              which nodes to add and remove, and which pods to evict; pure
 //! machines, nodes, load   a machine's life cycle, patches of Nodes, and the load of nodes; pure
+//! targets                 the nodes that load balancers may still send to; pure
 //! pool, notice            the NodePool kind; events
 //! provider                the `CloudProvider` trait, and the `local` and `exec` providers
 //! ```
@@ -29,6 +30,7 @@ mod notice;
 mod pool;
 pub mod provider;
 mod restore;
+mod targets;
 #[cfg(test)]
 mod testing;
 
@@ -40,6 +42,7 @@ use euston_scheduler::Profile;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 pub use api::JoinTarget;
@@ -117,15 +120,23 @@ async fn work(client: Client, pods: Informer<Pod>, settings: &Settings, stop: &C
         return;
     };
     let provider = settings.provider.clone();
+    let targets = Arc::new(Mutex::new(targets::Targets::loading()));
     let balancers = balancers::run(
         client,
         api.node_informer(),
         provider.clone(),
         &cluster,
+        targets.clone(),
         stop,
     );
     let seed = jiff::Timestamp::now().as_nanosecond() as u64;
-    let machines =
-        controller::Controller::new(Arc::new(api), provider, &cluster, settings.timing, seed);
+    let machines = controller::Controller::new(
+        Arc::new(api),
+        provider,
+        &cluster,
+        targets,
+        settings.timing,
+        seed,
+    );
     tokio::join!(Box::pin(balancers), Box::pin(machines.run()));
 }

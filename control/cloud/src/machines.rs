@@ -119,6 +119,19 @@ pub(crate) fn gone(
     gone
 }
 
+/// The machines that the cloud is about to end. One that is being drained stays among them when it has ended.
+pub(crate) fn interrupted(pools: &[NodePool], listing: &Listing) -> BTreeSet<String> {
+    let is_interrupted = |machine: &&Machine| {
+        let mut instances = listing.of_machine(&machine.name);
+        instances.any(|one| one.interrupted || (one.terminated && machine.phase == Phase::Draining))
+    };
+    let machines = pools.iter().flat_map(|pool| &pool.status.machines);
+    machines
+        .filter(is_interrupted)
+        .map(|machine| machine.name.clone())
+        .collect()
+}
+
 /// What [`advance`] decides from.
 pub(crate) struct Observed<'a> {
     pub(crate) nodes: &'a Nodes,

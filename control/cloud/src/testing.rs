@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::pool::{FINALIZER, NodePool};
+use crate::provider::Backend;
 
 pub(crate) fn at(seconds: i64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + seconds).unwrap()
@@ -64,4 +65,12 @@ pub(crate) fn pod(name: &str, cpu: &str, node: &str, patch: Value) -> Pod {
         "status": {"conditions": [{"type": "Ready", "status": ready}]},
     });
     object(base, patch)
+}
+
+pub(crate) fn backend(name: &str) -> Backend {
+    Backend {
+        name: name.to_owned(),
+        address: "192.0.2.1".to_owned(),
+        provider_id: None,
+    }
 }

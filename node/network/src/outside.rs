@@ -210,10 +210,10 @@ async fn exchange(
 }
 
 fn classify(error: &hyper_util::client::legacy::Error, to: String) -> SendError {
-    if let Some(reason) = trust::rejection(error) {
+    if let Some(reason) = euston_trust::Rejection::find(error) {
         return SendError::Certificate {
             to,
-            why: reason.to_string(),
+            why: reason.why(),
         };
     }
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);

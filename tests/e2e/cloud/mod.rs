@@ -1,6 +1,7 @@
 //! Cloud providers and the node autoscaler, driven by stock kubectl.
 
 mod aws;
+mod balancers;
 mod external;
 mod local;
 

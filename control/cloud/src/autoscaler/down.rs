@@ -19,7 +19,7 @@ use crate::pool::{NodePool, Phase};
 const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 /// A node whose pods request less than this share of its CPU, memory and pod slots is underused.
 const REQUESTED_MAX: f64 = 0.5;
-/// After the cordon: for bindings that were under way, and for load balancers to stop using the node.
+/// After the cordon, for bindings that were under way.
 const SETTLE: SignedDuration = SignedDuration::from_secs(3);
 const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 const NOT_READY_TIMEOUT: SignedDuration = SignedDuration::from_mins(20);
@@ -34,6 +34,21 @@ fn remaining<'a>(world: &World<'a>, node: &Node) -> Vec<&'a Arc<Pod>> {
         .copied();
     pods.filter(|pod| needs_eviction(pod) && (nodes::is_ready(node) || !is_terminating(pod)))
         .collect()
+}
+
+/// Drains the machines that the cloud is about to end, whatever would otherwise keep them.
+pub(super) fn drain_interrupted(world: &mut World<'_>) {
+    for name in &world.input.interrupted {
+        if let Some((pool, machine)) = world.machines.get(name.as_str())
+            && machine.phase == Phase::Running
+        {
+            let message =
+                format!("Draining node {name}: the provider is about to end its instance");
+            let notice = Notice::warning(*pool, "InstanceInterrupted", message);
+            world.plan.notices.push(notice);
+            world.plan.drain.push(name.clone());
+        }
+    }
 }
 
 /// Evicts the pods of draining nodes.
@@ -70,7 +85,8 @@ pub(super) fn continue_drains(world: &mut World<'_>) {
                 (age >= DRAIN_TIMEOUT && !pods.is_empty())
                     .then(|| format!("its pods did not leave within {DRAIN_TIMEOUT:#}"))
             });
-            match why {
+            let is_interrupted = input.interrupted.contains(&machine.name);
+            match why.filter(|_| !is_interrupted) {
                 Some(why) if pool.is_deleted() => {
                     let message = format!("Node {} cannot be deleted yet: {why}", machine.name);
                     world
@@ -97,7 +113,7 @@ pub(super) fn continue_drains(world: &mut World<'_>) {
                     world.plan.drained.push(machine.name.clone())
                 }
                 None if pods.is_empty() => {}
-                None if pool.is_deleted() => world
+                None if pool.is_deleted() || is_interrupted => world
                     .plan
                     .evict
                     .extend(pods.into_iter().filter(|pod| !is_terminating(pod)).cloned()),
@@ -142,6 +158,12 @@ pub(super) fn consolidate(world: &mut World<'_>, relieving: bool) {
         .iter()
         .map(|pool| (pool.name(), pool.active()))
         .collect();
+    for name in &world.plan.drain {
+        if let Some((pool, _)) = world.machines.get(name.as_str()) {
+            let size = active.entry(pool.name()).or_default();
+            *size = size.saturating_sub(1);
+        }
+    }
     // Pods leave one node at a time, so that the room which was found for them is not counted twice.
     let mut is_moving = world.machines.iter().any(|(name, (pool, machine))| {
         machine.phase == Phase::Draining
@@ -238,7 +260,10 @@ fn candidates<'a>(world: &mut World<'a>, relieving: bool) -> Vec<Candidate<'a>> 
             .filter(|machine| machine.phase == Phase::Running)
         {
             let name = machine.name.as_str();
-            let Some(node) = world.node(name) else {
+            let Some(node) = world
+                .node(name)
+                .filter(|_| !input.interrupted.contains(name))
+            else {
                 continue;
             };
             let pods = remaining(world, node);

@@ -14,7 +14,7 @@ mod tests;
 mod up;
 mod world;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +61,8 @@ pub struct Input {
     pub(crate) loads: HashMap<String, Load>,
     /// From the previous plan.
     pub(crate) underused_since: HashMap<String, Timestamp>,
+    /// The machines that the cloud is about to end.
+    pub(crate) interrupted: BTreeSet<String>,
     pub(crate) now: Timestamp,
 }
 
@@ -104,6 +106,7 @@ pub fn plan(snapshot: &Snapshot, input: &Input) -> Plan {
     up::fill_minimum(&mut world);
     up::place_pending(&mut world);
     let relieving = relief::relieve(&mut world);
+    down::drain_interrupted(&mut world);
     down::continue_drains(&mut world);
     down::consolidate(&mut world, relieving);
     world.plan

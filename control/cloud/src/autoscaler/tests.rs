@@ -364,3 +364,17 @@ fn saturation_adds_a_node_and_then_moves_load_onto_it() {
     brief.1.loads.get_mut("n").unwrap().sustained = false;
     brief.check("", "");
 }
+
+#[test]
+fn an_interrupted_node_is_drained_whatever_would_keep_it() {
+    let pinned = json!({"metadata": {"annotations": {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}}});
+    let mut case = Case::new(&[pool("web", 4, spec(json!({"minSize": 1})))])
+        .node("p1", none())
+        .node("p2", none())
+        .pods("a", 2, "1", "p1", pinned);
+    case.1.interrupted.insert("p1".to_owned());
+    case.check("drain p1", "about to end its instance");
+    let taints = json!({"taints": [{"key": TAINT_DRAINING, "effect": "NoSchedule"}]});
+    let case = case.node("p1", spec(taints)).machine("p1", Phase::Draining);
+    case.check("evict a0, evict a1", "");
+}

@@ -1,6 +1,7 @@
 //! The loop that owns machines and their nodes. A round reads the pools, decides, writes the pools, and then acts on what is stored.
 
 mod calls;
+mod departures;
 mod notices;
 mod round;
 #[cfg(test)]
@@ -23,6 +24,7 @@ use crate::load::Loads;
 use crate::machines::{self, Listing};
 use crate::nodes::{self, Nodes};
 use crate::provider::{CloudProvider, Error, ErrorCode, Instance};
+use crate::targets::{Departure, SharedTargets};
 use calls::{Calls, Done};
 
 /// Between rounds when nothing changes.
@@ -84,6 +86,9 @@ pub(crate) struct Controller {
     attempts: HashMap<String, Attempts>,
     created: HashMap<String, Result<Instance, Error>>,
     deleted: BTreeSet<String>,
+    targets: SharedTargets,
+    /// The machines that are being drained or deleted.
+    departures: HashMap<String, Departure>,
     /// Running machines whose join tokens this leader has revoked.
     revoked: BTreeSet<String>,
     listing: Listing,
@@ -113,6 +118,7 @@ impl Controller {
         api: Arc<dyn Cluster>,
         provider: Arc<dyn CloudProvider>,
         cluster: &str,
+        targets: SharedTargets,
         timing: Timing,
         seed: u64,
     ) -> Self {
@@ -132,6 +138,8 @@ impl Controller {
             attempts: HashMap::new(),
             created: HashMap::new(),
             deleted: BTreeSet::new(),
+            targets,
+            departures: HashMap::new(),
             revoked: BTreeSet::new(),
             listing: Listing::default(),
             is_listing_new: false,

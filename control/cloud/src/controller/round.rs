@@ -68,6 +68,7 @@ impl Controller {
                         pools: pools.clone(),
                         loads,
                         underused_since,
+                        interrupted: machines::interrupted(&pools, &self.listing),
                         now,
                     },
                 )
@@ -91,7 +92,8 @@ impl Controller {
                 }
             }
         }
-        self.start_calls(&stored, &nodes);
+        let waiting = self.follow_departures(&stored, &gone, now, &mut notices);
+        self.start_calls(&stored, &nodes, &waiting);
         self.write_nodes(&stored, &nodes, &gone, &mut notices).await;
         // A failed write may mean that another leader has decided otherwise.
         if is_current {
@@ -288,7 +290,8 @@ impl Controller {
     }
 
     /// Starts the creations and deletions that the stored pools call for, and forgets the machines that they no longer have.
-    fn start_calls(&mut self, pools: &[NodePool], nodes: &Nodes) {
+    /// Machines that are `waiting` for load balancers are not deleted.
+    fn start_calls(&mut self, pools: &[NodePool], nodes: &Nodes, waiting: &BTreeSet<String>) {
         let machines = || {
             pools.iter().flat_map(|pool| {
                 pool.status
@@ -320,7 +323,7 @@ impl Controller {
         self.orphans
             .retain(|name| !self.deleted.contains(name) && !nodes.contains_key(name));
         deleting.extend(self.orphans.iter().map(|name| (name.clone(), None, true)));
-        deleting.retain(|(name, ..)| !self.deleted.contains(name));
+        deleting.retain(|(name, ..)| !self.deleted.contains(name) && !waiting.contains(name));
         for (name, recorded, is_orphan) in deleting {
             let created = self
                 .created

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use euston_client::ObjectKey;
 use euston_scheduler::Profile;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -31,6 +32,7 @@ use crate::pool::{NodePool, Phase};
 use crate::provider::{
     CloudProvider, Error, ErrorCode, Ingress, Instance, LoadBalancer, NewInstance,
 };
+use crate::targets::{SharedTargets, Targets};
 use crate::testing::{at, node, object, pod, pool};
 
 const CLUSTER: &str = "ours";
@@ -75,6 +77,7 @@ struct State {
 #[derive(Clone)]
 struct Sim {
     state: Arc<Mutex<State>>,
+    targets: SharedTargets,
     origin: Instant,
     /// Seconds that its informers are behind.
     lag: usize,
@@ -222,7 +225,8 @@ impl Sim {
             lag,
             ..self.clone()
         });
-        tokio::spawn(Controller::new(api.clone(), api, CLUSTER, TIMING, seed).run())
+        let targets = self.targets.clone();
+        tokio::spawn(Controller::new(api.clone(), api, CLUSTER, targets, TIMING, seed).run())
     }
 }
 
@@ -431,6 +435,10 @@ impl CloudProvider for Sim {
         self.call(2000, delete).await.map_err(Error::transient)
     }
 
+    fn deregistration_delay(&self) -> Duration {
+        Duration::from_secs(60)
+    }
+
     fn has_load_balancers(&self) -> bool {
         false
     }
@@ -509,6 +517,7 @@ impl Story {
         };
         let sim = Sim {
             state: Arc::new(Mutex::new(state)),
+            targets: SharedTargets::default(),
             origin: Instant::now(),
             lag: 0,
         };
@@ -750,4 +759,37 @@ async fn a_restore_deletes_no_machine_that_may_hold_a_volume() {
         story.until("empty", |state| live(state).is_empty()).await;
         story.leader.abort();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_is_deleted_a_delay_after_it_has_left_the_load_balancers() {
+    let mut story = Story::new(0);
+    story.until("served", is_served).await;
+    let web = ObjectKey::new("default", "web");
+    *story.sim.targets.lock() = Targets::inherited([web.clone()].into_iter());
+
+    // A machine that has ended does not wait. An interrupted one loses its pod, and waits.
+    story.set(|state| {
+        state.vms[2].instance.terminated = true;
+        state.vms[3].instance.interrupted = true;
+    });
+    let [ended, interrupted] =
+        [2, 3].map(|at| story.sim.state.lock().vms[at].instance.name.clone());
+    story
+        .until("replaced", |state| {
+            is_served(state)
+                && !state.nodes.contains_key(&ended)
+                && state.pod_on(&interrupted).is_none()
+        })
+        .await;
+
+    story.set(|state| state.pods.clear());
+    let all_remain = |state: &State| state.live().count() == PODS + 1;
+    story.run(600, all_remain).await;
+    assert!(story.sim.state.lock().reasons.contains("MachineKept"));
+    story.sim.targets.lock().ensured(&web, &[]);
+    story.run(59, all_remain).await;
+    story.run(15, |_| true).await;
+    story.run(1, |state| state.live().count() == 0).await;
+    story.leader.abort();
 }

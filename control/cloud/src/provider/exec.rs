@@ -3,11 +3,13 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use euston_api::names;
 use rustix::process::{Pid, Signal, kill_process_group};
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
@@ -21,6 +23,9 @@ const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 /// The end of stderr that an error quotes.
 const STDERR_BYTES_MAX: usize = 512;
 const PROVIDER_ID_BYTES_MAX: usize = 256;
+const DEREGISTRATION_DELAY: Duration = Duration::from_secs(30);
+/// The limit of AWS's target groups.
+const DEREGISTRATION_DELAY_MAX: Duration = Duration::from_secs(3600);
 
 /// The `exec` section of the cloud configuration.
 #[derive(Clone, Debug, Deserialize)]
@@ -34,9 +39,21 @@ pub struct ExecConfig {
     /// Whether it implements the load balancer operations.
     #[serde(default)]
     pub load_balancers: bool,
+    /// See [`CloudProvider::deregistration_delay`]. 30 s by default.
+    #[serde(default, deserialize_with = "delay")]
+    pub deregistration_delay: Option<Duration>,
     /// Passed to it in every request.
     #[serde(default)]
     pub config: Value,
+}
+
+fn delay<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
+    let nanos = euston_api::duration::parse(&String::deserialize(input)?).ok();
+    let delay = nanos.and_then(|nanos| u64::try_from(nanos).ok().map(Duration::from_nanos));
+    let delay = delay.filter(|delay| *delay <= DEREGISTRATION_DELAY_MAX);
+    delay
+        .map(Some)
+        .ok_or_else(|| D::Error::custom("deregistrationDelay: expected a duration from 0s to 1h"))
 }
 
 /// See the module.
@@ -47,6 +64,7 @@ pub struct Exec(ExecConfig);
 pub(crate) struct Response {
     api_version: String,
     error: Option<Error>,
+    warning: Option<String>,
     pub(crate) instance: Option<Instance>,
     pub(crate) instances: Option<Vec<Instance>>,
     ingress: Option<Vec<Ingress>>,
@@ -135,7 +153,14 @@ impl Exec {
                 error: Some(error), ..
             }) => Err(error),
             _ if !status.success() => Err(failed(format!("failed ({status}): {stderr}"))),
-            other => other.map_err(|why| failed(format!("returned an invalid response: {why}"))),
+            Err(why) => Err(failed(format!("returned an invalid response: {why}"))),
+            Ok(response) => {
+                if let Some(warning) = &response.warning {
+                    let warning: String = warning.chars().take(STDERR_BYTES_MAX).collect();
+                    tracing::warn!(?warning, operation, "the cloud provider returned a warning");
+                }
+                Ok(response)
+            }
         }
     }
 }
@@ -215,6 +240,10 @@ impl CloudProvider for Exec {
             .map(drop)
     }
 
+    fn deregistration_delay(&self) -> Duration {
+        self.0.deregistration_delay.unwrap_or(DEREGISTRATION_DELAY)
+    }
+
     fn has_load_balancers(&self) -> bool {
         self.0.load_balancers
     }
@@ -247,6 +276,16 @@ mod tests {
         let config =
             json!({"command": "/bin/sh", "args": ["-c", script], "config": {"region": "r"}});
         Exec::new(serde_json::from_value(config).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn the_deregistration_delay_is_bounded() {
+        for (text, expect) in [("5m", Some(300)), ("-1s", None), ("2h", None), ("5", None)] {
+            let config = json!({"command": "/bin/sh", "deregistrationDelay": text});
+            let exec = serde_json::from_value(config).ok().map(Exec);
+            let seconds = exec.map(|exec| exec.deregistration_delay().as_secs());
+            assert_eq!(seconds, expect, "{text}");
+        }
     }
 
     #[tokio::test]

@@ -93,6 +93,7 @@ impl Local {
             name: new.name.clone(),
             pool: Some(new.pool.clone()),
             terminated: false,
+            interrupted: false,
             addresses: vec![NodeAddress {
                 type_: "InternalIP".to_owned(),
                 address: address.clone(),

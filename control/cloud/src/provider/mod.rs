@@ -47,6 +47,11 @@ pub trait CloudProvider: Send + Sync {
     /// Deletes a load balancer. One that does not exist is no error.
     async fn delete_load_balancer(&self, cluster: &str, name: &str) -> Result<(), Error>;
 
+    /// How long a machine is kept after its node has left the load balancers, for its connections to end.
+    fn deregistration_delay(&self) -> Duration {
+        Duration::from_secs(3)
+    }
+
     /// Called when this server stops running the controllers, to release what the next leader needs.
     fn resign(&self) {}
 }
@@ -136,6 +141,9 @@ pub struct Instance {
     /// Whether it is shutting down permanently, or has.
     #[serde(default)]
     pub terminated: bool,
+    /// Whether the cloud has announced that it is about to end the instance.
+    #[serde(default)]
+    pub interrupted: bool,
     /// Its addresses.
     #[serde(default)]
     pub addresses: Vec<NodeAddress>,
@@ -160,8 +168,10 @@ pub struct LoadBalancer {
     /// Its `spec.loadBalancerIP`.
     #[serde(rename = "loadBalancerIP")]
     pub ip: Option<String>,
-    /// Its `spec.loadBalancerSourceRanges`.
+    /// Its `spec.loadBalancerSourceRanges`, or else those of the annotation.
     pub source_ranges: Vec<String>,
+    /// The keys of vendors' annotations that restrict access. A provider must fail unless it enforces all of them.
+    pub restrictions: Vec<String>,
     /// Its `spec.healthCheckNodePort`.
     pub health_check_node_port: Option<u16>,
     /// The ports to forward.

@@ -1,12 +1,12 @@
 //! The load balancers of the local provider: TCP proxies in the leader's process.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -31,10 +31,11 @@ impl Proxies {
         if balancer.ports.iter().any(|port| port.protocol != "TCP") {
             return Err(Error::invalid("the local provider balances only TCP"));
         }
-        if !balancer.source_ranges.is_empty() {
-            return Err(Error::invalid(
-                "the local provider does not support loadBalancerSourceRanges",
-            ));
+        if let Some(key) = balancer.restrictions.first() {
+            self.remove(&balancer.name);
+            return Err(Error::invalid(format!(
+                "the local provider cannot enforce the annotation {key}"
+            )));
         }
         let mut all = self.0.lock();
         let listeners = all.entry(balancer.name.clone()).or_default();
@@ -85,27 +86,38 @@ async fn serve(listener: TcpListener, backends: Backends) {
         tokio::select! {
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => {
-                let Ok((client, _)) = accepted else {
+                let Ok((client, from)) = accepted else {
                     tokio::time::sleep(ACCEPT_RETRY).await;
                     continue;
                 };
                 turn = turn.wrapping_add(1);
                 let backends = backends.lock().clone();
-                connections.spawn(forward(client, backends, turn));
+                connections.spawn(forward(client, from.ip(), backends, turn));
             }
         }
     }
 }
 
 /// Tries each backend once, starting with the one whose turn it is.
-async fn forward(mut client: TcpStream, backends: Arc<[SocketAddr]>, turn: usize) {
+async fn forward(mut client: TcpStream, from: IpAddr, backends: Arc<[SocketAddr]>, turn: usize) {
     let (later, first) = backends.split_at(turn % backends.len().max(1));
     for backend in first.iter().chain(later) {
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(*backend)).await;
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, connect(from, *backend)).await;
         if let Ok(Ok(mut server)) = connected {
             let _ = (client.set_nodelay(true), server.set_nodelay(true));
             let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
             return;
         }
     }
+}
+
+/// Connects from the client's address, so that the nodes can enforce the Service's source ranges.
+async fn connect(client: IpAddr, backend: SocketAddr) -> std::io::Result<TcpStream> {
+    // That is the default source, and binding it would reserve a port for each connection.
+    if client == Ipv4Addr::LOCALHOST || !client.is_ipv4() {
+        return TcpStream::connect(backend).await;
+    }
+    let socket = TcpSocket::new_v4()?;
+    socket.bind(SocketAddr::new(client, 0))?;
+    socket.connect(backend).await
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use euston_api::exposure::service_restrictions;
 use euston_api::ingress::{GATEWAY_PORTS, read_ports};
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, PortStatus, Service};
 use k8s_openapi::api::networking::v1::{Ingress, IngressLoadBalancerIngress, IngressPortStatus};
@@ -76,6 +77,7 @@ pub(super) fn of_ingress(ingress: &Ingress, points: &[Point]) -> Vec<IngressLoad
 pub(super) fn is_balanced(service: &Service) -> bool {
     let spec = service.spec.as_ref();
     service.metadata.deletion_timestamp.is_none()
+        && service_restrictions(service).next().is_none()
         && spec.is_some_and(|spec| {
             spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none()
         })

@@ -162,6 +162,13 @@ impl Connection {
                 *response.body_mut() = full(key_authorization.to_string());
                 Ok(response)
             }
+            Some(Route {
+                backend: Backend::Restricted(key),
+                ..
+            }) => {
+                let why = format!("the gateway cannot enforce the Ingress's annotation {key}");
+                return Err(plain(StatusCode::FORBIDDEN, &why));
+            }
             Some(Route { ingress, .. }) => {
                 let why = format!("the backend of the Ingress {ingress} is not a Service");
                 return Err(plain(StatusCode::SERVICE_UNAVAILABLE, &why));

@@ -9,6 +9,7 @@
 use crate::table::PortRef;
 use ahash::{AHashMap, RandomState};
 use arc_swap::ArcSwap;
+use euston_api::exposure::ingress_restriction;
 use euston_api::ingress::{ACME_CHALLENGE_GROUP, ACME_CHALLENGE_KIND};
 use k8s_openapi::api::networking::v1::{Ingress, IngressBackend};
 use parking_lot::Mutex;
@@ -19,6 +20,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Annotation on an Ingress: `true` redirects plain HTTP requests to `https://`.
 pub const FORCE_TLS: &str = "euston.dev/force-tls";
+/// `false` has the same effect.
+const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
 
 /// Where requests go.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +30,8 @@ pub enum Backend {
     Service(Arc<str>, PortRef),
     /// To the gateway itself, which responds to an ACME challenge with this key authorization.
     AcmeChallenge(Arc<str>),
+    /// Nowhere: the annotation with this key restricts access, and the gateway cannot enforce it.
+    Restricted(Arc<str>),
     /// To a resource backend, which the gateway does not support.
     Unknown,
 }
@@ -91,6 +96,8 @@ impl IngressDef {
         let created = meta.creation_timestamp.as_ref();
         let created = created.map_or(0, |time| time.0.as_second());
         let spec = ingress.spec.as_ref()?;
+        let restricted = ingress_restriction(ingress).map(|key| Backend::Restricted(key.into()));
+        let read = |backend| restricted.clone().unwrap_or_else(|| Backend::read(backend));
         let mut paths = Vec::new();
         let mut hosts = Vec::new();
         for rule in spec.rules.iter().flatten() {
@@ -104,18 +111,16 @@ impl IngressDef {
                 } else {
                     path.strip_suffix(b"/").unwrap_or(path)
                 };
-                paths.push((
-                    host.clone(),
-                    path.into(),
-                    exact,
-                    Backend::read(&one.backend),
-                ));
+                paths.push((host.clone(), path.into(), exact, read(&one.backend)));
             }
             if !hosts.contains(&host) {
                 hosts.push(host);
             }
         }
         let annotations = meta.annotations.as_ref();
+        let has = |key: &str, value: &str| {
+            annotations.is_some_and(|all| all.get(key).is_some_and(|text| text == value))
+        };
         Some(Self {
             age: (
                 created,
@@ -124,9 +129,8 @@ impl IngressDef {
             ),
             paths,
             hosts,
-            default: spec.default_backend.as_ref().map(Backend::read),
-            force_tls: annotations
-                .is_some_and(|all| all.get(FORCE_TLS).is_some_and(|text| text == "true")),
+            default: spec.default_backend.as_ref().map(read),
+            force_tls: has(FORCE_TLS, "true") || has(ALLOW_HTTP, "false"),
         })
     }
 

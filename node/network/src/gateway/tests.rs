@@ -225,6 +225,20 @@ fn ports_by_name_and_things_that_are_no_service() {
     assert_eq!(routes.find("other", "/").unwrap().backend, Backend::Unknown);
 }
 
+#[test]
+fn annotations_of_other_controllers_restrict_an_ingress() {
+    let (routes, key) = (Routes::default(), "haproxy.org/allow-list");
+    let mut private = ingress("private", 0, &["h|^/a|web"], Some("web"));
+    let annotations = json!({key: "10.0.0.0/8", "kubernetes.io/ingress.allow-http": "false"});
+    private.metadata.annotations = serde_json::from_value(annotations).unwrap();
+    routes.apply(&private);
+    for path in ["/a", "/b"] {
+        let route = routes.find("h", path).unwrap();
+        assert_eq!(route.backend, Backend::Restricted(key.into()));
+        assert!(route.force_tls);
+    }
+}
+
 /// A certificate for a name, and its key.
 fn pem(name: &str) -> (String, String) {
     let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();

@@ -1,19 +1,10 @@
 //! The CAs that outgoing TLS connections trust: the host's, the cluster's, and those of one pod.
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use rustls::client::Resumption;
+use rustls::{ClientConfig, Error, RootCertStore};
+use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use std::fmt;
-use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
-
-static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// The certificates for TLS cannot be used.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -68,11 +59,8 @@ impl NodeRoots {
 /// A client configuration. Building it does no I/O.
 pub(super) fn client_config(node: Arc<NodeRoots>, pod: Option<PodRoots>) -> ClientConfig {
     let is_shared = pod.is_none();
-    let mut config = ClientConfig::builder_with_provider(PROVIDER.clone())
-        .with_safe_default_protocol_versions()
+    let mut config = euston_trust::client(AllRoots { node, pod })
         .expect("ring supports the default protocol versions")
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Verifier { node, pod }))
         .with_no_client_auth();
     if !is_shared {
         // A resumed session would outlive the removal of its CA, and each pod would hold a cache.
@@ -81,108 +69,23 @@ pub(super) fn client_config(node: Arc<NodeRoots>, pod: Option<PodRoots>) -> Clie
     config
 }
 
-/// rustls's own checks, against roots that are loaded when they are needed.
-struct Verifier {
+/// The node's CAs, and then the pod's. Both are loaded when they are needed.
+struct AllRoots {
     node: Arc<NodeRoots>,
     pod: Option<PodRoots>,
 }
 
-impl fmt::Debug for Verifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Verifier").finish_non_exhaustive()
-    }
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(leaf)?;
-        let verify = |roots: &RootCertStore| {
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                roots,
-                intermediates,
-                now,
-                PROVIDER.signature_verification_algorithms.all,
-            )
-        };
-        let node = self
-            .node
-            .load()
-            .map_err(|error| Error::General(error.to_string()))?;
-        if let Err(error) = verify(&node) {
-            let own = self
-                .pod
-                .as_ref()
-                .map(|roots| roots())
-                .filter(|own| !own.is_empty())
-                .ok_or(error)?;
+impl euston_trust::Roots for AllRoots {
+    fn with(&self, verify: &dyn Fn(&RootCertStore) -> Result<(), Error>) -> Result<(), Error> {
+        let node = self.node.load();
+        let node = node.map_err(|error| Error::General(error.to_string()))?;
+        verify(&node).or_else(|error| {
+            let own = self.pod.as_ref().map(|roots| roots());
+            let own = own.filter(|own| !own.is_empty()).ok_or(error)?;
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(own.iter().cloned());
-            match verify(&roots) {
-                // `openssl req -x509` marks a self-signed server certificate as a CA. webpki rejects
-                // that after checking the validity period, but the pod trusts this exact certificate.
-                Err(Error::InvalidCertificate(CertificateError::Other(_)))
-                    if own.iter().any(|own| own[..] == leaf[..]) => {}
-                verified => verified?,
-            }
-        }
-        verify_server_name(&parsed, name)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(
-            message,
-            leaf,
-            signature,
-            &PROVIDER.signature_verification_algorithms,
-        )
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(
-            message,
-            leaf,
-            signature,
-            &PROVIDER.signature_verification_algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        PROVIDER
-            .signature_verification_algorithms
-            .supported_schemes()
-    }
-}
-
-/// Why a server's certificate was rejected, if that caused `error`.
-pub(super) fn rejection<'a>(
-    error: &'a (dyn std::error::Error + 'static),
-) -> Option<&'a CertificateError> {
-    if let Some(Error::InvalidCertificate(reason)) = error.downcast_ref() {
-        return Some(reason);
-    }
-    match error.downcast_ref::<std::io::Error>() {
-        // Its `source` skips the wrapped error.
-        Some(io) => rejection(io.get_ref()?),
-        None => rejection(error.source()?),
+            verify(&roots)
+        })
     }
 }
 
@@ -210,7 +113,7 @@ mod tests {
                 .clone()
         };
         let roots: Arc<[_]> = [own.der().clone(), expired.der().clone()].into();
-        let verifier = Verifier {
+        let roots = AllRoots {
             node: Arc::new(NodeRoots::new(cluster.pem())),
             pod: Some(Arc::new(move || roots.clone())),
         };
@@ -224,13 +127,8 @@ mod tests {
             ("self-signed, unknown", other.der().clone(), "db", false),
             ("self-signed, expired", expired.der().clone(), "db", false),
         ] {
-            let result = verifier.verify_server_cert(
-                &leaf,
-                &[],
-                &name.try_into().unwrap(),
-                &[],
-                UnixTime::now(),
-            );
+            let (name, now) = (name.try_into().unwrap(), rustls_pki_types::UnixTime::now());
+            let result = euston_trust::verify(&roots, &leaf, &[], &name, now);
             assert_eq!(result.is_ok(), accepted, "{case}: {result:?}");
         }
     }

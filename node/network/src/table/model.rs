@@ -4,6 +4,7 @@ use crate::cidr::Cidr;
 use crate::protocol::BackendProtocol;
 use crate::standby::SetKey;
 use euston_api::canary;
+use euston_api::exposure::{self, CLOUD_FINALIZER};
 use euston_api::scaling::{ANSWERED_BY, REQUESTS_AT_ONCE, SCALED_BY};
 use euston_api::split::{self, SPLIT};
 use euston_api::standby;
@@ -120,6 +121,7 @@ impl ServiceDef {
         let exposes_nodes = matches!(kind, "NodePort" | "LoadBalancer");
         // A class selects another load balancer implementation.
         let balances = kind == "LoadBalancer" && spec.load_balancer_class.is_none();
+        let is_restricted = exposure::service_restrictions(service).next().is_some();
         let created = service.metadata.creation_timestamp.as_ref();
         let namespace: Arc<str> = service.metadata.namespace.as_deref()?.into();
         let ports = spec
@@ -136,7 +138,9 @@ impl ServiceDef {
                         None => BackendProtocol::from_port_name(name),
                     },
                     port: u16::try_from(port.port).ok()?,
-                    host_port: u16::try_from(port.port).ok().filter(|_| balances),
+                    host_port: u16::try_from(port.port)
+                        .ok()
+                        .filter(|_| balances && !is_restricted),
                     host_ip: None,
                     node_port: port
                         .node_port
@@ -163,18 +167,9 @@ impl ServiceDef {
             created: created.map_or(0, |time| time.0.as_second()),
             cluster_ips,
             headless: cluster_ip == "None",
-            sources: spec
-                .load_balancer_source_ranges
-                .as_ref()
-                // Another load balancer enforces the ranges itself, and may connect from its own
-                // address.
-                .filter(|all| balances && !all.is_empty())
-                // An invalid range matches no client.
-                .map(|all| {
-                    all.iter()
-                        .filter_map(|one| one.trim().parse().ok())
-                        .collect()
-                }),
+            // Another load balancer enforces the ranges itself, and may connect from its own
+            // address.
+            sources: balances.then(|| sources(service, is_restricted)).flatten(),
             external_ips: match kind == "ExternalName" || cluster_ip == "None" {
                 true => Vec::new(),
                 false => addresses(spec.external_ips.as_deref().unwrap_or_default()),
@@ -213,6 +208,17 @@ impl ServiceDef {
         let among = |all: &[Cidr]| all.iter().any(|range| range.contains(client));
         self.sources.as_deref().is_none_or(among)
     }
+}
+
+/// A restriction that only a vendor's load balancer can enforce allows no client, unless a cloud serves the Service.
+fn sources(service: &ApiService, is_restricted: bool) -> Option<Box<[Cidr]>> {
+    let mut finalizers = service.metadata.finalizers.iter().flatten();
+    if is_restricted && !finalizers.any(|one| one == CLOUD_FINALIZER) {
+        return Some(Box::default());
+    }
+    let ranges = exposure::source_ranges(service);
+    // An invalid range matches no client.
+    (!ranges.is_empty()).then(|| ranges.iter().filter_map(|one| one.parse().ok()).collect())
 }
 
 fn addresses(all: &[String]) -> Vec<IpAddr> {

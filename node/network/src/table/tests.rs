@@ -522,6 +522,36 @@ fn source_ranges_are_kept_by_whoever_balances() {
 }
 
 #[test]
+fn annotations_restrict_the_clients_of_a_load_balancer() {
+    use euston_api::exposure::{CLOUD_FINALIZER, SOURCE_RANGES};
+    let internal = json!({"networking.gke.io/load-balancer-type": "Internal"});
+    for (annotations, finalizer, expect) in [
+        (
+            json!({SOURCE_RANGES: "192.0.2.0/24"}),
+            "a/b",
+            [true, false, true],
+        ),
+        (
+            json!({SOURCE_RANGES: "office"}),
+            "a/b",
+            [false, false, true],
+        ),
+        (internal.clone(), "a/b", [false, false, false]),
+        (internal, CLOUD_FINALIZER, [true, true, false]),
+    ] {
+        let object = json!({
+            "metadata": {"namespace": "shop", "name": "web", "annotations": annotations, "finalizers": [finalizer]},
+            "spec": {"type": "LoadBalancer", "ports": [{"port": 80, "nodePort": 30_080}]},
+        });
+        let def = ServiceDef::from_api(&serde_json::from_value(object).unwrap()).unwrap();
+        let admits = |client: &str| def.admits(client.parse().unwrap());
+        let listens = def.ports[0].host_port.is_some();
+        let found = [admits("192.0.2.9"), admits("198.51.100.1"), listens];
+        assert_eq!(found, expect, "{annotations}");
+    }
+}
+
+#[test]
 fn a_slice_of_names_has_no_backends() {
     for (address_type, backends) in [("IPv4", 1), ("FQDN", 0)] {
         let slice = json!({

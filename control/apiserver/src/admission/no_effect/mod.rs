@@ -7,10 +7,11 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+use euston_api::exposure::{SOURCE_RANGES, restricts_ingress, restricts_service};
 use euston_fields::Tree;
 use euston_model::kind::Names;
 
-use table::{SECTIONS, UNUSED_KINDS};
+use table::{SECTIONS, UNUSED_KINDS, spec};
 
 /// Warnings for one object. Further ones are dropped, because clients limit the size of response headers.
 const WARNINGS_MAX: usize = 32;
@@ -33,6 +34,23 @@ fn of_kind(
     }
     let mut warnings = Vec::new();
     let mut parsed = None;
+    // The paths of settings that match a pattern, but have an effect.
+    let mut effective = Vec::new();
+    if matches!(
+        (group, kind),
+        ("", "Service") | ("networking.k8s.io", "Ingress")
+    ) {
+        let object = parsed.insert(Tree::parse(json).unwrap_or(Tree::Null));
+        effective.push(format!("metadata.annotations[{SOURCE_RANGES}]"));
+        for (key, effect) in restrictions(kind, object, cloud)
+            .into_iter()
+            .take(WARNINGS_MAX)
+        {
+            let path = format!("metadata.annotations[{key}]");
+            warnings.push(format!("{path}: restricts access, which {effect}"));
+            effective.push(path);
+        }
+    }
     for section in SECTIONS {
         let mut kinds = section.kinds.iter();
         let Some((.., root)) = kinds.find(|(g, k, _)| (*g, *k) == (group, kind)) else {
@@ -54,7 +72,8 @@ fn of_kind(
         for (settings, reason) in section.rows {
             for setting in *settings {
                 pattern::find(object, root, setting, &mut |found| {
-                    if warnings.len() < WARNINGS_MAX {
+                    if warnings.len() < WARNINGS_MAX && !effective.iter().any(|path| path == found)
+                    {
                         warnings.push(format!("{found}: {}: {reason}", section.effect));
                     }
                 });
@@ -62,4 +81,27 @@ fn of_kind(
         }
     }
     warnings
+}
+
+/// The annotations of a Service or an Ingress that make it unreachable, each with the explanation.
+fn restrictions<'a>(kind: &str, object: &'a Tree<'_>, cloud: bool) -> Vec<(&'a str, &'static str)> {
+    let is_ingress = kind == "Ingress";
+    let on_nodes = !cloud
+        && spec(object, "type") == Some("LoadBalancer")
+        && spec(object, "loadBalancerClass").is_none();
+    let mut found = Vec::new();
+    if let Some(Tree::Map(all)) = object
+        .get("metadata")
+        .and_then(|one| one.get("annotations"))
+    {
+        for (key, value) in all.iter() {
+            let (key, value): (&str, _) = (key, value.as_str().unwrap_or_default());
+            if is_ingress && restricts_ingress(key, value) {
+                found.push((key, "the built-in gateway cannot enforce, so it responds with 403; restrict access in the application, and remove the annotation"));
+            } else if on_nodes && restricts_service(key, value) {
+                found.push((key, "the nodes cannot enforce, so the Service gets no load balancer; replace the annotation with spec.loadBalancerSourceRanges"));
+            }
+        }
+    }
+    found
 }

@@ -41,7 +41,7 @@ const PODS: &[(&str, &str, &str)] = &[
     ("serving.knative.dev", "Service", "spec.template"),
 ];
 
-fn spec<'a>(object: &'a Tree<'_>, field: &str) -> Option<&'a str> {
+pub(super) fn spec<'a>(object: &'a Tree<'_>, field: &str) -> Option<&'a str> {
     object.get("spec")?.get(field)?.as_str()
 }
 
@@ -269,7 +269,6 @@ pub(super) const SECTIONS: &[Section] = &[
             (
                 &[
                     "metadata.annotations[*ingress.kubernetes.io/*]",
-                    "metadata.annotations[kubernetes.io/ingress.allow-http]",
                     "metadata.annotations[kubernetes.io/ingress.global-static-ip-name]",
                     "metadata.annotations[nginx.org/*]",
                     "metadata.annotations[haproxy.org/*]",

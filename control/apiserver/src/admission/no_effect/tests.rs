@@ -80,6 +80,17 @@ fn settings_of_load_balancers_have_an_effect_in_a_cloud() {
 }
 
 #[test]
+fn only_a_restriction_that_nothing_enforces_causes_a_warning() {
+    let annotations =
+        json!({SOURCE_RANGES: "10.0.0.0/8", "cloud.google.com/load-balancer-type": "Internal"});
+    let service =
+        json!({"metadata": {"annotations": annotations}, "spec": {"type": "LoadBalancer"}});
+    let found = |cloud| of_kind("", "Service", None, service.to_string().as_bytes(), cloud);
+    assert!(matches!(&found(false)[..], [one] if one.contains("gets no load balancer")));
+    assert_eq!(found(true), [""; 0]);
+}
+
+#[test]
 fn the_number_of_warnings_is_bounded() {
     let ports = vec![json!({"protocol": "SCTP"}); 100];
     let service = json!({"spec": {"ports": ports}}).to_string();

@@ -60,6 +60,10 @@ impl Strategy for ServiceStrategy {
         validation::validate(service)
     }
 
+    fn validate_create(&self, service: &Service) -> ErrorList {
+        validation::validate_source_ranges_annotation(service)
+    }
+
     fn prepare_for_update(&self, new: &mut Service, old: &Service) {
         new.status.clone_from(&old.status);
         let (Some(new), Some(old)) = (&mut new.spec, &old.spec) else {

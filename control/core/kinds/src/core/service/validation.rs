@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use euston_api::exposure::{self, SOURCE_RANGES};
 use euston_api::field::{ErrorList, Path};
 use euston_api::{metadata, names};
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
@@ -34,8 +35,40 @@ pub(super) fn validate(service: &Service) -> ErrorList {
     errors
 }
 
+/// The annotation is checked only where it applies, as in Kubernetes.
+pub(super) fn validate_source_ranges_annotation(service: &Service) -> ErrorList {
+    let mut errors = ErrorList::new();
+    let Some(spec) = &service.spec else {
+        return errors;
+    };
+    let annotations = service.metadata.annotations.as_ref();
+    let has_field = spec.load_balancer_source_ranges.iter().flatten().count() > 0;
+    if has_field || !annotations.is_some_and(|all| all.contains_key(SOURCE_RANGES)) {
+        return errors;
+    }
+    let path = Path::new("metadata")
+        .child("annotations")
+        .key(SOURCE_RANGES);
+    if type_of(spec) != LOAD_BALANCER {
+        errors.forbidden(
+            path.clone(),
+            "may only be used when `type` is 'LoadBalancer'",
+        );
+    }
+    for range in exposure::source_ranges(service) {
+        errors.invalid_each(&path, range, names::cidr(range));
+    }
+    errors
+}
+
 pub(super) fn validate_update(new: &Service, old: &Service) -> ErrorList {
     let mut errors = ErrorList::new();
+    // Version 0.1.0 stored any value, and such a Service must remain writable.
+    if validate_source_ranges_annotation(old).is_empty()
+        || exposure::source_ranges(new) != exposure::source_ranges(old)
+    {
+        errors.extend(validate_source_ranges_annotation(new));
+    }
     let (Some(new), Some(old)) = (&new.spec, &old.spec) else {
         return errors;
     };
@@ -392,6 +425,24 @@ mod tests {
             &merged(&good, &json!({"spec": patch})),
             expected,
         );
+    }
+
+    #[test]
+    fn the_source_ranges_annotation_is_checked_unless_it_was_stored() {
+        let service = |kind: &str, ranges: &str| -> Service {
+            object(
+                &json!({"metadata": {"annotations": {SOURCE_RANGES: ranges}}, "spec": {"type": kind}}),
+            )
+        };
+        let good = service(LOAD_BALANCER, "10.0.0.0/8, 192.0.2.0/24");
+        assert!(validate_source_ranges_annotation(&good).is_empty());
+        for bad in [
+            service(LOAD_BALANCER, "10.0.0.0/8,"),
+            service(NODE_PORT, "10.0.0.0/8"),
+        ] {
+            assert_eq!(validate_update(&bad, &good).len(), 1);
+            assert!(validate_update(&bad, &bad).is_empty());
+        }
     }
 
     #[test]
