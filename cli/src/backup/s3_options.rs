@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use euston_api::quantity::Quantity;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rusty_s3::{Credentials, UrlStyle};
@@ -15,6 +16,7 @@ use super::s3::Bucket;
 use crate::text_file;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const PART_BYTES: usize = 16 << 20;
 
 #[derive(Args, Debug, Clone, Default, PartialEq)]
 pub(crate) struct S3Options {
@@ -31,6 +33,18 @@ pub(crate) struct S3Options {
     /// PEM file of CAs to trust for S3 in addition to this machine's [default: AWS_CA_BUNDLE]
     #[arg(long, value_name = "FILE", global = true)]
     s3_ca_file: Option<PathBuf>,
+    /// Size of the parts of an upload, from 5Mi to 1Gi. An archive can have 10,000 parts [default: 16Mi]
+    #[arg(long, value_name = "SIZE", global = true, value_parser = part_size)]
+    s3_part_size: Option<usize>,
+}
+
+/// The lower limit is that of S3. A part is held in memory.
+fn part_size(text: &str) -> Result<usize, String> {
+    let bytes = Quantity::parse(text)
+        .ok()
+        .and_then(|size| usize::try_from(size.value()).ok());
+    let bytes = bytes.filter(|bytes| (5 << 20..=1 << 30).contains(bytes));
+    bytes.ok_or_else(|| "expected a quantity from 5Mi to 1Gi".to_owned())
 }
 
 fn variable(name: &str) -> Option<String> {
@@ -73,7 +87,13 @@ impl S3Options {
         let url = endpoint.parse().with_context(invalid)?;
         let bucket =
             rusty_s3::Bucket::new(url, style, name.to_owned(), region).with_context(invalid)?;
-        Ok(Bucket::new(bucket, self.credentials()?, self.client()?))
+        let part_bytes = self.s3_part_size.unwrap_or(PART_BYTES);
+        Ok(Bucket::new(
+            bucket,
+            self.credentials()?,
+            self.client()?,
+            part_bytes,
+        ))
     }
 
     fn credentials(&self) -> anyhow::Result<Credentials> {
@@ -141,6 +161,13 @@ fn parse_credentials(text: &str, profile: &str) -> Option<Credentials> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_part_size_is_within_the_limits() {
+        let sizes = ["5Mi", "1Gi", "5M", "16", "2Gi", "-8Mi", "x"].map(|text| part_size(text).ok());
+        assert_eq!(sizes[..2], [Some(5 << 20), Some(1 << 30)]);
+        assert_eq!(sizes[2..], [None; 5]);
+    }
 
     #[test]
     fn credentials_come_from_one_profile() {

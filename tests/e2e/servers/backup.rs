@@ -171,30 +171,45 @@ async fn one_command_restores_the_applications_on_another_machine_without_the_ol
     available(&client, "web", 2).await;
 }
 
-/// moto's S3 server, which returns two keys per page of a listing.
+/// moto's S3 server, which returns two keys per page of a listing. Its certificate is its own CA.
 struct S3Server {
     child: Child,
     python: PathBuf,
     endpoint: String,
+    certificate: PathBuf,
 }
 
 impl S3Server {
-    async fn start(address: &str) -> Option<Self> {
+    async fn start(site: &Site) -> Option<Self> {
+        let address = site.address(200);
+        let identity = test_support::Identity::self_signed(&[&address]);
+        let (certificate, key) = (site.data("s3.crt"), site.data("s3.key"));
+        std::fs::write(&certificate, &identity.certificate).unwrap();
+        std::fs::write(&key, &identity.key).unwrap();
         let python = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/tools/s3/bin/python");
         let child = Command::new(&python)
-            .args(["-m", "moto.server", "-H", address, "-p", "9000"])
+            .args(["-m", "moto.server", "-H", &address, "-p", "9000"])
+            .arg("--ssl-cert")
+            .arg(&certificate)
+            .arg("--ssl-key")
+            .arg(key)
             .env("MOTO_S3_DEFAULT_MAX_KEYS", "2")
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
             .ok()?;
-        let endpoint = format!("http://{address}:9000");
+        let endpoint = format!("https://{address}:9000");
         let server = Self {
             child,
             python,
             endpoint,
+            certificate,
         };
-        until("the S3 server responds", || get_once(&server.endpoint)).await;
+        until("the S3 server listens", || async {
+            let connected = tokio::net::TcpStream::connect((&*address, 9000)).await;
+            connected.map_err(|error| error.to_string())
+        })
+        .await;
         Some(server)
     }
 
@@ -205,6 +220,7 @@ impl S3Server {
             format!("import boto3\ns3 = boto3.client('s3', endpoint_url='{endpoint}')\n{code}");
         let output = with_credentials(Command::new(&self.python))
             .args(["-c", &code])
+            .env("AWS_CA_BUNDLE", &self.certificate)
             .output()
             .unwrap();
         assert!(
@@ -258,7 +274,7 @@ async fn retained(list: impl Fn() -> Value, keep: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scheduled_backups_are_retained_in_s3_and_in_a_directory() {
     let site = Site::new(94);
-    let Some(s3) = S3Server::start(&site.address(200)).await else {
+    let Some(s3) = S3Server::start(&site).await else {
         return test_support::missing("moto: tests/fetch-s3.sh");
     };
     s3.boto("s3.create_bucket(Bucket='backups')\ns3.put_object(Bucket='backups', Key='a b/README', Body=b'')");
@@ -266,6 +282,7 @@ async fn scheduled_backups_are_retained_in_s3_and_in_a_directory() {
     let euston = |args: &[&str]| {
         let mut command = with_credentials(Command::new(binary()));
         command.args(args).args(["--s3-endpoint", &s3.endpoint]);
+        command.arg("--s3-ca-file").arg(&s3.certificate);
         command.env("KUBECONFIG", site.kubeconfig("s1"));
         command
     };
@@ -305,6 +322,13 @@ async fn scheduled_backups_are_retained_in_s3_and_in_a_directory() {
         "{metrics}"
     );
     assert!(!metrics.contains("\neuston_backup_last_success_timestamp_seconds 0\n"));
+    // A bucket with a default retention refuses an object without a checksum.
+    s3.boto(
+        "s3.create_bucket(Bucket='locked', ObjectLockEnabledForBucket=True)\n\
+         s3.put_object_lock_configuration(Bucket='locked', ObjectLockConfiguration={'ObjectLockEnabled': 'Enabled', \
+         'Rule': {'DefaultRetention': {'Mode': 'COMPLIANCE', 'Days': 1}}})",
+    );
+    json_of(&["backup", "save", "s3://locked"]);
     drop(first);
 
     // A custom section of 2^24 bytes makes an image that needs three parts.
@@ -315,7 +339,7 @@ async fn scheduled_backups_are_retained_in_s3_and_in_a_directory() {
     std::fs::write(&file, module).unwrap();
     let first = site.server(1, None, &["--no-agent"]);
     site.ask("s1", &["image", "push", file.to_str().unwrap(), "large:v1"]);
-    let saved = json_of(&["backup", "save", location]);
+    let saved = json_of(&["backup", "save", location, "--s3-part-size", "8Mi"]);
     let key = saved["archive"]
         .as_str()
         .unwrap()
