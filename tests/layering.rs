@@ -87,14 +87,23 @@ const ALLOWED: &[Rule] = &[
         &[],
         "the platform layer is the lowest layer",
     ),
+    ("euston-trust", &[], "every TLS client may use it"),
+    ("euston-retry", &[], "every HTTP client may use it"),
     (
         "euston-tls",
-        &["euston-platform"],
+        &["euston-platform", "euston-trust"],
         "TLS is independent of the API and the store",
     ),
     (
         "euston-images",
-        &["euston-interfaces", "euston-spin", "fuzz-support"],
+        &[
+            "euston-api",
+            "euston-interfaces",
+            "euston-retry",
+            "euston-trust",
+            "euston-spin",
+            "fuzz-support",
+        ],
         "the registry is useful without the API server",
     ),
     (
@@ -155,6 +164,7 @@ const ALLOWED: &[Rule] = &[
     (
         "euston-apiserver",
         &[
+            "euston-retry",
             "fuzz-support",
             "euston-api",
             "euston-json",
@@ -182,7 +192,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-acme",
-        &["euston-api", "euston-client", "euston-tls"],
+        &["euston-api", "euston-client", "euston-retry", "euston-tls"],
         "the ACME controller is an ordinary API client",
     ),
     (
@@ -216,7 +226,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-telemetry",
-        &["euston-tls"],
+        &["euston-retry", "euston-tls"],
         "the exporters are independent of the API, the sandbox and the pod network",
     ),
     (
@@ -237,7 +247,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-databases",
-        &["euston-platform", "fuzz-support"],
+        &["euston-platform", "euston-trust", "fuzz-support"],
         "database clients get their network and limits through traits",
     ),
     (
@@ -273,6 +283,7 @@ const ALLOWED: &[Rule] = &[
     (
         "euston-network",
         &[
+            "euston-trust",
             "euston-api",
             "euston-platform",
             "euston-telemetry",

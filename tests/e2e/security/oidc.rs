@@ -23,7 +23,7 @@ struct Provider {
 impl Provider {
     fn new(node: PathBuf) -> Self {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-        let identity = test_support::Identity::new(&["127.0.0.1"]);
+        let identity = test_support::Identity::self_signed(&["127.0.0.1"]);
         for (name, pem) in [
             ("ca.crt", identity.ca),
             ("server.crt", identity.certificate),

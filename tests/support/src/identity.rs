@@ -34,4 +34,20 @@ impl Identity {
         };
         generate().expect("certificates")
     }
+
+    /// As from `openssl req -x509`: the server's certificate is self-signed and marked as a CA, and is also [`ca`](Self::ca).
+    pub fn self_signed(names: &[&str]) -> Self {
+        let generate = || {
+            let names: Vec<_> = names.iter().map(ToString::to_string).collect();
+            let (mut params, key) = (CertificateParams::new(names)?, KeyPair::generate()?);
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            let certificate = params.self_signed(&key)?.pem();
+            Ok::<_, rcgen::Error>(Self {
+                ca: certificate.clone(),
+                certificate,
+                key: key.serialize_pem(),
+            })
+        };
+        generate().expect("a certificate")
+    }
 }

@@ -4,6 +4,7 @@
 pub mod canary;
 pub mod cron;
 pub mod duration;
+pub mod exposure;
 pub mod field;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use rustls::client::{Resumption, WantsClientCert, WebPkiServerVerifier};
+use rustls::client::{Resumption, WantsClientCert};
 use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
 
 use crate::identity::certificates;
-use crate::resolvers::{ClientVerifier, CurrentKey, ServerVerifier};
+use crate::resolvers::{ClientVerifier, CurrentKey};
 use crate::trust::InsecureSkipVerify;
 use crate::{Identity, Renewable, TlsError, Trust};
 
@@ -27,33 +27,27 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-pub(crate) fn roots(ca_pem: &str) -> Result<Arc<RootCertStore>, TlsError> {
+pub(crate) fn roots(ca_pem: &str) -> Result<RootCertStore, TlsError> {
     let mut store = RootCertStore::empty();
     for certificate in certificates(ca_pem, "the CA certificate")? {
         store
             .add(certificate)
             .map_err(|e| TlsError::unusable("the CA certificate", e))?;
     }
-    Ok(Arc::new(store))
+    Ok(store)
 }
 
 pub(crate) fn client_verifier(
     ca_pem: &str,
     auth: ClientAuth,
 ) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-    let builder = WebPkiClientVerifier::builder_with_provider(roots(ca_pem)?, provider());
+    let builder = WebPkiClientVerifier::builder_with_provider(roots(ca_pem)?.into(), provider());
     match auth {
         ClientAuth::Optional => builder.allow_unauthenticated(),
         ClientAuth::Required => builder,
     }
     .build()
     .map_err(|e| TlsError::unusable("the CA certificate", e))
-}
-
-pub(crate) fn server_verifier(ca_pem: &str) -> Result<Arc<WebPkiServerVerifier>, TlsError> {
-    WebPkiServerVerifier::builder_with_provider(roots(ca_pem)?, provider())
-        .build()
-        .map_err(|e| TlsError::unusable("the CA certificate", e))
 }
 
 /// The replaceable bundle that `ca_pem` is a version of, if `identity` is renewable and has one.
@@ -107,17 +101,9 @@ pub fn server_config(
 /// # Errors
 /// When a PEM text is not usable, or key and certificate do not belong together.
 pub fn client_config(ca_pem: &str, identity: Option<&Identity>) -> Result<ClientConfig, TlsError> {
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|source| TlsError::Config {
-            what: "the client",
-            source,
-        })?;
     let builder = match replaceable(ca_pem, identity) {
-        Some(trust) => builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(ServerVerifier(trust))),
-        None => builder.with_root_certificates(roots(ca_pem)?),
+        Some(trust) => verifying(trust)?,
+        None => verifying(roots(ca_pem)?)?,
     };
     shown(builder, identity)
 }
@@ -164,11 +150,14 @@ fn shown(
 pub fn public_config(mut roots: RootCertStore) -> Result<ClientConfig, TlsError> {
     // On a machine without certificates no server is trusted, which each connection then says.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|source| TlsError::Config {
-            what: "the client",
-            source,
-        })?;
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+    Ok(verifying(roots)?.with_no_client_auth())
+}
+
+fn verifying(
+    roots: impl euston_trust::Roots,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
+    euston_trust::client(roots).map_err(|source| TlsError::Config {
+        what: "the client",
+        source,
+    })
 }

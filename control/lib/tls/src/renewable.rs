@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use rustls::client::WebPkiServerVerifier;
+use rustls::RootCertStore;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 use tokio::sync::{Notify, watch};
 
-use crate::config::{ClientAuth, client_verifier, provider, server_verifier};
+use crate::config::{ClientAuth, client_verifier, provider, roots};
 use crate::{Identity, TlsError};
 
 /// By certificate PEM. It grows by one entry per renewal.
@@ -39,7 +39,7 @@ struct Bundles {
 #[derive(Debug)]
 pub(crate) struct Anchors {
     pem: String,
-    pub(crate) servers: Arc<WebPkiServerVerifier>,
+    pub(crate) servers: RootCertStore,
     pub(crate) clients: Arc<dyn ClientCertVerifier>,
 }
 
@@ -47,7 +47,7 @@ impl Anchors {
     fn new(pem: &str) -> Result<Arc<Self>, TlsError> {
         Ok(Arc::new(Self {
             pem: pem.to_owned(),
-            servers: server_verifier(pem)?,
+            servers: roots(pem)?,
             clients: client_verifier(pem, ClientAuth::Required)?,
         }))
     }

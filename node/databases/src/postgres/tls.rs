@@ -39,10 +39,7 @@ impl Roots {
             if roots.is_empty() {
                 return Err("no PEM certificate found".into());
             }
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
-            let builder = ClientConfig::builder_with_provider(provider)
-                .with_safe_default_protocol_versions()?;
-            Ok(builder.with_root_certificates(roots).with_no_client_auth())
+            Ok(euston_trust::client(roots)?.with_no_client_auth())
         };
         let tls = parse().map_err(|error| Error::Parameter(format!("invalid CA root: {error}")))?;
         Ok(Self {

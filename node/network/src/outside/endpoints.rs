@@ -2,7 +2,6 @@
 //! endpoint's IP address; its certificate may be for the requested host name or for that address.
 
 use super::connector::Tcp;
-use super::trust::rejection;
 use super::{is_h2c, plain_version, pool, redirect};
 use crate::body::{Body, BoxError};
 use crate::error::SendError;
@@ -130,7 +129,7 @@ impl Service<Uri> for Connector {
                 None => uri,
             };
             match by_name.oneshot(uri.clone()).await {
-                Err(error) if rejection(&*error).is_some() => {
+                Err(error) if euston_trust::Rejection::find(&*error).is_some() => {
                     by_address.oneshot(uri).await.map_err(|_| error)
                 }
                 connected => connected,

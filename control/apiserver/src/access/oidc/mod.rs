@@ -27,6 +27,12 @@ const FETCH_PAUSE: Duration = Duration::from_secs(3);
 const REFRESH: Duration = Duration::from_secs(300);
 /// The same after a failed fetch.
 const RETRY: Duration = Duration::from_secs(10);
+/// Of one document. No fetch starts during a `Retry-After`, unless it is longer than keys may stay unchecked.
+const ATTEMPTS: euston_retry::Policy = euston_retry::Policy {
+    attempts: 3,
+    max_retry_after: REFRESH,
+    ..euston_retry::Policy::DEFAULT
+};
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 /// How long a request waits for the next fetch.
@@ -161,10 +167,17 @@ impl Oidc {
 
     async fn get(&self, url: &str) -> Result<Vec<u8>, String> {
         let failed = |error: reqwest::Error| euston_tls::chain(&error);
-        let response = self.client.get(url).timeout(FETCH_TIMEOUT).send().await;
-        let mut response = response
-            .and_then(|r| r.error_for_status())
-            .map_err(failed)?;
+        let mut attempts = ATTEMPTS.start();
+        let mut response = loop {
+            let response = self.client.get(url).timeout(FETCH_TIMEOUT).send().await;
+            let response = response.map_err(failed)?;
+            let requested =
+                euston_retry::retry_after(response.headers(), std::time::SystemTime::now());
+            match attempts.next_delay(requested) {
+                Some(delay) if euston_retry::is_transient(response.status()) => sleep(delay).await,
+                _ => break response.error_for_status().map_err(failed)?,
+            }
+        };
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(failed)? {
             body.extend_from_slice(&chunk);
