@@ -1,9 +1,12 @@
 //! The image flags of every command that runs a node.
 
+use std::path::PathBuf;
+
+use anyhow::{Context, anyhow};
 use clap::Args;
 use euston_agent::AgentConfig;
 use euston_api::quantity::Quantity;
-use euston_images::{Mirror, Reference, RegistryCa, RegistrySettings};
+use euston_images::{CredentialProviders, Mirror, Reference, RegistryCa, RegistrySettings};
 
 use crate::text_file;
 
@@ -26,10 +29,42 @@ pub(crate) struct NodeImages {
     /// PEM file of certificate authorities to trust for registries, in addition to the system's; may be repeated
     #[arg(long, value_name = "FILE", value_parser = authority)]
     pub(crate) registry_ca: Vec<RegistryCa>,
+    /// A kubelet CredentialProviderConfig, which names programs that return registry passwords
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "image_credential_provider_bin_dir"
+    )]
+    pub(crate) image_credential_provider_config: Option<PathBuf>,
+    /// The directory of those programs
+    #[arg(
+        long,
+        value_name = "DIR",
+        requires = "image_credential_provider_config"
+    )]
+    pub(crate) image_credential_provider_bin_dir: Option<PathBuf>,
 }
 
 impl NodeImages {
-    pub(crate) fn apply(&self, config: &mut AgentConfig) {
+    /// Loads the credential providers. Commands also call it first, to fail before they change anything.
+    pub(crate) fn providers(&self) -> anyhow::Result<CredentialProviders> {
+        let (Some(file), Some(bin_dir)) = (
+            &self.image_credential_provider_config,
+            &self.image_credential_provider_bin_dir,
+        ) else {
+            return Ok(CredentialProviders::default());
+        };
+        let load = || -> anyhow::Result<_> {
+            let text = text_file::read(file).map_err(|e| e.cause)?;
+            let json = euston_types::yaml::to_json(text.as_bytes()).map_err(|why| anyhow!(why))?;
+            Ok(CredentialProviders::new(&json, bin_dir)?)
+        };
+        let flag = "--image-credential-provider-config";
+        load().with_context(|| format!("cannot use {flag} {}", file.display()))
+    }
+
+    pub(crate) fn apply(&self, config: &mut AgentConfig) -> anyhow::Result<()> {
+        config.credential_providers = self.providers()?;
         config.image_disk_bytes = self.image_disk;
         config
             .insecure_registries
@@ -38,6 +73,7 @@ impl NodeImages {
             mirrors: self.registry_mirror.clone(),
             authorities: self.registry_ca.clone(),
         };
+        Ok(())
     }
 }
 

@@ -77,7 +77,7 @@ async fn images_are_pulled_from_a_mirror_with_a_private_ca() {
         .push("cache/team/counter:v1", wasm.into())
         .await
         .unwrap();
-    let identity = test_support::Identity::new(&["127.0.0.1"]);
+    let identity = test_support::Identity::self_signed(&["127.0.0.1"]);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mirror = format!(
         "127.0.0.1:1=https://{}/cache",
@@ -103,7 +103,7 @@ async fn images_are_pulled_from_a_mirror_with_a_private_ca() {
     ];
     for (more, expect) in [
         (&["--registry-ca", ca.to_str().unwrap()][..], "Succeeded"),
-        (&[], "UnknownIssuer"),
+        (&[], "add the certificate itself"),
     ] {
         let cluster = Cluster::start(&[&mirrors, more].concat());
         let pods: Api<Pod> = Api::default_namespaced(cluster.client().await);
@@ -119,6 +119,47 @@ async fn images_are_pulled_from_a_mirror_with_a_private_ca() {
         until(expect, async || {
             let state = state(&pods.get("a").await.unwrap());
             state.contains(expect).then_some(()).ok_or(state)
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_credential_provider_serves_all_pods_of_its_node() {
+    use std::os::unix::fs::PermissionsExt;
+    let private = Private::start().await;
+    let (dir, host) = (tempfile::tempdir().unwrap(), private.address.to_string());
+    let version = "credentialprovider.kubelet.k8s.io/v1";
+    let response = json!({
+        "apiVersion": version, "kind": "CredentialProviderResponse", "cacheKeyType": "Registry",
+        "auth": {&host: {"username": "user", "password": "secret"}},
+    });
+    let (program, config) = (dir.path().join("login"), dir.path().join("providers.yaml"));
+    std::fs::write(&program, format!("#!/bin/sh\necho '{response}'\n")).unwrap();
+    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
+    let yaml = format!(
+        "apiVersion: kubelet.config.k8s.io/v1\nkind: CredentialProviderConfig\nproviders:\n\
+         - {{name: login, matchImages: ['{host}'], defaultCacheDuration: 0s, apiVersion: {version}}}\n"
+    );
+    std::fs::write(&config, yaml).unwrap();
+    let cluster = Cluster::start(&[
+        &format!("--image-credential-provider-config={}", config.display()),
+        &format!(
+            "--image-credential-provider-bin-dir={}",
+            dir.path().display()
+        ),
+    ]);
+    let pods: Api<Pod> = Api::default_namespaced(cluster.client().await);
+    for (name, policy) in [("first", "Always"), ("stored", "Never")] {
+        let image = format!("{host}/team/counter:v1");
+        let container =
+            json!({"name": "main", "image": image, "args": ["1"], "imagePullPolicy": policy});
+        let pod = json!({"metadata": {"name": name}, "spec": {"restartPolicy": "Never", "containers": [container]}});
+        let pod = serde_json::from_value(pod).unwrap();
+        pods.create(&PostParams::default(), &pod).await.unwrap();
+        until(name, async || {
+            let state = state(&pods.get(name).await.unwrap());
+            state.contains("Succeeded").then_some(()).ok_or(state)
         })
         .await;
     }

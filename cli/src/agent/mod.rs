@@ -44,6 +44,7 @@ pub(crate) async fn run(args: AgentArgs, format: Format) -> anyhow::Result<()> {
             "an agent accepts only --cloud-provider external; the other providers run in the servers"
         );
     }
+    args.images.providers()?;
     if let Some(parent) = args.parent_pid {
         tokio::spawn(exit_with(parent));
     }
@@ -108,7 +109,7 @@ impl Node {
         let client = config.client.clone();
         config.port = args.agent_port;
         config.exclusive = true;
-        args.images.apply(&mut config);
+        args.images.apply(&mut config)?;
         args.pods.settle(&mut config);
         args.gateway.settle(&mut config);
         config.runtime =

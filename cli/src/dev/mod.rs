@@ -32,6 +32,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) async fn run(args: DevArgs, format: Format) -> anyhow::Result<()> {
     // Before signals are handled, so that Ctrl-C ends a read from standard input.
     let manifests = manifest::read_all(&args.filename, args.recursive).await?;
+    args.images.providers()?;
     let started = Instant::now();
     // Before anything exists that would have to be cleaned up.
     let mut signals = Signals::new()?;

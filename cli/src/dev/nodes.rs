@@ -36,7 +36,7 @@ pub(crate) async fn start(
         let mut config = config(number, place, url, pki, runtime)
             .with_context(|| format!("cannot prepare the node {name}"))?;
         config.port = args.agent_port;
-        args.images.apply(&mut config);
+        args.images.apply(&mut config)?;
         // A developer's disk is often nearly full, and only that developer's pods run here.
         config.eviction = DEV_EVICTION.parse()?;
         args.pods.settle(&mut config);

@@ -70,6 +70,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     );
     let api_options = args.api.options()?;
     let provider_keys = args.encryption.load()?;
+    args.images.providers()?;
     let place = DataDir::open(Some(&args.data_dir), "")?.lock().await?;
     retirement::marker::check(&place.store())?;
     duplicate::check(&place.pki(), peer).await?;

@@ -29,7 +29,7 @@ pub(super) async fn start(
     let mut config = AgentConfig::new(name, address, data_dir, client, ca_pem, identity);
     config.heartbeat = Some(heartbeat);
     config.port = args.agent_port;
-    args.images.apply(&mut config);
+    args.images.apply(&mut config)?;
     args.pods.settle(&mut config);
     args.gateway.settle(&mut config);
     config.runtime = Some(runtime);

@@ -82,6 +82,8 @@ pub struct AgentConfig {
     pub insecure_registries: Vec<String>,
     /// Mirrors and certificate authorities of image registries.
     pub registries: euston_images::RegistrySettings,
+    /// Programs that return passwords for image registries.
+    pub credential_providers: euston_images::CredentialProviders,
     /// The node evicts pods when its free resources fall below these.
     pub eviction: EvictionThresholds,
     /// How long pods may take to terminate when the agent shuts down. They then terminate
@@ -141,6 +143,7 @@ impl AgentConfig {
             image_disk_bytes: None,
             insecure_registries: Vec::new(),
             registries: euston_images::RegistrySettings::default(),
+            credential_providers: euston_images::CredentialProviders::default(),
             eviction: EvictionThresholds::default(),
             shutdown_grace: Duration::ZERO,
             shutdown_grace_critical: Duration::ZERO,

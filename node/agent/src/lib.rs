@@ -178,6 +178,7 @@ impl Agent {
                 config.insecure_registries.clone(),
             )
             .with_registries(config.registries.clone())
+            .with_credential_providers(config.credential_providers.clone())
             .with_changing_cluster_hosts(servers, {
                 let ca_pem = config.ca_pem.clone();
                 Arc::new(move || euston_tls::Trust::latest(&ca_pem))

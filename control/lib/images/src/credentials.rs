@@ -66,7 +66,7 @@ struct ConfigJson {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Auth {
+pub(crate) struct Auth {
     auth: Option<String>,
     username: Option<String>,
     password: Option<String>,
@@ -94,7 +94,7 @@ impl Keyring {
         self.add(serde_json::from_slice(text).map_err(|e| unreadable(&e))?)
     }
 
-    fn add(&mut self, auths: BTreeMap<String, Auth>) -> Result<(), String> {
+    pub(crate) fn add(&mut self, auths: BTreeMap<String, Auth>) -> Result<(), String> {
         for (place, auth) in auths {
             let credential = auth
                 .credential()
@@ -194,6 +194,12 @@ fn plain_key(place: &str) -> String {
     } else {
         format!("{host}/{path}")
     }
+}
+
+/// Whether `HOST[:PORT][/PATH]` covers an image, as a key of a [`Keyring`] would.
+pub(crate) fn matches(pattern: &str, image: &Reference) -> bool {
+    let host = image.host.as_deref();
+    host.is_some_and(|host| fits(&plain_key(pattern), host, &image.name))
 }
 
 fn fits(key: &str, host: &str, name: &str) -> bool {

@@ -8,7 +8,7 @@ use super::cluster_hosts::ClusterHosts;
 use super::error::About;
 use super::read::{Reader, Via};
 use super::remote_registries::{RemoteRegistries, repository};
-use super::{Found, FoundFiles, ImageError, RegistrySettings};
+use super::{CredentialProviders, Found, FoundFiles, ImageError, RegistrySettings};
 use crate::credentials::{Credential, Keyring};
 use crate::layout::Manifest;
 use crate::{Digest, Reference};
@@ -22,6 +22,7 @@ pub struct Puller {
     cluster: Option<kube::Client>,
     cluster_hosts: Option<ClusterHosts>,
     elsewhere: RemoteRegistries,
+    providers: CredentialProviders,
 }
 
 impl std::fmt::Debug for Puller {
@@ -35,7 +36,8 @@ impl std::fmt::Debug for Puller {
 pub struct Opened {
     /// The image.
     pub found: Found,
-    /// `None` for a public image, or one in the cluster's registry.
+    /// `None` if the keyring was not needed: the image is public or in the cluster's registry, or a provider's credential
+    /// was accepted.
     pub credential: Option<Credential>,
 }
 
@@ -48,6 +50,7 @@ impl Puller {
             cluster,
             cluster_hosts: None,
             elsewhere: RemoteRegistries::new(plain_http),
+            providers: CredentialProviders::default(),
         }
     }
 
@@ -87,6 +90,12 @@ impl Puller {
             elsewhere: self.elsewhere.with_settings(settings),
             ..self
         }
+    }
+
+    /// Tries these providers' credentials after those of the keyring.
+    #[must_use]
+    pub fn with_credential_providers(self, providers: CredentialProviders) -> Self {
+        Self { providers, ..self }
     }
 
     /// The digest that a name points to, and the credential that was accepted. This is a HEAD
@@ -234,7 +243,7 @@ impl Puller {
         Ok((reader, response, None))
     }
 
-    /// Tries the keyring's credentials until one is accepted.
+    /// Tries the keyring's credentials and then the providers', until one is accepted.
     async fn request_external<T, F: Future<Output = Result<T, ImageError>>>(
         &self,
         about: &About,
@@ -245,29 +254,46 @@ impl Puller {
     ) -> Result<(Reader, T, Option<Credential>), ImageError> {
         let host = reference.host.as_deref().unwrap_or_default();
         let name = repository(reference);
-        let mut tries: Vec<_> = keyring.find(reference).into_iter().map(Some).collect();
-        if tries.is_empty() {
-            tries.push(None);
-        }
-        tries.truncate(TRIES_MAX);
-        let mut tries = tries.into_iter().peekable();
-        loop {
-            let credential = tries.next().flatten();
-            let session = self
-                .elsewhere
-                .session(host, plain, &name, credential.clone());
-            let reader = Reader {
-                via: Via::Other(Arc::new(session.await.map_err(|e| about.damaged(e))?)),
-                about: About {
-                    known: credential.is_some(),
-                    ..about.clone()
-                },
-                name: name.clone(),
-            };
-            match send(reader.clone()).await {
-                Err(error) if error.is_denied() && tries.peek().is_some() => {}
-                top => return Ok((reader, top?, credential)),
+        let attempt = |credential: Option<Credential>| {
+            let name = &name;
+            async move {
+                let known = credential.is_some();
+                let session = self.elsewhere.session(host, plain, name, credential).await;
+                let reader = Reader {
+                    via: Via::Other(Arc::new(session.map_err(|e| about.damaged(e))?)),
+                    about: About {
+                        known,
+                        ..about.clone()
+                    },
+                    name: name.clone(),
+                };
+                let response = send(reader.clone()).await?;
+                Ok::<_, ImageError>((reader, response))
+            }
+        };
+        let mut denial = None;
+        for credential in keyring.find(reference).into_iter().take(TRIES_MAX) {
+            match attempt(Some(credential.clone())).await {
+                Err(error) if error.is_denied() => denial = Some(error),
+                result => return result.map(|(reader, top)| (reader, top, Some(credential))),
             }
         }
+        let (provided, failure) = Box::pin(self.providers.find(reference)).await;
+        let mut tries: Vec<_> = provided.into_iter().take(TRIES_MAX).map(Some).collect();
+        if tries.is_empty() && denial.is_none() {
+            tries.push(None);
+        }
+        for credential in tries {
+            match attempt(credential).await {
+                Err(error) if error.is_denied() => denial = Some(error),
+                // The node's credentials are those of all its pods, so the image is not restricted to any.
+                result => return result.map(|(reader, top)| (reader, top, None)),
+            }
+        }
+        self.providers.forget(reference);
+        Err(match (denial, failure) {
+            (Some(denial), None) => denial,
+            (_, failure) => about.damaged(failure.unwrap_or_default()),
+        })
     }
 }

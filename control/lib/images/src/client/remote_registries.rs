@@ -9,7 +9,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -37,9 +37,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const REDIRECTS_MAX: usize = 5;
 /// A token is a few kilobytes.
 const TOKEN_BYTES_MAX: usize = 256 << 10;
-/// A request waits for a `Retry-After` up to this long. With a longer one it fails without being sent.
-const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
-const RETRIES_MAX: usize = 2;
+/// Short, because a mirror or the pod's own back-off follows. During a longer `Retry-After`, requests fail without being sent.
+const RETRIES: euston_retry::Policy = euston_retry::Policy {
+    attempts: 3,
+    max_retry_after: Duration::from_secs(5),
+    ..euston_retry::Policy::DEFAULT
+};
 const USER_AGENT: &str = concat!("euston/", env!("CARGO_PKG_VERSION"));
 
 /// The client for external registries. Clones share connections.
@@ -145,11 +148,8 @@ pub(super) fn client_builder(
 ) -> Result<reqwest::ClientBuilder, String> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(trusted);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let tls = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
+    let tls = euston_trust::client(roots)
         .map_err(|e| e.to_string())?
-        .with_root_certificates(roots)
         .with_no_client_auth();
     let redirects = Policy::custom(|attempt| {
         let before = attempt.previous();
@@ -302,34 +302,44 @@ impl Session {
             .ok_or_else(|| about.damaged(format!("{realm} responded without a token")))
     }
 
-    /// Sends a request, honouring `Retry-After`.
+    /// Sends a request, and repeats it after a transient status.
     async fn send(
         &self,
         mut request: RequestBuilder,
         about: &About,
     ) -> Result<Response<ReplyBody>, ImageError> {
         let account: Account = (self.base.clone(), self.credential.clone());
-        let mut retries = 0;
+        let mut attempts = RETRIES.start();
+        let may_wait = |status, delay: Duration| match delay > RETRIES.max_retry_after {
+            true => Err(about.refused(
+                status,
+                format!("next attempt in {} s (Retry-After)", delay.as_secs()).as_bytes(),
+            )),
+            false => Ok(()),
+        };
         loop {
             if let Some((status, delay)) = self.throttle.remaining(&account) {
-                if delay > RETRY_WAIT_MAX {
-                    let message = format!("next attempt in {} s (Retry-After)", delay.as_secs());
-                    return Err(about.refused(status, message.as_bytes()));
-                }
+                may_wait(status, delay)?;
                 tokio::time::sleep(delay).await;
             }
-            let retry = request.try_clone().filter(|_| retries < RETRIES_MAX);
+            let retry = request.try_clone();
             let sent = request.send().await;
             let response = sent.map_err(|e| about.transport(Box::new(e)))?;
-            let limited = self
-                .throttle
-                .observe(&account, response.status(), response.headers());
-            let Some(retry) = retry.filter(|_| limited) else {
+            let (status, mut delay) = (response.status(), None);
+            if euston_retry::is_transient(status) {
+                let requested = euston_retry::retry_after(response.headers(), SystemTime::now());
+                if let Some(requested) = requested {
+                    self.throttle.record(&account, status, requested);
+                    may_wait(status, requested)?;
+                }
+                delay = attempts.next_delay(requested);
+            }
+            let Some((retry, delay)) = retry.zip(delay) else {
                 let response = Response::<reqwest::Body>::from(response);
                 return Ok(response.map(|body| body.map_err(std::io::Error::other).boxed_unsync()));
             };
             request = retry;
-            retries += 1;
+            tokio::time::sleep(delay).await;
         }
     }
 }

@@ -2,6 +2,7 @@
 //! authentication, stalls, sends wrong data, or disconnects.
 
 mod protocol;
+mod providers;
 mod spin;
 
 use std::io::Write;

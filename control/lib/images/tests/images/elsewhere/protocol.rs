@@ -40,14 +40,16 @@ async fn nested_indexes_are_searched_within_a_limit() {
 }
 
 #[tokio::test]
-async fn retry_after_is_honoured() {
+async fn transient_statuses_are_retried_after_their_delay() {
     let site = site(Manner::Open).await;
     site.plain_image().await;
-    // The header, how many responses have it, the requests of two pulls, and their result.
-    for (delay, limited, expect_requests, expect) in [
-        ("0", 2, 4, "Ok("),
-        ("0", 99, 6, "429"),
-        ("600", 1, 1, "s (Retry-After)"),
+    // The status, the header, how many responses have them, the requests of two pulls, and their result.
+    for (status, delay, limited, expect_requests, expect) in [
+        (429, "0", 2, 4, "Ok("),
+        (429, "0", 99, 6, "429"),
+        (429, "600", 1, 1, "s (Retry-After)"),
+        (502, "", 1, 3, "Ok("),
+        (501, "0", 99, 2, "501"),
     ] {
         let requests = Arc::new(AtomicUsize::new(0));
         let counter = requests.clone();
@@ -56,7 +58,7 @@ async fn retry_after_is_honoured() {
             async move {
                 match reject {
                     true => (
-                        StatusCode::TOO_MANY_REQUESTS,
+                        StatusCode::from_u16(status).unwrap(),
                         [(header::RETRY_AFTER, delay)],
                     )
                         .into_response(),
