@@ -9,8 +9,11 @@ use clap::{Arg, Command};
 /// A table row: the syntax and the description.
 type Row = (String, String);
 
-/// Commands that refer to `euston server` for the options that they share with it.
-const SHARE_SERVER_OPTIONS: [&str; 3] = ["euston dev", "euston agent", "euston store"];
+/// The rows that a command has listed in full.
+type Listed = (String, Vec<Row>);
+
+/// A command that shares this many arguments with an earlier one refers to it.
+const SHARED_MIN: usize = 3;
 
 /// Writes man pages into `man`, or Markdown to stdout.
 pub(crate) fn run(root: Command, man: Option<&Path>) -> anyhow::Result<()> {
@@ -30,38 +33,50 @@ fn markdown(root: Command) -> String {
     let mut page = "# Command reference\n\n\
         Generated with `euston manual > docs/reference/cli.md`. The options of a command also apply to its subcommands.\n"
         .to_owned();
+    // `dev` comes first, but has only some of the server's options.
     let server = root.find_subcommand("server");
-    let server: Vec<Row> = server.map_or_else(Vec::new, |server| arguments(server, &[]));
-    section(&mut page, &mut root, &[], &server);
+    let server = server.map(|server| ("euston server".to_owned(), arguments(server, &[])));
+    section(&mut page, &mut root, &[], &mut Vec::from_iter(server));
     page
 }
 
-/// Appends `command` and its subcommands. `inherited` are the global options that a parent has listed, and
-/// `server` the rows of `euston server`.
-fn section(page: &mut String, command: &mut Command, inherited: &[clap::Id], server: &[Row]) {
+/// Appends `command` and its subcommands. `inherited` are the global options that a parent has listed.
+fn section(
+    page: &mut String,
+    command: &mut Command,
+    inherited: &[clap::Id],
+    listed: &mut Vec<Listed>,
+) {
     let usage = command.render_usage().to_string();
-    let name = command.get_bin_name().unwrap_or(command.get_name());
     let usage = usage.trim_start_matches("Usage: ");
-    *page += &format!(
-        "\n## {name}\n\n{}\n\n```text\n{usage}\n```\n",
-        about(command)
-    );
-
-    let subcommands = command.get_subcommands().map(|sub| {
-        let anchor = format!("{name} {}", sub.get_name()).replace(' ', "-");
-        (format!("[{}](#{anchor})", sub.get_name()), about(sub))
-    });
-    table(page, "Command", subcommands.collect());
-
-    let shares = SHARE_SERVER_OPTIONS.contains(&name);
-    let rows = arguments(command, inherited).into_iter();
-    let (shared, own): (Vec<Row>, Vec<Row>) = rows.partition(|row| shares && server.contains(row));
-    table(page, "Argument", own);
-    if !shared.is_empty() {
-        let options: Vec<String> = shared.into_iter().map(|(option, _)| option).collect();
-        let options = options.join(", ");
-        *page += &format!("\nAs for [euston server](#euston-server): {options}.\n");
+    let name = command.get_bin_name().unwrap_or(command.get_name());
+    let depth = name.split(' ').count();
+    let level = if depth > 2 { "###" } else { "##" };
+    *page += &format!("\n{level} {name}\n\n{}\n", about(command));
+    // Without positional or required arguments, the usage would repeat the heading.
+    let syntax = usage.trim_start_matches(name).replace("[OPTIONS]", "");
+    if !matches!(syntax.trim(), "" | "<COMMAND>") {
+        *page += &format!("\n```text\n{usage}\n```\n");
     }
+    if depth == 1 {
+        let names = command.get_subcommands().map(Command::get_name);
+        let links = Vec::from_iter(names.map(|sub| format!("[{sub}](#{name}-{sub})")));
+        *page += &format!("\nCommands: {}.\n", links.join(", "));
+    }
+
+    let mut own = arguments(command, inherited);
+    let count = |rows: &[Row]| own.iter().filter(|row| rows.contains(row)).count();
+    let source = listed.iter().rev().max_by_key(|(_, rows)| count(rows));
+    let source = source.filter(|(source, rows)| source != name && count(rows) >= SHARED_MIN);
+    let reference = source.map(|(source, rows)| {
+        let shared = own.extract_if(.., |row| rows.contains(row));
+        let shared = Vec::from_iter(shared.map(|(option, _)| option)).join(", ");
+        let anchor = source.replace(' ', "-");
+        format!("\nAs for [{source}](#{anchor}): {shared}.\n")
+    });
+    table(page, &own);
+    *page += &reference.unwrap_or_default();
+    listed.push((name.to_owned(), own));
 
     if let Some(examples) = command.get_after_help() {
         *page += &format!("\n```text\n{examples}\n```\n");
@@ -69,7 +84,7 @@ fn section(page: &mut String, command: &mut Command, inherited: &[clap::Id], ser
     let globals = command.get_arguments().filter(|arg| arg.is_global_set());
     let globals: Vec<clap::Id> = globals.map(|arg| arg.get_id().clone()).collect();
     for subcommand in command.get_subcommands_mut() {
-        section(page, subcommand, &globals, server);
+        section(page, subcommand, &globals, listed);
     }
 }
 
@@ -85,9 +100,9 @@ fn arguments(command: &Command, inherited: &[clap::Id]) -> Vec<Row> {
         .collect()
 }
 
-fn table(page: &mut String, heading: &str, rows: Vec<Row>) {
+fn table(page: &mut String, rows: &[Row]) {
     if !rows.is_empty() {
-        *page += &format!("\n| {heading} | Description |\n| --- | --- |\n");
+        *page += "\n| Argument | Description |\n| --- | --- |\n";
     }
     for (name, text) in rows {
         let (name, text) = (name.replace('|', "\\|"), text.replace('|', "\\|"));
@@ -148,6 +163,7 @@ mod tests {
     fn every_command_and_argument_has_help() {
         let page = markdown(Cli::command());
         let undocumented: Vec<&str> = page.lines().filter(|line| line.contains("|  ")).collect();
+        assert!(!page.contains("\n\n\n"), "a command has no description");
         assert_eq!(undocumented, [""; 0]);
     }
 }
