@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::{client, file};
 use crate::global::Global;
-use crate::output::Format;
+use crate::output::{Format, printable};
 use crate::partial_file::PartialFile;
 use crate::{cluster, output};
 
@@ -295,18 +295,6 @@ fn rows(response: &Response) -> String {
             .map(|row| row.iter().map(cell).collect()),
     );
     output::table(&Vec::from_iter(header.iter().map(String::as_str)), &rows)
-}
-
-/// Escapes control characters, so that stored text cannot control the terminal.
-fn printable(text: &str) -> String {
-    let mut printable = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character.is_control() {
-            true => printable.extend(character.escape_default()),
-            false => printable.push(character),
-        }
-    }
-    printable
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
-use super::report::printable;
 use crate::{output, text_file};
 
 /// A helper may ask for the passphrase of a keychain.
@@ -61,7 +60,7 @@ pub(super) async fn keyring(host: &str) -> Keyring {
     load(&dir.join("config.json"), host)
         .await
         .unwrap_or_else(|error| {
-            let why = printable(&output::sentence(&error));
+            let why = output::printable(&output::sentence(&error));
             eprintln!("warning: the credentials of `docker login` are not used: {why}");
             Keyring::default()
         })

@@ -153,10 +153,10 @@ async fn check_and_push(
     let pushed = images.push_package(name, &package.dated()).await;
     let pushed = pushed.with_context(|| format!("{} was not pushed", path.display()))?;
     for problem in &verdict.problems {
-        eprintln!("warning: {name} cannot run: {}", report::printable(problem));
+        eprintln!("warning: {name} cannot run: {}", output::printable(problem));
     }
     for warning in &verdict.warnings {
-        eprintln!("warning: {name}: {}", report::printable(warning));
+        eprintln!("warning: {name}: {}", output::printable(warning));
     }
     Ok(PushReport { pushed, verdict })
 }

@@ -4,7 +4,7 @@ use euston_images::{Capabilities, Contents, Digest, Kind, Layout, NotWasm};
 use serde::Serialize;
 
 use super::check::{Binary, SpinReport, Verdict};
-use crate::output;
+use crate::output::{self, printable};
 
 /// All that is known of an image.
 #[derive(Serialize)]
@@ -103,15 +103,6 @@ impl Guest {
             verdict: Verdict::failed(why),
         }
     }
-}
-
-/// Escapes control characters, so that text from an image cannot control the terminal.
-pub(super) fn printable(text: &str) -> String {
-    let escape = |c: char| match c.is_control() {
-        true => c.escape_default().to_string(),
-        false => c.to_string(),
-    };
-    text.chars().map(escape).collect()
 }
 
 #[derive(Default)]
