@@ -1,5 +1,8 @@
 //! Certificates for Ingresses and Knative domains, from Pebble on loopback.
 
+mod faults;
+mod proxy;
+
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -15,6 +18,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use self::proxy::Proxy;
 use crate::cluster::{Cluster, binary, finish, free_port, guest};
 use crate::network::create;
 
@@ -34,6 +38,8 @@ struct Setup {
     /// Trusts the certificates that Pebble issues.
     tls: TlsConnector,
     https: u16,
+    flags: Vec<String>,
+    proxy: Proxy,
     _pebble: [Process; 2],
     _dir: tempfile::TempDir,
 }
@@ -99,18 +105,24 @@ async fn setup(lifetime: u32, is_reachable: bool) -> Option<Setup> {
         Ok::<_, String>(String::from_utf8(body.collect().await.unwrap().to_bytes().into()).unwrap())
     })
     .await;
-    let cluster = Cluster::start(&[
-        &format!("--ingress-http={http}"),
-        &format!("--ingress-https={https}"),
-        &format!("--acme-directory=https://127.0.0.1:{acme}/dir"),
-        &format!("--acme-ca-file={}", file("ca.crt", authority.ca_pem())),
-        "--acme-email=admin@shop.example",
-    ]);
+    // As from `openssl req -x509`: the server's certificate is also the CA file.
+    let identity = test_support::Identity::self_signed(&["127.0.0.1"]);
+    let proxy = Proxy::start(acme, authority.ca_pem(), &identity).await;
+    let flags = vec![
+        format!("--ingress-http={http}"),
+        format!("--ingress-https={https}"),
+        format!("--acme-directory=https://127.0.0.1:{}/dir", proxy.port),
+        format!("--acme-ca-file={}", file("ca.crt", &identity.ca)),
+        "--acme-email=admin@shop.example".to_owned(),
+    ];
+    let cluster = Cluster::start(&Vec::from_iter(flags.iter().map(String::as_str)));
     Some(Setup {
         client: cluster.client().await,
         cluster,
         tls: TlsConnector::from(Arc::new(euston_tls::client_config(&root, None).unwrap())),
         https,
+        flags,
+        proxy,
         _pebble: pebble,
         _dir: dir,
     })
@@ -120,7 +132,8 @@ impl Setup {
     /// Waits until the gateway shows a certificate from Pebble for `host`, other than `old`.
     async fn served(&self, host: &'static str, old: Option<&[u8]>) -> Vec<u8> {
         until(host, || async {
-            let stream = TcpStream::connect(("127.0.0.1", self.https)).await.unwrap();
+            let stream = TcpStream::connect(("127.0.0.1", self.https)).await;
+            let stream = stream.map_err(|error| error.to_string())?;
             let stream = self.tls.connect(host.try_into().unwrap(), stream).await;
             let stream = stream.map_err(|error| error.to_string())?;
             let shown = stream.get_ref().1.peer_certificates().unwrap()[0].to_vec();
@@ -291,7 +304,7 @@ async fn a_request_without_a_configured_ca_is_reported() {
     warned(&client, "shop", "without --acme-directory").await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_deployed_domain_gets_a_certificate() {
     let Some(setup) = setup(3600, true).await else {
         return;

@@ -46,6 +46,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 30 days."
+      - alert: EustonACMEFailing
+        expr: max by (namespace, secret) (euston_acme_certificate_last_failure_timestamp_seconds) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "No certificate can be obtained for the Secret {{ $labels.namespace }}/{{ $labels.secret }}."
+      - alert: EustonACMECertificateExpiring
+        expr: |
+          max by (namespace, secret) (
+            (euston_acme_certificate_expiration_timestamp_seconds > 0) - time() < 7 * 86400
+            and euston_acme_certificate_last_failure_timestamp_seconds > 0
+          )
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate in {{ $labels.namespace }}/{{ $labels.secret }} expires within 7 days, and its renewal fails."
       - alert: EustonBackupStale
         expr: time() - euston_backup_last_success_timestamp_seconds > 86400
         for: 15m

@@ -145,6 +145,7 @@ impl Plane {
             peers: node_client,
         };
         api.add_metrics(move || renewer.metrics());
+        api.add_metrics(euston_acme::metrics);
         api.add_metrics(euston_scheduler::metrics);
         api.add_metrics(euston_client::work_queue_metrics);
         let router = api

@@ -67,6 +67,23 @@ tests:
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'euston_acme_certificate_expiration_timestamp_seconds{secret="bad"}', values: 500000x60}
+      - {series: 'euston_acme_certificate_last_failure_timestamp_seconds{secret="bad"}', values: 1x60}
+      - {series: 'euston_acme_certificate_expiration_timestamp_seconds{secret="early"}', values: 2000000x60}
+      - {series: 'euston_acme_certificate_last_failure_timestamp_seconds{secret="early"}', values: 1x60}
+      - {series: 'euston_acme_certificate_expiration_timestamp_seconds{secret="first"}', values: 0x60}
+      - {series: 'euston_acme_certificate_last_failure_timestamp_seconds{secret="first"}', values: 1x60}
+      - {series: 'euston_acme_certificate_expiration_timestamp_seconds{secret="good"}', values: 500000x60}
+      - {series: 'euston_acme_certificate_last_failure_timestamp_seconds{secret="good"}', values: 0x60}
+    promql_expr_test:
+      - expr: count by (secret) (ALERTS{alertname="EustonACMEFailing", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{secret="bad"}', value: 1}, {labels: '{secret="early"}', value: 1}, {labels: '{secret="first"}', value: 1}]
+      - expr: count by (secret) (ALERTS{alertname="EustonACMECertificateExpiring", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{secret="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'euston_backup_last_success_timestamp_seconds{instance="bad"}', values: -90000x60}
       - {series: 'euston_backup_last_success_timestamp_seconds{instance="good"}', values: 0x60}
     promql_expr_test:

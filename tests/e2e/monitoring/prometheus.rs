@@ -11,7 +11,11 @@ use super::site::{Site, in_repository, load, run, tool};
 
 const FETCH: &str = "fetch-prometheus.sh";
 /// Enables the metrics that only some servers have.
-const CONFIG: &str = "audit-log-path: DATA.audit\nbackup-to: DATA.backups";
+const CONFIG: &str =
+    "audit-log-path: DATA.audit\nbackup-to: DATA.backups\nacme-directory: https://127.0.0.1:1/";
+/// A wildcard fails without a request to the CA.
+const INGRESS: &str =
+    "create ingress any --rule=*.example/=web:80,tls=any --annotation=kubernetes.io/tls-acme=true";
 
 fn shipped(name: &str) -> String {
     std::fs::read_to_string(in_repository("cli/packaging/prometheus").join(name)).unwrap()
@@ -95,6 +99,7 @@ async fn prometheus_scrapes_every_metric_of_the_rules_with_the_shipped_role() {
     let listen = &format!("{}:9090", site.address(1));
     let _prometheus = start(&site, Command::new(prometheus), listen).await;
     site.deploy(&["web"]).await;
+    site.kubectl(1, INGRESS, "").unwrap();
     let _load = load(&site, &["/", "/", "/panic"]);
 
     api(listen, "targets", |data| {

@@ -8,19 +8,20 @@ use kube::Client;
 use kube::api::{ObjectMeta, PostParams};
 use sha2::{Digest, Sha256};
 
-use crate::Issuer;
+use crate::session::Session;
+use crate::store::NAMESPACE;
 
-const NAMESPACE: &str = "kube-system";
 const KEY: &str = "account.json";
 
 /// Loads the account, or registers one. Callers must not overlap.
-pub(crate) async fn open(client: &Client, issuer: &Issuer) -> anyhow::Result<Account> {
+pub(crate) async fn open(client: &Client, session: &Session) -> anyhow::Result<Account> {
+    let issuer = &session.issuer;
     let name = format!(
         "acme-account-{}",
         hex::encode(&Sha256::digest(&issuer.directory)[..5])
     );
     let secrets: Api<Secret> = Api::namespaced(client.clone(), NAMESPACE);
-    let builder = Account::builder_with_http(Box::new(issuer.clone()));
+    let builder = Account::builder_with_http(Box::new(session.clone()));
     let contact: Vec<&str> = issuer.contact.as_deref().into_iter().collect();
     if let Some(secret) = secrets.get_opt(&name).await? {
         let load = async {

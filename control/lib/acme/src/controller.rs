@@ -1,56 +1,49 @@
 //! Follows Ingresses and the Secrets of their certificates, and places orders.
 
-use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, anyhow};
 use euston_client::errors::is_not_found;
 use euston_client::{
     Api, EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, reference,
     run_workers, without_managed_fields,
 };
+use euston_tls::Certificate;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::networking::v1::Ingress;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
+use kube::api::DeleteParams;
 use kube::core::PartialObjectMeta;
 use kube::{Client, ResourceExt};
-use parking_lot::Mutex;
-use serde_json::json;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::order::{self, Issued};
+use crate::attempt::{Attempt, Progress};
+use crate::metrics::{self, Statuses};
 use crate::plan::{self, DIRECTORY, MANAGED, Plan};
-use crate::{Issuer, account, solver};
+use crate::record::Record;
+use crate::renewal::Suggestions;
+use crate::session::Session;
+use crate::store::{self, ORDER_FOR, Store, Stored};
+use crate::{Issuer, solver};
 
 const COMPONENT: &str = "acme-controller";
 const WORKERS: usize = 4;
 /// Index of Ingresses by the `namespace/name` of each Secret that they request or are a solver for.
 const BY_SECRET: &str = "secret";
-/// The time that nodes get to see a solver. A failed validation counts against the CA's rate limits.
-const PROPAGATION: Duration = Duration::from_secs(2);
-/// Leaves time to save the certificate within the work queue's limit on one reconciliation.
-const ORDER_TIMEOUT: Duration = Duration::from_secs(90);
-const SAVE_ATTEMPTS: u32 = 5;
 /// Timers do not follow the wall clock, which may be corrected.
 const RECHECK_MAX: Duration = Duration::from_secs(3600);
-
-/// Failed orders in a row for one set of hosts.
-struct Failures {
-    hosts: BTreeSet<String>,
-    count: u32,
-    retry_at: Instant,
-}
+/// The removal of a Secret without the label is not watched.
+const RECHECK_REJECTED: Duration = Duration::from_secs(120);
 
 struct Controller {
     client: Client,
     issuer: Option<Issuer>,
     ingresses: Informer<Ingress>,
     events: EventRecorder,
-    failures: Mutex<HashMap<ObjectKey, Failures>>,
-    /// Held while the account is opened, so that only one is registered.
+    store: Store,
+    suggestions: Suggestions,
+    statuses: Arc<Statuses>,
     account: tokio::sync::Mutex<()>,
 }
 
@@ -104,15 +97,26 @@ pub fn run(
                 changed.add(ObjectKey::of(&secret.metadata));
             }
         });
+        let selection = Selection::labels(ORDER_FOR);
+        let records: Informer<PartialObjectMeta<Secret>> =
+            Informer::start(without_managed_fields(&client), selection, shutdown.clone());
+        let changed = queue.clone();
+        records.on_change(move |delta| {
+            if let Some(key) = delta.latest().and_then(|one| store::target(&one.metadata)) {
+                changed.add(key);
+            }
+        });
         if !ingresses.synced().await {
             return;
         }
         let controller = Arc::new(Controller {
             events: EventRecorder::new(client.clone(), COMPONENT, None),
+            store: Store::new(client.clone()),
             client,
             issuer,
             ingresses,
-            failures: Mutex::default(),
+            suggestions: Suggestions::default(),
+            statuses: metrics::export(),
             account: tokio::sync::Mutex::default(),
         });
         let reconcile = move |key: ObjectKey| {
@@ -129,187 +133,199 @@ impl Controller {
         let (solvers, ingresses): (Vec<_>, Vec<_>) = concerned
             .into_iter()
             .partition(|one| solver::secret_of(one).is_some());
-        // No order for this Secret is under way, so they are left from one that ended.
+        if ingresses.is_empty() {
+            self.statuses.lock().remove(key);
+            self.suggestions.forget(key);
+            self.store.forget(key);
+        }
+        let stored = self.store.load(key).await;
+        let stored = stored.inspect_err(|error| self.store_failed(key, &ingresses, error))?;
+        self.delete_solvers(key, &solvers, &stored.record).await?;
+        let why = match (&self.issuer, ingresses.first()) {
+            (_, None) => {
+                self.store.delete(key, &stored).await?;
+                return Ok(Next::Done);
+            }
+            (None, _) => "the servers run without --acme-directory",
+            _ if key.name.is_empty() => "spec.tls needs entries with hosts and a secretName",
+            (Some(issuer), Some(owner)) => {
+                return Box::pin(self.maintain(issuer, key, owner, &ingresses, stored)).await;
+            }
+        };
+        self.warn(key, &ingresses, why);
+        Ok(Next::Done)
+    }
+
+    /// Deletes all but the solver of the order in progress.
+    async fn delete_solvers(
+        &self,
+        key: &ObjectKey,
+        solvers: &[Arc<Ingress>],
+        record: &Record,
+    ) -> kube::Result<()> {
+        let open = record.order.as_ref().filter(|order| order.chain.is_none());
+        let needed = open.map(|order| solver::name(&key.name, &order.url));
         let api: Api<Ingress> = Api::namespaced(self.client.clone(), &key.namespace);
-        for solver in solvers {
+        for solver in solvers.iter().filter(|one| one.metadata.name != needed) {
             match api
                 .delete(&solver.name_any(), &DeleteParams::default())
                 .await
             {
-                Err(error) if is_not_found(&error) => {}
-                deleted => drop(deleted?),
+                Err(error) if !is_not_found(&error) => return Err(error),
+                _ => {}
             }
         }
-        let Some(owner) = ingresses.first() else {
-            self.failures.lock().remove(key);
-            return Ok(Next::Done);
-        };
-        let report = |kind: EventType, reason: &str, message: String| {
-            for ingress in &ingresses {
-                self.events
-                    .event(&reference(&**ingress), kind, reason, message.clone());
-            }
-        };
-        let warn = |why: &str| {
-            let message = format!(
-                "Cannot obtain a certificate for the Secret {:?}: {why}",
-                &*key.name
-            );
-            report(EventType::Warning, "CertificateFailed", message);
-        };
-        let issuer = match (&self.issuer, key.name.is_empty()) {
-            (Some(issuer), false) => issuer,
-            (None, _) => {
-                warn("the servers run without --acme-directory");
-                return Ok(Next::Done);
-            }
-            (_, true) => {
-                warn("spec.tls needs entries with hosts and a secretName");
-                return Ok(Next::Done);
-            }
-        };
+        Ok(())
+    }
+
+    /// Keeps the certificate of a Secret, or makes an attempt to obtain one if that is due.
+    async fn maintain(
+        &self,
+        issuer: &Issuer,
+        key: &ObjectKey,
+        owner: &Ingress,
+        ingresses: &[Arc<Ingress>],
+        mut stored: Stored,
+    ) -> anyhow::Result<Next> {
+        let directory = &issuer.directory;
         let hosts = plan::hosts(ingresses.iter().map(|one| &**one), &key.name);
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &key.namespace);
         let secret = secrets.get_opt(&key.name).await?;
-        match plan::plan(
-            &hosts,
-            secret.as_ref(),
-            &issuer.directory,
+        let chain = secret.as_ref().and_then(plan::chain);
+        let certificate = chain.and_then(|chain| Certificate::parse(chain).ok());
+        let expires = certificate.as_ref().map(|one| one.not_after);
+        self.statuses.lock().entry(key.clone()).or_default().expires = expires;
+
+        let issued_by = secret
+            .as_ref()
+            .and_then(|one| one.annotations().get(DIRECTORY));
+        let suggestion = match chain {
+            Some(chain) if issued_by == Some(directory) && expires > Some(SystemTime::now()) => {
+                self.suggestions.get(issuer, key, chain).await
+            }
+            _ => None,
+        };
+        let (suggested, now) = (
+            suggestion.as_ref().and_then(|one| one.renew_at),
             SystemTime::now(),
-        ) {
-            Plan::Keep(left) => {
-                self.failures.lock().remove(key);
-                return Ok(Next::After(left.min(RECHECK_MAX)));
+        );
+        let fingerprint = certificate.map(|one| one.fingerprint().to_string());
+        let record = &stored.record;
+        let is_current = record.serves(directory, &hosts);
+        // A renewal that has begun is completed even if the CA's suggestion is no longer known.
+        let is_renewing = is_current && record.order.is_some() && record.renews == fingerprint;
+        let renews = match plan::plan(&hosts, secret.as_ref(), directory, suggested, now) {
+            Plan::Keep(left) if !is_renewing => {
+                self.store.delete(key, &stored).await?;
+                self.set_failed_at(key, None);
+                let check =
+                    suggestion.map(|one| one.next_check.saturating_duration_since(Instant::now()));
+                return Ok(Next::After(
+                    left.min(check.unwrap_or(left)).min(RECHECK_MAX),
+                ));
             }
             Plan::Reject(why) => {
-                warn(&why);
-                // The removal of a Secret without the label is not watched.
-                return Ok(Next::After(plan::retry_delay(1)));
+                self.set_failed_at(key, Some(now));
+                self.warn(key, ingresses, &why);
+                return Ok(Next::After(RECHECK_REJECTED));
             }
-            Plan::Order => {}
-        }
-        let previous = self
-            .failures
-            .lock()
-            .get(key)
-            .filter(|failed| failed.hosts == hosts)
-            .map(|failed| (failed.count, failed.retry_at));
-        if let Some((_, retry_at)) = previous.filter(|(_, at)| *at > Instant::now()) {
-            return Ok(Next::After(retry_at - Instant::now()));
-        }
-        let obtain = async {
-            let issued = timeout(
-                ORDER_TIMEOUT,
-                Box::pin(self.order(issuer, owner, key, &hosts)),
-            )
-            .await;
-            let issued =
-                issued.map_err(|_| anyhow!("the order took longer than {ORDER_TIMEOUT:?}"))??;
-            save(&secrets, &key.name, secret.is_none(), issuer, &issued).await?;
-            // Without this, a wrong clock would cause an order after each order.
-            plan::time_to_renewal(&issued.chain, &hosts, SystemTime::now())
-                .context("the new certificate lacks a host or is already due for renewal; check the server's clock")
+            Plan::Keep(_) | Plan::Renew => fingerprint,
+            Plan::Order => None,
         };
-        match obtain.await {
-            Ok(left) => {
-                self.failures.lock().remove(key);
-                let names = Vec::from_iter(hosts).join(", ");
+        if !is_current {
+            stored.record = Record::new(directory, hosts);
+        }
+        if stored.record.order.is_none() {
+            stored.record.renews = renews;
+        }
+        self.set_failed_at(key, stored.record.failed_at);
+        if let Some(Ok(left)) = stored.record.retry_at.map(|at| at.duration_since(now)) {
+            return Ok(Next::After(left.min(RECHECK_MAX)));
+        }
+        let is_renewal = stored.record.renews.is_some();
+        let attempt = Attempt {
+            client: &self.client,
+            store: &self.store,
+            account: &self.account,
+            session: Session::new(issuer),
+            key,
+            secret: secret.as_ref(),
+            owner,
+            replaces: suggestion.map(|one| one.id).filter(|_| is_renewal),
+        };
+        Box::pin(self.attempt(&attempt, ingresses, stored)).await
+    }
+
+    /// Runs an attempt, and stores and reports its result.
+    async fn attempt(
+        &self,
+        attempt: &Attempt<'_>,
+        ingresses: &[Arc<Ingress>],
+        mut stored: Stored,
+    ) -> anyhow::Result<Next> {
+        let key = attempt.key;
+        let (why, delay) = match attempt.run(&mut stored).await {
+            Ok(Progress::Done) => {
+                let names = Vec::from_iter(stored.record.hosts.iter().cloned()).join(", ");
                 let message = format!(
                     "The Secret {:?} has a new certificate for {names}",
                     &*key.name
                 );
-                report(EventType::Normal, "CertificateIssued", message);
-                Ok(Next::After(left.min(RECHECK_MAX)))
+                self.report(ingresses, EventType::Normal, "CertificateIssued", &message);
+                // The change of the Secret queues the key again.
+                self.store.delete(key, &stored).await?;
+                return Ok(Next::After(RECHECK_MAX));
             }
-            Err(error) => {
-                let count = previous.map_or(1, |(count, _)| count.saturating_add(1));
-                let delay = plan::retry_delay(count);
-                let why = format!(
-                    "{error:#}; retrying in {:#}",
-                    jiff::SignedDuration::try_from(delay)?
-                );
-                tracing::warn!(secret = %key, error = why, "cannot obtain a certificate");
-                warn(&why);
-                let retry_at = Instant::now() + delay;
-                self.failures.lock().insert(
-                    key.clone(),
-                    Failures {
-                        hosts,
-                        count,
-                        retry_at,
-                    },
-                );
-                Ok(Next::After(delay))
+            Ok(Progress::Waiting(delay)) => {
+                (None, stored.record.postpone(delay, SystemTime::now()))
             }
+            Err(failure) => {
+                let (why, delay) = attempt.record(&failure, &mut stored.record);
+                (Some(why), delay)
+            }
+        };
+        let saved = self.store.save(key, &mut stored).await;
+        if let Some(why) = why.filter(|_| !saved.as_ref().is_err_and(store::is_outdated)) {
+            let why = format!(
+                "{why}; retrying in {:#}",
+                jiff::SignedDuration::try_from(delay)?
+            );
+            tracing::warn!(secret = %key, error = why, "cannot obtain a certificate");
+            self.set_failed_at(key, stored.record.failed_at);
+            self.warn(key, ingresses, &why);
+        }
+        saved?;
+        Ok(Next::After(delay.min(RECHECK_MAX)))
+    }
+
+    fn set_failed_at(&self, key: &ObjectKey, time: Option<SystemTime>) {
+        if let Some(status) = self.statuses.lock().get_mut(key) {
+            status.failed_at = time;
         }
     }
 
-    /// Creating the solver queues `key` again, and that reconciliation deletes it.
-    async fn order(
-        &self,
-        issuer: &Issuer,
-        owner: &Ingress,
-        key: &ObjectKey,
-        hosts: &BTreeSet<String>,
-    ) -> anyhow::Result<Issued> {
-        let account = {
-            let _only_one = self.account.lock().await;
-            account::open(&self.client, issuer).await?
-        };
-        let (order, challenges) = order::begin(&account, hosts).await?;
-        if !challenges.is_empty() {
-            let api: Api<Ingress> = Api::namespaced(self.client.clone(), &key.namespace);
-            let solver = solver::ingress(owner, &key.name, &challenges)?;
-            let created = api.create(&PostParams::default(), &solver).await;
-            created.context("cannot create the Ingress for the challenges")?;
-            sleep(PROPAGATION).await;
+    fn store_failed(&self, key: &ObjectKey, ingresses: &[Arc<Ingress>], error: &kube::Error) {
+        // Other errors, such as those during a leader change, pass without the user's action.
+        let status = euston_client::errors::status(error);
+        if status.is_some_and(|status| matches!(status.code, 400 | 403 | 422)) {
+            self.set_failed_at(key, Some(SystemTime::now()));
+            let why = format!("cannot store the order: {}", store::message(error));
+            self.warn(key, ingresses, &why);
         }
-        order::finish(order).await
     }
-}
 
-/// Retries, because the CA limits how often it issues the same certificate.
-async fn save(
-    secrets: &Api<Secret>,
-    name: &str,
-    is_new: bool,
-    issuer: &Issuer,
-    issued: &Issued,
-) -> anyhow::Result<()> {
-    let mut secret = json!({
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "metadata": {"name": name, "labels": {MANAGED: "true"}, "annotations": {DIRECTORY: issuer.directory}},
-        "stringData": {"tls.crt": issued.chain, "tls.key": issued.key},
-    });
-    if is_new {
-        secret["type"] = json!("kubernetes.io/tls");
+    fn warn(&self, key: &ObjectKey, ingresses: &[Arc<Ingress>], why: &str) {
+        let message = format!(
+            "Cannot obtain a certificate for the Secret {:?}: {why}",
+            &*key.name
+        );
+        self.report(ingresses, EventType::Warning, "CertificateFailed", &message);
     }
-    let mut attempts = 1;
-    loop {
-        let saved = match is_new {
-            // A Secret that appeared during the order is not overwritten.
-            true => {
-                secrets
-                    .create(
-                        &PostParams::default(),
-                        &serde_json::from_value(secret.clone())?,
-                    )
-                    .await
-            }
-            false => {
-                secrets
-                    .patch(name, &PatchParams::default(), &Patch::Merge(&secret))
-                    .await
-            }
-        };
-        match saved {
-            Ok(_) => return Ok(()),
-            Err(error) if attempts == SAVE_ATTEMPTS => {
-                return Err(error).context("cannot save the certificate");
-            }
-            Err(_) => sleep(Duration::from_secs(attempts.into())).await,
+
+    fn report(&self, ingresses: &[Arc<Ingress>], kind: EventType, reason: &str, message: &str) {
+        for ingress in ingresses {
+            self.events
+                .event(&reference(&**ingress), kind, reason, message.to_owned());
         }
-        attempts += 1;
     }
 }

@@ -1,33 +1,41 @@
-//! One order, from its creation to the certificate.
+//! The steps of an order. Each can be repeated after a failure.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use instant_acme::{
-    Account, AuthorizationStatus, ChallengeType, Identifier, NewOrder, Order, OrderStatus,
-    RetryPolicy,
+    Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType,
+    Identifier, NewOrder, Order,
 };
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 
+use crate::session::Session;
 use crate::solver::Challenge;
 
-const POLLING: RetryPolicy = RetryPolicy::new()
-    .backoff(1.5)
-    .timeout(Duration::from_secs(60));
-
-/// A certificate chain and its key, in PEM.
-pub(crate) struct Issued {
-    pub(crate) chain: String,
-    pub(crate) key: String,
-}
-
-/// Creates an order. Returns the challenges that must be served before [`finish`]; the CA may have valid authorizations.
-pub(crate) async fn begin(
+/// Creates an order, if possible as the successor of the certificate `replaces` (RFC 9773, 5).
+pub(crate) async fn place(
+    session: &Session,
     account: &Account,
     hosts: &BTreeSet<String>,
-) -> anyhow::Result<(Order, Vec<Challenge>)> {
+    replaces: Option<&CertificateIdentifier<'static>>,
+) -> Result<Order, instant_acme::Error> {
     let identifiers: Vec<_> = hosts.iter().cloned().map(Identifier::Dns).collect();
-    let mut order = account.new_order(&NewOrder::new(&identifiers)).await?;
+    if let Some(id) = replaces {
+        let renewal = NewOrder::new(&identifiers).replaces(id.clone());
+        match account.new_order(&renewal).await {
+            // The CA lacks the extension, or the certificate is already replaced or belongs to another account.
+            Err(_) if !session.last().is_transient => {}
+            result => return result,
+        }
+    }
+    account.new_order(&NewOrder::new(&identifiers)).await
+}
+
+/// The challenges that must be served before [`validate`]; the CA may have valid authorizations.
+pub(crate) async fn challenges(order: &mut Order) -> anyhow::Result<Vec<Challenge>> {
     let mut challenges = Vec::new();
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
@@ -45,34 +53,46 @@ pub(crate) async fn begin(
             key_authorization: challenge.key_authorization().as_str().to_owned(),
         });
     }
-    Ok((order, challenges))
+    Ok(challenges)
 }
 
-/// Has the CA validate the challenges and issue a certificate for a new key.
-pub(crate) async fn finish(mut order: Order) -> anyhow::Result<Issued> {
+/// Has the CA validate the challenges that it has not begun to.
+pub(crate) async fn validate(order: &mut Order) -> Result<(), instant_acme::Error> {
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
         let mut authorization = authorization?;
         if authorization.status == AuthorizationStatus::Pending
             && let Some(mut challenge) = authorization.challenge(ChallengeType::Http01)
+            && challenge.status == ChallengeStatus::Pending
         {
             challenge.set_ready().await?;
         }
     }
-    let status = order.poll_ready(&POLLING).await;
-    if !matches!(status, Ok(OrderStatus::Ready)) {
-        if let Some(problem) = failed_validation(&mut order).await {
-            bail!(problem);
-        }
-        bail!("the order is {:?}", status?);
-    }
-    let key = order.finalize().await?;
-    let chain = order.poll_certificate(&POLLING).await?;
-    Ok(Issued { chain, key })
+    Ok(())
+}
+
+/// The certificate signing request, in DER.
+pub(crate) fn signing_request(
+    hosts: &BTreeSet<String>,
+    key: &str,
+) -> Result<Vec<u8>, rcgen::Error> {
+    let mut params = CertificateParams::new(Vec::from_iter(hosts.iter().cloned()))?;
+    params.distinguished_name = DistinguishedName::new();
+    let request = params.serialize_request(&KeyPair::from_pem(key)?)?;
+    Ok(request.der().to_vec())
+}
+
+/// Whether `chain` begins with a certificate for `key`. Both are in PEM.
+pub(crate) fn is_for_key(chain: &str, key: &str) -> bool {
+    let leaf = CertificateDer::from_pem_slice(chain.as_bytes());
+    let (Ok(leaf), Ok(key)) = (leaf, PrivateKeyDer::from_pem_slice(key.as_bytes())) else {
+        return false;
+    };
+    CertifiedKey::from_der(vec![leaf], key, &rustls::crypto::ring::default_provider()).is_ok()
 }
 
 /// The CA's reason is in the challenge, and not in the order.
-async fn failed_validation(order: &mut Order) -> Option<String> {
+pub(crate) async fn failed_validation(order: &mut Order) -> Option<String> {
     let mut authorizations = order.authorizations();
     while let Some(Ok(mut authorization)) = authorizations.next().await {
         let state = authorization.refresh().await.ok()?;
@@ -84,4 +104,21 @@ async fn failed_validation(order: &mut Order) -> Option<String> {
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_for_another_key_is_detected() {
+        let [own, other] = [(); 2].map(|()| KeyPair::generate().unwrap());
+        let chain = CertificateParams::default()
+            .self_signed(&own)
+            .unwrap()
+            .pem();
+        assert!(is_for_key(&chain, &own.serialize_pem()));
+        assert!(!is_for_key(&chain, &other.serialize_pem()));
+        assert!(!is_for_key("<html>", &own.serialize_pem()));
+    }
 }

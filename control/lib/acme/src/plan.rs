@@ -12,15 +12,17 @@ use k8s_openapi::api::networking::v1::{Ingress, IngressTLS};
 pub(crate) const MANAGED: &str = "euston.dev/acme";
 /// Annotation on them: the directory of the CA that issued the certificate.
 pub(crate) const DIRECTORY: &str = "euston.dev/acme-directory";
+/// Annotation on them: the time of the last renewal.
+pub(crate) const RENEWED: &str = "euston.dev/acme-renewed";
 /// Charts request a certificate from cert-manager with these.
 const CERT_MANAGER_ISSUERS: [&str; 2] =
     ["cert-manager.io/cluster-issuer", "cert-manager.io/issuer"];
 /// Annotation on the Secrets that cert-manager wrote.
 const CERT_MANAGER_SECRET: &str = "cert-manager.io/certificate-name";
 
-/// The first wait after a failed order. Let's Encrypt allows five failed validations of a host per hour.
-const RETRY_FIRST: Duration = Duration::from_secs(120);
-const RETRY_MAX: Duration = Duration::from_secs(4 * 3600);
+/// The shortest time between two renewals that the CA brings forward. Without it, a CA that suggests renewing every
+/// certificate at once would cause an order after each order.
+const EARLY_RENEWAL_INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// Whether an Ingress asks for certificates.
 pub(crate) fn is_opted_in(ingress: &Ingress) -> bool {
@@ -55,15 +57,25 @@ pub(crate) fn hosts<'a>(
 pub(crate) enum Plan {
     /// The certificate is due for renewal after this long.
     Keep(Duration),
+    /// The certificate is due for renewal.
+    Renew,
+    /// There is no certificate for these hosts from this CA.
     Order,
     /// No order can succeed, for this reason.
     Reject(String),
 }
 
+/// The certificate chain of a Secret, in PEM.
+pub(crate) fn chain(secret: &Secret) -> Option<&str> {
+    std::str::from_utf8(&secret.data.as_ref()?.get("tls.crt")?.0).ok()
+}
+
+/// `suggested` is the time of renewal that the CA suggests for the Secret's certificate.
 pub(crate) fn plan(
     hosts: &BTreeSet<String>,
     secret: Option<&Secret>,
     directory: &str,
+    suggested: Option<SystemTime>,
     now: SystemTime,
 ) -> Plan {
     if hosts.is_empty() {
@@ -92,40 +104,40 @@ pub(crate) fn plan(
     if secret.immutable == Some(true) {
         return Plan::Reject("the Secret is immutable".to_owned());
     }
-    let chain = secret.data.as_ref().and_then(|data| data.get("tls.crt"));
-    let chain = chain.and_then(|chain| std::str::from_utf8(&chain.0).ok());
     let is_other_ca = annotation(DIRECTORY).is_some_and(|issued_by| issued_by != directory);
-    match chain.and_then(|chain| time_to_renewal(chain, hosts, now)) {
-        Some(left) if !is_other_ca => Plan::Keep(left),
-        _ => Plan::Order,
-    }
+    let certificate = chain(secret).and_then(|chain| covering(chain, hosts));
+    let Some(certificate) = certificate.filter(|_| !is_other_ca) else {
+        return Plan::Order;
+    };
+    let renewed = annotation(RENEWED).and_then(|time| time.parse::<jiff::Timestamp>().ok());
+    let due = renewal_time(&certificate, suggested, renewed.map(SystemTime::from));
+    due.duration_since(now).map_or(Plan::Renew, Plan::Keep)
 }
 
-/// The time until a third of a certificate's lifetime is left. `None` if that has passed or it does not cover `hosts`.
-pub(crate) fn time_to_renewal(
-    chain: &str,
-    hosts: &BTreeSet<String>,
-    now: SystemTime,
-) -> Option<Duration> {
+/// The first certificate of `chain`, if it is for all `hosts`.
+pub(crate) fn covering(chain: &str, hosts: &BTreeSet<String>) -> Option<Certificate> {
     let certificate = Certificate::parse(chain).ok()?;
     let names = certificate.names().ok()?;
-    let lifetime = certificate
-        .not_after
-        .duration_since(certificate.not_before)
-        .ok()?;
-    let left = (certificate.not_after - lifetime / 3)
-        .duration_since(now)
-        .ok()?;
-    hosts
-        .iter()
-        .all(|host| names.contains(host))
-        .then_some(left)
+    let is_covered = hosts.iter().all(|host| names.contains(host));
+    is_covered.then_some(certificate)
 }
 
-/// The wait after this many failed orders in a row.
-pub(crate) fn retry_delay(failures: u32) -> Duration {
-    let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
-    RETRY_FIRST.saturating_mul(factor).min(RETRY_MAX)
+/// When a third of the lifetime is left, or as suggested, but with at least a tenth left for retries.
+pub(crate) fn renewal_time(
+    certificate: &Certificate,
+    suggested: Option<SystemTime>,
+    renewed: Option<SystemTime>,
+) -> SystemTime {
+    let end = certificate.not_after;
+    let lifetime = end
+        .duration_since(certificate.not_before)
+        .unwrap_or_default();
+    let default = end - lifetime / 3;
+    let Some(suggested) = suggested else {
+        return default;
+    };
+    let earliest = renewed.map_or(suggested, |at| default.min(at + EARLY_RENEWAL_INTERVAL));
+    suggested.max(earliest).min(end - lifetime / 10)
 }
 
 #[cfg(test)]
@@ -174,19 +186,25 @@ mod tests {
             ("a.example", None, 1, "Order"),
             ("a.example", Some(&own), 1, "Keep 59"),
             ("a.example b.example", Some(&own), 59, "Keep 1"),
-            ("a.example", Some(&own), 61, "Order"),
+            ("a.example", Some(&own), 61, "Renew"),
             ("a.example c.example", Some(&own), 1, "Order"),
             ("a.example", Some(&staging), 1, "Order"),
             ("a.example", Some(&emptied), 1, "Order"),
             ("a.example", Some(&migrated), 1, "Keep 59"),
-            ("a.example", Some(&migrated), 61, "Order"),
+            ("a.example", Some(&migrated), 61, "Renew"),
             ("a.example", Some(&foreign), 61, "lacks the label"),
             ("a.example", Some(&immutable), 61, "immutable"),
             ("*.example", None, 1, "wildcard"),
             ("", None, 1, "no hosts"),
         ] {
             let wanted = hosts.split_whitespace().map(str::to_owned).collect();
-            let got = match plan(&wanted, secret, CA, SystemTime::UNIX_EPOCH + DAY * day) {
+            let got = match plan(
+                &wanted,
+                secret,
+                CA,
+                None,
+                SystemTime::UNIX_EPOCH + DAY * day,
+            ) {
                 Plan::Keep(left) => format!("Keep {}", left.as_secs() / DAY.as_secs()),
                 other => format!("{other:?}"),
             };
@@ -211,8 +229,22 @@ mod tests {
     }
 
     #[test]
-    fn retries_slow_down() {
-        let minutes = [1, 2, 5, 8, u32::MAX].map(|failures| retry_delay(failures).as_secs() / 60);
-        assert_eq!(minutes, [2, 4, 32, 240, 240]);
+    fn the_suggestion_of_the_ca_applies_within_bounds() {
+        let on = |day| SystemTime::UNIX_EPOCH + DAY * day;
+        let hosts = ["a.example".to_owned()].into();
+        for (suggested, renewed, expect) in [
+            (5, "", Plan::Renew),
+            (20, "", Plan::Keep(DAY * 10)),
+            (70, "", Plan::Keep(DAY * 60)),
+            (500, "", Plan::Keep(DAY * 71)),
+            (5, "1970-01-11T00:00:00Z", Plan::Keep(DAY)),
+            (5, "1970-01-02T00:00:00Z", Plan::Renew),
+            (5, "9000-01-01T00:00:00Z", Plan::Keep(DAY * 50)),
+        ] {
+            let own =
+                secret(json!({"labels": {MANAGED: "true"}, "annotations": {RENEWED: renewed}}));
+            let got = plan(&hosts, Some(&own), CA, Some(on(suggested)), on(10));
+            assert_eq!(got, expect, "day {suggested}, renewed {renewed}");
+        }
     }
 }

@@ -3,6 +3,7 @@
 use euston_api::ingress::{ACME_CHALLENGE_GROUP, ACME_CHALLENGE_KIND, CLASS};
 use k8s_openapi::api::networking::v1::Ingress;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 /// Annotation on a solver: the Secret that its order is for.
 const SOLVER_FOR: &str = "euston.dev/acme-solver-for";
@@ -18,10 +19,17 @@ pub(crate) fn secret_of(ingress: &Ingress) -> Option<&String> {
     ingress.metadata.annotations.as_ref()?.get(SOLVER_FOR)
 }
 
+/// The name of an order's solver. A CA may return the same order for two Secrets with the same hosts.
+pub(crate) fn name(secret: &str, order_url: &str) -> String {
+    let digest = Sha256::digest(format!("{secret} {order_url}"));
+    format!("acme-solver-{}", hex::encode(&digest[..5]))
+}
+
 /// The solver for `secret`. It is deleted with `owner` at the latest.
 pub(crate) fn ingress(
     owner: &Ingress,
     secret: &str,
+    order_url: &str,
     challenges: &[Challenge],
 ) -> serde_json::Result<Ingress> {
     let rule = |challenge: &Challenge| {
@@ -39,7 +47,7 @@ pub(crate) fn ingress(
     let meta = &owner.metadata;
     serde_json::from_value(json!({
         "metadata": {
-            "generateName": "acme-solver-",
+            "name": name(secret, order_url),
             "annotations": {SOLVER_FOR: secret},
             "ownerReferences": [{"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": meta.name, "uid": meta.uid}],
         },

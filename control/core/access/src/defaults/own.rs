@@ -23,7 +23,7 @@ pub(super) const CONTROLLERS: &[(&str, &[Grants])] = &[
         "acme",
         &[
             On("create,delete", "networking.k8s.io", "ingresses"),
-            On("create,get,patch", "", "secrets"),
+            On("create,delete,get,patch", "", "secrets"),
         ],
     ),
     (
