@@ -111,7 +111,7 @@ async fn a_machine_is_deleted_after_it_has_left_the_load_balancer() {
         format!("--agent-port={}", free_port()),
     ]);
     let exec = json!({
-        "command": "/usr/bin/env", "args": ["python3", repository().join("tests/e2e/cloud/provider.py")],
+        "command": "/usr/bin/env", "args": ["python3", repository().join("tests/e2e/cloud/balancer_provider.py")],
         "loadBalancers": true, "deregistrationDelay": "2s", "config": {"dir": dir.path(), "agent": agent, "delay": 2},
     });
     let config = dir.path().join("cloud.yaml");
