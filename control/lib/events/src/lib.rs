@@ -1,0 +1,23 @@
+//! Events and messages between applications: what the dispatcher on the leader, the controllers and the nodes have in common.
+//!
+//! | Module | Content |
+//! | --- | --- |
+//! | [`config`] | What the controllers tell the dispatcher, and what it reports |
+//! | [`link`] | The connection from the dispatcher to each node |
+//! | [`messaging`] | Subjects and frames of `wasmcloud:messaging` |
+//! | `event`, `filter` | CloudEvents and their HTTP binding; the filters of Triggers |
+//! | `refusal` | Why an event was not accepted |
+
+pub mod config;
+mod event;
+mod filter;
+pub mod link;
+pub mod messaging;
+mod refusal;
+
+pub use event::{EVENT_BYTES_MAX, Event, InvalidEvent};
+pub use filter::Filter;
+pub use refusal::{Refusal, RefusalKind};
+
+/// The host of every Broker's URL, whose path is `/NAMESPACE/NAME`. Knative's default Broker has the same one.
+pub const BROKER_HOST: &str = "broker-ingress.knative-eventing.svc.cluster.local";

@@ -1,0 +1,278 @@
+//! The connection from the dispatcher to each node.
+//!
+//! The leader opens it by an HTTP upgrade on the agent's port. Both directions carry frames: a big-endian `u32` length and a
+//! protobuf message. A frame of an unknown type is skipped, so that releases can add types.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::{BufMut, BytesMut};
+use parking_lot::Mutex;
+use prost::{Message, Oneof};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::{EVENT_BYTES_MAX, Event, Refusal, messaging};
+
+/// The route on the agent's port, for `GET`.
+pub const PATH: &str = "/events/link";
+/// The value of the `Upgrade` field.
+pub const PROTOCOL: &str = "euston-events/1";
+
+/// Each end sends an empty frame after this time without another one.
+const KEEP_ALIVE: Duration = Duration::from_secs(2);
+/// A link ends if a frame or a write takes longer.
+const SILENCE_MAX: Duration = Duration::from_secs(7);
+/// Leaves room for the encoding of many short attributes.
+const FRAME_BYTES_MAX: usize = 4 * EVENT_BYTES_MAX;
+const BUFFER_BYTES: usize = 32 << 10;
+/// [`Outbox::offer`] refuses frames above this.
+const OFFERED_BYTES_MAX: usize = 16 << 20;
+/// [`Outbox::send`] ends the link above this.
+const QUEUED_BYTES_MAX: usize = 64 << 20;
+
+/// A frame from a node.
+#[derive(Clone, PartialEq, Message)]
+pub struct FromNode {
+    /// `None` in a keep-alive.
+    #[prost(oneof = "NodeFrame", tags = "1, 2, 3")]
+    pub frame: Option<NodeFrame>,
+}
+
+/// The types of [`FromNode`].
+#[derive(Clone, PartialEq, Oneof)]
+pub enum NodeFrame {
+    /// The dispatcher responds with [`Published`] unless the link ends.
+    #[prost(message, tag = "1")]
+    Publish(Publish),
+    /// The response to [`Deliver`].
+    #[prost(message, tag = "2")]
+    Delivered(Delivered),
+    /// For `wasmcloud:messaging`.
+    #[prost(message, tag = "3")]
+    Messaging(messaging::FromNode),
+}
+
+/// A frame to a node.
+#[derive(Clone, PartialEq, Message)]
+pub struct ToNode {
+    /// `None` in a keep-alive.
+    #[prost(oneof = "DispatcherFrame", tags = "1, 2, 3")]
+    pub frame: Option<DispatcherFrame>,
+}
+
+/// The types of [`ToNode`].
+#[derive(Clone, PartialEq, Oneof)]
+pub enum DispatcherFrame {
+    /// The response to [`Publish`].
+    #[prost(message, tag = "1")]
+    Published(Published),
+    /// The node responds with [`Delivered`] unless the link ends.
+    #[prost(message, tag = "2")]
+    Deliver(Deliver),
+    /// For `wasmcloud:messaging`.
+    #[prost(message, tag = "3")]
+    Messaging(messaging::ToNode),
+}
+
+/// A valid event for a Broker.
+#[derive(Clone, PartialEq, Message)]
+pub struct Publish {
+    /// Chosen by the node.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The namespace of the producer.
+    #[prost(string, tag = "2")]
+    pub from_namespace: String,
+    /// The namespace of the Broker.
+    #[prost(string, tag = "3")]
+    pub namespace: String,
+    /// The name of the Broker.
+    #[prost(string, tag = "4")]
+    pub broker: String,
+    /// The event.
+    #[prost(message, required, tag = "5")]
+    pub event: Event,
+    /// The ID of a [`Deliver`] in progress on this link, if the event is from that delivery and not from a pod.
+    #[prost(uint64, optional, tag = "6")]
+    pub delivery: Option<u64>,
+}
+
+/// The result of [`Publish`].
+#[derive(Clone, PartialEq, Message)]
+pub struct Published {
+    /// From the request.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// `None` if the event is durable.
+    #[prost(message, optional, tag = "2")]
+    pub refusal: Option<Refusal>,
+}
+
+/// One attempt to POST an event, with the network access of a pod in `namespace`.
+#[derive(Clone, PartialEq, Message)]
+pub struct Deliver {
+    /// Chosen by the dispatcher.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The namespace of the subscription.
+    #[prost(string, tag = "2")]
+    pub namespace: String,
+    /// The name of the Trigger or PingSource.
+    #[prost(string, tag = "3")]
+    pub name: String,
+    /// The Trigger's Broker; empty for a PingSource.
+    #[prost(string, tag = "4")]
+    pub broker: String,
+    /// Where it goes.
+    #[prost(string, tag = "5")]
+    pub url: String,
+    /// The event.
+    #[prost(message, required, tag = "6")]
+    pub event: Event,
+    /// Of the whole attempt.
+    #[prost(uint64, tag = "7")]
+    pub timeout_millis: u64,
+    /// Whether to send `Prefer: reply`, and to return an event in a 200 response.
+    #[prost(bool, tag = "8")]
+    pub wants_reply: bool,
+}
+
+/// The result of [`Deliver`].
+#[derive(Clone, PartialEq, Message)]
+pub struct Delivered {
+    /// From the request.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The response's status; 0 without a response, or with an invalid reply. That is retried.
+    #[prost(uint32, tag = "2")]
+    pub status: u32,
+    /// For a failure: up to 1 KiB of the response's body, or the error's text.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub detail: bytes::Bytes,
+    /// A valid event in a 200 response.
+    #[prost(message, optional, tag = "4")]
+    pub reply: Option<Event>,
+    /// The subscriber has not seen the event, for a cause that passes: the node is starting, stopping or overloaded, or held the
+    /// request for a Service that scales with its requests. The attempt does not count as a retry.
+    #[prost(bool, tag = "5")]
+    pub is_postponed: bool,
+}
+
+impl From<NodeFrame> for FromNode {
+    fn from(frame: NodeFrame) -> Self {
+        Self { frame: Some(frame) }
+    }
+}
+
+impl From<DispatcherFrame> for ToNode {
+    fn from(frame: DispatcherFrame) -> Self {
+        Self { frame: Some(frame) }
+    }
+}
+
+/// The frames that one end has yet to write. They are written together, in order.
+#[derive(Default)]
+pub struct Outbox {
+    queued: Mutex<Queued>,
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct Queued {
+    bytes: BytesMut,
+    is_closed: bool,
+}
+
+impl Outbox {
+    /// Queues a frame that must not be lost, such as a response. If there is no room, the link ends.
+    pub fn send(&self, frame: &impl Message) {
+        if !self.push(frame, QUEUED_BYTES_MAX) {
+            self.close();
+        }
+    }
+
+    /// Queues a frame unless the link is congested or closed, and returns whether it did.
+    pub fn offer(&self, frame: &impl Message) -> bool {
+        self.push(frame, OFFERED_BYTES_MAX)
+    }
+
+    /// Ends the link once the queued frames are written.
+    pub fn close(&self) {
+        self.queued.lock().is_closed = true;
+        self.changed.notify_one();
+    }
+
+    fn push(&self, frame: &impl Message, bytes_max: usize) -> bool {
+        let (length, mut queued) = (frame.encoded_len(), self.queued.lock());
+        if queued.is_closed || length > FRAME_BYTES_MAX || queued.bytes.len() > bytes_max {
+            return false;
+        }
+        queued.bytes.reserve(size_of::<u32>() + length);
+        queued.bytes.put_u32(length as u32);
+        // It fails only without room, and the buffer grows.
+        let _ = frame.encode(&mut queued.bytes);
+        self.changed.notify_one();
+        true
+    }
+
+    async fn write(&self, mut wire: impl AsyncWrite + Unpin) -> io::Result<()> {
+        loop {
+            if timeout(KEEP_ALIVE, self.changed.notified()).await.is_err() {
+                self.offer(&());
+                continue;
+            }
+            // Lets the tasks that are ready add their frames to this write.
+            tokio::task::yield_now().await;
+            let (bytes, is_closed) = {
+                let mut queued = self.queued.lock();
+                (std::mem::take(&mut queued.bytes), queued.is_closed)
+            };
+            for chunk in bytes.chunks(EVENT_BYTES_MAX) {
+                timeout(SILENCE_MAX, wire.write_all(chunk)).await??;
+            }
+            timeout(SILENCE_MAX, wire.flush()).await??;
+            if is_closed {
+                return timeout(SILENCE_MAX, wire.shutdown()).await?;
+            }
+        }
+    }
+}
+
+/// Runs one end of a link: writes `outbox` and passes each frame to `receive`. Closes `outbox` when it returns.
+///
+/// # Errors
+/// If the connection fails or is silent, or a frame is invalid.
+pub async fn exchange<In: Message + Default>(
+    wire: impl AsyncRead + AsyncWrite,
+    outbox: &Outbox,
+    receive: impl FnMut(In),
+) -> io::Result<()> {
+    let (reader, writer) = tokio::io::split(wire);
+    let ended = tokio::select! {
+        ended = outbox.write(writer) => ended,
+        ended = read(reader, receive) => ended,
+    };
+    outbox.close();
+    ended
+}
+
+async fn read<In: Message + Default>(
+    wire: impl AsyncRead + Unpin,
+    mut receive: impl FnMut(In),
+) -> io::Result<()> {
+    let mut wire = BufReader::with_capacity(BUFFER_BYTES, wire);
+    loop {
+        let frame = async {
+            let length = wire.read_u32().await? as usize;
+            if length > FRAME_BYTES_MAX {
+                return Err(io::Error::other(format!("a frame has {length} bytes")));
+            }
+            let mut frame = BytesMut::zeroed(length);
+            wire.read_exact(&mut frame).await?;
+            In::decode(frame.freeze()).map_err(io::Error::other)
+        };
+        receive(timeout(SILENCE_MAX, frame).await??);
+    }
+}
