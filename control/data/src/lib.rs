@@ -1,4 +1,4 @@
-//! The data log: a second Raft group on the servers, which stores applications' SQLite databases and blobs.
+//! The data log: a second Raft group on the servers, which stores applications' SQLite databases, blobs and events.
 //!
 //! Its keys hold a small record per database and object, and its files their content. Every change is one transaction that
 //! compares the records that it has read, so any server can serve any call. Servers never run a tenant's SQL.
@@ -8,7 +8,7 @@
 //! | Modules | Responsibility |
 //! | --- | --- |
 //! | `service`, `transfer` | Calls from nodes and administration; export and import |
-//! | `supervisor`, `inbox`, `usage` | Runs this server's member of the group; the bytes of each namespace |
+//! | `supervisor`, `inbox`, `usage`, `events` | Runs this server's member of the group; the bytes of each namespace; the event dispatcher's records and files |
 //! | `log`, `space`, `metrics` | Runs decisions against the store; free disk space; metrics |
 //! | `decide`, `membership` | Pure decisions about databases, and about the group's members |
 //! | `content` | Handles of objects' content |
@@ -18,6 +18,7 @@ mod catalog;
 mod content;
 mod decide;
 mod directory;
+mod events;
 mod inbox;
 mod log;
 mod membership;
@@ -31,5 +32,7 @@ mod usage;
 
 pub use catalog::{Catalog, Limits};
 pub use directory::{DIRECTORY, force_new, restore};
+pub use events::{EventChanges, EventFiles, EventLog};
+pub use raft_store::{FileId, FileOp};
 pub use service::{Service, Summary};
 pub use supervisor::{Config, Supervisor};

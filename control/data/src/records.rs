@@ -7,6 +7,8 @@
 //! u/NAMESPACE/NAME/FILE                    Upload
 //! g/TIME FILE                              empty: the content of a replaced object, to be removed after TIME
 //! full/MEMBER                              empty: this member's disk is nearly full
+//! e/writer                                 Writer
+//! e/r/NAME                                 a record of the event dispatcher, which defines it
 //! ```
 
 use bytes::Bytes;
@@ -18,6 +20,8 @@ use raft_store::FileId;
 pub(crate) const DATABASES: &str = "d/";
 pub(crate) const UPLOADS: &str = "u/";
 pub(crate) const GARBAGE: &str = "g/";
+pub(crate) const EVENT_WRITER: &str = "e/writer";
+pub(crate) const EVENT_RECORDS: &str = "e/r/";
 pub(crate) const ID_BYTES: usize = size_of::<u128>();
 
 #[derive(Clone, PartialEq, Message)]
@@ -115,6 +119,19 @@ pub(crate) struct Upload {
     /// It becomes an object, so it counts towards the limits already.
     #[prost(bool, tag = "3")]
     pub(crate) is_object: bool,
+}
+
+/// The event dispatcher that may write.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Writer {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) token: u64,
+    /// The number of its changes.
+    #[prost(uint64, tag = "2")]
+    pub(crate) sequence: u64,
+    /// Its server's member of the control plane's store.
+    #[prost(fixed64, tag = "3")]
+    pub(crate) server: u64,
 }
 
 impl Database {

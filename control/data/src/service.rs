@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::catalog::Catalog;
 use crate::decide::{self, Capacity, Transaction, blobs, removal, sqlite, uploads};
+use crate::events::EventLog;
 use crate::log::{self, store_error};
 use crate::membership::{Group, Roster, plan};
 use crate::metrics::Metrics;
@@ -485,6 +486,20 @@ impl Service {
             }
         }
         Ok(())
+    }
+
+    /// Whether the event dispatcher has stored anything.
+    pub async fn has_events(&self) -> Result<bool, Error> {
+        match self.store_if_created().await? {
+            Some(store) => EventLog::is_used(&store).await,
+            None => Ok(false),
+        }
+    }
+
+    /// Makes the caller the only writer of events, and creates the log if necessary.
+    pub async fn open_events(&self) -> Result<EventLog, Error> {
+        let store = self.create_log().await?;
+        EventLog::open(store, self.0.control.as_ref(), self.0.free_bytes.clone()).await
     }
 
     /// The whole log as of one moment, for [`crate::restore`]; `None` if the cluster has none.

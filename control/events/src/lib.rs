@@ -1,1 +1,24 @@
-//! The event dispatcher.
+//! The event dispatcher: stores the events of Brokers in the data log, and delivers them through the nodes.
+//!
+//! One runs on the leader. Each Trigger and PingSource has a queue of events and one of dead letters. A module imports only those
+//! in lower rows.
+//!
+//! | Modules | Responsibility |
+//! | --- | --- |
+//! | `run`, `metrics` | The task that loads, writes and reads the data log; metrics |
+//! | `dispatcher` | The handle, for controllers, links and users |
+//! | `engine`, `subjects` | All decisions about events, without I/O or a clock; the routing of `wasmcloud:messaging` |
+//! | `queue`, `policy` | A durable queue whose events complete in any order; retries and congestion control |
+//! | `records` | The stored format |
+
+mod dispatcher;
+mod engine;
+mod metrics;
+mod policy;
+mod queue;
+mod records;
+mod run;
+mod subjects;
+
+pub use dispatcher::{Dispatcher, Placement};
+pub use metrics::Metrics;

@@ -1,0 +1,212 @@
+//! The part of the data log that the event dispatcher uses: records and files with one writer at a time.
+//!
+//! Every change compares and replaces the [`Writer`] record. That fences a former writer, and lets a change whose outcome is
+//! unknown be repeated without being applied twice.
+
+use std::io::{Read, Seek, SeekFrom};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use euston_data::Error;
+use prost::Message;
+use raft_store::{Compare, CompareOp, FileOp, KeyRange, Op, RangeRequest, Store, Txn};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::decide::Transaction;
+use crate::log::{self, blocking, file_error, store_error};
+use crate::records::{self, EVENT_RECORDS, EVENT_WRITER, Writer};
+use crate::space;
+
+/// How long a former writer on a running server may take to store the results of its deliveries.
+const RELEASE_WAIT: Duration = Duration::from_secs(3);
+const RELEASE_POLL: Duration = Duration::from_millis(10);
+/// The timeout of the first attempt at a change. It doubles up to [`ATTEMPT_TIMEOUT_MAX`].
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_secs(16);
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Changes that are applied together. They must fit into 2 MiB and 1,000 records.
+#[derive(Clone, Debug, Default)]
+pub struct EventChanges {
+    /// Records by name; `None` deletes one.
+    pub records: Vec<(String, Option<Bytes>)>,
+    /// Changes of files.
+    pub files: Vec<FileOp>,
+}
+
+/// The right to write, and the means to read what was written.
+pub struct EventLog {
+    files: EventFiles,
+    free_bytes: Arc<AtomicU64>,
+    writer: Writer,
+}
+
+/// Reads files, with every change that [`EventLog::commit`] has returned for.
+#[derive(Clone)]
+pub struct EventFiles(Store);
+
+impl EventLog {
+    /// Whether any record exists.
+    pub(crate) async fn is_used(store: &Store) -> Result<bool, Error> {
+        let first = |tx: &mut Transaction| tx.list::<()>(KeyRange::prefix(EVENT_RECORDS), 1);
+        Ok(!log::read(store, first).await?.is_empty())
+    }
+
+    /// Becomes the writer.
+    pub(crate) async fn open(
+        store: Store,
+        control: Option<&Store>,
+        free_bytes: Arc<AtomicU64>,
+    ) -> Result<Self, Error> {
+        let writer = Writer {
+            token: rand::random(),
+            sequence: 0,
+            server: control.map_or(0, |control| control.status().member_id),
+        };
+        let is_running = |server: u64| {
+            let mut members = control.into_iter().flat_map(Store::member_statuses);
+            server != writer.server && members.any(|one| one.id == server && one.reachable)
+        };
+        let current = |tx: &mut Transaction| tx.get::<Writer>(EVENT_WRITER.into());
+        let deadline = Instant::now() + RELEASE_WAIT;
+        while Instant::now() < deadline
+            && (log::read(&store, current).await?).is_some_and(|former| is_running(former.server))
+        {
+            sleep(RELEASE_POLL).await;
+        }
+        log::update(&store, |tx| {
+            current(tx)?;
+            tx.put(EVENT_WRITER.into(), &writer);
+            Ok(())
+        })
+        .await?;
+        Ok(Self {
+            files: EventFiles(store),
+            free_bytes,
+            writer,
+        })
+    }
+
+    /// All records, by name.
+    ///
+    /// # Errors
+    /// If this server's member has stopped.
+    pub fn records(&self) -> Result<Vec<(String, Bytes)>, Error> {
+        let all = RangeRequest::new(KeyRange::prefix(EVENT_RECORDS));
+        let found = self.files.0.read_local(&all).map_err(store_error)?;
+        let named = found.kvs.into_iter().map(|record| {
+            let name = String::from_utf8_lossy(&record.key[EVENT_RECORDS.len()..]);
+            (name.into_owned(), record.value)
+        });
+        Ok(named.collect())
+    }
+
+    /// A handle for reading.
+    pub fn files(&self) -> EventFiles {
+        self.files.clone()
+    }
+
+    /// Whether the servers' disks allow growth.
+    pub fn has_space(&self) -> bool {
+        space::usable_bytes(&self.files.0, self.free_bytes.load(Ordering::Relaxed)) > 0
+    }
+
+    /// Returns when a majority of the servers has the changes on disk.
+    ///
+    /// # Errors
+    /// [`Error::Fenced`] if there is another writer, and others after half a minute without success. The changes may have been
+    /// applied, and the log must be opened again.
+    pub async fn commit(&mut self, changes: EventChanges) -> Result<(), Error> {
+        let next = Writer {
+            sequence: self.writer.sequence + 1,
+            ..self.writer
+        };
+        let (key, value) = (Bytes::from(EVENT_WRITER), next.encode_to_vec());
+        let mut txn = self.if_writer();
+        txn.success.push(Op::put(key.clone(), value.clone()));
+        for (name, record) in changes.records {
+            let key = Bytes::from(format!("{EVENT_RECORDS}{name}"));
+            txn.success.push(match record {
+                Some(record) => Op::put(key, record),
+                None => delete(key),
+            });
+        }
+        let store = &self.files.0;
+        let (mut limit, deadline) = (ATTEMPT_TIMEOUT, Instant::now() + 2 * ATTEMPT_TIMEOUT_MAX);
+        loop {
+            let attempt = store.txn_with_files(txn.clone(), changes.files.clone());
+            let error = match timeout(limit, attempt).await {
+                Ok(Ok(response)) if response.succeeded => break,
+                Ok(Ok(_)) => {
+                    let found = RangeRequest::new(KeyRange::Key(key));
+                    let found = store.read_local(&found).map_err(store_error)?.kvs.pop();
+                    let found = found.map(|record| records::decode::<Writer>(record.value));
+                    if found.transpose()? == Some(next) {
+                        break;
+                    }
+                    return Err(Error::Fenced);
+                }
+                Ok(Err(error @ raft_store::Error::Stopped { .. })) => {
+                    return Err(store_error(error));
+                }
+                Ok(Err(error)) => store_error(error),
+                Err(_) => {
+                    limit = (limit * 2).min(ATTEMPT_TIMEOUT_MAX);
+                    Error::Unknown(log::NO_QUORUM.into())
+                }
+            };
+            if !error.is_transient() || Instant::now() >= deadline {
+                return Err(error);
+            }
+            sleep(ATTEMPT_PAUSE).await;
+        }
+        self.writer = next;
+        Ok(())
+    }
+
+    /// Spares the next writer its wait for this one.
+    pub async fn release(self) {
+        let mut txn = self.if_writer();
+        txn.success.push(delete(EVENT_WRITER.into()));
+        drop(timeout(ATTEMPT_TIMEOUT, self.files.0.txn(txn)).await);
+    }
+
+    fn if_writer(&self) -> Txn {
+        let unchanged = Compare::value(EVENT_WRITER, CompareOp::Equal, self.writer.encode_to_vec());
+        Txn {
+            compare: vec![unchanged],
+            ..Txn::default()
+        }
+    }
+}
+
+fn delete(key: Bytes) -> Op {
+    Op::Delete {
+        range: KeyRange::Key(key),
+        prev_kv: false,
+    }
+}
+
+impl EventFiles {
+    /// The concatenation of these parts: a file, an offset and a length each.
+    ///
+    /// # Errors
+    /// If a part does not exist or is damaged.
+    pub async fn read(&self, parts: Vec<(raft_store::FileId, u64, usize)>) -> Result<Bytes, Error> {
+        let store = self.0.clone();
+        let read = move || {
+            let mut bytes = vec![0; parts.iter().map(|part| part.2).sum()];
+            let mut filled = 0;
+            for (id, offset, length) in parts {
+                let mut file = store.open_file(id)?;
+                file.seek(SeekFrom::Start(offset))?;
+                file.read_exact(&mut bytes[filled..][..length])?;
+                filled += length;
+            }
+            Ok(bytes.into())
+        };
+        blocking(read).await.map_err(file_error)
+    }
+}

@@ -1,0 +1,295 @@
+//! Accepts events: permissions, limits and filters.
+
+use std::collections::{BTreeSet, HashMap};
+
+use euston_events::config::{Broker, Name, SubscriptionKey};
+use euston_events::{EVENT_BYTES_MAX, Event, Filter, Refusal, RefusalKind};
+use prost::Message;
+
+use super::batch::Completion;
+use super::subscription::Lane;
+use super::{Engine, Id, Output};
+use crate::records::{Entry, Envelope};
+
+/// The attribute that ends loops of replies, and its initial value.
+const TTL: &str = "knativebrokerttl";
+pub(super) const TTL_MAX: u32 = 255;
+const ARRIVAL_TIME: &str = "knativearrivaltime";
+/// With the attributes of a dead letter, an entry of this size fits into a commit.
+const ENCODED_BYTES_MAX: usize = EVENT_BYTES_MAX + (256 << 10);
+/// The bytes and the steps that may wait for a commit. Further events are refused as unavailable.
+const STEP_BYTES_MAX: u64 = 32 << 20;
+const STEPS_MAX: usize = 100_000;
+/// The backlog and the dead letters of a subscription without a Broker.
+const SOURCE_BYTES_MAX: u64 = 64 << 20;
+/// Replies may exceed the limits by this factor. Otherwise a full Broker could not complete its deliveries.
+const REPLY_ALLOWANCE: u64 = 2;
+
+/// Where an event comes from.
+#[derive(Clone, Copy)]
+pub(crate) enum Producer<'a> {
+    /// A user with the right to publish.
+    User,
+    /// A pod in this namespace, as the node of this link states.
+    Pod(u64, &'a str),
+    /// A delivery to a Broker's URL: its link and its ID.
+    Delivery(u64, u64),
+}
+
+/// A Broker and its Triggers. Either can exist without the other.
+#[derive(Default)]
+pub(crate) struct Route {
+    pub(crate) config: Option<Broker>,
+    /// The backlogs and dead letters of its Triggers.
+    pub(crate) bytes: u64,
+    /// Events that were accepted, refused for the limits, and refused otherwise.
+    pub(crate) counts: [u64; 3],
+    /// Triggers by the type that their filter requires.
+    by_type: HashMap<String, BTreeSet<Id>>,
+    others: BTreeSet<Id>,
+    is_observed: bool,
+}
+
+impl Route {
+    pub(super) fn insert(&mut self, id: Id, filter: &Filter) {
+        match filter.required_type() {
+            Some(type_) => self.by_type.entry(type_.to_owned()).or_default().insert(id),
+            None => self.others.insert(id),
+        };
+    }
+
+    pub(super) fn remove(&mut self, id: Id, filter: &Filter) {
+        self.others.remove(&id);
+        if let Some(type_) = filter.required_type()
+            && let Some(ids) = self.by_type.get_mut(type_)
+            && ids.remove(&id)
+            && ids.is_empty()
+        {
+            self.by_type.remove(type_);
+        }
+    }
+}
+
+impl<W> Engine<W> {
+    pub(crate) fn set_broker(&mut self, name: &Name, config: Option<Broker>) {
+        self.routes.entry(name.clone()).or_default().config = config;
+        self.remove_route_if_unused(name);
+    }
+
+    pub(super) fn remove_route_if_unused(&mut self, name: &Name) {
+        let is_unused = |route: &Route| {
+            route.config.is_none() && route.by_type.is_empty() && route.others.is_empty()
+        };
+        if self.routes.get(name).is_some_and(is_unused) {
+            self.routes.remove(name);
+        }
+    }
+
+    pub(crate) fn routes(&self) -> impl Iterator<Item = (&Name, &Route)> {
+        self.routes.iter()
+    }
+
+    /// Turns [`Output::Accepted`] on or off for a Broker.
+    pub(crate) fn observe(&mut self, broker: &Name, is_observed: bool) {
+        if let Some(route) = self.routes.get_mut(broker) {
+            route.is_observed = is_observed;
+        }
+    }
+
+    /// Responds when the event is durable in the backlog of every matching Trigger.
+    pub(crate) fn publish(&mut self, from: Producer, broker: &Name, event: Event, waiter: W) {
+        let accepted = self.admit(from, broker, &event);
+        match accepted.and_then(|ttl| self.route(broker, event, ttl, 1)) {
+            Ok(()) => self.then(Completion::Respond(waiter, 0)),
+            Err(refusal) => {
+                if let Some(route) = self.routes.get_mut(broker) {
+                    route.counts[1 + usize::from(refusal.kind() != RefusalKind::Full)] += 1;
+                }
+                self.outputs
+                    .push_back(Output::Respond(waiter, Err(refusal)));
+            }
+        }
+    }
+
+    /// Checks the producer, and returns the event's TTL.
+    fn admit(&self, from: Producer, broker: &Name, event: &Event) -> Result<u32, Refusal> {
+        let unavailable = |why: &str| RefusalKind::Unavailable.because(why);
+        let (namespace, ttl) = match from {
+            Producer::User | Producer::Pod(..) if self.is_stopping => {
+                return Err(unavailable("the leader is changing"));
+            }
+            Producer::User => (broker.namespace.as_str(), ttl_of(event)?),
+            Producer::Pod(link, namespace) => {
+                let node = self.links.get(&link);
+                if !node.is_some_and(|node| (self.runs_namespace)(node, namespace)) {
+                    return Err(unavailable(
+                        "the node has no pod in the producer's namespace",
+                    ));
+                }
+                (namespace, ttl_of(event)?)
+            }
+            Producer::Delivery(link, id) => {
+                let flight = self.flights.get(&id).filter(|flight| flight.link == link);
+                let owner = flight.and_then(|one| self.backlogs.get(&one.id)?.owner.as_ref());
+                let found = flight.zip(owner);
+                let (flight, owner) = found.ok_or_else(|| unavailable("the delivery has ended"))?;
+                (
+                    owner.key.name.namespace.as_str(),
+                    flight.ttl.saturating_sub(1),
+                )
+            }
+        };
+        let config = self.routes.get(broker).and_then(|one| one.config.as_ref());
+        let mut allowed = config.into_iter().flat_map(|one| &one.allowed_namespaces);
+        // Other namespaces do not learn whether the Broker exists.
+        if namespace != broker.namespace && !allowed.any(|one| one == "*" || one == namespace) {
+            return Err(RefusalKind::Forbidden.because(format!(
+                "no Broker {broker} takes events from the namespace {namespace}"
+            )));
+        }
+        Ok(ttl)
+    }
+
+    /// Appends a reply, as [`Engine::publish`] would.
+    pub(super) fn route_reply(
+        &mut self,
+        broker: &Name,
+        event: Event,
+        ttl: u32,
+    ) -> Result<(), Refusal> {
+        self.route(broker, event, ttl, REPLY_ALLOWANCE)
+    }
+
+    fn route(
+        &mut self,
+        broker: &Name,
+        mut event: Event,
+        ttl: u32,
+        allowance: u64,
+    ) -> Result<(), Refusal> {
+        let route = self.routes.get(broker);
+        let Some((route, config)) = route.and_then(|route| Some((route, route.config.as_ref()?)))
+        else {
+            return Err(no_broker(broker));
+        };
+        check_size(&event, config.event_bytes_max)?;
+        if ttl == 0 {
+            let why = format!("the event's {TTL} is used up; it is probably in a loop");
+            return Err(RefusalKind::Invalid.because(why));
+        }
+        event.attributes.remove(TTL);
+        if let Ok(time) = jiff::Timestamp::from_millisecond(self.now as i64) {
+            event.set(ARRIVAL_TIME, time.to_string());
+        }
+        let typed = event.get("type").and_then(|type_| route.by_type.get(type_));
+        let matches = |id: &Id| {
+            let owner = self.backlogs.get(id).and_then(|one| one.owner.as_ref());
+            owner.is_some_and(|owner| owner.config.filter.matches(&event))
+        };
+        let candidates = typed.into_iter().flatten().chain(&route.others);
+        let ids: Vec<Id> = candidates.copied().filter(matches).collect();
+        let stored_at = self.now;
+        let envelope = Envelope {
+            stored_at,
+            ttl,
+            event,
+        };
+        let entry = Entry::new(&envelope);
+        let bytes = entry.length() * ids.len() as u64;
+        let limit = config.backlog_bytes_max.saturating_mul(allowance);
+        if bytes > 0 && route.bytes + bytes > limit {
+            return Err(RefusalKind::Full.because(format!(
+                "the Broker {broker} is full: its Triggers' backlogs and dead letters have {} of {} bytes",
+                route.bytes, config.backlog_bytes_max
+            )));
+        }
+        self.check_capacity(&broker.namespace, bytes, allowance)?;
+        let is_observed = route.is_observed;
+        for id in ids {
+            self.append(id, Lane::Events, entry.clone(), None);
+        }
+        if let Some(route) = self.routes.get_mut(broker) {
+            route.counts[0] += 1;
+        }
+        if is_observed {
+            self.then(Completion::Observe(broker.clone(), envelope.event));
+        }
+        Ok(())
+    }
+
+    fn check_capacity(&self, namespace: &str, bytes: u64, allowance: u64) -> Result<(), Refusal> {
+        let used = self.namespace_bytes.get(namespace).copied().unwrap_or(0);
+        let quota = self.quotas.get(namespace).copied().unwrap_or(u64::MAX);
+        if bytes > 0 && used + bytes > quota.saturating_mul(allowance) {
+            Err(RefusalKind::Full.because(format!(
+                "the events of the namespace {namespace} use {used} bytes of its quota of {quota}"
+            )))
+        } else if bytes > 0 && !self.has_space {
+            Err(RefusalKind::Full.because("a server has no disk space for more events"))
+        } else if self.step_bytes > STEP_BYTES_MAX * allowance
+            || self.steps.len() > STEPS_MAX * allowance as usize
+        {
+            Err(RefusalKind::Unavailable.because("too many events wait for the data log"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// See [`euston_events::config::Dispatch::enqueue`].
+    pub(crate) fn enqueue(
+        &mut self,
+        key: &SubscriptionKey,
+        sequence: u64,
+        event: Event,
+        waiter: W,
+    ) {
+        match self.append_for_source(key, sequence, event) {
+            Ok(()) => self.then(Completion::Respond(waiter, 0)),
+            Err(refusal) => self
+                .outputs
+                .push_back(Output::Respond(waiter, Err(refusal))),
+        }
+    }
+
+    fn append_for_source(
+        &mut self,
+        key: &SubscriptionKey,
+        sequence: u64,
+        event: Event,
+    ) -> Result<(), Refusal> {
+        let id = self.id_of(key)?;
+        check_size(&event, EVENT_BYTES_MAX)?;
+        let entry = Entry::new(&Envelope {
+            stored_at: self.now,
+            ttl: TTL_MAX,
+            event,
+        });
+        let used = self.backlogs.get(&id).map_or(0, |backlog| backlog.bytes());
+        if used + entry.length() > SOURCE_BYTES_MAX {
+            let why = format!("its backlog and dead letters have {used} bytes");
+            return Err(RefusalKind::Full.because(why));
+        }
+        self.check_capacity(&key.name.namespace, entry.length(), 1)?;
+        self.append(id, Lane::Events, entry, Some(sequence));
+        Ok(())
+    }
+}
+
+pub(crate) fn no_broker(broker: &Name) -> Refusal {
+    RefusalKind::NotFound.because(format!("the Broker {broker} does not exist"))
+}
+
+fn ttl_of(event: &Event) -> Result<u32, Refusal> {
+    let ttl = event.get(TTL).map_or(Ok(TTL_MAX.into()), str::parse::<i64>);
+    let ttl = ttl.map_err(|_| RefusalKind::Invalid.because(format!("{TTL} is not an integer")))?;
+    Ok(ttl.clamp(0, TTL_MAX.into()) as u32)
+}
+
+fn check_size(event: &Event, bytes_max: usize) -> Result<(), Refusal> {
+    let (size, bytes_max) = (event.size(), bytes_max.min(EVENT_BYTES_MAX));
+    if size > bytes_max || event.encoded_len() > ENCODED_BYTES_MAX {
+        let why = format!("the event has {size} bytes, and the limit is {bytes_max}");
+        return Err(RefusalKind::TooLarge.because(why));
+    }
+    Ok(())
+}

@@ -1,0 +1,237 @@
+//! Collects changes into commits, one at a time. All events that arrive during a commit share the next one.
+
+use std::collections::BTreeSet;
+
+use euston_data_log::EventChanges;
+use euston_events::Event;
+use euston_events::config::Name;
+use prost::Message;
+
+use super::subscription::{Backlog, Lane};
+use super::{Engine, Id, Output};
+use crate::records::{self, Entry};
+
+/// Below the data log's limit for a transaction.
+const COMMIT_BYTES_MAX: usize = 1920 << 10;
+/// Each costs the thread that applies the log a few file operations.
+const COMMIT_SUBSCRIPTIONS_MAX: usize = 256;
+/// The part of a commit in which results of deliveries precede new events. The rest holds an event of any size.
+const RESULT_BYTES_MAX: usize = 256 << 10;
+/// How long results of deliveries wait for a commit with new events. A crash repeats the deliveries of about this time.
+const RESULT_DELAY: u64 = 50;
+
+pub(super) enum Step<W> {
+    /// With a sequence number, the entry is dropped unless that is a new one.
+    Append(Id, Lane, Entry, Option<u64>),
+    Save(Id),
+    /// Happens when all earlier steps are durable.
+    Then(Completion<W>),
+}
+
+pub(super) enum Completion<W> {
+    Respond(W, u64),
+    Complete(Id, Lane, u64),
+    Observe(Name, Event),
+}
+
+impl<W> Step<W> {
+    pub(super) fn into_completion(self) -> Option<Completion<W>> {
+        match self {
+            Self::Then(completion) => Some(completion),
+            _ => None,
+        }
+    }
+}
+
+impl<W> Completion<W> {
+    pub(super) fn into_waiter(self) -> Option<W> {
+        match self {
+            Self::Respond(waiter, _) => Some(waiter),
+            _ => None,
+        }
+    }
+}
+
+/// The subscriptions of a commit, and an upper bound for its size.
+#[derive(Default)]
+struct Selection {
+    ids: BTreeSet<Id>,
+    bytes: usize,
+}
+
+impl Selection {
+    fn add<W>(&mut self, id: Id, backlog: &Backlog<W>, entry_bytes: usize, max: usize) -> bool {
+        let mut bytes = self.bytes + entry_bytes;
+        if !self.ids.contains(&id) {
+            bytes += 2 * backlog.name.len();
+            bytes += backlog.events.record_bytes_max() + backlog.dead_letters.record_bytes_max();
+            if self.ids.len() == COMMIT_SUBSCRIPTIONS_MAX {
+                return false;
+            }
+        }
+        if bytes > max {
+            return false;
+        }
+        self.ids.insert(id);
+        self.bytes = bytes;
+        true
+    }
+}
+
+impl<W> Engine<W> {
+    pub(super) fn mark_dirty(&mut self, id: Id) {
+        if let Some(backlog) = self.backlogs.get_mut(&id).filter(|one| !one.is_dirty) {
+            backlog.is_dirty = true;
+            self.dirty.push_back((id, self.now));
+        }
+    }
+
+    pub(super) fn append(&mut self, id: Id, lane: Lane, entry: Entry, sequence: Option<u64>) {
+        if let Some(backlog) = self.backlogs.get_mut(&id) {
+            backlog.queue(lane).reserve(&entry);
+            backlog.used_at = self.now;
+            self.step_bytes += entry.length();
+            self.steps
+                .push_back(Step::Append(id, lane, entry, sequence));
+            self.count_bytes(id, Backlog::bytes);
+        }
+    }
+
+    pub(super) fn then(&mut self, completion: Completion<W>) {
+        self.steps.push_back(Step::Then(completion));
+    }
+
+    /// When to call [`Engine::begin_commit`]; `None` if there is nothing to write or a commit is in progress.
+    pub(crate) fn next_commit(&self) -> Option<u64> {
+        match self.dirty.front() {
+            _ if self.committing.is_some() => None,
+            _ if !self.steps.is_empty() => Some(0),
+            Some(_) if self.is_stopping => Some(0),
+            first => first.map(|(_, since)| since + RESULT_DELAY),
+        }
+    }
+
+    /// Whether everything is stored, and no delivery is in progress.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.flights.is_empty() && self.committing.is_none() && self.next_commit().is_none()
+    }
+
+    /// The changes to commit. Call [`Engine::end_commit`] when they are durable.
+    pub(crate) fn begin_commit(&mut self) -> EventChanges {
+        let (mut selection, mut completions) = (Selection::default(), Vec::new());
+        self.select_dirty(&mut selection, RESULT_BYTES_MAX);
+        while let Some(step) = self.steps.front() {
+            let (id, bytes) = match step {
+                Step::Append(id, _, entry, _) => (Some(*id), entry.bytes.len()),
+                Step::Save(id) => (Some(*id), 0),
+                Step::Then(_) => (None, 0),
+            };
+            if let Some((id, backlog)) = id.and_then(|id| Some((id, self.backlogs.get(&id)?)))
+                && !selection.add(id, backlog, bytes, COMMIT_BYTES_MAX)
+            {
+                break;
+            }
+            match self.steps.pop_front() {
+                Some(Step::Append(id, lane, entry, sequence)) => {
+                    self.stage(id, lane, entry, sequence);
+                }
+                step => completions.extend(step.and_then(Step::into_completion)),
+            }
+        }
+        self.select_dirty(&mut selection, COMMIT_BYTES_MAX);
+        let mut changes = EventChanges::default();
+        for id in &selection.ids {
+            self.save(*id, &mut changes);
+        }
+        self.committing = Some((selection.ids.into_iter().collect(), completions));
+        changes
+    }
+
+    fn select_dirty(&mut self, selection: &mut Selection, bytes_max: usize) {
+        while let Some((id, _)) = self.dirty.front() {
+            if let Some(backlog) = self.backlogs.get_mut(id) {
+                if !selection.add(*id, backlog, 0, bytes_max) {
+                    return;
+                }
+                backlog.is_dirty = false;
+            }
+            self.dirty.pop_front();
+        }
+    }
+
+    fn stage(&mut self, id: Id, lane: Lane, entry: Entry, sequence: Option<u64>) {
+        self.step_bytes -= entry.length();
+        let Some(backlog) = self.backlogs.get_mut(&id).filter(|one| one.owner.is_some()) else {
+            return;
+        };
+        if sequence.is_some_and(|sequence| sequence <= backlog.sequence) {
+            return backlog.queue(lane).unreserve(&entry);
+        }
+        backlog.sequence = sequence.unwrap_or(backlog.sequence);
+        backlog.queue(lane).stage(entry);
+    }
+
+    fn save(&mut self, id: Id, changes: &mut EventChanges) {
+        let Some(backlog) = self.backlogs.get_mut(&id) else {
+            return;
+        };
+        let is_deleted = backlog.owner.is_none();
+        if is_deleted {
+            backlog.events.clear();
+            backlog.dead_letters.clear();
+        }
+        let record = backlog.save(&mut changes.files);
+        let mut write = |name: String, record: Option<Vec<u8>>| {
+            // An object can return with its UID, from a backup of the API. Its new record replaces the deletion of the old one.
+            match changes.records.iter_mut().find(|(known, _)| *known == name) {
+                Some((_, known)) => *known = record.map(Into::into).or(known.take()),
+                None => changes.records.push((name, record.map(Into::into))),
+            }
+        };
+        if is_deleted {
+            let name = records::deleted_name(record.backlog.id);
+            write(std::mem::replace(&mut backlog.name, name), None);
+            if !backlog.has_garbage() {
+                return drop(self.backlogs.remove(&id));
+            }
+        }
+        write(backlog.name.clone(), Some(record.encode_to_vec()));
+        if backlog.has_garbage() {
+            self.mark_dirty(id);
+        }
+    }
+
+    pub(crate) fn end_commit(&mut self) {
+        let (ids, completions) = self.committing.take().unwrap_or_default();
+        let mut ids: BTreeSet<Id> = ids.into_iter().collect();
+        for id in &ids {
+            if let Some(backlog) = self.backlogs.get_mut(id) {
+                backlog.events.commit(backlog.window.buffer_bytes());
+                backlog.dead_letters.commit(0);
+                backlog.is_stored = true;
+            }
+        }
+        for completion in completions {
+            match completion {
+                Completion::Respond(waiter, count) => {
+                    self.outputs.push_back(Output::Respond(waiter, Ok(count)));
+                }
+                Completion::Observe(broker, event) => {
+                    self.outputs.push_back(Output::Accepted(broker, event));
+                }
+                Completion::Complete(id, lane, offset) => {
+                    self.complete(id, lane, offset);
+                    ids.insert(id);
+                }
+            }
+        }
+        ids.into_iter().for_each(|id| self.advance(id));
+    }
+
+    pub(super) fn complete(&mut self, id: Id, lane: Lane, offset: u64) {
+        if let Some(backlog) = self.backlogs.get_mut(&id) {
+            backlog.queue(lane).complete(offset);
+            self.mark_dirty(id);
+        }
+    }
+}

@@ -1,0 +1,327 @@
+//! All decisions about events. The caller supplies the time, in milliseconds since the Unix epoch, and performs the [`Output`]s.
+//!
+//! An event that moves to another queue, and one with a reply, is completed only after the new entry is durable. A crash in
+//! between repeats it.
+
+mod accept;
+mod batch;
+mod dead_letters;
+mod deliver;
+mod subscription;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod world;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use euston_events::config::{Broker, Name, Status, Subscription, SubscriptionKey};
+use euston_events::link::Deliver;
+use euston_events::{Event, Refusal, RefusalKind};
+use prost::Message;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+
+use self::accept::Route;
+pub(crate) use self::accept::{Producer, no_broker};
+use self::batch::{Completion, Step};
+pub(crate) use self::dead_letters::Disposal;
+use self::deliver::Flight;
+use self::subscription::Lane;
+pub(crate) use self::subscription::{Backlog, Counts};
+use crate::records::{self, Part, SubscriptionRecord};
+
+/// Identifies a [`Backlog`] in one engine.
+type Id = u64;
+
+/// Whether a node has a pod or a warm standby in a namespace.
+pub(crate) type RunsNamespace = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
+
+/// What the controllers have set.
+#[derive(Clone, Default)]
+pub(crate) struct Settings {
+    pub(crate) brokers: HashMap<Name, Broker>,
+    pub(crate) subscriptions: BTreeMap<SubscriptionKey, Arc<Subscription>>,
+    pub(crate) quotas: HashMap<String, u64>,
+}
+
+/// What the caller must do. `W` stands for a request that waits for its result.
+pub(crate) enum Output<W> {
+    /// The number is that of the dead letters that were replayed or deleted.
+    Respond(W, Result<u64, Refusal>),
+    /// Send it on this link, and pass the result to [`Engine::delivered`].
+    Deliver(u64, Deliver),
+    /// Read these parts, and pass them to [`Engine::read`].
+    Read(ReadId, Vec<Part>),
+    /// A Broker with observers has accepted an event.
+    Accepted(Name, Event),
+}
+
+/// The purpose of a read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadId {
+    id: Id,
+    lane: Lane,
+    /// The offset of a taken entry; `None` for the first unread ones.
+    offset: Option<u64>,
+}
+
+pub(crate) struct Engine<W> {
+    /// Set by the caller before other calls.
+    pub(crate) now: u64,
+    /// Whether the servers' disks allow growth.
+    pub(crate) has_space: bool,
+    /// It accepts no new events and starts no deliveries.
+    pub(crate) is_stopping: bool,
+    pub(crate) outputs: VecDeque<Output<W>>,
+    /// The subscriptions whose status has changed.
+    changed: BTreeSet<Id>,
+    backlogs: HashMap<Id, Backlog<W>>,
+    ids: HashMap<SubscriptionKey, Id>,
+    routes: HashMap<Name, Route>,
+    quotas: HashMap<String, u64>,
+    namespace_bytes: HashMap<String, u64>,
+    /// The node of each link.
+    links: BTreeMap<u64, String>,
+    runs_namespace: RunsNamespace,
+    flights: BTreeMap<u64, Flight>,
+    flight_bytes: u64,
+    /// When to look for deliveries that their node has not reported on.
+    flights_checked_until: u64,
+    timers: BTreeSet<(u64, Id)>,
+    /// What the next commits do, in order.
+    steps: VecDeque<Step<W>>,
+    step_bytes: u64,
+    /// The subscriptions whose record is out of date, and since when.
+    dirty: VecDeque<(Id, u64)>,
+    /// The subscriptions and completions of the commit in progress.
+    committing: Option<(Vec<Id>, Vec<Completion<W>>)>,
+    last_id: u64,
+    random: SmallRng,
+}
+
+impl<W> Engine<W> {
+    /// Continues from the stored records. Those without a subscription are deleted.
+    pub(crate) fn load(
+        settings: &Settings,
+        stored: Vec<(String, Bytes)>,
+        runs_namespace: RunsNamespace,
+        (now, seed): (u64, u64),
+    ) -> Result<Self, prost::DecodeError> {
+        let mut random = SmallRng::seed_from_u64(seed);
+        let mut engine = Self {
+            now,
+            has_space: true,
+            is_stopping: false,
+            outputs: VecDeque::new(),
+            changed: BTreeSet::new(),
+            backlogs: HashMap::new(),
+            ids: HashMap::new(),
+            routes: HashMap::new(),
+            quotas: settings.quotas.clone(),
+            namespace_bytes: HashMap::new(),
+            links: BTreeMap::new(),
+            runs_namespace,
+            flights: BTreeMap::new(),
+            flight_bytes: 0,
+            flights_checked_until: 0,
+            timers: BTreeSet::new(),
+            steps: VecDeque::new(),
+            step_bytes: 0,
+            dirty: VecDeque::new(),
+            committing: None,
+            // Late results from an earlier engine on the same links then match nothing.
+            last_id: random.random::<u64>() >> 8,
+            random,
+        };
+        for (name, broker) in &settings.brokers {
+            engine.set_broker(name, Some(broker.clone()));
+        }
+        let mut records = HashMap::new();
+        for (name, record) in stored {
+            records.insert(name, SubscriptionRecord::decode(record)?);
+        }
+        for (key, config) in &settings.subscriptions {
+            let record = records.remove(&records::name(key, &config.uid));
+            engine.add(key, config.clone(), record);
+        }
+        for (name, record) in records {
+            let id = engine.next_id();
+            engine.backlogs.insert(id, Backlog::load(name, record));
+            engine.steps.push_back(Step::Save(id));
+        }
+        Ok(engine)
+    }
+
+    fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    pub(crate) fn set_quota(&mut self, namespace: &str, bytes_max: Option<u64>) {
+        match bytes_max {
+            Some(bytes) => self.quotas.insert(namespace.to_owned(), bytes),
+            None => self.quotas.remove(namespace),
+        };
+    }
+
+    pub(crate) fn set_subscription(
+        &mut self,
+        key: &SubscriptionKey,
+        config: Option<Arc<Subscription>>,
+    ) {
+        if let Some(id) = self.ids.remove(key) {
+            let old = self.detach(id);
+            match config
+                .clone()
+                .filter(|new| old.is_some_and(|old| old.uid == new.uid))
+            {
+                Some(config) => return self.attach(id, key, config),
+                None => self.delete(id),
+            }
+        }
+        if let Some(config) = config {
+            self.add(key, config, None);
+        }
+    }
+
+    fn add(
+        &mut self,
+        key: &SubscriptionKey,
+        config: Arc<Subscription>,
+        record: Option<SubscriptionRecord>,
+    ) {
+        let (id, name) = (self.next_id(), records::name(key, &config.uid));
+        let backlog = match record {
+            Some(record) => Backlog::load(name, record),
+            None => Backlog::new(name, self.random.random()),
+        };
+        let needs_saving = !backlog.is_stored || backlog.has_garbage();
+        self.backlogs.insert(id, backlog);
+        if needs_saving {
+            self.steps.push_back(Step::Save(id));
+        }
+        self.attach(id, key, config);
+    }
+
+    fn attach(&mut self, id: Id, key: &SubscriptionKey, config: Arc<Subscription>) {
+        if let Some(broker) = &config.broker {
+            let route = self.routes.entry(Name::new(&key.name.namespace, broker));
+            route.or_default().insert(id, &config.filter);
+        }
+        self.ids.insert(key.clone(), id);
+        if let Some(backlog) = self.backlogs.get_mut(&id) {
+            backlog.attach(key, config);
+        }
+        self.advance(id);
+    }
+
+    fn detach(&mut self, id: Id) -> Option<Arc<Subscription>> {
+        self.count_bytes(id, |_| 0);
+        let owner = self.backlogs.get_mut(&id)?.owner.take()?;
+        if let Some(broker) = &owner.broker {
+            if let Some(route) = self.routes.get_mut(broker) {
+                route.remove(id, &owner.config.filter);
+            }
+            self.remove_route_if_unused(broker);
+        }
+        Some(owner.config)
+    }
+
+    /// The saves of a backlog without an owner remove its files, and then its record.
+    fn delete(&mut self, id: Id) {
+        self.flights.retain(|_, flight| flight.id != id);
+        self.flight_bytes = self.flights.values().map(Flight::length).sum();
+        let Some(backlog) = self.backlogs.get_mut(&id) else {
+            return;
+        };
+        if let Some(drain) = backlog.drain.take() {
+            let gone = RefusalKind::NotFound.because("it was deleted");
+            self.outputs
+                .push_back(Output::Respond(drain.waiter, Err(gone)));
+        }
+        self.steps.push_back(Step::Save(id));
+    }
+
+    /// Updates the totals of the Broker and the namespace.
+    fn count_bytes(&mut self, id: Id, bytes: impl FnOnce(&Backlog<W>) -> u64) {
+        let Some(backlog) = self.backlogs.get_mut(&id) else {
+            return;
+        };
+        let new = bytes(backlog);
+        let Some(owner) = backlog.owner.as_mut().filter(|owner| owner.counted != new) else {
+            return;
+        };
+        let old = std::mem::replace(&mut owner.counted, new);
+        if let Some(route) = owner
+            .broker
+            .as_ref()
+            .and_then(|name| self.routes.get_mut(name))
+        {
+            route.bytes = route.bytes - old + new;
+        }
+        let namespace = &owner.key.name.namespace;
+        match self.namespace_bytes.get_mut(namespace) {
+            Some(total) if *total - old + new > 0 => *total = *total - old + new,
+            Some(_) => drop(self.namespace_bytes.remove(namespace)),
+            None => drop(self.namespace_bytes.insert(namespace.clone(), new)),
+        }
+    }
+
+    fn id_of(&self, key: &SubscriptionKey) -> Result<Id, Refusal> {
+        self.ids.get(key).copied().ok_or_else(|| unknown(key))
+    }
+
+    pub(crate) fn status(&self, key: &SubscriptionKey) -> Option<Status> {
+        let backlog = self.backlogs.get(self.ids.get(key)?)?;
+        backlog.is_stored.then(|| backlog.status())
+    }
+
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    pub(crate) fn take_changes(&mut self) -> Vec<SubscriptionKey> {
+        let changed = std::mem::take(&mut self.changed).into_iter();
+        let owners = changed.filter_map(|id| self.backlogs.get(&id)?.owner.as_ref());
+        owners.map(|owner| owner.key.clone()).collect()
+    }
+
+    pub(crate) fn backlogs(&self) -> impl Iterator<Item = (&SubscriptionKey, &Backlog<W>)> {
+        let ids = self.ids.iter();
+        ids.filter_map(|(key, id)| Some((key, self.backlogs.get(id)?)))
+    }
+
+    /// When to call [`Engine::tick`].
+    pub(crate) fn next_tick(&self) -> Option<u64> {
+        let flights = (!self.flights.is_empty()).then_some(self.flights_checked_until);
+        let timer = self.timers.first().map(|(due, _)| *due);
+        flights.into_iter().chain(timer).min()
+    }
+
+    /// Does what is due.
+    pub(crate) fn tick(&mut self) {
+        self.abandon_late_flights();
+        while let Some((_, id)) = self.timers.first().filter(|(due, _)| *due <= self.now) {
+            let id = *id;
+            self.timers.pop_first();
+            self.advance(id);
+        }
+    }
+
+    /// The requests that still wait. Their events may have been stored.
+    pub(crate) fn into_waiters(self) -> impl Iterator<Item = W> {
+        let committing = self.committing.into_iter().flat_map(|(_, all)| all);
+        let queued = self.steps.into_iter().filter_map(Step::into_completion);
+        let drains = self.backlogs.into_values().filter_map(|one| one.drain);
+        let waiters = committing.chain(queued).filter_map(Completion::into_waiter);
+        waiters.chain(drains.map(|drain| drain.waiter))
+    }
+}
+
+pub(crate) fn unknown(key: &SubscriptionKey) -> Refusal {
+    let (kind, name) = (key.kind.as_str(), &key.name);
+    RefusalKind::NotFound.because(format!("the {kind} {name} does not exist"))
+}

@@ -1,0 +1,166 @@
+//! The stored format. Values are protobuf; tags are never reused. Times are milliseconds since the Unix epoch.
+//!
+//! A subscription has one record, named `KIND/NAMESPACE/NAME/UID`, or `deleted/QUEUE` while its files are being removed.
+//! A queue is a sequence of entries, each a big-endian `u32` length and an [`Envelope`].
+//! It is cut into files of [`SEGMENT_BYTES`], regardless of the entries' boundaries.
+
+use bytes::{BufMut, Bytes};
+use euston_data_log::FileId;
+use euston_events::Event;
+use euston_events::config::SubscriptionKey;
+use prost::Message;
+
+pub(crate) const SEGMENT_BYTES: u64 = 1 << 20;
+const LENGTH_BYTES: usize = size_of::<u32>();
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct SubscriptionRecord {
+    #[prost(message, required, tag = "1")]
+    pub(crate) backlog: QueueRecord,
+    #[prost(message, required, tag = "2")]
+    pub(crate) dead_letters: QueueRecord,
+    #[prost(uint64, tag = "3")]
+    pub(crate) failures: u64,
+    /// The highest one that was enqueued.
+    #[prost(uint64, tag = "4")]
+    pub(crate) sequence: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct QueueRecord {
+    /// The upper half of its files' IDs. The lower half is the segment's number.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) id: u64,
+    /// The offset of the first entry that has not been taken.
+    #[prost(uint64, tag = "2")]
+    pub(crate) next: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) end: u64,
+    /// The number of entries from `next` to `end`.
+    #[prost(uint64, tag = "4")]
+    pub(crate) unread: u64,
+    /// None of them was stored before this time.
+    #[prost(uint64, tag = "5")]
+    pub(crate) unread_since: u64,
+    /// The entries before `next` that are not complete.
+    #[prost(message, repeated, tag = "6")]
+    pub(crate) taken: Vec<Taken>,
+    /// Of the segments before this one, only those in `retained` exist.
+    #[prost(uint64, tag = "7")]
+    pub(crate) swept: u64,
+    #[prost(uint64, repeated, tag = "8")]
+    pub(crate) retained: Vec<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Taken {
+    #[prost(uint64, tag = "1")]
+    pub(crate) offset: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) length: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) stored_at: u64,
+    /// Failed attempts.
+    #[prost(uint32, tag = "4")]
+    pub(crate) attempts: u32,
+    /// The time of the next attempt.
+    #[prost(uint64, tag = "5")]
+    pub(crate) due: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Envelope {
+    #[prost(uint64, tag = "1")]
+    pub(crate) stored_at: u64,
+    /// `knativebrokerttl`, which subscribers do not see.
+    #[prost(uint32, tag = "2")]
+    pub(crate) ttl: u32,
+    #[prost(message, required, tag = "3")]
+    pub(crate) event: Event,
+}
+
+/// The part of an [`Envelope`] that is cheap to decode.
+#[derive(Clone, Copy, PartialEq, Message)]
+struct Timestamp {
+    #[prost(uint64, tag = "1")]
+    stored_at: u64,
+}
+
+/// An encoded [`Envelope`] with its length.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    pub(crate) bytes: Bytes,
+    pub(crate) stored_at: u64,
+}
+
+/// Why bytes do not begin with an entry.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum NoEntry {
+    /// At least this many are needed.
+    Incomplete(u64),
+    Invalid,
+}
+
+impl Entry {
+    pub(crate) fn new(envelope: &Envelope) -> Self {
+        let length = envelope.encoded_len();
+        let mut bytes = Vec::with_capacity(LENGTH_BYTES + length);
+        bytes.put_u32(length as u32);
+        // It fails only without room, and a vector grows.
+        let _ = envelope.encode(&mut bytes);
+        Self {
+            bytes: bytes.into(),
+            stored_at: envelope.stored_at,
+        }
+    }
+
+    /// Removes the first entry from `bytes`.
+    pub(crate) fn split_off(bytes: &mut Bytes) -> Result<Self, NoEntry> {
+        let Some(length) = bytes.first_chunk() else {
+            return Err(NoEntry::Incomplete(LENGTH_BYTES as u64));
+        };
+        let length = LENGTH_BYTES + u32::from_be_bytes(*length) as usize;
+        let envelope = bytes.get(LENGTH_BYTES..length);
+        let envelope = envelope.ok_or(NoEntry::Incomplete(length as u64))?;
+        let time = Timestamp::decode(envelope).map_err(|_| NoEntry::Invalid)?;
+        Ok(Self {
+            bytes: bytes.split_to(length),
+            stored_at: time.stored_at,
+        })
+    }
+
+    pub(crate) fn length(&self) -> u64 {
+        self.bytes.len() as u64
+    }
+
+    pub(crate) fn open(&self) -> Result<Envelope, prost::DecodeError> {
+        Envelope::decode(self.bytes.slice(LENGTH_BYTES..))
+    }
+}
+
+pub(crate) fn name(key: &SubscriptionKey, uid: &str) -> String {
+    format!("{}/{}/{uid}", key.kind.as_str(), key.name)
+}
+
+pub(crate) fn deleted_name(queue: u64) -> String {
+    format!("deleted/{queue:016x}")
+}
+
+pub(crate) fn file(queue: u64, segment: u64) -> FileId {
+    FileId(u128::from(queue) << 64 | u128::from(segment))
+}
+
+/// A file, an offset in it and a length.
+pub(crate) type Part = (FileId, u64, usize);
+
+/// Where `length` bytes at `offset` of a queue are.
+pub(crate) fn parts(queue: u64, mut offset: u64, length: u64) -> Vec<Part> {
+    let (end, mut parts) = (offset + length, Vec::new());
+    while offset < end {
+        let within = offset % SEGMENT_BYTES;
+        let length = (SEGMENT_BYTES - within).min(end - offset);
+        parts.push((file(queue, offset / SEGMENT_BYTES), within, length as usize));
+        offset += length;
+    }
+    parts
+}
