@@ -50,8 +50,12 @@ pub struct EventFiles(Store);
 impl EventLog {
     /// Whether any record exists.
     pub(crate) async fn is_used(store: &Store) -> Result<bool, Error> {
-        let first = |tx: &mut Transaction| tx.list::<()>(KeyRange::prefix(EVENT_RECORDS), 1);
-        Ok(!log::read(store, first).await?.is_empty())
+        log::barrier(store).await?;
+        let first = RangeRequest {
+            limit: 1,
+            ..RangeRequest::new(KeyRange::prefix(EVENT_RECORDS))
+        };
+        Ok(store.read_local(&first).map_err(store_error)?.count > 0)
     }
 
     /// Becomes the writer.

@@ -4,5 +4,6 @@
 
 mod calls;
 mod cluster;
+mod events;
 mod members;
 mod simulation;

@@ -115,7 +115,8 @@ impl<W> Engine<W> {
     fn admit(&self, from: Producer, broker: &Name, event: &Event) -> Result<u32, Refusal> {
         let unavailable = |why: &str| RefusalKind::Unavailable.because(why);
         let (namespace, ttl) = match from {
-            Producer::User | Producer::Pod(..) if self.is_stopping => {
+            // A subscriber may have to publish before it responds.
+            Producer::User | Producer::Pod(..) if self.is_stopping && self.flights.is_empty() => {
                 return Err(unavailable("the leader is changing"));
             }
             Producer::User => (broker.namespace.as_str(), ttl_of(event)?),

@@ -73,7 +73,7 @@ pub(crate) struct Engine<W> {
     pub(crate) now: u64,
     /// Whether the servers' disks allow growth.
     pub(crate) has_space: bool,
-    /// It accepts no new events and starts no deliveries.
+    /// It starts no deliveries, and accepts no events once the others have ended.
     pub(crate) is_stopping: bool,
     pub(crate) outputs: VecDeque<Output<W>>,
     /// The subscriptions whose status has changed.

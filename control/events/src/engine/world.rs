@@ -171,7 +171,11 @@ impl World {
 
     pub(super) fn read(&mut self, index: usize) {
         let (id, parts) = self.reads.swap_remove(index);
-        self.engine.read(id, Ok(self.content(&parts)));
+        let result = match self.engine.ids.values().any(|live| *live == id.id) {
+            true => Ok(self.content(&parts)),
+            false => Err("the Trigger's files may be removed".into()),
+        };
+        self.engine.read(id, result);
     }
 
     /// Performs all commits and reads.
