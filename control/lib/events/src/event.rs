@@ -1,11 +1,33 @@
 //! A CloudEvent 1.0.
 
+/// Formats an [`InvalidEvent`].
+macro_rules! invalid {
+    ($($text:tt)*) => { InvalidEvent(format!($($text)*)) };
+}
+
+mod http;
+mod json;
+#[cfg(test)]
+mod tests;
+mod validate;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 /// The largest event that a Broker can be configured to accept, by [`Event::size`].
 pub const EVENT_BYTES_MAX: usize = 1 << 20;
+/// The longest HTTP body to read for one event. It has room for Base64 and for the attributes.
+pub const MESSAGE_BYTES_MAX: usize = EVENT_BYTES_MAX.div_ceil(3) * 4 + 4 * ATTRIBUTE_BYTES_MAX;
+/// Of the names and percent-encoded values. A request's head in the pod network may have 64 KiB.
+const ATTRIBUTE_BYTES_MAX: usize = 16 << 10;
+
+const REQUIRED: [&str; 4] = ["specversion", "id", "source", "type"];
+const OPTIONAL: [&str; 4] = [DATA_CONTENT_TYPE, "dataschema", "subject", "time"];
+const TRACE_CONTEXT: [&str; 2] = ["traceparent", "tracestate"];
+const DATA_CONTENT_TYPE: &str = "datacontenttype";
+/// Of all event formats.
+const MEDIA_TYPE_PREFIX: &str = "application/cloudevents";
 
 /// An event. The data log stores this encoding, so tags are never reused.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -54,4 +76,10 @@ impl Event {
         let attributes = attributes.map(|(name, value)| name.len() + value.len());
         attributes.sum::<usize>() + self.data.len()
     }
+}
+
+/// A content type in lower case, without its parameters.
+fn media_type(content_type: &str) -> String {
+    let media_type = content_type.split(';').next().unwrap_or_default();
+    media_type.trim().to_ascii_lowercase()
 }

@@ -11,11 +11,13 @@
 pub mod config;
 mod event;
 mod filter;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 pub mod link;
 pub mod messaging;
 mod refusal;
 
-pub use event::{EVENT_BYTES_MAX, Event, InvalidEvent};
+pub use event::{EVENT_BYTES_MAX, Event, InvalidEvent, MESSAGE_BYTES_MAX};
 pub use filter::Filter;
 pub use refusal::{Refusal, RefusalKind};
 

@@ -50,3 +50,21 @@ impl RefusalKind {
         }
     }
 }
+
+impl Refusal {
+    /// The response to the producer.
+    pub fn to_http(&self) -> http::Response<bytes::Bytes> {
+        use http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER};
+        let mut response = http::Response::new(format!("{self}\n").into());
+        *response.status_mut() = self.kind().status();
+        let headers = response.headers_mut();
+        headers.insert(
+            CONTENT_TYPE,
+            HeaderValue::from_static("text/plain; charset=utf-8"),
+        );
+        if matches!(self.kind(), RefusalKind::Unavailable | RefusalKind::Full) {
+            headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        response
+    }
+}

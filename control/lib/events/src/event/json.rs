@@ -1,0 +1,112 @@
+//! The JSON format: <https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/formats/json-format.md>.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use serde_json::value::{RawValue, Value};
+
+use super::{DATA_CONTENT_TYPE, Event, InvalidEvent, OPTIONAL, REQUIRED, media_type};
+
+const DATA: &str = "data";
+const DATA_BASE64: &str = "data_base64";
+
+impl Event {
+    /// The event in structured mode. Data that is neither JSON nor text, or has no content type, is in `data_base64`.
+    pub fn to_json(&self) -> Value {
+        let attributes = self.attributes.iter();
+        let mut object: serde_json::Map<_, _> = attributes
+            .map(|(name, value)| (name.clone(), value.as_str().into()))
+            .collect();
+        if !self.data.is_empty() {
+            let data = match self.get(DATA_CONTENT_TYPE) {
+                Some(type_) if is_json(type_) => serde_json::from_slice(&self.data).ok(),
+                Some(type_) if media_type(type_).starts_with("text/") => {
+                    str::from_utf8(&self.data).ok().map(Value::from)
+                }
+                _ => None,
+            };
+            match data {
+                Some(data) => object.insert(DATA.into(), data),
+                None => object.insert(
+                    DATA_BASE64.into(),
+                    BASE64_STANDARD.encode(&self.data).into(),
+                ),
+            };
+        }
+        object.into()
+    }
+}
+
+/// Reads an event without validating it. JSON data keeps its bytes.
+pub(super) fn read(body: &Bytes) -> Result<Event, InvalidEvent> {
+    let mut members: BTreeMap<String, &RawValue> =
+        serde_json::from_slice(body).map_err(|error| match error.is_data() {
+            true => invalid!("the body is not a JSON object"),
+            false => invalid!("the body is not valid JSON: {error}"),
+        })?;
+    let data = members.remove(DATA);
+    let base64 = members.remove(DATA_BASE64).filter(|value| !is_null(value));
+    let mut event = Event::default();
+    for (name, value) in members.into_iter().filter(|(_, value)| !is_null(value)) {
+        let value = attribute(&name, value)?;
+        event.attributes.insert(name, value);
+    }
+    match (data, base64) {
+        (Some(data), Some(_)) if !is_null(data) => {
+            return Err(invalid!("data and data_base64 exclude each other"));
+        }
+        (_, Some(base64)) => {
+            let data = string(base64).and_then(|text| BASE64_STANDARD.decode(text).ok());
+            event.data = data
+                .ok_or_else(|| invalid!("data_base64 is not a Base64 string"))?
+                .into();
+        }
+        (Some(data), None) => {
+            let type_ = event.attributes.entry(DATA_CONTENT_TYPE.into());
+            let is_json = is_json(type_.or_insert_with(|| "application/json".into()));
+            if !is_json && data.get().starts_with('"') {
+                event.data = string(data)
+                    .ok_or_else(|| invalid!("data is not valid Unicode"))?
+                    .into();
+            } else if is_json || !is_null(data) {
+                event.data = body.slice_ref(data.get().as_bytes());
+            }
+        }
+        (None, None) => {}
+    }
+    Ok(event)
+}
+
+/// The canonical string of an attribute.
+fn attribute(name: &str, value: &RawValue) -> Result<String, InvalidEvent> {
+    if let Some(text) = string(value) {
+        return Ok(text);
+    }
+    if REQUIRED.contains(&name) || OPTIONAL.contains(&name) {
+        return Err(invalid!("the attribute {name} must be a string"));
+    }
+    match value.get() {
+        text @ ("true" | "false") => Ok(text.to_owned()),
+        text => text
+            .parse::<i32>()
+            .map(|number| number.to_string())
+            .map_err(|_| {
+                invalid!("the attribute {name:.64} must be a string, a boolean or a 32-bit integer")
+            }),
+    }
+}
+
+fn string(value: &RawValue) -> Option<String> {
+    serde_json::from_str(value.get()).ok()
+}
+
+fn is_null(value: &RawValue) -> bool {
+    value.get() == "null"
+}
+
+fn is_json(content_type: &str) -> bool {
+    let media_type = media_type(content_type);
+    media_type.ends_with("/json") || media_type.ends_with("+json")
+}
