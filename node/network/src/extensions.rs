@@ -8,6 +8,8 @@ use crate::netpolicy::{Flow, Peer};
 use crate::standby::SetKey;
 use http::Request;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Marks a request for a ReplicaSet's standby, rather than for the pod at the address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +22,21 @@ pub(crate) struct Sender(pub(crate) Peer);
 /// On a response that switches protocols: the flow that must remain allowed.
 #[derive(Debug, Clone)]
 pub(crate) struct Admitted(pub(crate) Flow);
+
+/// A request extension that tells whether the request was last waiting for a pod of a Service that scales with its requests.
+#[derive(Debug, Clone, Default)]
+pub struct Held(Arc<AtomicBool>);
+
+impl Held {
+    /// If so, no guest has seen the request.
+    pub fn get(&self) -> bool {
+        self.0.load(Relaxed)
+    }
+
+    pub(crate) fn set(&self, is_held: bool) {
+        self.0.store(is_held, Relaxed);
+    }
+}
 
 /// Tags a request with its sender. Call it before [`PodNet::deliver`](crate::PodNet::deliver).
 pub fn sent_by(request: &mut Request<Body>, from: Peer) {

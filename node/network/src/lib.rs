@@ -13,6 +13,7 @@
 //! | `routing` | Routes an HTTP request to a pod, through a Service, or outside |
 //! | [`sockets`] | Routes TCP and UDP, and resolves names for guests |
 //! | [`tunnel`] | Carries requests between two nodes |
+//! | `broker` | The address of Brokers, and the identities of Brokers and event deliveries |
 //! | `delivery`, `egress` | Pass a request to a pod of this node or to an external host, subject to NetworkPolicies |
 //! | `activator` | Holds the requests of a Service that is scaled to zero |
 //! | [`traffic`] | Counts and traces requests per workload |
@@ -26,6 +27,7 @@
 
 mod activator;
 mod body;
+mod broker;
 mod caller;
 mod cidr;
 mod compat;
@@ -62,12 +64,13 @@ pub mod tunnel;
 mod workload;
 
 pub use body::{Body, BoxError, empty, full, plain};
+pub use broker::{BrokerIngress, EventSender};
 pub use caller::{Caller, SendOptions};
 pub use cidr::{Cidr, CidrError};
 pub use compat::*;
 pub use dns::Dns;
 pub use error::SendError;
-pub use extensions::{sent_by, source_address};
+pub use extensions::{Held, sent_by, source_address};
 pub use gateway::{
     Backend as IngressBackend, BadCertificate, Certificates, FORCE_TLS, Gateway, GatewayConfig,
     IngressDef, ListenPort, Route, Routes,

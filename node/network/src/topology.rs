@@ -97,6 +97,12 @@ impl Topology {
         self.config.cluster_cidr.contains(ip) || self.node_of(ip).is_some()
     }
 
+    /// The first or second address of the cluster's range. No pod gets either.
+    pub(crate) fn reserved_address(&self, offset: u64) -> IpAddr {
+        let range = self.config.cluster_cidr;
+        range.nth(offset).unwrap_or(range.base())
+    }
+
     /// Whether an address is in the Service range.
     pub(crate) fn is_service(&self, ip: IpAddr) -> bool {
         self.config.service_cidr.contains(ip)

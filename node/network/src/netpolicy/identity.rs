@@ -61,7 +61,7 @@ impl PodIdentity {
         Self::of_parts((namespace, name), ip, &text, ports)
     }
 
-    fn of_parts(
+    pub(crate) fn of_parts(
         (namespace, name): (&str, &str),
         ip: IpAddr,
         labels: &str,
@@ -183,7 +183,7 @@ impl Peer {
     }
 
     /// The form in which it travels between nodes.
-    pub(crate) fn to_wire(&self) -> String {
+    pub fn to_wire(&self) -> String {
         match self {
             Self::Pod(pod) => {
                 let mut text = format!("{} {}/{} {}", pod.ip, pod.namespace, pod.name, pod.labels);
@@ -199,7 +199,7 @@ impl Peer {
     }
 
     /// Reads that form; `None` for anything else.
-    pub(crate) fn from_wire(text: &str) -> Option<Self> {
+    pub fn from_wire(text: &str) -> Option<Self> {
         let mut parts = text.splitn(3, ' ');
         let ip = parts.next()?.parse().ok()?;
         let Some(name) = parts.next() else {

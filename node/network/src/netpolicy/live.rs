@@ -139,6 +139,19 @@ impl NetPolicies {
         }
     }
 
+    /// A peer with the labels that it has now, if it is a pod of this node.
+    pub(crate) fn current(&self, peer: &Peer) -> Peer {
+        match peer {
+            Peer::Pod(pod) => match self.peer(pod.ip) {
+                Peer::Pod(now) if now.name == pod.name && now.namespace == pod.namespace => {
+                    Peer::Pod(now)
+                }
+                _ => peer.clone(),
+            },
+            peer => peer.clone(),
+        }
+    }
+
     /// The policies as they are now.
     pub fn index(&self) -> arc_swap::Guard<Arc<PolicyIndex>> {
         self.index.load()
@@ -201,18 +214,9 @@ impl NetPolicies {
         if !self.index.load().concerns_any(flow) {
             return Ok(());
         }
-        let now = |peer: &Peer| match peer {
-            Peer::Pod(pod) => match self.peer(pod.ip) {
-                Peer::Pod(now) if now.name == pod.name && now.namespace == pod.namespace => {
-                    Peer::Pod(now)
-                }
-                _ => peer.clone(),
-            },
-            peer => peer.clone(),
-        };
         let flow = Flow {
-            from: now(&flow.from),
-            to: now(&flow.to),
+            from: self.current(&flow.from),
+            to: self.current(&flow.to),
             ..*flow
         };
         self.index

@@ -4,6 +4,7 @@
 mod link_sim;
 
 use crate::body::Body;
+use crate::broker::{BrokerIngress, Brokers, EventSender};
 use crate::caller::{Caller, SendOptions};
 use crate::cidr::Cidr;
 use crate::delivery::{Delivery, Listener};
@@ -26,7 +27,7 @@ use futures::future::BoxFuture;
 use http::{Request, Response};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
@@ -38,6 +39,7 @@ pub struct PodNet {
     delivery: Arc<Delivery>,
     egress: Arc<Egress>,
     sockets: Arc<SocketRouter>,
+    brokers: Arc<Brokers>,
     router: Router,
 }
 
@@ -61,7 +63,18 @@ impl PodNet {
             relay: Relay::current(),
         });
         let gateway_ports = outside.gates().clone();
-        let sockets = SocketRouter::new(topology.clone(), &delivery, remote.clone(), gateway_ports);
+        let brokers = Arc::new(Brokers {
+            topology: topology.clone(),
+            delivery: delivery.clone(),
+            ingress: OnceLock::new(),
+        });
+        let sockets = SocketRouter::new(
+            topology.clone(),
+            &delivery,
+            remote.clone(),
+            gateway_ports,
+            brokers.clone(),
+        );
         let sockets = Arc::new(sockets);
         let egress = Arc::new(Egress {
             client: outside,
@@ -74,13 +87,20 @@ impl PodNet {
             remote,
             egress: egress.clone(),
         };
-        let router = Router::new(table, observer.clone(), forwarder, sockets.clone());
+        let router = Router::new(
+            table,
+            observer.clone(),
+            forwarder,
+            sockets.clone(),
+            brokers.clone(),
+        );
         Self {
             topology,
             observer,
             delivery,
             egress,
             sockets,
+            brokers,
             router,
         }
     }
@@ -208,7 +228,33 @@ impl PodNet {
         request: Request<Body>,
         options: SendOptions,
     ) -> impl Future<Output = Result<Response<Body>, SendError>> {
-        self.router.send(caller, request, options)
+        let from = self.policies().peer(caller.ip);
+        self.router.send(caller, from, request, options)
+    }
+
+    /// Sends a request that delivers an event. It reaches what a pod of the sender's namespace can reach.
+    ///
+    /// # Errors
+    /// See [`SendError`].
+    pub async fn send_event(
+        &self,
+        sender: EventSender<'_>,
+        request: Request<Body>,
+        options: SendOptions,
+    ) -> Result<Response<Body>, SendError> {
+        let identity = self.brokers.sender(sender);
+        let caller = Caller {
+            namespace: identity.namespace.clone(),
+            ip: identity.ip,
+            hosts: Arc::default(),
+        };
+        let from = Peer::Pod(Arc::new(identity));
+        self.router.send(&caller, from, request, options).await
+    }
+
+    /// Sets the handler of requests to Brokers. Only the first call has an effect.
+    pub fn serve_brokers(&self, ingress: Box<dyn BrokerIngress>) {
+        let _ = self.brokers.ingress.set(ingress);
     }
 
     /// Sends a request that came to a port of this node.

@@ -6,6 +6,7 @@ use crate::activator::ScaledRequest;
 use crate::body::Body;
 use crate::caller::SendOptions;
 use crate::error::SendError;
+use crate::extensions::Held;
 use crate::handler::Undelivered;
 use crate::table::{InFlight, Scope, Service, ServiceTable, Tried};
 use crate::traffic::{Observer, error_type};
@@ -135,6 +136,9 @@ impl Balancer {
         mut request: Request<Body>,
         options: SendOptions,
     ) -> Result<Response<Body>, SendError> {
+        let held = request.extensions().get::<Held>().cloned();
+        let set_held = |is_held| held.iter().for_each(|held| held.set(is_held));
+        set_held(true);
         let permit = scaled.acquire(&self.table, service, port).await;
         let permit = permit.inspect_err(|_| {
             self.observer
@@ -146,6 +150,7 @@ impl Balancer {
         let mut now: Option<Arc<Service>> = None;
         loop {
             let service = now.as_deref().unwrap_or(service);
+            set_held(false);
             let Some((endpoint, trial)) = service.route(port, scope, client, &tried) else {
                 let refused = !tried.is_empty();
                 tried.clear();
@@ -169,6 +174,7 @@ impl Balancer {
                         .find_standby(&self.table, now, port)
                         .is_some()
                 };
+                set_held(true);
                 let next = scaled
                     .wait_for_endpoint(&self.table, service, (port, scope), refused, has_standby)
                     .await;

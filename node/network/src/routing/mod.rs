@@ -13,11 +13,12 @@ mod split;
 pub(crate) use forward::Forwarder;
 
 use crate::body::{Body, holding};
+use crate::broker::{self, Brokers};
 use crate::caller::{Caller, SendOptions};
 use crate::delivery::Delivery;
 use crate::egress::Egress;
 use crate::error::{SendError, failure_status};
-use crate::extensions::sent_by;
+use crate::extensions::{sender, sent_by};
 use crate::handler::Undelivered;
 use crate::message::add_forwarded;
 use crate::netpolicy::Peer;
@@ -26,7 +27,7 @@ use crate::protocol::BackendProtocol;
 use crate::socket_table::{Client, Resource};
 use crate::sockets::SocketRouter;
 use crate::stream_client;
-use crate::table::names::{self, Resolved};
+use crate::table::names::{self, BROKER_ADDRESS, Resolved};
 use crate::table::{PortRef, Scope, Service, ServiceTable, Use};
 use crate::topology::Topology;
 use crate::traffic::{Observer, error_type};
@@ -52,6 +53,7 @@ pub(crate) struct Router {
     delivery: Arc<Delivery>,
     egress: Arc<Egress>,
     balancer: Balancer,
+    brokers: Arc<Brokers>,
     /// For upgrade requests, which need a connection.
     sockets: Arc<SocketRouter>,
 }
@@ -62,6 +64,7 @@ impl Router {
         observer: Arc<Observer>,
         forwarder: Forwarder,
         sockets: Arc<SocketRouter>,
+        brokers: Arc<Brokers>,
     ) -> Self {
         Self {
             topology: forwarder.topology.clone(),
@@ -75,19 +78,20 @@ impl Router {
                 splitter: Splitter::default(),
                 forwarder,
             },
+            brokers,
             sockets,
         }
     }
 
     /// Sends a request from a pod of this node to the authority of its URI: the pod itself, another
-    /// pod, a Service, or an external host.
+    /// pod, a Service, a Broker or an external host. Policies see it as coming from `from`.
     pub(crate) async fn send(
         &self,
         caller: &Caller,
+        from: Peer,
         mut request: Request<Body>,
         options: SendOptions,
     ) -> Result<Response<Body>, SendError> {
-        let from = self.delivery.policies.peer(caller.ip);
         let mut span = self.observer.client_span(&from, &mut request);
         sent_by(&mut request, from);
         let outcome = self.route(caller, request, options).await;
@@ -153,6 +157,17 @@ impl Router {
                         .forwarder
                         .to_endpoint(endpoint, to, request, options);
                     settle(Box::pin(sending).await, to)
+                }
+                Resolved::Ip(BROKER_ADDRESS) => {
+                    let to = SocketAddr::new(BROKER_ADDRESS, port);
+                    deny_tls(tls, to)?;
+                    if port != broker::PORT {
+                        return Err(SendError::Refused {
+                            to: authority.to_string(),
+                            why: "Brokers listen on port 80".into(),
+                        });
+                    }
+                    Box::pin(self.brokers.send(sender(&request), request)).await
                 }
                 Resolved::Ip(ip) if self.topology.is_pod(ip) => {
                     let to = SocketAddr::new(ip, port);

@@ -2,11 +2,13 @@
 
 use super::router::SocketRouter;
 use crate::activator::ScaledRequest;
+use crate::broker;
 use crate::caller::Caller;
 use crate::error::SendError;
 use crate::netpolicy::Peer;
 use crate::policy;
 use crate::socket_table::{Client, Resource, Stream, carry, refused, source};
+use crate::table::names::BROKER_ADDRESS;
 use crate::table::{Endpoint, InFlight, Location, Scope, Service, Tried, Use};
 use euston_platform::descriptors::{self, Class};
 use std::io::{self, ErrorKind};
@@ -66,6 +68,16 @@ impl SocketRouter {
         }
         if self.topology.is_service(ip) {
             return Err(refused(to));
+        }
+        if ip == BROKER_ADDRESS {
+            if to.port() != broker::PORT {
+                return Err(refused(to));
+            }
+            let (near, far) = client.pair(to);
+            let brokers = self.brokers.clone();
+            self.relay
+                .spawn(brokers.serve_connection(client.sender, far));
+            return Ok(near);
         }
         if let Some(host) = self.table.on_host(ip, to.port()) {
             return Ok(self.to_outside(&client, host, true).await?.with_peer(to));

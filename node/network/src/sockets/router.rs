@@ -4,6 +4,7 @@ use super::flows::OpenFlows;
 use super::link::Links;
 use super::local::LocalSockets;
 use super::replies::ReplyPaths;
+use crate::broker::Brokers;
 use crate::delivery::Delivery;
 use crate::netpolicy::NetPolicies;
 use crate::policy::GatewayPorts;
@@ -25,6 +26,7 @@ pub(crate) struct SocketRouter {
     pub(super) gateway_ports: GatewayPorts,
     pub(super) local: Arc<LocalSockets>,
     pub(super) links: Links,
+    pub(super) brokers: Arc<Brokers>,
     pub(super) relay: Relay,
 }
 
@@ -35,6 +37,7 @@ impl SocketRouter {
         delivery: &Arc<Delivery>,
         remote: Arc<dyn RemoteTransport>,
         gateway_ports: GatewayPorts,
+        brokers: Arc<Brokers>,
     ) -> Self {
         let Delivery {
             sockets,
@@ -58,6 +61,7 @@ impl SocketRouter {
             sockets: sockets.clone(),
             gateway_ports,
             local,
+            brokers,
             relay: relay.clone(),
         }
     }

@@ -19,6 +19,11 @@ pub const HOST_NAME: &str = "host.euston.internal";
 /// Its address for pods. Link-local, so it is otherwise denied.
 pub(super) const HOST_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 0, 1));
 
+/// The namespace and name of the Service in the URLs of Brokers. It resolves without an object.
+const BROKER_SERVICE: (&str, &str) = ("knative-eventing", "broker-ingress");
+/// Its address for pods.
+pub(crate) const BROKER_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 0, 2));
+
 /// What a name resolves to.
 #[derive(Debug, Clone)]
 pub enum Resolved {
@@ -129,7 +134,10 @@ fn below_svc(table: &ServiceTable, name: &str, namespace: Option<&str>) -> Optio
         None => name.rsplit_once('.')?,
     };
     match front.rsplit_once('.') {
-        None => table.by_name(namespace, front).map(Resolved::Service),
+        None => match table.by_name(namespace, front) {
+            Some(service) => Some(Resolved::Service(service)),
+            None => ((namespace, front) == BROKER_SERVICE).then_some(Resolved::Ip(BROKER_ADDRESS)),
+        },
         Some((hostname, service)) if !hostname.contains('.') => {
             let service = table.by_name(namespace, service)?;
             let pods = service.by_hostname(hostname);

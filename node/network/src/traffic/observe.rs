@@ -202,6 +202,27 @@ impl Observer {
         span
     }
 
+    /// Traces a request to a Broker.
+    pub(crate) fn broker_span(&self, broker: &Peer, request: &mut Request<Body>) -> Span {
+        match is_tracing() {
+            true => Span::server(request, false, &|| self.source(Some(broker))),
+            false => Span::default(),
+        }
+    }
+
+    /// Counts a request to a Broker.
+    pub(crate) fn count_published(
+        &self,
+        from: &Peer,
+        broker: &Workload,
+        status: StatusCode,
+        began: Instant,
+    ) {
+        if self.traffic.is_enabled() {
+            self.traffic.count(Some(from), broker, status, began);
+        }
+    }
+
     /// Traces a request that a pod sends.
     pub(crate) fn client_span(&self, from: &Peer, request: &mut Request<Body>) -> Span {
         match is_tracing() {
