@@ -13,6 +13,7 @@ use crate::db::DbArgs;
 use crate::deploy::DeployArgs;
 use crate::dev::DevArgs;
 use crate::encryption::EncryptionCommand;
+use crate::event::EventArgs;
 use crate::global::Global;
 use crate::image::ImageCommand;
 use crate::kubeconfig::KubeconfigArgs;
@@ -78,6 +79,8 @@ pub(crate) enum Command {
     Volume(Box<VolumeArgs>),
     /// List, query, export, import and delete replicated databases
     Db(DbArgs),
+    /// Send and follow events, and list and replay dead letters
+    Event(Box<EventArgs>),
     /// Save and restore the store alone, and recover from quorum loss
     #[command(subcommand)]
     Snapshot(SnapshotCommand),

@@ -19,6 +19,7 @@ mod deploy;
 mod dev;
 mod download;
 mod encryption;
+mod event;
 mod gateway;
 mod global;
 mod hollow;
@@ -151,6 +152,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Backup(args) => Box::pin(backup::run(*args, &global)).await,
         Command::Volume(args) => Box::pin(volume::run(*args, &global)).await,
         Command::Db(args) => Box::pin(db::run(args, &global)).await,
+        Command::Event(args) => Box::pin(event::run(*args, &global)).await,
         Command::Snapshot(command) => snapshot::run(command, &global).await,
         Command::Store(options) => Box::pin(store::run(*options, global.output)).await,
         Command::Image(command) => image::run(command, &global).await,

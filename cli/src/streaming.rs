@@ -59,20 +59,23 @@ pub(crate) async fn exchange(
                 body.into_data_stream().map_err(io::Error::other).boxed(),
             ))),
             StatusCode::NOT_FOUND => Ok(None),
-            status => {
-                let text = Limited::new(body, ERROR_BYTES_MAX).collect().await;
-                let text = text.map(|all| all.to_bytes()).unwrap_or_default();
-                match serde_json::from_slice::<kube::core::Status>(&text) {
-                    Ok(failure) if !failure.message.is_empty() => bail!("{}", failure.message),
-                    _ => bail!("{status} {}", String::from_utf8_lossy(&text).trim()),
-                }
-            }
+            status => bail!(error_message(status, body).await),
         }
     };
     let outcome = tokio::time::timeout(limit, Box::pin(exchange)).await;
     outcome
         .ok()
         .with_context(|| format!("no response within {limit:?}"))?
+}
+
+/// The server's message in a failed response.
+pub(crate) async fn error_message(status: StatusCode, body: Body) -> String {
+    let text = Limited::new(body, ERROR_BYTES_MAX).collect().await;
+    let text = text.map(|all| all.to_bytes()).unwrap_or_default();
+    match serde_json::from_slice::<kube::core::Status>(&text) {
+        Ok(failure) if !failure.message.is_empty() => failure.message,
+        _ => format!("{status} {}", String::from_utf8_lossy(&text).trim()),
+    }
 }
 
 /// A streaming body. `kube` has no public constructor for one, but wraps the response of any service in it. It does not

@@ -10,6 +10,7 @@ mod cloud;
 mod cluster;
 mod dashboard;
 mod docs;
+mod events;
 mod guests;
 mod hollow;
 mod images;

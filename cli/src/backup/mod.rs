@@ -254,7 +254,7 @@ fn show(archive: &str, contents: &Contents, format: Format) -> anyhow::Result<()
                 manifest.version,
                 manifest.cluster_id,
                 if manifest.databases {
-                    " and databases"
+                    " and replicated data"
                 } else {
                     ""
                 },

@@ -116,6 +116,7 @@ impl Cluster {
     /// Stops the components in reverse order, so that each can still reach its dependencies while
     /// it shuts down.
     pub(crate) async fn stop(mut self, parts: Parts) {
+        self.plane.stop_events().await;
         let agents = self.agents.drain(..).map(|agent| async move {
             agent.shutdown(AGENT_STOP).await;
         });

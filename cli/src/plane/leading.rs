@@ -1,5 +1,6 @@
-//! Runs the controllers and the scheduler on the server whose store is the leader.
+//! Runs the controllers, the scheduler and the event dispatcher on the server whose store is the leader.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -16,6 +17,8 @@ use raft_store::Store;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
+use super::events::Events;
+
 /// How long the controllers and the scheduler may take to finish their writes after another server
 /// becomes the leader. This is not fencing: the new leader starts at once, and the preconditions of
 /// the writes resolve conflicts.
@@ -31,6 +34,7 @@ type Options = (
     Vec<Profile>,
     Option<euston_acme::Issuer>,
     Option<Cloud>,
+    Events,
 );
 
 /// Runs controllers and scheduler whenever this server's store leads its group, until `shutdown`.
@@ -127,7 +131,7 @@ async fn publish_client_ca(api: &ApiServer, bundle: &str) {
 
 /// Runs the controllers and the scheduler until `working` is cancelled or one fails.
 async fn work(api: &ApiServer, options: Options, working: CancellationToken) -> anyhow::Result<()> {
-    let (options, profiles, issuer, cloud) = options;
+    let (options, profiles, issuer, cloud, events) = options;
     let controllers = api.client(CONTROLLER_MANAGER, &[]);
     let scheduler = api.client("system:kube-scheduler", &[]);
     let pods = all_pods(&controllers, working.clone());
@@ -137,7 +141,13 @@ async fn work(api: &ApiServer, options: Options, working: CancellationToken) -> 
         certificates.await;
         Ok(())
     };
+    let (dispatcher, events) = events.start(&controllers, &pods, working.clone());
+    let events = async {
+        Box::pin(events).await;
+        Ok(())
+    };
     let mut environment = Environment::default();
+    environment.events = Some(Arc::new(dispatcher));
     environment.cloud_load_balancers = cloud.as_ref().is_some_and(Cloud::has_load_balancers);
     let server = api.clone();
     environment.client_for = Some(Box::new(move |group| {
@@ -174,7 +184,8 @@ async fn work(api: &ApiServer, options: Options, working: CancellationToken) -> 
         Box::pin(controllers),
         Box::pin(scheduler),
         certificates,
-        cloud
+        cloud,
+        events
     )
     .map(|_| ())
 }

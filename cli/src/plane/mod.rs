@@ -1,6 +1,7 @@
 //! A control plane in this process: the API server on its port, and controllers and scheduler where the store leads.
 
 mod data_log;
+mod events;
 mod heartbeat;
 mod leading;
 mod parts;
@@ -67,6 +68,7 @@ pub(crate) struct Plane {
     pub(crate) api: ApiServer,
     pub(crate) store: Store,
     pub(crate) data: euston_data_log::Service,
+    events: events::Events,
     /// Ends controllers and scheduler.
     working: CancellationToken,
     /// Ends watches, and then the server.
@@ -91,7 +93,8 @@ impl Plane {
             ca_pem: ca_pem.to_owned(),
         };
         let members = Arc::new(heartbeat::Members::new(config.store.clone()));
-        let heartbeats = HeartbeatService::start(members, config.terms, Some(node_client.clone()));
+        let heartbeats =
+            HeartbeatService::start(members.clone(), config.terms, Some(node_client.clone()));
         let api_config = euston_apiserver::Config {
             store: config.store.clone(),
             images: config.images,
@@ -135,6 +138,11 @@ impl Plane {
         let databases = crate::db::router(&api, data.clone(), node_client.clone());
         let measured = data.clone();
         api.add_metrics(move || measured.metrics());
+        let events = events::Events::new(data.clone(), node_client.clone());
+        let measured = events.metrics();
+        api.add_metrics(move || measured.encode());
+        let event_routes =
+            crate::event::router(api.router(), events.current(), members, node_client.clone());
         let transfers = Transfers::new(&api, node_client.clone());
         let volumes = volume_transfer::router(api.router(), transfers);
         let certificates = crate::certificate::Service {
@@ -153,7 +161,7 @@ impl Plane {
             .merge(heartbeats.router())
             .merge(routes(&api, &data));
         let router = router.merge(certificates.router()).merge(at_rest.router());
-        let router = router.merge(volumes).merge(databases);
+        let router = router.merge(volumes).merge(databases).merge(event_routes);
         let router = router.merge(crate::acme::router(api.router(), config.issuer.is_some()));
         let router = router.merge(data_log::router(data.clone()));
         parts.spawn(
@@ -170,7 +178,13 @@ impl Plane {
             leading::run(
                 config.store.clone(),
                 api.clone(),
-                (options, config.profiles, config.issuer, config.cloud),
+                (
+                    options,
+                    config.profiles,
+                    config.issuer,
+                    config.cloud,
+                    events.clone(),
+                ),
                 config.pki.authority.trust().clone(),
                 working.clone(),
             ),
@@ -186,6 +200,7 @@ impl Plane {
             api,
             store: config.store,
             data,
+            events,
             working,
             serving,
         })
@@ -199,6 +214,11 @@ impl Plane {
     /// The API, in process, with all rights.
     pub(crate) fn admin(&self) -> kube::Client {
         self.api.client("kubernetes-admin", &[MASTERS])
+    }
+
+    /// Stops dispatching events. Call it while the node and the data log run, so that deliveries in progress are not repeated.
+    pub(crate) async fn stop_events(&self) {
+        self.events.stop().await;
     }
 
     /// Stops the parts in reverse order, so that each can still use its dependencies.

@@ -204,8 +204,13 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
 impl Server {
     /// Stops the parts in reverse order, so that each can still use its dependencies.
     pub(crate) async fn stop(self, parts: Parts) {
-        if let Some(agent) = self.agent {
+        if let Some(agent) = &self.agent {
             agent.drain().await;
+        }
+        self.plane.stop_events().await;
+        if let Some(agent) = self.agent {
+            // Pods may take long to terminate, and the cluster needs a dispatcher meanwhile.
+            self.member.hand_over().await;
             agent.shutdown(AGENT_STOP).await;
         }
         self.member.hand_over().await;

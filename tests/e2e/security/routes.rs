@@ -35,6 +35,21 @@ const SERVER: &[(&str, &str, Open)] = &[
     ("GET", "/euston/v1/alarms", Administrator),
     ("GET", "/euston/v1/backup", Administrator),
     ("GET HEAD PUT", "/euston/v1/blobs/sha256/HEX", Administrator),
+    (
+        "GET POST",
+        "/euston/v1/brokers/default/victim/events",
+        Administrator,
+    ),
+    (
+        "GET DELETE",
+        "/euston/v1/triggers/default/victim/deadletters",
+        Administrator,
+    ),
+    (
+        "POST",
+        "/euston/v1/triggers/default/victim/deadletters/replay",
+        Administrator,
+    ),
     ("GET", "/euston/v1/ca", Anonymous),
     ("GET", "/euston/v1/ca/history", Anonymous),
     ("GET", "/euston/v1/certificates", Administrator),
@@ -113,6 +128,7 @@ const NODE: &[(&str, &str, Open)] = &[
     ),
     ("GET", "/databases/link", Node),
     ("GET", "/demand", Administrator),
+    ("GET", "/events/link", Administrator),
     ("POST", "/schedules/run", Administrator),
     ("GET", "/euston/v1/certificates/local", Administrator),
     (
@@ -150,6 +166,16 @@ const MORE: &[(&str, &str, Open)] = &[
     // Each call in the body is authorized separately.
     ("POST", "/euston/v1/keyvalue", Node),
     ("GET", "/euston/v1/logs/default/Pod/victim", Administrator),
+    (
+        "GET DELETE",
+        "/euston/v1/pingsources/default/victim/deadletters",
+        Administrator,
+    ),
+    (
+        "POST",
+        "/euston/v1/pingsources/default/victim/deadletters/replay",
+        Administrator,
+    ),
     ("PUT", "/euston/v1/retired/1", Administrator),
     ("GET", "/v2/hello/tags/list", Node),
     ("GET", "/v2/hello/referrers/sha256:HEX", Node),

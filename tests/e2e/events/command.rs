@@ -1,0 +1,85 @@
+//! `euston event` and its routes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use axum::response::IntoResponse;
+use euston_tests::wait::until;
+use http::StatusCode;
+use serde_json::Value;
+
+use super::support::{Sink, apply_ready, broker, event_command as expect, trigger};
+use crate::cluster::Cluster;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_are_sent_and_dead_letters_are_listed_replayed_and_deleted() {
+    let cluster = Cluster::start(&[]);
+    let (client, config) = (cluster.client().await, cluster.kubeconfig());
+    let is_repaired = Arc::new(AtomicBool::new(false));
+    let repaired = is_repaired.clone();
+    let sink = Sink::responding(&client, "default", "sink", move |_| {
+        std::future::ready(match repaired.load(Ordering::SeqCst) {
+            true => StatusCode::ACCEPTED.into_response(),
+            false => (StatusCode::BAD_REQUEST, "no \u{1b}[2J stock").into_response(),
+        })
+    })
+    .await;
+    apply_ready(&client, broker("default", "default")).await;
+    apply_ready(&client, trigger("default", "orders", "sink")).await;
+
+    let file = cluster.dir.join("data.bin");
+    std::fs::write(&file, b"\xff\x00").unwrap();
+    let sends = [
+        "--id a --data {\"n\":1} --subject é --extension shelf=3".to_owned(),
+        format!("--id b --data @{}", file.display()),
+        "--id c".to_owned(),
+    ];
+    for (count, flags) in (1..).zip(sends) {
+        expect(&config, &format!("send --type order {flags}"), true, "Sent");
+        // One at a time, so that their order is known.
+        until("it is a dead letter", || async {
+            let list = expect(&config, "dead-letters list orders -o json", true, "[");
+            let listed = serde_json::from_str::<Vec<Value>>(&list).unwrap().len();
+            (listed == count).then_some(()).ok_or(list)
+        })
+        .await;
+    }
+    let first = sink.wait_for_id("a").await;
+    let fields = ["content-type", "ce-subject", "ce-shelf"].map(|name| first.header(name));
+    assert_eq!(fields, ["application/json", "%C3%A9", "3"]);
+    assert_eq!(sink.wait_for_id("b").await.body, &b"\xff\x00"[..]);
+    expect(
+        &config,
+        "dead-letters list orders",
+        true,
+        "400 no \\u{1b}[2J stock",
+    );
+
+    is_repaired.store(true, Ordering::SeqCst);
+    let replay = "dead-letters replay trigger/orders --limit 1";
+    expect(&config, replay, true, "Replayed 1 dead letter.");
+    let replayed = &sink.wait_for(4).await[3];
+    assert_eq!((replayed.id(), &replayed.body), ("a", &first.body));
+    expect(
+        &config,
+        "dead-letters delete orders -o json",
+        true,
+        "\"count\": 2",
+    );
+    expect(&config, "dead-letters list orders", true, "no dead letters");
+
+    std::fs::write(&file, vec![b'x'; 300 << 10]).unwrap();
+    let large = format!("send --type order --data @{}", file.display());
+    for (line, error) in [
+        (large.as_str(), "262144"),
+        ("send --type order --broker other", "Broker default/other"),
+        ("tail --broker other", "Broker default/other"),
+        (
+            "dead-letters replay pingsource/orders",
+            "PingSource default/orders",
+        ),
+    ] {
+        expect(&config, line, false, error);
+    }
+    assert_eq!(sink.ids(), ["a", "b", "c", "a"]);
+}
