@@ -6,11 +6,12 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-wasm-examples/build.sh backend frontend
+wasm-examples/build.sh backend frontend packer
 # Built and then run by itself, so that Ctrl-C reaches Euston and not cargo. With a test, however small, dependencies have the
 # features that tests want, and tests/run.sh need not build them once more.
 cargo build --locked --workspace --bin euston --test layering
 exec "${CARGO_TARGET_DIR:-target}/debug/euston" dev \
     --image backend:v1=wasm-examples/dist/backend.wasm \
     --image frontend:v1=wasm-examples/dist/frontend.wasm \
+    --image packer:v1=wasm-examples/dist/packer.wasm \
     -f wasm-examples/shop.yaml "$@"

@@ -5,9 +5,9 @@
 
 mod client;
 
-pub use client::{Fetched, get};
+pub use client::{Fetched, get, post};
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use wasip2::http::types::{
     ErrorCode, Fields, IncomingBody, IncomingRequest, Method, OutgoingBody, OutgoingResponse,
     ResponseOutparam, Scheme,
@@ -55,6 +55,21 @@ impl Request {
     pub fn header(&self, name: &str) -> Option<String> {
         let value = self.raw.headers().get(name).into_iter().next()?;
         String::from_utf8(value).ok()
+    }
+
+    /// All headers.
+    pub fn headers(&self) -> Vec<(String, Vec<u8>)> {
+        self.raw.headers().entries()
+    }
+
+    /// The body, if it has at most `limit` bytes.
+    pub fn read(&self, limit: u64) -> io::Result<Vec<u8>> {
+        let (_body, stream) = self.body()?;
+        let mut bytes = Vec::new();
+        if stream.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
+            return Err(io::Error::other(format!("the body exceeds {limit} bytes")));
+        }
+        Ok(bytes)
     }
 
     /// The body, to be read as a stream. Keep the first part while reading the second.
@@ -116,8 +131,15 @@ impl Reply {
 
     /// Sends it. A caller that went away is no error of ours.
     pub fn send(self, out: ResponseOutparam) {
+        let headers = vec![("content-type".to_owned(), self.content_type.into())];
+        self.send_with(headers, out);
+    }
+
+    /// Sends it with these headers instead of its content type.
+    pub fn send_with(self, mut headers: Vec<(String, Vec<u8>)>, out: ResponseOutparam) {
         let length = self.body.len().to_string();
-        let head = start(self.status, self.content_type, Some(&length));
+        headers.push(("content-length".to_owned(), length.into()));
+        let head = start(self.status, &headers);
         let Some((response, body)) = head else {
             return refuse(out);
         };
@@ -140,7 +162,8 @@ pub fn stream(
     content_type: &str,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) {
-    let Some((response, body)) = start(200, content_type, None) else {
+    let headers = [("content-type".to_owned(), content_type.into())];
+    let Some((response, body)) = start(200, &headers) else {
         return refuse(out);
     };
     ResponseOutparam::set(out, Ok(response));
@@ -158,16 +181,8 @@ pub fn stream(
     }
 }
 
-fn start(
-    status: u16,
-    content_type: &str,
-    length: Option<&str>,
-) -> Option<(OutgoingResponse, OutgoingBody)> {
-    let mut entries = vec![("content-type".to_owned(), content_type.as_bytes().to_vec())];
-    if let Some(length) = length {
-        entries.push(("content-length".to_owned(), length.as_bytes().to_vec()));
-    }
-    let response = OutgoingResponse::new(Fields::from_list(&entries).ok()?);
+fn start(status: u16, headers: &[(String, Vec<u8>)]) -> Option<(OutgoingResponse, OutgoingBody)> {
+    let response = OutgoingResponse::new(Fields::from_list(headers).ok()?);
     response.set_status_code(status).ok()?;
     let body = response.body().ok()?;
     Some((response, body))
