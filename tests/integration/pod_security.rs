@@ -150,7 +150,7 @@ async fn invalid_policies_are_rejected_with_their_field() {
             "annotations",
             list,
             "files,http",
-            "list of sockets, outgoing-http, key-value, databases, files",
+            "list of sockets, outgoing-http, key-value, databases, files, events",
         ),
         ("annotations", mode, "warn", "requires the annotation"),
     ] {

@@ -5,6 +5,7 @@ use crate::config::Resources;
 use crate::error::{ExecError, StartError};
 use crate::listener::Listener;
 use crate::triggers::cron::Schedules;
+use crate::triggers::messaging::Subscriber;
 use euston_interfaces::policy::Capabilities;
 use euston_network::{PodNet, PortInUse};
 use euston_sandbox::{
@@ -32,6 +33,7 @@ pub(crate) struct Parts {
     pub(crate) ports: Option<OpenPorts>,
     pub(crate) is_replicated: bool,
     pub(crate) schedules: Option<Box<Schedules>>,
+    pub(crate) subscriber: Option<Box<Subscriber>>,
     pub(crate) _triggers: Vec<AbortOnDropHandle<()>>,
 }
 
@@ -108,14 +110,42 @@ impl Application {
         }
     }
 
+    /// Whether it has a subscription to messages.
+    pub fn subscribes(&self) -> bool {
+        self.0.subscriber.is_some()
+    }
+
+    /// Waits until its subscription, if it has one, is registered or it has exited.
+    pub async fn subscribed(&self) {
+        if let Some(subscriber) = &self.0.subscriber {
+            tokio::select! {
+                () = subscriber.subscribed() => {}
+                _ = self.wait() => {}
+            }
+        }
+    }
+
+    /// Takes no new messages.
+    pub fn unsubscribe(&self) {
+        if let Some(subscriber) = &self.0.subscriber {
+            subscriber.close();
+        }
+    }
+
     /// Refuses new requests, so that senders retry elsewhere, and waits up to `at_most` until accepted ones have their
-    /// response head.
+    /// response head and received messages are handled.
     pub async fn drain(&self, at_most: Duration) {
+        let began = Instant::now();
+        self.unsubscribe();
         if let Some(schedules) = &self.0.schedules {
             schedules.close();
         }
         if let Some(listener) = &self.0.listener {
             listener.drain(at_most).await;
+        }
+        if let Some(subscriber) = &self.0.subscriber {
+            let left = at_most.saturating_sub(began.elapsed());
+            let _ = Box::pin(tokio::time::timeout(left, subscriber.drained())).await;
         }
     }
 
@@ -130,6 +160,7 @@ impl Application {
 
     /// Ends it immediately, with code 137. Does not wait.
     pub fn kill(&self) {
+        self.unsubscribe();
         self.0.container.kill();
     }
 

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use euston_interfaces::policy::Capabilities;
 use euston_sandbox::databases::Databases;
 use euston_sandbox::llm::Llm;
+use euston_sandbox::messaging::Messaging;
 use euston_sandbox::sockets::{NoSockets, Sockets};
 use euston_sandbox::{
     Blobstore, Body, KeyValue, Mount, OutboundError, OutboundHttp, OutboundOptions,
@@ -25,6 +26,7 @@ pub(crate) struct Backends {
     pub(crate) databases: Option<Arc<Databases>>,
     pub(crate) mounts: Arc<[Mount]>,
     pub(crate) blobstore: Option<Arc<Blobstore>>,
+    pub(crate) messaging: Option<Arc<dyn Messaging>>,
 }
 
 /// Creates the backends of one component. `None` is a backend that the component has no use for.
@@ -36,6 +38,10 @@ pub(crate) trait BackendFactory {
     fn databases(&self) -> ConfigResult<Option<Arc<Databases>>>;
     fn mounts(&self) -> Arc<[Mount]>;
     fn blobstore(&self) -> ConfigResult<Option<Arc<Blobstore>>>;
+    /// A manifest has no field that allows it.
+    fn messaging(&self) -> Option<Arc<dyn Messaging>> {
+        None
+    }
 }
 
 type Grant = fn(&mut Backends, &dyn BackendFactory) -> ConfigResult<()>;
@@ -64,6 +70,10 @@ const GRANTS: &[(Capabilities, Grant)] = &[
         backends.blobstore = factory.blobstore()?;
         Ok(())
     }),
+    (Capabilities::EVENTS, |backends, factory| {
+        backends.messaging = factory.messaging();
+        Ok(())
+    }),
 ];
 
 impl Backends {
@@ -77,6 +87,7 @@ impl Backends {
             databases: None,
             mounts: Arc::default(),
             blobstore: None,
+            messaging: None,
         }
     }
 
@@ -149,6 +160,10 @@ mod tests {
         fn blobstore(&self) -> ConfigResult<Option<Arc<Blobstore>>> {
             Ok(self.create("blobstore").blobstore)
         }
+
+        fn messaging(&self) -> Option<Arc<dyn Messaging>> {
+            self.create("messaging").messaging
+        }
     }
 
     #[test]
@@ -160,6 +175,7 @@ mod tests {
             (Capabilities::KEY_VALUE, &["key_value"]),
             (Capabilities::DATABASES, &["databases"]),
             (Capabilities::FILES, &["mounts", "blobstore"]),
+            (Capabilities::EVENTS, &["messaging"]),
         ] {
             let recorder = Recorder::default();
             Backends::build(allowed, &recorder).unwrap();

@@ -81,7 +81,8 @@ impl CapabilityPolicies {
         is_changed
     }
 
-    fn get(&self, namespace: &str) -> Option<Policy> {
+    /// The policy of a namespace, if the node knows it.
+    pub fn get(&self, namespace: &str) -> Option<Policy> {
         Some(self.namespaces.read().get(namespace)?.policy)
     }
 

@@ -12,6 +12,8 @@ use std::sync::Arc;
 pub struct ContainerConfig<'a> {
     /// Its pod, for the namespace and the annotations.
     pub pod: &'a Pod,
+    /// Its name in the pod.
+    pub name: &'a str,
     /// Its code.
     pub image: &'a ApplicationImage,
     /// Its capabilities. The image must already be admitted.

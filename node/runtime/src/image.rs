@@ -2,10 +2,19 @@
 
 use bytes::Bytes;
 use euston_interfaces::policy::Capabilities;
-use euston_interfaces::{Provider, Scope, uses};
+use euston_interfaces::{Export, Provider, Scope, uses};
 use euston_sandbox::{Dependency, HostDir, Image, Inherit};
 use euston_spin::{App, COMMAND, Component, Content, HTTP, TriggerType};
 use std::sync::Arc;
+
+/// The handler of `wasmcloud:messaging`. Its pod's annotations configure it, so no manifest declares it.
+const MESSAGING: TriggerType = TriggerType {
+    name: "messaging",
+    description: "a message handler",
+    export: Export::MESSAGING,
+    capabilities: Capabilities::EVENTS,
+    needs_pod: true,
+};
 
 /// An application that is ready to start. Containers of the same image can share it.
 pub struct ApplicationImage {
@@ -27,13 +36,21 @@ pub struct ComponentImage {
 }
 
 impl ApplicationImage {
-    /// A plain component or module. One that is both an HTTP handler and a command runs as a command only if
+    /// A plain component or module. One that is both a handler and a command runs as a command only if
     /// `prefer_command`.
     pub fn standalone(image: Arc<Image>, prefer_command: bool) -> Self {
         let entries = image.entries();
-        let serves = entries.http && !(prefer_command && entries.command);
+        let subscribes = MESSAGING.export.is_in(&image.info().exports);
+        let handlers = [
+            entries.http.then_some(HTTP),
+            subscribes.then_some(MESSAGING),
+        ];
+        let mut triggers: Vec<_> = handlers.into_iter().flatten().collect();
+        if triggers.is_empty() || prefer_command && entries.command {
+            triggers = vec![COMMAND];
+        }
         Self {
-            triggers: vec![if serves { HTTP } else { COMMAND }],
+            triggers,
             components: vec![ComponentImage {
                 id: String::new(),
                 image,
@@ -55,6 +72,16 @@ impl ApplicationImage {
     /// Whether it runs once and exits. Any other application waits for events until it is stopped.
     pub fn is_command(&self) -> bool {
         self.triggers.contains(&COMMAND)
+    }
+
+    /// Whether it has a handler for HTTP requests.
+    pub(crate) fn serves_http(&self) -> bool {
+        self.triggers.contains(&HTTP)
+    }
+
+    /// Whether it has a handler for `wasmcloud:messaging`.
+    pub(crate) fn subscribes(&self) -> bool {
+        self.triggers.contains(&MESSAGING)
     }
 
     /// The capabilities of all components with their dependencies, and of the triggers.

@@ -10,6 +10,7 @@ use crate::plan::{ApplicationPlan, ComponentPlan};
 use euston_interfaces::{Provider, uses};
 use euston_sandbox::databases::{Databases, SqliteServices};
 use euston_sandbox::llm::Llm;
+use euston_sandbox::messaging::Messaging;
 use euston_sandbox::sockets::Sockets;
 use euston_sandbox::{Blobstore, KeyValue, Mount, OutboundHttp};
 use euston_spin::RuntimeConfig;
@@ -110,5 +111,9 @@ impl BackendFactory for Factory<'_> {
 
     fn blobstore(&self) -> ConfigResult<Option<Arc<Blobstore>>> {
         self.resources.blobstore(self.imports)
+    }
+
+    fn messaging(&self) -> Option<Arc<dyn Messaging>> {
+        uses(self.imports, Provider::Messaging).then(|| Arc::new(self.resources.messaging()) as _)
     }
 }

@@ -8,15 +8,17 @@ use crate::config::{ContainerConfig, Process, Resources, Role};
 use crate::error::StartError;
 use crate::host::bucket_client::Calls;
 use crate::host::localhost::LocalhostHint;
+use crate::host::messaging;
 use crate::host::outbound::Outbound;
 use crate::host::resources::{self, PodResources};
 use crate::host::trust::Trust;
 use crate::listener::{Listener, ResponseTimeouts};
 use crate::plan::ComponentPlan;
-use crate::triggers::Components;
 use crate::triggers::cron::Schedules;
+use crate::triggers::{self, Components};
 use crate::{spin, standalone};
 use euston_data_node::Manager;
+use euston_events_node::Links;
 use euston_interfaces::{Provider, uses};
 use euston_network::PodNet;
 use euston_sandbox::{ContainerSpec, Entry, Extensions, Image, Input, Queue, Runtime, SharedEnv};
@@ -41,16 +43,24 @@ pub struct ContainerRuntime {
     net: Arc<PodNet>,
     key_value: Arc<Calls>,
     data: Manager,
+    messaging: Arc<messaging::Client>,
 }
 
 impl ContainerRuntime {
-    /// `client` reaches the cluster's key-value buckets, and `data` its replicated data.
-    pub fn new(sandboxes: Runtime, net: Arc<PodNet>, client: kube::Client, data: Manager) -> Self {
+    /// `client` reaches the cluster's key-value buckets, `data` its replicated data, and `links` the subscribers of messages.
+    pub fn new(
+        sandboxes: Runtime,
+        net: Arc<PodNet>,
+        client: kube::Client,
+        data: Manager,
+        links: &Links,
+    ) -> Self {
         Self {
             sandboxes,
             net,
             key_value: Calls::new(client),
             data,
+            messaging: messaging::Client::new(links),
         }
     }
 
@@ -87,6 +97,7 @@ impl ContainerRuntime {
             mounts,
             output,
             key_value: &self.key_value,
+            messaging: &self.messaging,
             data_log: self.data.log(),
             replicated_sqlite: &self.data,
             has_local_data: false.into(),
@@ -99,6 +110,7 @@ impl ContainerRuntime {
             Some(app) => spin::plan(app, image, &process, &confinement, &resources).await?,
             None => standalone::plan(image, process, config.opens_files, &resources)?,
         };
+        let subscription = triggers::messaging::plan(image, config.name, &resources)?;
         if plan.components.is_empty() {
             plan.components.push(without_code());
         }
@@ -126,6 +138,7 @@ impl ContainerRuntime {
         let tasks = tasks.collect();
         let timeout = config.limits.requests.timeout;
         let schedules = Schedules::new(plan.cron, &components, timeout, &resources.output);
+        let handler = components.values().next().cloned();
         if let Some(dispatcher) = &plan.dispatcher {
             dispatcher.attach(components);
         }
@@ -145,6 +158,9 @@ impl ContainerRuntime {
             let (new, open) = self.expose(new, config.role, ip, plan.port, &confinement)?;
             (listener, ports) = (Some(new), open);
         }
+        let at_once = config.limits.requests.at_once;
+        let subscriber =
+            (subscription.zip(handler)).map(|(plan, handler)| plan.start(handler, at_once));
         Ok(Application(Arc::new(Parts {
             container,
             confinement,
@@ -153,6 +169,7 @@ impl ContainerRuntime {
             ports,
             is_replicated: resources.is_replicated(),
             schedules,
+            subscriber,
             _triggers: tasks,
         })))
     }
@@ -257,6 +274,7 @@ impl CommonSpec {
             blobstore: backends.blobstore,
             databases: backends.databases,
             llm: backends.llm,
+            messaging: backends.messaging,
             tls: uses_tls.then(|| pod.network.trust.tls()),
             instance_memory_bytes: component.instance_memory_bytes,
             reuse_p2: self.limits.reuse_p2,

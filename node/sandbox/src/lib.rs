@@ -58,7 +58,7 @@ pub use host::blobstore::{BlobContent, BlobInfo, BlobName, BlobStorage, BlobUplo
 pub use host::keyvalue::{KeyValue, KeyValueError, Swapped, Versioned};
 pub use host::mount::{HostDir, LazyPopulator, Mount};
 pub use host::services::Extensions;
-pub use host::{databases, llm, sockets};
+pub use host::{databases, llm, messaging, sockets};
 pub use image::check::{check, unsupported_imports};
 pub use image::compiler::{Compiler, compile_for_parent};
 pub use image::compose::{Dependency, Inherit, compose, compose_middleware};

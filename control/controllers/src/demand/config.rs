@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use euston_api::cron::duration;
-use euston_api::scaling::{REPLICAS_MAX, REPLICAS_MIN, REQUESTS_PER_POD, SCALE_TO_ZERO};
+use euston_api::owners::controller_of;
+use euston_api::scaling::{
+    REPLICAS_MAX, REPLICAS_MIN, REQUESTS_PER_POD, SCALE_TO_ZERO, SUBSCRIPTIONS,
+};
 use k8s_openapi::api::apps::v1::Deployment;
 
 use super::annotations::{
@@ -114,7 +117,7 @@ impl ScalingConfig {
         Ok(Some(Self {
             idle,
             per_pod: number(REQUESTS_PER_POD, 1)?.map_or(PER_POD, f64::from),
-            min: number(REPLICAS_MIN, 0)?.unwrap_or(0),
+            min: (number(REPLICAS_MIN, 0)?.unwrap_or(0)).max(needs_pod(deployment).into()),
             max: number(REPLICAS_MAX, 1)?,
             measure,
             panic_window: percentage(PANIC_WINDOW, 10.0, 1.0, 100.0)?,
@@ -148,6 +151,14 @@ impl ScalingConfig {
             ..usual
         }
     }
+}
+
+/// A subscription ends with its last pod, and a message cannot start one. A Knative revision sets its own minimum.
+pub(super) fn needs_pod(deployment: &Deployment) -> bool {
+    let template = deployment.spec.template.metadata.as_ref();
+    let annotations = template.and_then(|meta| meta.annotations.as_ref());
+    annotations.is_some_and(|all| all.contains_key(SUBSCRIPTIONS))
+        && controller_of(&deployment.metadata).is_none_or(|owner| owner.kind != "Revision")
 }
 
 #[cfg(test)]

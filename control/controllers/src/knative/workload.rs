@@ -6,6 +6,7 @@ use std::time::Duration;
 use euston_api::quantity::{Format, Quantity};
 use euston_api::scaling::{
     REPLICAS_MAX, REPLICAS_MIN, REQUESTS_AT_ONCE, REQUESTS_PER_POD, SCALE_TO_ZERO, SCALED_BY,
+    SUBSCRIPTIONS,
 };
 use euston_knative::scaling::{Metric, Scaling};
 use euston_knative::settings::Settings;
@@ -72,6 +73,9 @@ impl<'a> Workload<'a> {
         let concurrency = revision.spec.container_concurrency;
         let (mut scaling, _) =
             Scaling::read(annotations, concurrency, settings, Default::default());
+        if annotations.is_some_and(|all| all.contains_key(SUBSCRIPTIONS)) {
+            scaling.min = scaling.min.max(1);
+        }
         if !is_reached {
             scaling.min = 0;
             if scaling.metric.needs_hpa() {

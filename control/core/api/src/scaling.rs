@@ -21,6 +21,9 @@ pub const ANSWERED_BY: &str = "euston.dev/answered-by";
 /// Annotation on a Service and on pods: the maximum number of concurrent requests per pod. Further
 /// ones are queued.
 pub const REQUESTS_AT_ONCE: &str = "euston.dev/requests-at-once";
+/// Annotation on pods: the subjects that their `wasmcloud:messaging` handler subscribes to, separated by commas. Messages
+/// are not stored, so such a workload never scales to zero.
+pub const SUBSCRIPTIONS: &str = "euston.dev/subscriptions";
 /// Annotation on pods: the requests that one sandbox handles in its life. `1` isolates every request from all others.
 pub const SANDBOX_REQUESTS: &str = "euston.dev/sandbox-requests";
 /// Its largest value.

@@ -49,6 +49,11 @@ impl Export {
         name: "handle-message",
         interfaces: &[("handle-message", &[""])],
     };
+    /// A handler of `wasmcloud:messaging`.
+    pub const MESSAGING: Self = Self {
+        name: "wasmcloud:messaging/handler",
+        interfaces: &[("wasmcloud:messaging/handler", &["0.2.x", "0.3.x"])],
+    };
 
     /// Whether a component with these exports has the entry point.
     pub fn is_in(self, exports: &[String]) -> bool {
@@ -84,6 +89,12 @@ mod tests {
             (Export::REDIS, "spin:redis/inbound-redis@3.0.0", true),
             (Export::REDIS, "spin:redis/inbound-redis@4.0.0", false),
             (Export::REDIS, "acme:queue/inbound-redis", false),
+            (Export::MESSAGING, "wasmcloud:messaging/handler@0.3.0", true),
+            (
+                Export::MESSAGING,
+                "wasmcloud:messaging/handler@0.1.0",
+                false,
+            ),
         ] {
             assert_eq!(export.is_in(&[name.to_owned()]), expected, "{name}");
         }

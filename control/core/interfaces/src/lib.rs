@@ -54,6 +54,8 @@ pub enum Provider {
     Redis,
     /// Outbound MQTT.
     Mqtt,
+    /// `wasmcloud:messaging`.
+    Messaging,
     /// None. Some SDKs import the interface whether or not the program uses it, so it links, and calls fail.
     Unsupported,
 }

@@ -12,12 +12,13 @@ pub const ALLOWED_ANNOTATION: &str = "euston.dev/capabilities";
 pub const MODE_ANNOTATION: &str = "euston.dev/capabilities-mode";
 
 /// The name of each bit of [`Capabilities`], lowest first.
-const NAMES: [&str; 5] = [
+const NAMES: [&str; 6] = [
     "sockets",
     "outgoing-http",
     "key-value",
     "databases",
     "files",
+    "events",
 ];
 const MODES: [(&str, Mode); 3] = [
     ("enforce", Mode::Enforce),
@@ -42,6 +43,8 @@ impl Capabilities {
     pub const DATABASES: Self = Self(1 << 3);
     /// The container's directories, and the blob store.
     pub const FILES: Self = Self(1 << 4);
+    /// Events for Brokers and from them, and `wasmcloud:messaging`.
+    pub const EVENTS: Self = Self(1 << 5);
     /// Every capability.
     pub const ALL: Self = Self((1 << NAMES.len()) - 1);
 
@@ -69,6 +72,7 @@ impl Capabilities {
             Provider::Llm => Self::OUTGOING_HTTP,
             Provider::Blobstore => Self::FILES,
             Provider::KeyValue => Self::KEY_VALUE,
+            Provider::Messaging => Self::EVENTS,
             Provider::Sqlite
             | Provider::Postgres
             | Provider::Mysql
@@ -315,6 +319,8 @@ mod tests {
             ("fermyon:spin/llm@2.0.0", "outgoing-http"),
             ("wasmcloud:keyvalue/store@0.2.0", "key-value"),
             ("wasmcloud:blobstore/blobstore@0.1.0", "files"),
+            ("wasmcloud:messaging/consumer@0.2.0", "events"),
+            ("wasmcloud:messaging/types@0.3.0", ""),
             ("wasi:filesystem/preopens@0.2.0", "files"),
             ("wasi:blobstore/blobstore@0.2.0-draft", "files"),
             ("wasi_snapshot_preview1.path_open", "files"),

@@ -91,6 +91,9 @@ pub const TABLE: &[Interface] = &[
         .can("keep files in an object store").inherited_as("files"),
     row(Secrets, Pod, &["2.x"], &["wasmcloud:secrets/store", "wasmcloud:secrets/reveal"])
         .can("read its secrets").inherited_as("variables"),
+    row(Messaging, Sandbox, &["0.2.x", "0.3.x"], &["wasmcloud:messaging/types"]),
+    row(Messaging, Pod, &["0.2.x", "0.3.x"], &["wasmcloud:messaging/consumer"])
+        .can("send messages to the pods of its namespace").inherited_as(HOSTS),
     row(Llm, Pod, &["", "2.x"], &["fermyon:spin/llm"])
         .can("call language models").inherited_as("ai_models"),
     row(Wasi, Network, &[""], &["fermyon:spin/http"])

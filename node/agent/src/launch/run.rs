@@ -43,6 +43,7 @@ impl Launcher {
         };
         let started = self.runtime.start(ContainerConfig {
             pod,
+            name: &desired.name,
             image: &image.application,
             confinement: image.confinement.clone(),
             role: connections.role,

@@ -144,7 +144,7 @@ impl Worker {
         });
     }
 
-    /// Cancels a start. If there is a container already, its postStart hook has not finished.
+    /// Cancels a start. If there is a container already, it is not subscribed yet or its postStart hook has not finished.
     fn abort(&mut self, index: usize) {
         let slot = &mut self.slots[index];
         slot.generation += 1;
@@ -268,6 +268,7 @@ impl Worker {
                 application.kill();
                 return OperationResult::Nothing;
             }
+            application.unsubscribe();
             let began = Instant::now();
             let mut least = Duration::ZERO;
             if let Some(hook) = hook {

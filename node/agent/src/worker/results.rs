@@ -191,19 +191,24 @@ impl Worker {
                 exit,
             }
         });
-        let Some(hook) = self.desire.containers[index].handlers.post_start.clone() else {
+        let hook = self.desire.containers[index].handlers.post_start.clone();
+        if hook.is_none() && !container.application.subscribes() {
             return self.report_started(index);
-        };
-        // The container is shown as running when the hook is done.
+        }
+        // The container is shown as running when it is subscribed and the hook is done.
         self.publish();
         let (context, ip) = (self.context.clone(), self.observed.ip);
         self.op(async move {
+            container.application.subscribed().await;
             let target = Target {
                 net: &context.net,
                 ip,
                 container: &container,
             };
-            let outcome = hooks::run(target, &hook, POST_START_MAX).await;
+            let outcome = match hook {
+                Some(hook) => hooks::run(target, &hook, POST_START_MAX).await,
+                None => Ok(()),
+            };
             OperationResult::PostStartEnded {
                 index,
                 generation,

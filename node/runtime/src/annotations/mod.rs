@@ -1,7 +1,8 @@
-//! The limits that a pod's annotations set, where Kubernetes has no field.
+//! The limits and subscriptions that a pod's annotations set, where Kubernetes has no field.
 
 pub(crate) mod request_limits;
 mod reuse;
+pub(crate) mod subscriptions;
 
 use euston_sandbox::Reuse;
 use k8s_openapi::api::core::v1::Pod;

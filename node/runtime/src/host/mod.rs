@@ -10,6 +10,7 @@
 //! | [`keyvalue`], [`bucket_client`] | `wasi:keyvalue`, and its requests to the API server |
 //! | [`data_log`] | Requests to the servers for replicated databases and blobs |
 //! | [`blobs`] | `wasi:blobstore` on the data log |
+//! | [`messaging`] | `wasmcloud:messaging` |
 //! | [`sqlite`] | Replicated SQLite databases |
 //! | [`trace`] | Spans for store calls |
 
@@ -19,6 +20,7 @@ pub(crate) mod data_log;
 pub(crate) mod json_client;
 pub(crate) mod keyvalue;
 pub(crate) mod localhost;
+pub(crate) mod messaging;
 pub(crate) mod outbound;
 pub(crate) mod resources;
 mod sockets;

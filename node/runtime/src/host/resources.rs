@@ -4,6 +4,7 @@ use crate::error::ConfigResult;
 use crate::host::blobs::ReplicatedBlobs;
 use crate::host::bucket_client::Calls;
 use crate::host::keyvalue;
+use crate::host::messaging::{self, PodMessaging};
 use crate::host::outbound::Outbound;
 use crate::host::sqlite::ReplicatedSqlite;
 use euston_data::names::Bindings;
@@ -52,6 +53,7 @@ pub(crate) struct PodResources<'a> {
     pub(crate) output: Arc<dyn Output>,
     pub(crate) network: Arc<Outbound>,
     pub(crate) key_value: &'a Arc<Calls>,
+    pub(crate) messaging: &'a Arc<messaging::Client>,
     pub(crate) data_log: &'a Arc<dyn DataLog>,
     pub(crate) replicated_sqlite: &'a Manager,
     /// `None` if the pod's data is not replicated.
@@ -70,6 +72,11 @@ impl PodResources<'_> {
     pub(crate) fn buckets(&self) -> Arc<dyn KeyValue> {
         let open = || keyvalue::of_pod(self.key_value, self.pod, self.output.clone());
         self.buckets.get_or_init(open).clone()
+    }
+
+    /// The subjects of the pod's namespace.
+    pub(crate) fn messaging(&self) -> PodMessaging {
+        PodMessaging::new(self.messaging, &self.network)
     }
 
     /// The sockets of a client in the host, which needs `capability` instead of `sockets`.

@@ -5,6 +5,7 @@
 pub(crate) mod command;
 pub(crate) mod cron;
 pub(crate) mod http;
+pub(crate) mod messaging;
 mod mqtt;
 mod reconnect;
 mod redis;

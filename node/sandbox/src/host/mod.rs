@@ -8,6 +8,7 @@ mod http_client;
 pub(crate) mod keyvalue;
 pub mod llm;
 mod logging;
+pub mod messaging;
 pub(crate) mod mount;
 pub(crate) mod open_files;
 pub(crate) mod outbound;
@@ -41,6 +42,7 @@ fn link(provider: Provider, linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
         Provider::Tls => tls::link(linker),
         Provider::Config => config::link(linker),
         Provider::Secrets => secrets::link(linker),
+        Provider::Messaging => messaging::link(linker),
         Provider::Llm => llm::link(linker),
         Provider::Variables => variables::link(linker),
         Provider::Logging => logging::link(linker),

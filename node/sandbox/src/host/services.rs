@@ -4,6 +4,7 @@ use super::blobstore::Blobstore;
 use super::databases::Databases;
 use super::keyvalue::KeyValue;
 use super::llm::Llm;
+use super::messaging::Messaging;
 use super::sockets::Sockets;
 use crate::spec::{ContainerSpec, OutboundHttp, Output, Settings};
 use std::collections::BTreeMap;
@@ -22,6 +23,8 @@ pub struct Extensions {
     pub databases: Option<Arc<Databases>>,
     /// Language models. Calls fail without it.
     pub llm: Option<Arc<dyn Llm>>,
+    /// Sends the messages of `wasmcloud:messaging`. Access is denied without it.
+    pub messaging: Option<Arc<dyn Messaging>>,
     /// Makes an HTTP container of a command, which runs for each request.
     pub gateway: Option<Arc<dyn crate::Gateway>>,
     /// The client configuration for `wasi:tls`.
@@ -49,6 +52,7 @@ pub(crate) struct HostServices {
     pub(crate) blobstore: Option<Arc<Blobstore>>,
     pub(crate) databases: Option<Arc<Databases>>,
     pub(crate) llm: Option<Arc<dyn Llm>>,
+    pub(crate) messaging: Option<Arc<dyn Messaging>>,
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
     /// Whether the log has reported a call of an unsupported interface.
     pub(crate) reported_unsupported: Arc<AtomicBool>,
@@ -67,6 +71,7 @@ impl HostServices {
             blobstore: extensions.blobstore,
             databases: extensions.databases,
             llm: extensions.llm,
+            messaging: extensions.messaging,
             tls: extensions.tls,
             reported_unsupported: Arc::default(),
         }

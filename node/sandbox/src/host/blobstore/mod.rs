@@ -1,7 +1,7 @@
 //! `wasi:blobstore@0.2.0-draft`, on a [`directory`] or on another [`BlobStorage`]. [`wasmcloud`] adapts wasmCloud's package.
 
 mod directory;
-mod native_streams;
+pub(super) mod native_streams;
 mod storage;
 mod streams;
 mod wasmcloud;

@@ -75,7 +75,7 @@ impl<T> StreamProducer<T> for Names {
 }
 
 /// The bytes of a guest's stream. The guest waits while a chunk is unread, and dropping the result closes its stream.
-pub(super) fn receive(
+pub(crate) fn receive(
     store: impl AsContextMut,
     data: StreamReader<u8>,
 ) -> wasmtime::Result<mpsc::Receiver<Bytes>> {

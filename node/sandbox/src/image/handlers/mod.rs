@@ -1,18 +1,21 @@
 //! The bindings of the exports that handle messages. This is the only part of the sandbox that knows trigger types.
 
 mod function;
+mod messaging;
 mod redis;
 
+use crate::host::messaging::BrokerMessage;
 use crate::image::inspect::ImageInfo;
 use crate::state::Guest;
 use euston_interfaces::Export;
 use function::{CronMetadata, Function, MqttMetadata};
+use messaging::MessagingHandler;
 use redis::RedisHandler;
 use wasmtime::component::InstancePre;
 use wasmtime::{Engine, Store};
 
 /// The exports that [`Handlers`] binds.
-const EXPORTS: &[Export] = &[Export::REDIS, Export::CRON, Export::MQTT];
+const EXPORTS: &[Export] = &[Export::REDIS, Export::CRON, Export::MQTT, Export::MESSAGING];
 
 /// An event for a component, other than an HTTP request.
 #[derive(Debug, Clone)]
@@ -32,6 +35,8 @@ pub enum Message {
         /// Its content.
         payload: Vec<u8>,
     },
+    /// A message of `wasmcloud:messaging`.
+    Messaging(BrokerMessage),
 }
 
 /// The message handlers of a component.
@@ -42,6 +47,7 @@ pub(crate) struct Handlers {
     redis: Option<RedisHandler>,
     cron: Option<Box<Function>>,
     mqtt: Option<Box<Function>>,
+    messaging: Option<Box<MessagingHandler>>,
 }
 
 impl Handlers {
@@ -53,12 +59,14 @@ impl Handlers {
     pub(super) fn link(info: &ImageInfo, pre: &InstancePre<Guest>) -> wasmtime::Result<Self> {
         let exported = |export: Export| export.is_in(&info.exports).then(|| pre.clone());
         let redis = exported(Export::REDIS).map(|pre| RedisHandler::link(info, pre));
+        let messaging = exported(Export::MESSAGING).map(|pre| MessagingHandler::link(info, pre));
         let function = |export| exported(export).map(|pre| Box::new(Function { pre, export }));
         Ok(Self {
             engine: Some(pre.engine().clone()),
             cron: function(Export::CRON),
             mqtt: function(Export::MQTT),
             redis: redis.transpose()?,
+            messaging: messaging.transpose()?,
         })
     }
 
@@ -71,6 +79,7 @@ impl Handlers {
     ) -> Option<wasmtime::Result<Result<(), String>>> {
         Some(match message {
             Message::Redis(payload) => self.redis.as_ref()?.call(store, payload).await,
+            Message::Messaging(message) => self.messaging.as_ref()?.call(store, message).await,
             Message::Cron { timestamp } => {
                 let parameters = (CronMetadata { timestamp },);
                 self.cron.as_ref()?.call(store, parameters).await
