@@ -121,3 +121,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.workload_kind }} {{ $labels.namespace }}/{{ $labels.workload }} has had queued requests for 10 minutes."
+  # Only the leader has these series. Without `instance`, an alert continues through a leader change.
+  - name: euston-events
+    rules:
+      - alert: EustonEventBacklogOld
+        expr: max by (namespace, kind, name) (euston_event_oldest_age_seconds) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} has events that have waited for more than 10 minutes."
+      - alert: EustonEventDeadLetters
+        expr: max by (namespace, kind, name) (euston_event_dead_letters) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} has dead letters."
+      - alert: EustonBrokerNearlyFull
+        expr: max by (namespace, broker) (euston_broker_used_ratio) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.namespace }}/{{ $labels.broker }} uses more than 80% of its storage limit."

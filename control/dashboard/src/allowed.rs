@@ -18,6 +18,8 @@ fn methods(group: &str, resource: &str, subresource: Option<&str>) -> &'static [
         | ("apps", "replicasets" | "controllerrevisions", None)
         | ("networking.k8s.io", "ingresses", None)
         | ("serving.knative.dev", "revisions", None)
+        | ("eventing.knative.dev", "triggers", None)
+        | ("sources.knative.dev", "pingsources", None)
         | ("metrics.k8s.io", "nodes", None)
         | ("metrics.euston.dev", "workloadmetrics", None)
         | ("data.euston.dev", "databases", None)
@@ -81,6 +83,8 @@ mod tests {
             ("DELETE /api/v1/namespaces/a", false),
             ("GET /euston/v1/logs/a/Deployment/b", true),
             ("GET /apis/data.euston.dev/v1/databases", true),
+            ("GET /apis/eventing.knative.dev/v1/triggers", true),
+            ("GET /euston/v1/triggers/a/b/deadletters", false),
             ("GET /euston/v1/databases/a/b/file", false),
             ("POST /euston/v1/members", false),
             ("GET /euston/v1/snapshot", false),

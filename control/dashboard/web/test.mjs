@@ -6,6 +6,7 @@ import { spansOf } from "./src/model/ansi";
 import { ofCronJob, ofWorkload } from "./src/model/apps";
 import { edited, formatEnv, parseEnv } from "./src/model/env";
 import { failingFirst, withErrors } from "./src/model/health";
+import { subscriptionStatus } from "./src/model/status";
 import { earlier, minutesOf, totals } from "./src/model/traffic";
 
 /** 2,000 strings of the given pieces, the same in each run. */
@@ -97,4 +98,16 @@ test("idle minutes are zero, and times follow the browser's clock", () => {
     ["1060 0", "1120 2", "1180 0", "1240 2"],
   );
   assert.deepEqual(minutesOf([], 0), []);
+});
+
+test("a Trigger shows why it is not Ready, or its last error while events wait", () => {
+  const shown = (ready, queue) => {
+    const conditions = ready && [{ type: "Ready", status: ready, reason: "BrokerDoesNotExist", message: "no Broker" }];
+    return Object.values(subscriptionStatus({ metadata: {}, status: { conditions, queue } })).join();
+  };
+  assert.equal(shown(), "Pending,warn,");
+  assert.equal(shown("False", { deadLetters: 1 }), "BrokerDoesNotExist,bad,no Broker");
+  assert.equal(shown("True", { backlog: 2, deadLetters: 1, lastError: "400" }), "Dead letters,bad,400");
+  assert.equal(shown("True", { backlog: 2, lastError: "503" }), "Delivering,warn,503");
+  assert.equal(shown("True", { backlog: 0, lastError: "503" }), "Ready,good");
 });

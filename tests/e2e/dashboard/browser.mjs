@@ -340,6 +340,42 @@ step("a crash's reason is shown, and markup stays text", async () => {
   await onPhone("overview");
 });
 
+step("Triggers and PingSources show their backlogs, and the map shows the Broker", async () => {
+  await role("link", "Triggers").click();
+  await see("No Triggers");
+  const create = (group, kind, name, spec) =>
+    api("POST", `/apis/${group}/v1/namespaces/default/${kind.toLowerCase()}s`, {
+      apiVersion: `${group}/v1`,
+      kind,
+      metadata: { name },
+      spec,
+    });
+  const eventing = (...object) => create("eventing.knative.dev", ...object);
+  const subscriber = (uri) => ({ ref: { apiVersion: "v1", kind: "Service", name: "hello" }, uri });
+  await eventing("Broker", "default", {});
+  await eventing("Trigger", "rejected", { broker: "default", subscriber: subscriber("/status/400") });
+  await eventing("Trigger", "stuck", { broker: "default", subscriber: subscriber("/status/429"), delivery: { retry: 100 } });
+  await eventing("Trigger", "orphan", { broker: "absent", subscriber: subscriber("/") });
+  const sink = { ref: { apiVersion: "eventing.knative.dev/v1", kind: "Broker", name: "default" } };
+  await create("sources.knative.dev", "PingSource", "tick", { schedule: "* * * * * *", sink });
+  await row("Triggers", /^rejecteddefaultdefaultDead letters/).waitFor();
+  await row("Triggers", /^stuckdefaultdefaultDelivering.*429.*\ds[1-9]/s).waitFor();
+  await row("Triggers", /^orphandefaultabsentBrokerDoesNotExist/).waitFor();
+  await row("PingSources", /^tickdefault\* \*.*Ready/).waitFor();
+  await screenshot("triggers");
+  await onPhone("triggers");
+  await role("link", "Service map").click();
+  await row("Calls", /^default\/tickdefault\/default\d/).waitFor();
+  await row("Calls", /^default\/defaultdefault\/hello\d/).waitFor();
+  await screenshot("map-broker");
+  await role("group", "Service map").locator("a", { hasText: "Broker in default" }).click();
+  await role("region", "PingSources").waitFor();
+  await api("DELETE", "/apis/sources.knative.dev/v1/namespaces/default/pingsources/tick");
+  await page.route("**/pingsources?*", (route) => route.fulfill({ status: 404, body: "404 page not found" }));
+  await see("This cluster does not support PingSources");
+  await page.unrouteAll();
+});
+
 step("capabilities, images, buckets and databases are shown", async () => {
   await api("PATCH", "/api/v1/namespaces/default", {
     metadata: { annotations: { "euston.dev/capabilities": "files,outgoing-http", "euston.dev/capabilities-mode": "warn" } },
@@ -417,6 +453,12 @@ step("a user who may only view one namespace is refused", async () => {
   await see(/viewer.* cannot /, page.getByRole("dialog"));
   assert.equal((await api("GET", `${DEPLOYMENTS}/hello`)).spec.replicas, 3);
   await assert.rejects(api("GET", `${DEPLOYMENTS}/refused`), /NotFound/);
+  await page.keyboard.press("Escape");
+  await go("triggers");
+  await row("Triggers", "stuck").waitFor();
+  await page.getByLabel("Namespace").fill("kube-system");
+  await page.keyboard.press("Enter");
+  await see("Forbidden", role("region", "Triggers"));
   await page.close();
   page = administrator;
 });

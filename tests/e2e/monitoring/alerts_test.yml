@@ -160,3 +160,27 @@ tests:
       - expr: count by (workload) (ALERTS{alertname="EustonWorkloadQueueing", alertstate="firing"})
         eval_time: 1h
         exp_samples: [{labels: '{workload="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'euston_event_oldest_age_seconds{name="bad"}', values: 0+60x60}
+      - {series: 'euston_event_oldest_age_seconds{name="good"}', values: 590x60}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="EustonEventBacklogOld", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{name="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'euston_event_dead_letters{name="bad"}', values: 1x60}
+      - {series: 'euston_event_dead_letters{name="good"}', values: 1x30 0x30}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="EustonEventDeadLetters", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{name="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'euston_broker_used_ratio{broker="bad"}', values: 0.81x60}
+      - {series: 'euston_broker_used_ratio{broker="good"}', values: 0.79x60}
+    promql_expr_test:
+      - expr: count by (broker) (ALERTS{alertname="EustonBrokerNearlyFull", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{broker="bad"}', value: 1}]

@@ -17,6 +17,17 @@ const CONFIG: &str =
 const INGRESS: &str =
     "create ingress any --rule=*.example/=web:80,tls=any --annotation=kubernetes.io/tls-acme=true";
 
+const EVENTING: &str = "
+apiVersion: eventing.knative.dev/v1
+kind: Broker
+metadata: {name: default}
+---
+apiVersion: eventing.knative.dev/v1
+kind: Trigger
+metadata: {name: web}
+spec: {broker: default, subscriber: {uri: 'http://web'}}
+";
+
 fn shipped(name: &str) -> String {
     std::fs::read_to_string(in_repository("cli/packaging/prometheus").join(name)).unwrap()
 }
@@ -101,6 +112,11 @@ async fn prometheus_scrapes_every_metric_of_the_rules_with_the_shipped_role() {
     site.deploy(&["web"]).await;
     site.kubectl(1, INGRESS, "").unwrap();
     let _load = load(&site, &["/", "/", "/panic"]);
+    site.kubectl(1, "apply -f -", EVENTING).unwrap();
+    site.shows(1, "get triggers", |text| text.contains("True"))
+        .await;
+    let send = ["event", "send", "--type", "test", "--data", "1"];
+    site.euston(1, &send).unwrap();
 
     api(listen, "targets", |data| {
         items(&data["activeTargets"])

@@ -137,7 +137,7 @@ impl Site {
         self.dir.path().join(format!("s{number}"))
     }
 
-    fn euston(&self, number: usize, args: &[&str]) -> Result<String, String> {
+    pub(super) fn euston(&self, number: usize, args: &[&str]) -> Result<String, String> {
         let mut command = Command::new(binary());
         command.args(args).arg("--kubeconfig");
         run(command.arg(self.data(number).join("kubeconfig")), "")

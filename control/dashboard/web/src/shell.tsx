@@ -17,6 +17,7 @@ import { NodesPage } from "./pages/nodes";
 import { OverviewPage } from "./pages/overview";
 import { PodPage } from "./pages/pod";
 import { PodsPage } from "./pages/pods";
+import { TriggersPage } from "./pages/triggers";
 import { Empty, errorTitle, Notice } from "./ui/parts";
 import { href, hrefOf, useRoute } from "./ui/route";
 import { toggleTheme } from "./ui/theme";
@@ -35,6 +36,7 @@ const PAGES = [
     Page: DatabasesPage,
     icon: "M4 6a8 3 0 0 0 16 0A8 3 0 0 0 4 6v12a8 3 0 0 0 16 0V6M4 12a8 3 0 0 0 16 0",
   },
+  { path: "triggers", title: "Triggers", Page: TriggersPage, icon: "M13 3L5 14h6l-1 7 9-11h-6z" },
 ];
 
 function pageOf([path = "", first, second, third]: string[]): VNode {

@@ -77,6 +77,8 @@ const RESOURCES = {
   SpinApp: ["/apis/core.spinkube.dev/v1alpha1", "spinapps"],
   KnativeService: ["/apis/serving.knative.dev/v1", "services"],
   KnativeRevision: ["/apis/serving.knative.dev/v1", "revisions"],
+  Trigger: ["/apis/eventing.knative.dev/v1", "triggers"],
+  PingSource: ["/apis/sources.knative.dev/v1", "pingsources"],
   NodeMetrics: ["/apis/metrics.k8s.io/v1beta1", "nodes"],
   WorkloadMetrics: ["/apis/metrics.euston.dev/v1", "workloadmetrics"],
   Bucket: ["/apis/keyvalue.euston.dev/v1", "buckets"],

@@ -210,6 +210,17 @@ export interface Database extends Resource {
   status: { size?: number; owner?: string; conditions?: Condition[] };
 }
 
+/** A Trigger or a PingSource. */
+export interface Subscription extends Resource {
+  spec?: { broker?: string; schedule?: string };
+  status?: {
+    conditions?: Condition[];
+    subscriberUri?: string;
+    sinkUri?: string;
+    queue?: { backlog?: number; oldestTime?: string; failures?: number; deadLetters?: number; lastError?: string };
+  };
+}
+
 export interface Bucket extends Resource {
   status: { keys: number; bytes: number };
 }

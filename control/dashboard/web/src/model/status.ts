@@ -1,6 +1,6 @@
-// The state of pods, nodes and databases, and the reasons for it.
+// The state of pods, nodes, databases and Triggers, and the reasons for it.
 
-import type { Condition, ContainerStatus, Database, Node, Pod, Termination } from "../api/types";
+import type { Condition, ContainerStatus, Database, Node, Pod, Subscription, Termination } from "../api/types";
 
 export interface Status {
   label: string;
@@ -74,4 +74,14 @@ export function nodeStatus(node: Node): Status {
   const pressure = ["MemoryPressure", "DiskPressure", "PIDPressure"].find((type) => isTrue(node, type));
   if (pressure) return { label: pressure, tone: "warn" };
   return node.spec?.unschedulable ? { label: "Cordoned", tone: "warn" } : { label: "Ready", tone: "good" };
+}
+
+/** `detail` is the cause of a status that is not good. */
+export function subscriptionStatus(subscription: Subscription): Status & { detail?: string } {
+  const ready = condition(subscription, "Ready");
+  const { backlog, deadLetters, lastError } = subscription.status?.queue ?? {};
+  if (ready?.status === "False") return { label: ready.reason ?? "Not ready", tone: "bad", detail: ready.message };
+  if (ready?.status !== "True") return { label: "Pending", tone: "warn", detail: ready?.message };
+  if (deadLetters) return { label: "Dead letters", tone: "bad", detail: lastError };
+  return backlog ? { label: "Delivering", tone: lastError ? "warn" : "good", detail: lastError } : { label: "Ready", tone: "good" };
 }

@@ -16,6 +16,7 @@ const CAPABILITIES: Labels = {
   "key-value": "The key-value buckets that the pod declares",
   databases: "SQLite, PostgreSQL, MySQL and Redis",
   files: "Mounted volumes and the files of the image",
+  events: "Brokers and wasmcloud:messaging",
 };
 
 function verdict(capability: string, policy: Labels): Status {

@@ -11,6 +11,7 @@ export function href(...parts: string[]): string {
 /** The page of an object, if its kind has one. */
 export function hrefOf({ namespace, kind, name }: Ref): string | undefined {
   if (kind === "Pod") return href("pods", namespace, name);
+  if (kind === "Broker" || kind === "PingSource") return href("triggers");
   return APP_KINDS.some((known) => known === kind) ? href("apps", namespace, kind, name) : undefined;
 }
 
