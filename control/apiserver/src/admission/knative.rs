@@ -1,4 +1,4 @@
-//! Defaults, validation and warnings for Knative Serving's objects and ConfigMaps. Knative does this in a webhook.
+//! Defaults, validation and warnings for Knative's objects and ConfigMaps. Knative does this in a webhook.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use euston_api::field::{FieldError, Path};
 use euston_images::Reference;
 use euston_knative::settings::{self, NAMESPACE, Settings};
 use euston_knative::template::{REQUEST_FIELDS, Template};
-use euston_knative::{GROUP, Report, defaults, validation};
+use euston_knative::{GROUP, Report, defaults, eventing, validation};
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::{Kind, Part};
 use euston_model::object::{AnyObject, BoxObject};
@@ -56,6 +56,12 @@ impl Knative {
             let (mut defaulted, _) = decoded.map_err(ApiError::internal)?;
             defaulted.meta_mut().clone_from(object.meta());
             *object = defaulted;
+        } else if let Some(kind) = eventing_kind(request) {
+            let (new, old) = (
+                to_value(object.as_ref())?,
+                request.old.map(|old| old.meta()),
+            );
+            eventing::apply_defaults(kind, object.meta_mut(), &new["spec"], old);
         }
         Ok(self.report(request, object.as_ref())?.warnings)
     }
@@ -82,6 +88,15 @@ impl Knative {
             let mut report = settings::validate(map);
             if let Some(old) = request.old.and_then(|old| old.as_any().downcast_ref()) {
                 report.ratchet(&settings::validate(old).errors);
+            }
+            return Ok(report);
+        }
+        if let Some(kind) = eventing_kind(request) {
+            let new = to_value(object)?;
+            let (_, mut report) = eventing::Spec::read(kind, &new);
+            if let Some(old) = request.old.map(to_value).transpose()? {
+                report.ratchet(&eventing::Spec::read(kind, &old).1.errors);
+                (report.errors).extend(eventing::validate_update(kind, &new, &old));
             }
             return Ok(report);
         }
@@ -192,8 +207,16 @@ impl Knative {
 }
 
 fn applies_to(request: &Request<'_>) -> bool {
-    request.resource.kind.names.group == GROUP
-        && request.part == Part::Main
+    request.resource.kind.names.group == GROUP && is_users_write(request)
+}
+
+fn eventing_kind(request: &Request<'_>) -> Option<eventing::Kind> {
+    let names = &request.resource.kind.names;
+    eventing::Kind::find(&names.group, &names.kind).filter(|_| is_users_write(request))
+}
+
+fn is_users_write(request: &Request<'_>) -> bool {
+    request.part == Part::Main
         && request
             .resource
             .by

@@ -9,6 +9,7 @@ use euston_data::names::{GROUP as DATA_GROUP, QUOTA_BYTES};
 use euston_kinds::common::pod_totals::{Amounts, Side, of_container, of_pod, parsed};
 use euston_kinds::core::{pod, volumes};
 use euston_kinds::data::Database;
+use euston_knative::eventing;
 use euston_model::error::qualified;
 use euston_model::kind::Names;
 use euston_model::object::AnyObject;
@@ -69,7 +70,19 @@ pub(super) fn is_plain(names: &Names) -> bool {
     !matches!(
         (names.group.as_str(), names.plural.as_str()),
         ("", "pods" | "services" | "persistentvolumeclaims") | (DATA_GROUP, "databases")
-    )
+    ) && !has_backlog(names)
+}
+
+/// Whether the kind's status reports the size of stored events.
+pub(super) fn has_backlog(names: &Names) -> bool {
+    eventing::Kind::find(&names.group, &names.kind)
+        .is_some_and(|kind| kind != eventing::Kind::Broker)
+}
+
+fn backlog_bytes(object: &dyn AnyObject) -> Option<i64> {
+    let object: serde_json::Value = serde_json::from_slice(&object.to_json().ok()?).ok()?;
+    let bytes = object["status"]["queue"]["bytes"].as_i64();
+    bytes.filter(|bytes| *bytes > 0)
 }
 
 /// The usage that every object of the kind has.
@@ -101,6 +114,14 @@ pub(super) fn measure(names: &Names, object: &dyn AnyObject) -> ObjectUsage {
         let bytes = i64::try_from(database.size()).unwrap_or(i64::MAX);
         let bytes = Quantity::from_value(bytes, Format::BinarySi);
         measured.usage.insert(QUOTA_BYTES.to_owned(), bytes);
+    } else if has_backlog(names)
+        && let Some(bytes) = backlog_bytes(object)
+    {
+        // The dispatcher enforces the limit on each event.
+        let bytes = Quantity::from_value(bytes, Format::BinarySi);
+        measured
+            .usage
+            .insert(eventing::QUOTA_BYTES.to_owned(), bytes);
     }
     measured
 }

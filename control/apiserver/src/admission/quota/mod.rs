@@ -231,6 +231,7 @@ impl Quotas {
 fn is_about(names: &Names, bounded: &str) -> bool {
     match bounded.strip_prefix("count/") {
         Some(_) => bounded == count_name(names),
+        None if measure::has_backlog(names) => bounded == euston_knative::eventing::QUOTA_BYTES,
         None => match names.plural.as_str() {
             "databases" => bounded == euston_data::names::QUOTA_BYTES,
             "services" => bounded.starts_with("services"),

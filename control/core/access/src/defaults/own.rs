@@ -134,6 +134,27 @@ pub(super) const CONTROLLERS: &[(&str, &[Grants])] = &[
             On(MANAGE, "discovery.k8s.io", "endpointslices"),
         ],
     ),
+    (
+        "eventing",
+        &[
+            DEFINE,
+            Named(
+                "update",
+                "apiextensions.k8s.io",
+                DEFINITIONS,
+                "brokers.eventing.knative.dev,pingsources.sources.knative.dev,triggers.eventing.knative.dev",
+            ),
+            On("get", "eventing.knative.dev", "brokers,triggers"),
+            On(
+                "patch",
+                "eventing.knative.dev",
+                "brokers/status,triggers/status",
+            ),
+            On("get", "sources.knative.dev", "pingsources"),
+            On("patch", "sources.knative.dev", "pingsources/status"),
+            On("create,update", "coordination.k8s.io", "leases"),
+        ],
+    ),
     ("garbage-collector", &[On("delete,get,patch", "*", "*")]),
     (
         "horizontal-pod-autoscaler",

@@ -102,13 +102,23 @@ pub(super) const ROLES: &[RoleRow] = &[
             ),
         ],
     ),
-    // The content of buckets and databases may be as sensitive as Secrets, so reading it requires `edit`.
+    // The content of buckets, databases and events may be as sensitive as Secrets, so reading it requires `edit`.
     part(
         "euston:aggregate-to-view",
         "view",
         &[
             On(READ, "keyvalue.euston.dev", "buckets"),
             On(READ, "data.euston.dev", "databases,databases/status"),
+            On(
+                READ,
+                "eventing.knative.dev",
+                "brokers,brokers/status,triggers,triggers/status",
+            ),
+            On(
+                READ,
+                "sources.knative.dev",
+                "pingsources,pingsources/status",
+            ),
             On(
                 "get,list",
                 "metrics.euston.dev",
@@ -128,6 +138,19 @@ pub(super) const ROLES: &[RoleRow] = &[
             ),
             On(WRITE, "data.euston.dev", "databases"),
             On("create,get,update", "data.euston.dev", "databases/data"),
+            On(WRITE, "eventing.knative.dev", "brokers,triggers"),
+            On("create,get", "eventing.knative.dev", "brokers/events"),
+            On(
+                "delete,get,update",
+                "eventing.knative.dev",
+                "triggers/deadletters",
+            ),
+            On(WRITE, "sources.knative.dev", "pingsources"),
+            On(
+                "delete,get,update",
+                "sources.knative.dev",
+                "pingsources/deadletters",
+            ),
         ],
     ),
     // The role that metrics-server installs.
