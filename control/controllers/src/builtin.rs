@@ -27,13 +27,16 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 type Definitions = fn() -> serde_json::Result<Vec<CustomResourceDefinition>>;
 
-/// Retries until the definitions are served. Returns `false` on shutdown. `name` is the prefix of the roles' names.
-pub(crate) async fn install(shared: &Shared, name: &str, group: &str, all: Definitions) -> bool {
+/// The prefix of the roles' names and their API group. `None` if the default roles cover the kinds.
+type Roles<'a> = Option<(&'a str, &'a str)>;
+
+/// Retries until the definitions are served. Returns `false` on shutdown.
+pub(crate) async fn install(shared: &Shared, roles: Roles<'_>, all: Definitions) -> bool {
     let work = async {
         let mut logged = false;
-        while let Err(error) = try_install(&shared.client, name, group, all).await {
+        while let Err(error) = try_install(&shared.client, roles, all).await {
             if !std::mem::replace(&mut logged, true) {
-                tracing::warn!(%error, group, "cannot install built-in definitions; retrying");
+                tracing::warn!(%error, "cannot install built-in definitions; retrying");
             }
             sleep(RETRY_INTERVAL).await;
         }
@@ -41,12 +44,7 @@ pub(crate) async fn install(shared: &Shared, name: &str, group: &str, all: Defin
     shared.shutdown.run_until_cancelled(work).await.is_some()
 }
 
-async fn try_install(
-    client: &Client,
-    name: &str,
-    group: &str,
-    all: Definitions,
-) -> Result<(), Error> {
+async fn try_install(client: &Client, of: Roles<'_>, all: Definitions) -> Result<(), Error> {
     let invalid = |error| Error::NotYet(format!("invalid built-in definition: {error}"));
     let definitions = Api::all(client.clone());
     let all = all().map_err(invalid)?;
@@ -55,8 +53,10 @@ async fn try_install(
             renew(&definitions, definition).await?;
         }
     }
-    for role in roles(name, group).map_err(invalid)? {
-        create_global(&Api::all(client.clone()), &role).await?;
+    if let Some((name, group)) = of {
+        for role in roles(name, group).map_err(invalid)? {
+            create_global(&Api::all(client.clone()), &role).await?;
+        }
     }
     for name in all.iter().flat_map(|one| &one.metadata.name) {
         established(&definitions, name).await?;

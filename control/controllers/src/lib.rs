@@ -21,6 +21,7 @@ mod disruption;
 mod endpoints;
 mod endpointslice;
 mod error;
+mod eventing;
 mod failed_pods;
 mod garbage;
 mod history;
@@ -175,6 +176,9 @@ async fn run_until_shutdown(
     ));
     controllers.spawn(demand::run(of("request-autoscaler")));
     controllers.spawn(knative::run(of("knative")));
+    if let Some(dispatch) = environment.events.clone() {
+        controllers.spawn(eventing::run(of("eventing"), dispatch));
+    }
     controllers.spawn(spinapp::run(of("spinapp")));
     controllers.spawn(schedule::run(of("schedule")));
     controllers.spawn(endpoints::run(of("endpoints")));

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use euston_events::config::Dispatch;
 use euston_heartbeat::HeartbeatService;
 
 use crate::certificates::CertificateSigner;
@@ -20,6 +21,8 @@ pub struct Environment {
     pub client_for: Option<ClientFor>,
     /// Whether a cloud controller, and not the nodes, serves LoadBalancer Services.
     pub cloud_load_balancers: bool,
+    /// The event dispatcher. `None` disables Knative Eventing.
+    pub events: Option<Arc<dyn Dispatch>>,
 }
 
 /// Settings of the controllers.

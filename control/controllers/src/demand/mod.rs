@@ -52,6 +52,8 @@ const EVERY: Duration = Duration::from_secs(1);
 const MEASURED_MIN: Duration = Duration::from_millis(900);
 /// A standby grant is revoked when its Deployment has had pods again for this long. Requests that the standby took have ended by then.
 const GRANT_AFTER_WAKING: Duration = Duration::from_secs(60 * 60);
+/// The most pods that a backlog adds. A Knative revision has no upper bound by default.
+const BACKLOG_PODS_MAX: f64 = 100.0;
 /// How [`SCALED_BY`] begins for Deployments.
 const KIND: &str = "deployment/";
 
@@ -62,6 +64,8 @@ struct App {
     before: Total,
     at: Instant,
     awake_since: Instant,
+    /// Events that wait to be sent. Each counts as one request; those in flight are already measured.
+    backlog: f64,
 }
 
 impl App {
@@ -72,6 +76,7 @@ impl App {
             before: total.clone(),
             at: now,
             awake_since: now,
+            backlog: 0.0,
         }
     }
 
@@ -94,6 +99,7 @@ impl App {
         } else {
             return;
         };
+        let measured = measured + self.backlog.min(settings.target * BACKLOG_PODS_MAX);
         // A request in flight counts as load even before its duration is reported.
         let measured = measured.max(if total.active > 0 { 0.001 } else { 0.0 });
         self.decider.record(since, measured, settings);
@@ -118,6 +124,12 @@ struct Controller {
 fn annotation<'a>(meta: &'a ObjectMeta, name: &str) -> Option<&'a str> {
     let annotations = meta.annotations.as_ref()?;
     annotations.get(name).map(String::as_str)
+}
+
+/// The Deployment that scales with a Service's requests.
+pub(crate) fn scaled_by(service: &Service) -> Option<ObjectKey> {
+    let name = annotation(&service.metadata, SCALED_BY)?.strip_prefix(KIND)?;
+    Some(ObjectKey::new(service.metadata.namespace.as_ref()?, name))
 }
 
 /// Whether the Deployment needs scaling or cleanup.
@@ -146,12 +158,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let tell = {
         let (queue, services) = (queue.clone(), shared.informers.services.clone());
         move |key: &ObjectKey| {
-            let service = services.get_key(key);
-            let by = service
-                .as_ref()
-                .and_then(|one| annotation(&one.metadata, SCALED_BY));
-            if let Some(name) = by.and_then(|by| by.strip_prefix(KIND)) {
-                queue.add(ObjectKey::new(&key.namespace, name));
+            if let Some(deployment) = services.get_key(key).and_then(|one| scaled_by(&one)) {
+                queue.add(deployment);
             }
         }
     };
@@ -226,7 +234,11 @@ impl Reconcile for Controller {
         let nodes = ready_nodes(&self.shared.informers.nodes);
         let (mut total, heard) = self.feed.total(&services, &nodes);
         let is_watched = replicas == 0 && self.late.count(key, &mut total, Instant::now());
-        total.active += u64::from(is_woken);
+        let backlog = self.shared.wakeups.backlog(key);
+        total.active += u64::from(is_woken || backlog > 0.0);
+        // It has got a subscription while it was idle.
+        let is_idle = replicas == 0 && noted.is_some();
+        total.active += u64::from(is_idle && config::needs_pod(&deployment));
         let active = total.active;
         if replicas == 0 && active == 0 {
             self.apps.lock().remove(key);
@@ -250,6 +262,7 @@ impl Reconcile for Controller {
             let app = apps.entry(key.clone());
             let app = app.or_insert_with(|| App::new(&total, now));
             let since = self.began.elapsed();
+            app.backlog = backlog;
             app.look(total.clone(), (now, since), wish.measure, &settings);
             app.decider.decide(since, ready, &settings)
         };
@@ -484,6 +497,27 @@ mod tests {
             app.look(told(step / 10), now, Measure::Concurrency, &settings);
             let wanted = app.decider.decide(since, 1, &settings);
             assert!((90..=100).contains(&wanted), "{wanted} after {since:?}");
+        }
+    }
+
+    #[test]
+    fn a_backlog_adds_to_the_measured_requests_up_to_a_limit() {
+        let settings = Settings::new(Duration::from_secs(60), 10.0);
+        for (backlog, expect) in [(0.0, 2), (50.0, 7), (1e6, 102)] {
+            let began = Instant::now();
+            let mut app = App::new(&Total::default(), began);
+            app.backlog = backlog;
+            let total = Total {
+                held: 20,
+                ..Total::default()
+            };
+            app.look(
+                total,
+                (began + EVERY, EVERY),
+                Measure::Concurrency,
+                &settings,
+            );
+            assert_eq!(app.decider.decide(EVERY, 1, &settings), expect);
         }
     }
 

@@ -17,6 +17,7 @@ pub(crate) struct Wakeups {
     /// The autoscaler's.
     pub(super) queue: WorkQueue<ObjectKey>,
     until: Arc<Mutex<HashMap<ObjectKey, Instant>>>,
+    backlogs: Arc<Mutex<HashMap<ObjectKey, f64>>>,
 }
 
 impl Wakeups {
@@ -25,6 +26,19 @@ impl Wakeups {
         let until = Instant::now() + LASTS;
         self.until.lock().insert(deployment.clone(), until);
         self.queue.add(deployment);
+    }
+
+    /// Replaces the numbers of events that wait to be sent to each Deployment.
+    pub(crate) fn set_backlogs(&self, backlogs: HashMap<ObjectKey, f64>) {
+        let mut all = self.backlogs.lock();
+        for deployment in backlogs.keys().filter(|key| !all.contains_key(key)) {
+            self.queue.add(deployment.clone());
+        }
+        *all = backlogs;
+    }
+
+    pub(super) fn backlog(&self, deployment: &ObjectKey) -> f64 {
+        self.backlogs.lock().get(deployment).copied().unwrap_or(0.0)
     }
 
     pub(super) fn is_pending(&self, deployment: &ObjectKey) -> bool {

@@ -2,16 +2,17 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::kinds::{Condition, Revision};
+pub(crate) use super::kinds::Condition;
+use super::kinds::Revision;
 
 /// The condition that sums up the others.
-pub(super) const READY: &str = "Ready";
+pub(crate) const READY: &str = "Ready";
 /// Whether a revision has pods. It does not count for `Ready`.
 pub(super) const ACTIVE: &str = "Active";
 
 /// The state of one condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     /// True.
     Yes,
     /// False, with a reason and a message.
@@ -21,17 +22,17 @@ pub(super) enum Verdict {
 }
 
 impl Verdict {
-    pub(super) fn no(reason: &str, message: impl Into<String>) -> Self {
+    pub(crate) fn no(reason: &str, message: impl Into<String>) -> Self {
         Self::No(reason.to_owned(), message.into())
     }
 
-    pub(super) fn not_yet(reason: &str, message: impl Into<String>) -> Self {
+    pub(crate) fn not_yet(reason: &str, message: impl Into<String>) -> Self {
         Self::NotYet(reason.to_owned(), message.into())
     }
 
     /// Reads a condition of another object. If it is absent, the result is unknown with the reason
     /// `missing`.
-    pub(super) fn of(conditions: &[Condition], kind: &str, missing: &str) -> Self {
+    pub(crate) fn of(conditions: &[Condition], kind: &str, missing: &str) -> Self {
         let Some(condition) = conditions.iter().find(|one| one.kind == kind) else {
             return Self::not_yet(missing, "");
         };
@@ -46,7 +47,7 @@ impl Verdict {
 }
 
 /// Whether `Ready` is true.
-pub(super) fn is_ready(conditions: &[Condition]) -> bool {
+pub(crate) fn is_ready(conditions: &[Condition]) -> bool {
     Verdict::of(conditions, READY, "") == Verdict::Yes
 }
 
@@ -78,7 +79,7 @@ impl Revision {
 
 /// Builds an object's conditions. `Ready` summarizes those in `counting`; those in `telling` are
 /// informational. A condition with an unchanged status keeps its transition time.
-pub(super) fn sum_up(
+pub(crate) fn sum_up(
     before: &[Condition],
     counting: &[(&str, Verdict)],
     telling: &[(&str, Verdict)],

@@ -4,10 +4,11 @@
 //! Applying Knative's own definitions replaces them.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::core::ApiResource;
 use serde_json::{Value, json};
 
 use super::domain::{CLAIMS_GROUP, DomainSpec};
-use super::kinds::{AppSpec, ConfigurationSpec, GROUP, RevisionSpec, RouteSpec, Spec};
+use super::kinds::{AppSpec, ConfigurationSpec, Object, RevisionSpec, RouteSpec, Spec};
 use crate::builtin::MANAGED_BY;
 
 /// All definitions.
@@ -55,11 +56,11 @@ pub(super) fn all() -> Result<Vec<CustomResourceDefinition>, serde_json::Error> 
     .collect()
 }
 
-fn column(name: &str, path: &str) -> Value {
+pub(crate) fn column(name: &str, path: &str) -> Value {
     json!({"name": name, "type": "string", "jsonPath": path})
 }
 
-fn number(name: &str, path: &str) -> Value {
+pub(crate) fn number(name: &str, path: &str) -> Value {
     json!({"name": name, "type": "integer", "jsonPath": path})
 }
 
@@ -69,6 +70,31 @@ fn definition<S: Spec>(
     before: Vec<Value>,
     after: Vec<Value>,
 ) -> Value {
+    let mut spec = json!({"type": "object", "properties": spec});
+    if S::IS_OPEN {
+        // This key may only be `true` or absent.
+        spec["x-kubernetes-preserve-unknown-fields"] = true.into();
+    }
+    let resource = ApiResource::erase::<Object<S>>(&());
+    with_conditions(&resource, short, &spec, before, after)
+}
+
+/// A namespaced Knative kind with a status. The columns of its `Ready` condition are between `before` and `after`.
+pub(crate) fn with_conditions(
+    resource: &ApiResource,
+    short: &[&str],
+    spec: &Value,
+    before: Vec<Value>,
+    after: Vec<Value>,
+) -> Value {
+    let ApiResource {
+        group,
+        version,
+        kind,
+        plural,
+        ..
+    } = resource;
+    let category = group.split('.').next().unwrap_or_default();
     let ready = |name: &str, part: &str| {
         column(
             name,
@@ -78,28 +104,23 @@ fn definition<S: Spec>(
     let middle = [ready("Ready", "status"), ready("Reason", "reason")];
     let columns: Vec<_> = before.into_iter().chain(middle).chain(after).collect();
     let open = "x-kubernetes-preserve-unknown-fields";
-    let mut spec = json!({"type": "object", "properties": spec});
-    if S::IS_OPEN {
-        // This key may only be `true` or absent.
-        spec[open] = true.into();
-    }
     json!({
         "metadata": {
-            "name": format!("{}.{GROUP}", S::PLURAL),
-            "labels": {"app.kubernetes.io/name": "knative-serving", (MANAGED_BY): "euston"},
+            "name": format!("{plural}.{group}"),
+            "labels": {"app.kubernetes.io/name": format!("knative-{category}"), (MANAGED_BY): "euston"},
         },
         "spec": {
-            "group": GROUP,
+            "group": group,
             "scope": "Namespaced",
             "names": {
-                "kind": S::KIND,
-                "plural": S::PLURAL,
-                "singular": S::KIND.to_lowercase(),
+                "kind": kind,
+                "plural": plural,
+                "singular": kind.to_lowercase(),
                 "shortNames": short,
-                "categories": ["all", "knative", "serving"],
+                "categories": ["all", "knative", category],
             },
             "versions": [{
-                "name": S::VERSION,
+                "name": version,
                 "served": true,
                 "storage": true,
                 "subresources": {"status": {}},

@@ -9,9 +9,9 @@
 
 mod app;
 mod certificate;
-mod conditions;
+pub(crate) mod conditions;
 mod configuration;
-mod definitions;
+pub(crate) mod definitions;
 mod digests;
 mod domain;
 mod kinds;
@@ -73,7 +73,8 @@ struct World {
 
 /// Runs the controllers until shutdown.
 pub(crate) async fn run(shared: Arc<Shared>) {
-    if !crate::builtin::install(&shared, "knative-serving", kinds::GROUP, definitions::all).await {
+    let roles = Some(("knative-serving", kinds::GROUP));
+    if !crate::builtin::install(&shared, roles, definitions::all).await {
         return;
     }
     let (client, stop) = (&shared.client, || shared.shutdown.clone());

@@ -5,7 +5,7 @@
 
 mod plan;
 mod runner;
-mod turn;
+pub(crate) mod turn;
 mod workload;
 
 use std::sync::Arc;

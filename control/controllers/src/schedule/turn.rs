@@ -18,7 +18,7 @@ const MARGIN_SECONDS: i32 = 15;
 
 /// What a schedule needs now. Times are Unix times.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Turn<'a> {
+pub(crate) enum Turn<'a> {
     /// Nothing until this time, if there is one.
     Wait(Option<i64>),
     /// One run, for all times that have passed since the previous one was assigned.
@@ -37,8 +37,22 @@ fn time(second: i64) -> Option<MicroTime> {
     Timestamp::from_second(second).ok().map(MicroTime)
 }
 
+fn done(spec: &LeaseSpec, now: i64) -> i64 {
+    second(spec.renew_time.as_ref()).max(now - LATE_SECONDS_MAX)
+}
+
+/// The latest of the times for which a run is [`Turn::Due`].
+pub(crate) fn latest_due(
+    spec: &LeaseSpec,
+    next: impl Fn(i64) -> Option<i64>,
+    now: i64,
+) -> Option<i64> {
+    let times = std::iter::successors(next(done(spec, now)), |time| next(*time));
+    times.take_while(|time| *time <= now).last()
+}
+
 /// `next` gives the first scheduled time after its argument.
-pub(super) fn turn(spec: &LeaseSpec, next: impl Fn(i64) -> Option<i64>, now: i64) -> Turn<'_> {
+pub(crate) fn turn(spec: &LeaseSpec, next: impl Fn(i64) -> Option<i64>, now: i64) -> Turn<'_> {
     let run = second(spec.acquire_time.as_ref());
     if let Some(holder) = spec.holder_identity.as_deref() {
         return match now > run + i64::from(spec.lease_duration_seconds.unwrap_or(0)) {
@@ -46,16 +60,15 @@ pub(super) fn turn(spec: &LeaseSpec, next: impl Fn(i64) -> Option<i64>, now: i64
             false => Turn::Held { holder, run },
         };
     }
-    let done = second(spec.renew_time.as_ref()).max(now - LATE_SECONDS_MAX);
     // A run that did not start is assigned again, with another ID.
-    match next(done).map(|due| due.max(run + 1)) {
+    match next(done(spec, now)).map(|due| due.max(run + 1)) {
         Some(due) if due <= now => Turn::Due,
         later => Turn::Wait(later),
     }
 }
 
 /// Skips the times up to `now`, for a new or changed schedule.
-pub(super) fn restart(spec: &mut LeaseSpec, now: i64) {
+pub(crate) fn restart(spec: &mut LeaseSpec, now: i64) {
     spec.renew_time = time(now);
 }
 
@@ -102,6 +115,8 @@ mod tests {
         check(spec, 196, Turn::Expired);
         release(spec, true);
         check(spec, 196, Turn::Due);
+        let every_ten = |after: i64| Some((after / 10 + 1) * 10);
+        assert_eq!(latest_due(spec, every_ten, 196), Some(190));
         acquire(spec, "b".into(), 60, 196);
         release(spec, true);
         check(spec, 197, Turn::Wait(Some(200)));

@@ -52,7 +52,8 @@ struct Controller {
 
 /// Runs the controller until shutdown.
 pub(crate) async fn run(shared: Arc<Shared>) {
-    if !builtin::install(&shared, "spinkube", definitions::GROUP, definitions::all).await {
+    let roles = Some(("spinkube", definitions::GROUP));
+    if !builtin::install(&shared, roles, definitions::all).await {
         return;
     }
     let watch = |kind: &str| {
