@@ -22,7 +22,9 @@ use crate::output::{self, Format};
 use crate::project::NAME_LABEL;
 
 /// The kinds that are deleted or reported with an application, in the order of deletion.
-const RELATED: [&str; 6] = [
+const RELATED: [&str; 8] = [
+    "PingSource",
+    "Trigger",
     "Ingress",
     "Service",
     "Secret",
@@ -30,6 +32,8 @@ const RELATED: [&str; 6] = [
     "Database",
     "Bucket",
 ];
+/// The first so many of them are kinds that `euston deploy` creates.
+const GENERATED: usize = 5;
 /// The tag that `euston deploy` gives the latest image.
 const TAG: &str = "deploy";
 const ANSWER_BYTES_MAX: u64 = 64;
@@ -62,7 +66,7 @@ impl Plan {
         let certificates = Vec::from_iter(certificates.map(|tls| text(&tls["secretName"])));
         for (kind, object) in related {
             let (kind, name) = (*kind, name(object));
-            if RELATED[..3].contains(&kind) && is_generated(object) {
+            if RELATED[..GENERATED].contains(&kind) && is_generated(object) {
                 plan.objects.push((kind, name.to_owned()));
             } else if is_controlled_by(object, &app.object) {
                 // The garbage collector deletes it.
@@ -129,7 +133,8 @@ async fn plan(target: &Target, app: &App) -> anyhow::Result<Plan> {
     );
     let mut related = Vec::new();
     for kind in RELATED {
-        let objects = match RELATED[..3].contains(&kind) && app.is_deployed() {
+        let is_required = matches!(kind, "Ingress" | "Service" | "Secret");
+        let objects = match is_required && app.is_deployed() {
             true => target.list(kind, "").await?,
             false => target.list_optional(kind).await?,
         };

@@ -16,7 +16,7 @@ use super::manifests::{self, Choices};
 use super::plan::Plan;
 use super::target::Target;
 use super::variables::Setting;
-use super::{buckets, domains, migrate, removals, reset, url};
+use super::{buckets, domains, events, migrate, removals, reset, url};
 use crate::db::client::why_disabled;
 use crate::image::Source;
 use crate::project::NAME_LABEL;
@@ -126,6 +126,7 @@ pub(super) async fn run(
         }
         validated = write(target, args, &object, true).await?;
     }
+    let events = events::Changes::prepare(target, plan, args).await?;
     if let Some(port) = args.node_port.filter(|port| Some(*port) != current_port) {
         url::ensure_free(target, port.into()).await?;
     }
@@ -138,6 +139,7 @@ pub(super) async fn run(
     for kind in &existing.obsolete {
         target.delete(kind, name).await?;
     }
+    events.write(target).await?;
     for object in &objects {
         let written = write(target, args, object, false).await?;
         if object["kind"] == "Service" && choices.node_port.is_none() {
@@ -148,8 +150,10 @@ pub(super) async fn run(
     let ingress = objects.iter().find(|object| object["kind"] == "Ingress");
     let ingress = ingress.unwrap_or(&Value::Null);
     removed.extend(removals::of_ingress(&existing.ingress, ingress));
+    removed.extend(events.remove(target).await?);
     warnings.extend(removed.iter().map(|what| format!("removed the {what}")));
     images.push_tag(&tag, source.package()).await?;
+    warnings.extend(events.wait(target).await?);
     Ok(Applied {
         replicas: choices.replicas,
         removed,

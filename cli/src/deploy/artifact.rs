@@ -51,6 +51,14 @@ impl Artifact {
         let (guest, mut inputs) = match &source.project {
             Some(project) => (Guest::Spin(&project.app), project.inputs.clone()),
             None if Export::HTTP.is_in(exports) => (Guest::HttpHandler, vec![args.path.clone()]),
+            None if Export::MESSAGING.is_in(exports) && !Export::COMMAND.is_in(exports) => {
+                anyhow::bail!(
+                    "cannot deploy {}: a message handler needs subjects. Push it with `euston image push`, and create a Deployment \
+                 whose pods have the annotation {}",
+                    args.path.display(),
+                    euston_api::scaling::SUBSCRIPTIONS
+                )
+            }
             None => (Guest::Command, vec![args.path.clone()]),
         };
         inputs.extend(args.runtime_config_file.clone());

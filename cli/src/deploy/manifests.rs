@@ -15,9 +15,9 @@ use euston_spin::{BucketScope, RUNTIME_CONFIG_PATH};
 use serde_json::{Value, json};
 
 use super::args::DeployArgs;
-use super::buckets;
 use super::plan::{CONFIG_KEY, Plan, Workload};
 use super::variables::Setting;
+use super::{buckets, events};
 use crate::project::{File, NAME_LABEL};
 
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
@@ -54,7 +54,7 @@ pub(super) fn plain(plan: &Plan, args: &DeployArgs) -> anyhow::Result<Vec<Value>
         data: plan.data.annotations.clone(),
         scope: args.bucket_scope.unwrap_or(BucketScope::Namespace),
     };
-    render(plan, args, &choices)
+    Ok([events::manifests(plan, args), render(plan, args, &choices)?].concat())
 }
 
 /// The objects in the order in which they are applied. The workload is last.

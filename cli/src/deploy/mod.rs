@@ -1,7 +1,7 @@
 //! `euston deploy`: from a project or a built guest to a URL. See docs/guides/deploy.md.
 //!
 //! - `settings` completes the flags from `euston.toml`, `build` runs the build, and `artifact` reads its result.
-//! - `plan` and `manifests` decide what to run, and `reset` how an existing workload changes.
+//! - `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources.
 //! - `rollout` runs `apply` and `wait`, and then verifies the addresses with `url` and `domains`.
 
 mod apply;
@@ -12,6 +12,7 @@ mod build;
 mod changes;
 mod data;
 mod domains;
+mod events;
 pub(crate) mod json;
 mod logs;
 mod manifests;
@@ -85,6 +86,9 @@ async fn once(args: &DeployArgs, global: &Global) -> anyhow::Result<()> {
     if args.dry_run {
         if !plan.data.migrations.is_empty() {
             eprintln!("warning: the manifests do not include the scripts of stores.sqlite");
+        }
+        if plan.events.is_some() && args.namespace.is_none() {
+            eprintln!("warning: K_SINK assumes the namespace default; use --namespace");
         }
         return print(&manifests::plain(plan, args)?, global.output);
     }

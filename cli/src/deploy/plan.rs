@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{anyhow, bail, ensure};
 use euston_api::keyvalue::DEFAULT_BUCKET;
+use euston_events::BROKER_HOST;
 use euston_interfaces::{Provider, uses};
+use euston_project::Events;
 use euston_project::values::DEFAULT_LABEL;
 use euston_spin::{
     AllowedHosts, App, ENV_LISTEN_ADDR, RuntimeConfig, Variables, variable_env_name,
@@ -18,6 +20,8 @@ use crate::project::workload_name;
 
 /// The key of the runtime configuration in the Secret.
 pub(super) const CONFIG_KEY: &str = "runtime-config.toml";
+/// Knative's variable for the URL to which an application sends events.
+const SINK: &str = "K_SINK";
 
 #[derive(Clone, Copy)]
 pub(super) enum Guest<'a> {
@@ -76,6 +80,7 @@ pub(super) struct Plan {
     /// Whether the guest can open one of them.
     pub(super) uses_buckets: bool,
     pub(super) data: Data,
+    pub(super) events: Option<Events>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -112,8 +117,21 @@ impl Plan {
             buckets: BTreeSet::new(),
             uses_buckets: false,
             data: Data::default(),
+            events: (args.project.as_ref()).and_then(|project| project.file.events.clone()),
             warnings: Vec::new(),
         };
+        if let Some(events) = &plan.events {
+            ensure!(
+                plan.workload.port().is_some()
+                    || (events.subscriptions.is_empty() && events.schedules.is_empty()),
+                "subscriptions and schedules require a guest that serves HTTP"
+            );
+            ensure!(
+                !plan.env.contains_key(SINK),
+                "{SINK} is set by [events]; choose its Broker with `broker`"
+            );
+        }
+        plan = plan.in_namespace(args.namespace.as_deref().unwrap_or("default"));
         let mut stores = Vec::new();
         if let Guest::Spin(app) = guest {
             ensure!(
@@ -147,6 +165,15 @@ impl Plan {
         plan.data = Data::new(args, &plan.name, &stores, scripts)?;
         plan.warnings.append(&mut plan.data.warnings);
         Ok(plan)
+    }
+
+    /// Sets the URL of the Broker.
+    pub(super) fn in_namespace(mut self, namespace: &str) -> Self {
+        if let Some(Events { broker, .. }) = &self.events {
+            let url = format!("http://{BROKER_HOST}/{namespace}/{broker}");
+            self.env.insert(SINK.to_owned(), Setting::Plain(url));
+        }
+        self
     }
 
     pub(super) fn in_repository(mut self, repository: String) -> Self {

@@ -81,7 +81,8 @@ pub(super) async fn run(
     let mut warnings = Vec::new();
     let work = async {
         spinner.set_message(format!("pushing to {}", target.server));
-        let plan = &apply::with_repository(target, args, plan).await;
+        let plan = apply::with_repository(target, args, plan).await;
+        let plan = &plan.in_namespace(&target.namespace);
         let applied = apply::run(target, args, (source, plan), migrated, &mut warnings).await?;
         let rollout = Rollout {
             kind: plan.workload.kind(),

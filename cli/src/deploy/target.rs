@@ -55,6 +55,8 @@ impl Target {
             "EndpointSlice" => ("discovery.k8s.io", "v1"),
             "Ingress" => ("networking.k8s.io", "v1"),
             "SpinApp" => ("core.spinkube.dev", "v1alpha1"),
+            "Broker" | "Trigger" => ("eventing.knative.dev", "v1"),
+            "PingSource" => ("sources.knative.dev", "v1"),
             "Bucket" => ("keyvalue.euston.dev", "v1"),
             "Database" => ("data.euston.dev", "v1"),
             "WorkloadMetrics" => ("metrics.euston.dev", "v1"),

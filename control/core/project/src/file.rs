@@ -6,6 +6,7 @@ use std::time::Duration;
 use euston_api::scaling::SANDBOX_REQUESTS_MAX;
 use euston_spin::BucketScope;
 
+use crate::events::Events;
 use crate::reader::{self, Invalid, Reader};
 use crate::values::{self, SecretReference, Sql, Variable};
 
@@ -52,6 +53,7 @@ pub struct File {
     pub databases: Vec<(String, String)>,
     pub local_data: bool,
     pub runtime_config_file: Option<PathBuf>,
+    pub events: Option<Events>,
 }
 
 impl File {
@@ -98,6 +100,7 @@ impl File {
             databases: keys.entries("stores.databases", values::database)?,
             local_data: keys.boolean("stores.local-data")?,
             runtime_config_file: keys.string("stores.runtime-config-file", values::path)?,
+            events: Events::read(&mut keys)?,
         };
         keys.reject_unknown()?;
         file.check_combinations(&mut keys)?;
@@ -200,6 +203,24 @@ pub(crate) mod tests {
             ("[scaling]\nto-zero = '9s'\nmax = 1\nmin = 2", 4, "exceed"),
             ("[limits]\nmemory = '128m'", 2, "such as 128Mi"),
             ("[limits]\nrequest-timeout = '1500ms'", 2, "whole seconds"),
+            ("[[events.subscriptions]]\ntype = 'a'", 1, "requires `name`"),
+            (
+                "[events]\nsubscriptions = 1",
+                2,
+                "as in [[events.subscriptions]]",
+            ),
+            ("[[events.schedules]]\nname = 'a'", 1, "requires `schedule`"),
+            ("[[events.schedules]]\nschedule = '* *'", 2, "5 or 6 fields"),
+            (
+                "[[events.subscriptions]]\npath = '//a'",
+                2,
+                "such as /events",
+            ),
+            (
+                "[[events.subscriptions]]\nname = 'a'\n[[events.subscriptions]]\nname = 'a'",
+                4,
+                "name: is used twice",
+            ),
             ("[volumes]\nclaim = '/data'", 2, "\"/PATH\" = \"CLAIM\""),
             (
                 "[stores]\nsqlite = ['a']\nlocal-data = true",

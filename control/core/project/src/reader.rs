@@ -118,6 +118,30 @@ impl<'a> Reader<'a> {
         items.map(|item| self.parsed(key, item, parse)).collect()
     }
 
+    /// An array of tables. `read` returns the name of a required key that is missing.
+    pub(crate) fn tables<T>(
+        &mut self,
+        key: &'static str,
+        mut read: impl FnMut(&mut Self) -> Result<std::result::Result<T, &'static str>>,
+    ) -> Result<Vec<T>> {
+        let Some(value) = self.find(key)? else {
+            return Ok(Vec::new());
+        };
+        let expected = || self.error(key, value, &format!("expected tables, as in [[{key}]]"));
+        let mut all = Vec::new();
+        for item in value.get_ref().as_array().ok_or_else(expected)?.iter() {
+            let mut keys = Self::new(self.text, item.get_ref().as_table().ok_or_else(expected)?);
+            let one = read(&mut keys)?;
+            keys.reject_unknown()?;
+            all.push(one.map_err(|name| self.error(key, item, &format!("requires `{name}`")))?);
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn has_table(&self, name: &str) -> bool {
+        field(self.root, name).is_some()
+    }
+
     /// A table whose keys the user chooses. Integers and booleans count as their text.
     pub(crate) fn entries<T>(
         &mut self,
