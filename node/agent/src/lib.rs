@@ -9,7 +9,7 @@
 //! | [`manager`] | Runs a worker for each pod |
 //! | [`worker`] | One task per pod, which performs the actions that [`pod`] plans |
 //! | [`launch`], [`hooks`] | Prepares and starts containers and warm standbys; probes and lifecycle hooks |
-//! | [`network`], [`standby`] | Network configuration and the transport between nodes; which pods can have a warm standby |
+//! | [`network`], [`standby`], [`events`] | Network configuration and the transport between nodes; which pods can have a warm standby; the link to the event dispatcher |
 //! | [`node`], [`streams`], [`informers`] | The Node object and its lease; standard streams; cached API objects |
 //! | [`images`] | Pulls, stores and compiles images |
 //! | [`volumes`] | Volumes and their contents |
@@ -30,6 +30,7 @@ mod compat;
 mod config;
 mod configs;
 mod env;
+mod events;
 mod eviction;
 mod health;
 mod heartbeat;
@@ -123,6 +124,7 @@ pub struct Agent {
     network_sync: NetworkSync,
     databases: euston_data_node::Manager,
     _abort_databases: DropGuard,
+    events: Arc<euston_events_node::Events>,
     /// Cancels the parts that outlive the pods at shutdown.
     feeds: CancellationToken,
     tasks: JoinSet<()>,
@@ -266,7 +268,14 @@ impl Agent {
             shutdown: shutdown.clone(),
             config: config.clone(),
         });
-        let workers = Arc::new(worker_context(&node, &net, &runtime, &databases)?);
+        let event_links = euston_events_node::Links::default();
+        let workers = Arc::new(worker_context(
+            &node,
+            &net,
+            &runtime,
+            &databases,
+            &event_links,
+        )?);
         let metrics = Arc::new(NodeMetrics {
             machine: Machine::new(),
             counters: workers.counters.clone(),
@@ -288,6 +297,14 @@ impl Agent {
             port_reports,
             shutdown.clone(),
         ));
+        let capabilities = workers.launcher.capabilities.clone();
+        let events = events::start(
+            net.clone(),
+            event_links,
+            capabilities,
+            informers.clone(),
+            &mut tasks,
+        );
         spawn_storage(&node, &workers, &informers, &mut tasks);
         let manager = spawn_pods(&node, &workers, &informers, &mut tasks);
         tasks.spawn(node::keep_registered(node.clone(), informers.pods.clone()));
@@ -332,6 +349,7 @@ impl Agent {
             manager.clone(),
             databases.clone(),
             metrics,
+            (events.clone(), feeds.clone()),
             shutdown,
         );
         let stop_serving = feeds.clone();
@@ -351,6 +369,7 @@ impl Agent {
             network_sync,
             databases,
             _abort_databases,
+            events,
             feeds,
             tasks,
             address,
@@ -381,6 +400,7 @@ impl Agent {
     /// Announces the stop, takes the pods out of the endpoints and waits until traffic has moved to other nodes. Call it
     /// before [`Self::shutdown`] if the rest of the cluster keeps running.
     pub async fn drain(&self) {
+        self.events.stop_deliveries();
         // The checkpoint must show the pods as they will be after the next start: ready, unless they are to terminate.
         let save = async {
             if self.node.config.shutdown_grace.is_zero() {
@@ -401,6 +421,7 @@ impl Agent {
     /// run again when the agent restarts. Whatever still runs after the grace period and `timeout`
     /// is dropped.
     pub async fn shutdown(mut self, timeout: Duration) {
+        self.events.stop_deliveries();
         node::announce_stop(&self.node).await;
         shutdown::end_pods(&self.node.config, &self.workers.statuses, &self.manager).await;
         self.workers.checkpoint.close().await;
@@ -432,6 +453,7 @@ fn worker_context(
     net: &Arc<PodNet>,
     sandboxes: &Runtime,
     databases: &euston_data_node::Manager,
+    event_links: &euston_events_node::Links,
 ) -> Result<WorkerContext, AgentError> {
     let (config, clock) = (&node.config, Clock::start());
     let client = || config.client.clone();
@@ -457,7 +479,13 @@ fn worker_context(
     ));
     let launcher = Launcher {
         config: config.clone(),
-        runtime: ContainerRuntime::new(sandboxes.clone(), net.clone(), client(), databases.clone()),
+        runtime: ContainerRuntime::new(
+            sandboxes.clone(),
+            net.clone(),
+            client(),
+            databases.clone(),
+            event_links,
+        ),
         capabilities: Arc::default(),
         images: node.images.clone(),
         configs,

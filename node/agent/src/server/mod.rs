@@ -23,6 +23,7 @@ use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use euston_events_node::Events;
 use euston_network::sockets::LINK_PATH;
 use euston_network::{PodNet, tunnel};
 use euston_tls::PeerIdentity;
@@ -50,16 +51,20 @@ struct ApiState {
     databases: euston_data_node::Manager,
     metrics: Arc<NodeMetrics>,
     sessions: Sessions,
+    events: Arc<Events>,
+    /// Cancelled after the pods have stopped, which may publish until then.
+    stop_events: CancellationToken,
     shutdown: CancellationToken,
 }
 
-/// To be served on the guests' threads. Only requests for pods stay there; the other handlers run on the caller's runtime.
+/// To be served on the guests' threads. Only requests for pods and events stay there; the other handlers run on the caller's runtime.
 pub(crate) fn router(
     config: Arc<AgentConfig>,
     net: Arc<PodNet>,
     manager: Manager,
     databases: euston_data_node::Manager,
     metrics: Arc<NodeMetrics>,
+    (events, stop_events): (Arc<Events>, CancellationToken),
     shutdown: CancellationToken,
 ) -> Router {
     Router::new()
@@ -80,6 +85,7 @@ pub(crate) fn router(
             tunnel::PATH,
             post(tunnels::request).get(tunnels::request_link),
         )
+        .route(euston_events::link::PATH, get(tunnels::event_link))
         .with_state(Arc::new(ApiState {
             config,
             net,
@@ -87,6 +93,8 @@ pub(crate) fn router(
             databases,
             metrics,
             sessions: Sessions::default(),
+            events,
+            stop_events,
             shutdown,
         }))
 }

@@ -1,6 +1,6 @@
-//! Requests and connections that other nodes send to pods and databases of this one.
+//! Requests and connections that other nodes send to pods and databases of this one, and the event dispatcher's link.
 
-use super::{Api, NODES, refusal};
+use super::{Api, MASTERS, NODES, refusal};
 use axum::body::Body as AxumBody;
 use axum::extract::{Extension, Request, State};
 use axum::http::{StatusCode, header};
@@ -31,7 +31,7 @@ pub(super) async fn request(State(api): State<Api>, peer: Peer, request: Request
 /// Accepts a link that multiplexes requests.
 pub(super) async fn request_link(State(api): State<Api>, peer: Peer, request: Request) -> Response {
     let (net, shutdown) = (api.net.clone(), api.shutdown.clone());
-    let (response, upgrade) = accept(&peer, request, tunnel::PROTOCOL);
+    let (response, upgrade) = accept(&peer, NODES, request, tunnel::PROTOCOL);
     if let Some(upgrade) = upgrade {
         if shutdown.is_cancelled() {
             return (StatusCode::SERVICE_UNAVAILABLE, "the node is stopping\n").into_response();
@@ -49,7 +49,7 @@ pub(super) async fn request_link(State(api): State<Api>, peer: Peer, request: Re
 /// Accepts a link that multiplexes connections.
 pub(super) async fn socket_link(State(api): State<Api>, peer: Peer, request: Request) -> Response {
     let (net, shutdown) = (api.net.clone(), api.shutdown.clone());
-    let (response, upgrade) = accept(&peer, request, LINK_PROTOCOL);
+    let (response, upgrade) = accept(&peer, NODES, request, LINK_PROTOCOL);
     if let Some(upgrade) = upgrade {
         tokio::spawn(shutdown.run_until_cancelled_owned(async move {
             if let Some(wire) = upgraded(upgrade).await {
@@ -66,7 +66,7 @@ pub(super) async fn database_link(
     peer: Peer,
     request: Request,
 ) -> Response {
-    let (response, upgrade) = accept(&peer, request, euston_data_node::LINK_PROTOCOL);
+    let (response, upgrade) = accept(&peer, NODES, request, euston_data_node::LINK_PROTOCOL);
     if let Some(upgrade) = upgrade {
         let databases = api.databases.clone();
         tokio::spawn(async move {
@@ -78,13 +78,29 @@ pub(super) async fn database_link(
     response
 }
 
-/// The response to an upgrade request, and the upgrade if a node has asked for `protocol`.
+/// Accepts the link of the leader's event dispatcher.
+pub(super) async fn event_link(State(api): State<Api>, peer: Peer, request: Request) -> Response {
+    let (response, upgrade) = accept(&peer, MASTERS, request, euston_events::link::PROTOCOL);
+    if let Some(upgrade) = upgrade {
+        let (events, stop) = (api.events.clone(), api.stop_events.clone());
+        // Tracked, so that the agent exits only after the last results are sent.
+        api.manager.links.spawn(async move {
+            if let Some(wire) = upgraded(upgrade).await {
+                events.serve(wire, stop).await;
+            }
+        });
+    }
+    response
+}
+
+/// The response to an upgrade request, and the upgrade if a member of `group` has asked for `protocol`.
 fn accept(
     peer: &Peer,
+    group: &str,
     mut request: Request,
     protocol: &'static str,
 ) -> (Response, Option<OnUpgrade>) {
-    if let Some(refusal) = refusal(peer.as_ref(), NODES) {
+    if let Some(refusal) = refusal(peer.as_ref(), group) {
         return (refusal, None);
     }
     let upgrade = request.extensions_mut().remove::<OnUpgrade>();
