@@ -1,11 +1,11 @@
-//! The flags for the audit log, OIDC and API Priority and Fairness. They have kube-apiserver's names and meanings.
+//! The flags for the audit log, OIDC, admission and API Priority and Fairness. They have kube-apiserver's names and meanings.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
 use clap::ArgAction;
 use euston_apiserver::audit::{AuditLog, Policy, Rotation};
-use euston_apiserver::{FlowControl, Oidc, OidcSettings, Options};
+use euston_apiserver::{FlowControl, Oidc, OidcSettings, Options, PodSecurityConfig};
 
 use crate::text_file;
 
@@ -81,6 +81,10 @@ pub(crate) struct ApiArgs {
     )]
     oidc_signing_algs: Vec<String>,
 
+    /// AdmissionConfiguration with the defaults and exemptions of Pod Security
+    #[arg(long, value_name = "FILE")]
+    admission_control_config_file: Option<PathBuf>,
+
     /// Enforce FlowSchemas and PriorityLevelConfigurations. Their levels share the sum of the two following limits
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, num_args = 0..=1, default_value_t = true, default_missing_value = "true")]
     enable_priority_and_fairness: bool,
@@ -99,6 +103,15 @@ fn claim(text: &str) -> Result<(String, String), &'static str> {
     }
 }
 
+fn pod_security(file: &Path) -> Result<PodSecurityConfig, String> {
+    let read =
+        |file: &Path| text_file::bytes(file, text_file::BYTES_MAX).map_err(|e| e.cause.to_string());
+    PodSecurityConfig::parse(&read(file)?, |path| {
+        let path = file.parent().unwrap_or(file).join(path);
+        read(&path).map_err(|why| format!("cannot read {}: {why}", path.display()))
+    })
+}
+
 impl ApiArgs {
     /// Reads and validates the files that the flags name, and opens the audit log.
     pub(crate) fn options(&self) -> anyhow::Result<Options> {
@@ -111,6 +124,12 @@ impl ApiArgs {
             !limits.priority_and_fairness || limits.reads_max > 0 || limits.writes_max > 0,
             "--max-requests-inflight and --max-mutating-requests-inflight can both be 0 only with --enable-priority-and-fairness=false"
         );
+        if let Some(file) = &self.admission_control_config_file {
+            let context = || format!("cannot use the admission configuration {}", file.display());
+            options.pod_security = pod_security(file)
+                .map_err(|why| anyhow!(why))
+                .with_context(context)?;
+        }
         options.oidc = self.oidc()?;
         options.audit = self.audit_log()?;
         Ok(options)

@@ -1,5 +1,6 @@
 //! Pod Security admission, and the validation of a Namespace's policies.
 
+use euston_apiserver::{Options, PodSecurityConfig};
 use euston_tests::control_plane::ControlPlane;
 use euston_tests::samples::sample;
 use euston_tests::wait::until;
@@ -129,6 +130,39 @@ async fn every_kind_with_a_pod_template_gets_a_warning() {
 }
 
 #[tokio::test]
+async fn defaults_apply_without_a_label_and_exemptions_despite_one() {
+    let file = json!({
+        "apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration",
+        "plugins": [{"name": "PodSecurity", "configuration": {
+            "apiVersion": "pod-security.admission.config.k8s.io/v1", "kind": "PodSecurityConfiguration",
+            "defaults": {"enforce": "baseline", "enforce-version": "v1.30"},
+            "exemptions": {"namespaces": ["kube-system"]},
+        }}],
+    });
+    let mut options = Options::default();
+    let config = PodSecurityConfig::parse(file.to_string().as_bytes(), |_| unreachable!());
+    options.pod_security = config.unwrap();
+    let plane = ControlPlane::start_with(None, options).await;
+    let client = &plane.client;
+    let create = async |pods| raw::json(client, "POST", pods, &host_pod("a")).await;
+    check(&create(PODS).await, 403, "\"baseline:v1.30\": hostPath");
+    label(client, "enforce-version", "latest").await;
+    check(&create(PODS).await, 403, HOST_PATH);
+    label(client, "enforce", "privileged").await;
+    check(&create(PODS).await, 201, "");
+
+    let patch =
+        json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
+    let patched = raw::json(client, "PATCH", "/api/v1/namespaces/kube-system", &patch).await;
+    assert!(warnings(&patched)[0].contains("is exempt from Pod Security"));
+    check(
+        &create("/api/v1/namespaces/kube-system/pods").await,
+        201,
+        "",
+    );
+}
+
+#[tokio::test]
 async fn invalid_policies_are_rejected_with_their_field() {
     let plane = ControlPlane::start().await;
     let (list, mode) = ("euston.dev/capabilities", "euston.dev/capabilities-mode");
@@ -153,6 +187,12 @@ async fn invalid_policies_are_rejected_with_their_field() {
             "list of sockets, outgoing-http, key-value, databases, files, events",
         ),
         ("annotations", mode, "warn", "requires the annotation"),
+        (
+            "annotations",
+            "euston.dev/default-capabilities",
+            "files",
+            "only on the Namespace kube-system",
+        ),
     ] {
         let patch = json!({"metadata": {field: {key: value}}});
         let new = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a", field: {key: value}}});

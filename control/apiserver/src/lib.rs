@@ -40,6 +40,7 @@ mod storage;
 mod testing;
 
 pub use access::oidc::{Oidc, Settings as OidcSettings};
+pub use admission::PodSecurityConfig;
 pub use aggregate::FrontProxy;
 pub use endpoints::GIT_VERSION;
 pub use euston_access::user::MASTERS;

@@ -60,6 +60,8 @@ pub struct Options {
     pub oidc: Option<Oidc>,
     /// Limits on requests in flight.
     pub flow_control: FlowControl,
+    /// The defaults and exemptions of Pod Security.
+    pub pod_security: admission::PodSecurityConfig,
     /// Whether a cloud serves LoadBalancer Services, so that their settings need no warning.
     pub cloud_load_balancers: bool,
 }
@@ -168,7 +170,7 @@ impl ApiServer {
             addresses,
             plugins,
             admission::Knative::new(cache("", "configmaps")?, &*cache("", "podtemplates")?),
-            admission::WorkloadPolicies::new(&table, config.images.clone())?,
+            admission::WorkloadPolicies::new(&table, config.images.clone(), options.pod_security)?,
             quotas,
             DynamicAdmission {
                 policies,

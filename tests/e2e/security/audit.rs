@@ -183,6 +183,10 @@ fn invalid_settings_stop_the_start_and_create_nothing() {
             "audit policy missing",
         ),
         ("--audit-policy-file=bad.yaml", "--audit-log-path"),
+        (
+            "--admission-control-config-file=bad.yaml",
+            "admission configuration bad.yaml: unknown field",
+        ),
         ("--audit-log-path=bad.yaml/log", "audit log bad.yaml/log"),
         (
             &format!("{oidc} --oidc-ca-file=bad.yaml"),

@@ -190,6 +190,24 @@ async fn apply_warns_and_the_node_refuses_a_moved_tag() {
     s.prints("get pod warned", "", &["Running"]).await;
     s.prints("get events", "", &["CapabilityViolation"]).await;
 
+    // The cluster's default applies to a namespace without a policy, until it is removed.
+    s.run(
+        "annotate namespace kube-system euston.dev/default-capabilities=files",
+        "",
+    );
+    s.run("create namespace team", "");
+    let mut in_team = pod("defaulted", "Never", json!({"image": "app:v2"}));
+    in_team["metadata"]["namespace"] = json!("team");
+    let denied = "which the capability policy of namespace \"team\" does not allow";
+    s.prints(dry_run, &in_team.to_string(), &[denied]).await;
+    s.apply(&in_team).await;
+    s.prints(&format!("-n team {message}"), "", &[denied]).await;
+    s.run(
+        "annotate namespace kube-system euston.dev/default-capabilities-",
+        "",
+    );
+    s.prints("-n team get pods", "", &["Running"]).await;
+
     s.run(
         "label namespace default pod-security.kubernetes.io/enforce=baseline",
         "",

@@ -43,6 +43,7 @@ pub use attributes::{AdmissionAttributes, Connection};
 pub use knative::Knative;
 pub use mutations::Mutations;
 pub use plugin::{Plugin, Request};
+pub use pod_security::PodSecurityConfig;
 pub use policies::Policies;
 pub use quota::{Charged, Quotas};
 pub use service_addresses::{AddressDrift, Reservation, ServiceAddresses, address_drift};

@@ -10,6 +10,13 @@ use crate::{Interface, Provider, Scope, any_version};
 pub const ALLOWED_ANNOTATION: &str = "euston.dev/capabilities";
 /// The Namespace annotation that selects the [`Mode`].
 pub const MODE_ANNOTATION: &str = "euston.dev/capabilities-mode";
+/// The Namespace whose [`DEFAULT_ANNOTATIONS`] apply to all that have no policy of their own.
+pub const DEFAULTS_NAMESPACE: &str = "kube-system";
+/// They have the values of [`ALLOWED_ANNOTATION`] and [`MODE_ANNOTATION`].
+pub const DEFAULT_ANNOTATIONS: [&str; 2] = [
+    "euston.dev/default-capabilities",
+    "euston.dev/default-capabilities-mode",
+];
 
 /// The name of each bit of [`Capabilities`], lowest first.
 const NAMES: [&str; 6] = [
@@ -194,27 +201,44 @@ impl Policy {
     /// # Errors
     /// An unknown capability or mode, or a mode without a list.
     pub fn parse(annotations: Option<&BTreeMap<String, String>>) -> Result<Self, InvalidPolicy> {
+        Self::parse_keys(annotations, [ALLOWED_ANNOTATION, MODE_ANNOTATION])
+    }
+
+    /// Reads the [`DEFAULT_ANNOTATIONS`] of a Namespace.
+    ///
+    /// # Errors
+    /// As [`Policy::parse`].
+    pub fn parse_default(
+        annotations: Option<&BTreeMap<String, String>>,
+    ) -> Result<Self, InvalidPolicy> {
+        Self::parse_keys(annotations, DEFAULT_ANNOTATIONS)
+    }
+
+    fn parse_keys(
+        annotations: Option<&BTreeMap<String, String>>,
+        [list_key, mode_key]: [&'static str; 2],
+    ) -> Result<Self, InvalidPolicy> {
         let get = |key: &str| annotations.and_then(|all| all.get(key));
         let invalid = |key, rule| InvalidPolicy { key, rule };
-        let (list, mode) = match (get(ALLOWED_ANNOTATION), get(MODE_ANNOTATION)) {
+        let (list, mode) = match (get(list_key), get(mode_key)) {
             (None, None) => return Ok(Self::UNRESTRICTED),
             (None, Some(_)) => {
-                let rule = format!("requires the annotation {ALLOWED_ANNOTATION}");
-                return Err(invalid(MODE_ANNOTATION, rule));
+                let rule = format!("requires the annotation {list_key}");
+                return Err(invalid(mode_key, rule));
             }
             (Some(list), mode) => (list, mode.map_or(MODES[0].0, String::as_str)),
         };
         let allowed = Capabilities::parse(list).ok_or_else(|| {
             let all = Capabilities::ALL;
             let rule = format!("must be empty or a comma-separated list of {all}");
-            invalid(ALLOWED_ANNOTATION, rule)
+            invalid(list_key, rule)
         })?;
         let (_, mode) = MODES
             .iter()
             .find(|(name, _)| *name == mode)
             .ok_or_else(|| {
                 let names = MODES.map(|(name, _)| name).join(", ");
-                invalid(MODE_ANNOTATION, format!("must be one of {names}"))
+                invalid(mode_key, format!("must be one of {names}"))
             })?;
         Ok(Self::new(allowed, *mode))
     }
@@ -222,6 +246,18 @@ impl Policy {
     /// The policy in force. Invalid annotations, which an older server may have stored, allow nothing.
     pub fn of(annotations: Option<&BTreeMap<String, String>>) -> Self {
         Self::parse(annotations).unwrap_or(Self::new(Capabilities::NONE, Mode::Enforce))
+    }
+
+    /// As [`Policy::of`]; `None` without the annotations, where [`Policy::cluster_default`] applies.
+    pub fn own(annotations: Option<&BTreeMap<String, String>>) -> Option<Self> {
+        let keys = [ALLOWED_ANNOTATION, MODE_ANNOTATION];
+        let is_set = annotations.is_some_and(|all| keys.iter().any(|key| all.contains_key(*key)));
+        is_set.then(|| Self::of(annotations))
+    }
+
+    /// The default in force, from the annotations of [`DEFAULTS_NAMESPACE`].
+    pub fn cluster_default(annotations: Option<&BTreeMap<String, String>>) -> Self {
+        Self::parse_default(annotations).unwrap_or(Self::new(Capabilities::NONE, Mode::Enforce))
     }
 
     /// What happens on a violation.

@@ -5,6 +5,7 @@ use std::fmt;
 
 use euston_api::field::{ErrorList, Path};
 
+pub(super) const PREFIX: &str = "pod-security.kubernetes.io/";
 const ENFORCE: [&str; 2] = [
     "pod-security.kubernetes.io/enforce",
     "pod-security.kubernetes.io/enforce-version",
@@ -64,15 +65,16 @@ pub struct Modes {
 
 impl Modes {
     /// Reads the labels, and reports the invalid ones. An invalid level enforces `restricted`, and neither audits nor warns.
-    pub fn parse(labels: Option<&BTreeMap<String, String>>) -> (Self, ErrorList) {
+    pub fn parse(labels: Option<&BTreeMap<String, String>>, defaults: Self) -> (Self, ErrorList) {
         let mut errors = ErrorList::new();
         let Some(labels) = labels else {
-            return (Self::default(), errors);
+            return (defaults, errors);
         };
-        let mut read = |keys, if_invalid| standard(labels, keys, if_invalid, &mut errors);
-        let enforce = read(ENFORCE, Level::Restricted);
-        let audit = read(AUDIT, Level::Privileged);
-        let mut warn = read(WARN, Level::Privileged);
+        let mut read =
+            |keys, default, if_invalid| standard(labels, keys, default, if_invalid, &mut errors);
+        let enforce = read(ENFORCE, defaults.enforce, Level::Restricted);
+        let audit = read(AUDIT, defaults.audit, Level::Privileged);
+        let mut warn = read(WARN, defaults.warn, Level::Privileged);
         // So that a workload gets a warning when its pods would be rejected.
         let is_enforce_valid = labels
             .get(ENFORCE[0])
@@ -101,13 +103,13 @@ impl Modes {
 fn standard(
     labels: &BTreeMap<String, String>,
     [level_key, version_key]: [&str; 2],
+    mut standard: Standard,
     if_invalid: Level,
     errors: &mut ErrorList,
 ) -> Standard {
     let mut invalid = |key: &str, value: &str, rule: &str| {
         errors.invalid(Path::new("metadata").child("labels").key(key), value, rule);
     };
-    let mut standard = Standard::default();
     if let Some(name) = labels.get(level_key) {
         let mut levels = [Level::Privileged, Level::Baseline, Level::Restricted].into_iter();
         standard.level = levels.find(|l| l.name() == name).unwrap_or_else(|| {
@@ -116,11 +118,11 @@ fn standard(
             if_invalid
         });
     }
-    if let Some(version) = labels.get(version_key).filter(|v| *v != "latest") {
+    if let Some(version) = labels.get(version_key) {
         let minor = version.strip_prefix("v1.").and_then(|x| x.parse().ok());
         // Signs and leading zeros are not allowed.
         standard.minor = minor.filter(|x: &i64| *x >= 0 && format!("v1.{x}") == *version);
-        if standard.minor.is_none() {
+        if standard.minor.is_none() && version != "latest" {
             invalid(version_key, version, r#"must be "latest" or "v1.x""#);
         }
     }

@@ -1,6 +1,7 @@
 //! The Pod Security Standards, as pure functions. Rules and messages follow `k8s.io/pod-security-admission` 1.37.
 
 mod checks;
+mod config;
 mod labels;
 #[cfg(test)]
 mod tests;
@@ -8,6 +9,7 @@ mod tests;
 use k8s_openapi::api::core::v1::PodSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+pub use config::PodSecurityConfig;
 pub(super) use labels::{Level, Modes, Standard};
 
 /// The checks that a pod fails, in Kubernetes' order: a short reason, and the fields that cause it.

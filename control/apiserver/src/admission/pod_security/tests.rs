@@ -14,7 +14,7 @@ fn modes(labels: &[(&str, &str)]) -> (String, usize) {
         (key, (*value).to_owned())
     };
     let labels: BTreeMap<_, _> = labels.iter().map(label).collect();
-    let (modes, errors) = Modes::parse(Some(&labels));
+    let (modes, errors) = Modes::parse(Some(&labels), Modes::default());
     let text = format!("{} {} {}", modes.enforce, modes.audit, modes.warn);
     (text, errors.len())
 }

@@ -10,15 +10,16 @@ mod workload;
 
 use std::sync::Arc;
 
-use euston_interfaces::policy::Policy;
+use euston_interfaces::policy::{DEFAULTS_NAMESPACE, Policy};
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::Subresource;
 use euston_model::object::AnyObject;
 use k8s_openapi::api::core::v1::Namespace;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::AdmissionAttributes;
 use super::plugin::Lookup;
-use super::pod_security::{Level, Modes, Standard};
+use super::pod_security::{Level, Modes, PodSecurityConfig, Standard};
 use crate::audit;
 use crate::resources::table::Table;
 use crate::storage::ResourceCache;
@@ -34,11 +35,16 @@ pub struct WorkloadPolicies {
     /// Not an admission input: it is read only for warnings.
     pods: Arc<ResourceCache>,
     images: Arc<ImageCache>,
+    config: PodSecurityConfig,
 }
 
 impl WorkloadPolicies {
     /// Reads namespaces and pods from `table`, and the images of the cluster's registry from `images`.
-    pub fn new(table: &Arc<Table>, images: euston_images::Registry) -> Result<Self> {
+    pub fn new(
+        table: &Arc<Table>,
+        images: euston_images::Registry,
+        config: PodSecurityConfig,
+    ) -> Result<Self> {
         let cache = |plural: &str| {
             let missing = || ApiError::internal(format!("the kind {plural} is not registered"));
             let row = table.row_of("", plural);
@@ -48,7 +54,24 @@ impl WorkloadPolicies {
             namespaces: Lookup::new(cache("namespaces")?),
             pods: cache("pods")?,
             images: Arc::new(ImageCache::new(&images)),
+            config,
         })
+    }
+
+    /// The capability policy in force for a Namespace.
+    fn capability_policy(&self, namespace: &ObjectMeta) -> Policy {
+        let default = || match namespace.name.as_deref() {
+            Some(DEFAULTS_NAMESPACE) => Policy::cluster_default(namespace.annotations.as_ref()),
+            _ => {
+                let source = self.namespaces.get(DEFAULTS_NAMESPACE);
+                Policy::cluster_default(
+                    source
+                        .as_ref()
+                        .and_then(|one| one.metadata.annotations.as_ref()),
+                )
+            }
+        };
+        Policy::own(namespace.annotations.as_ref()).unwrap_or_else(default)
     }
 
     /// Checks the creation or update of a valid object, and returns the warnings.
@@ -65,13 +88,16 @@ impl WorkloadPolicies {
         let Some(namespace) = namespace.and_then(|name| self.namespaces.get(name)) else {
             return Ok(Vec::new());
         };
-        let (modes, _) = Modes::parse(namespace.metadata.labels.as_ref());
-        let policy = Policy::of(namespace.metadata.annotations.as_ref());
+        let (modes, _) = Modes::parse(namespace.metadata.labels.as_ref(), self.config.defaults);
+        let policy = self.capability_policy(&namespace.metadata);
+        let name = new.meta().namespace.as_deref().unwrap_or_default();
+        let user = ask.resource.by.map(|user| &*user.name);
         if modes.is_privileged() && policy.forbidden().is_empty() && ask.old.is_none() {
             return Ok(Vec::new());
         }
         if modes.enforce.level > Level::Privileged
-            && ask.resource.by.is_some()
+            && user.is_some()
+            && self.config.exemption(name, user, None).is_none()
             && let Some(address) = endpoints::new_host_address(ask.old, new)
         {
             let standard = modes.enforce;
@@ -93,11 +119,17 @@ impl WorkloadPolicies {
         {
             return Ok(Vec::new());
         }
-        let checked = check_pod_security(modes, &workload);
+        let runtime_class = workload.spec.runtime_class_name.as_deref();
+        let checked = match self.config.exemption(name, user, runtime_class) {
+            Some(reason) => {
+                audit::annotate("pod-security.kubernetes.io/exempt", || reason.to_owned());
+                Ok(None)
+            }
+            None => check_pod_security(modes, &workload),
+        };
         let mut warnings = Vec::from_iter(checked.map_err(|why| forbidden(ask, new, &why))?);
         let changes = capabilities::image_changes(policy, new.meta(), old.as_ref(), &workload);
         if !changes.is_empty() {
-            let name = new.meta().namespace.as_deref().unwrap_or_default();
             let found = capabilities::warnings(&self.images, name, policy, changes);
             warnings.extend(Box::pin(found).await);
         }

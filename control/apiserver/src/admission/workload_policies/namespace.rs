@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use euston_api::field::{ErrorList, Path};
-use euston_interfaces::policy::{ALLOWED_ANNOTATION, MODE_ANNOTATION, Policy};
+use euston_interfaces::policy::{
+    ALLOWED_ANNOTATION, DEFAULT_ANNOTATIONS, DEFAULTS_NAMESPACE, MODE_ANNOTATION, Policy,
+};
 use euston_model::error::{ApiError, Result};
 use euston_model::object::AnyObject;
 use futures::future::join_all;
@@ -21,33 +23,55 @@ use crate::storage::ResourceCache;
 const PODS_MAX: usize = 3000;
 const SCAN_MAX: Duration = Duration::from_secs(1);
 
-/// The enforced standard and the capability policy of a Namespace, and its invalid labels and annotations.
-fn policies(metadata: &ObjectMeta) -> (Standard, Policy, ErrorList) {
-    let (modes, mut errors) = Modes::parse(metadata.labels.as_ref());
+/// The invalid labels and annotations of the capability policy.
+fn check_capabilities(metadata: &ObjectMeta, errors: &mut ErrorList) {
     let (annotations, path) = (metadata.annotations.as_ref(), Path::new("metadata"));
-    if let Err(invalid) = Policy::parse(annotations) {
+    let parsed = [
+        Policy::parse(annotations),
+        Policy::parse_default(annotations),
+    ];
+    for invalid in parsed.into_iter().filter_map(std::result::Result::err) {
         let value = annotations.and_then(|all| all.get(invalid.key));
-        let path = path.child("annotations").key(invalid.key);
-        errors.invalid(path, value, invalid.rule);
+        errors.invalid(
+            path.child("annotations").key(invalid.key),
+            value,
+            invalid.rule,
+        );
     }
-    let labels = metadata.labels.iter().flatten();
-    for (key, _) in labels.filter(|(key, _)| *key == ALLOWED_ANNOTATION || *key == MODE_ANNOTATION)
-    {
-        let path = path.child("labels").key(key);
-        errors.forbidden(path, "must be an annotation, not a label");
+    let has =
+        |all: Option<&BTreeMap<String, String>>, key| all.is_some_and(|all| all.contains_key(key));
+    let [default, default_mode] = DEFAULT_ANNOTATIONS;
+    for key in [ALLOWED_ANNOTATION, MODE_ANNOTATION, default, default_mode] {
+        if has(metadata.labels.as_ref(), key) {
+            errors.forbidden(
+                path.child("labels").key(key),
+                "must be an annotation, not a label",
+            );
+        }
     }
-    (modes.enforce, Policy::of(annotations), errors)
+    if has(annotations, default) && metadata.name.as_deref() != Some(DEFAULTS_NAMESPACE) {
+        let rule = format!("has an effect only on the Namespace {DEFAULTS_NAMESPACE}");
+        errors.forbidden(path.child("annotations").key(default), rule);
+    }
 }
 
 impl WorkloadPolicies {
+    /// The enforced standard and the capability policy of a Namespace, and its invalid labels and annotations.
+    fn policies(&self, metadata: &ObjectMeta) -> (Standard, Policy, ErrorList) {
+        let (modes, mut errors) = Modes::parse(metadata.labels.as_ref(), self.config.defaults);
+        check_capabilities(metadata, &mut errors);
+        (modes.enforce, self.capability_policy(metadata), errors)
+    }
+
     pub(super) async fn validate_namespace(
         &self,
         ask: &AdmissionAttributes<'_>,
         new: &dyn AnyObject,
     ) -> Result<Vec<String>> {
         let name = new.meta().name.as_deref().unwrap_or_default();
-        let (standard, policy, errors) = policies(new.meta());
-        let Some((old_standard, old_policy, old_errors)) = ask.old.map(|old| policies(old.meta()))
+        let (standard, policy, errors) = self.policies(new.meta());
+        let Some((old_standard, old_policy, old_errors)) =
+            ask.old.map(|old| self.policies(old.meta()))
         else {
             return refuse(ask.resource, name, &errors).map(|()| Vec::new());
         };
@@ -60,15 +84,20 @@ impl WorkloadPolicies {
         }
         let is_relaxed =
             standard.minor == old_standard.minor && standard.level <= old_standard.level;
-        let standard = Some(standard).filter(|s| s.level > Level::Privileged && !is_relaxed);
+        let mut standard = Some(standard).filter(|s| s.level > Level::Privileged && !is_relaxed);
+        let mut warnings = Vec::new();
+        if self.config.exemption(name, None, None).is_some() && standard.take().is_some() {
+            warnings.push(format!(
+                "namespace {name:?} is exempt from Pod Security, so its labels have no effect"
+            ));
+        }
         let checks_images = policy != old_policy && !policy.forbidden().is_empty();
         if standard.is_none() && !checks_images {
-            return Ok(Vec::new());
+            return Ok(warnings);
         }
         let (pods, namespace) = (self.pods.clone(), name.to_owned());
         let scan = tokio::task::spawn_blocking(move || Scan::run(&pods, &namespace, standard));
         let scan = scan.await.map_err(ApiError::internal)?;
-        let mut warnings = Vec::new();
         if let Some(standard) = standard {
             warnings = scan.pod_security_warnings(name, standard);
         }
