@@ -112,8 +112,13 @@ impl Node {
         args.images.apply(&mut config)?;
         args.pods.settle(&mut config);
         args.gateway.settle(&mut config);
-        config.runtime =
-            Some(plane::make_runtime(&place.code_cache(), euston_sandbox::Runtime::new).await?);
+        config.runtime = Some(
+            plane::make_runtime(
+                &place.code_cache(),
+                euston_sandbox::Runtime::for_untrusted_images,
+            )
+            .await?,
+        );
         let agent = Box::pin(Agent::start(config))
             .await
             .with_context(|| format!("cannot start the node {name}"))?;

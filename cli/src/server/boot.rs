@@ -88,7 +88,7 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
             if args.no_agent {
                 return Ok(None);
             }
-            plane::make_runtime(&cache, euston_sandbox::Runtime::new)
+            plane::make_runtime(&cache, euston_sandbox::Runtime::for_untrusted_images)
                 .await
                 .map(Some)
         },

@@ -96,6 +96,8 @@ pub(crate) struct Host {
     pub(crate) tally: RuntimeMetrics,
     images: Mutex<HashMap<blake3::Hash, Arc<Preparing>>>,
     compiler: Option<Compiler>,
+    /// Whether `compiler` gets cheap images too.
+    confines_all: bool,
     compiling: Queues,
     refusals: CompileFailureCache,
     _ticker: Ticker,
@@ -113,19 +115,27 @@ impl Runtime {
     /// The cache directory cannot be used, or wasmtime or the system refuse. A machine that cannot
     /// give the address space for the planned pools gets smaller ones, which is logged.
     pub fn new(config: RuntimeConfig) -> Result<Self, SandboxError> {
-        Self::build(config, Tier::Optimized)
+        Self::build(config, Tier::Optimized, false)
     }
 
-    /// The same, but a large image starts with code from wasmtime's baseline compiler, and switches when its optimised code is ready.
+    /// The same, but [`RuntimeConfig::compiler`] compiles cheap images too, so that no image can exploit the compiler in this process.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub fn for_untrusted_images(config: RuntimeConfig) -> Result<Self, SandboxError> {
+        Self::build(config, Tier::Optimized, true)
+    }
+
+    /// As [`new`](Self::new), but a large image starts with code from wasmtime's baseline compiler, and switches when its optimised code is ready.
     /// Use it only for trusted images.
     ///
     /// # Errors
     /// As [`new`](Self::new).
     pub fn for_development(config: RuntimeConfig) -> Result<Self, SandboxError> {
-        Self::build(config, Tier::Baseline)
+        Self::build(config, Tier::Baseline, false)
     }
 
-    fn build(config: RuntimeConfig, first: Tier) -> Result<Self, SandboxError> {
+    fn build(config: RuntimeConfig, first: Tier, confines_all: bool) -> Result<Self, SandboxError> {
         let wanted = PoolPlan::new(Machine::detect(), config.memory_budget_bytes);
         let (engine, plan) = engine::build(wanted)?;
         let cache = CodeCache::open(&config.cache_dir, config.cache_bytes_max, &engine)?;
@@ -156,6 +166,7 @@ impl Runtime {
                 answering: AtomicUsize::new(0),
                 images: Mutex::new(HashMap::new()),
                 compiler: config.compiler,
+                confines_all,
                 compiling: Queues::default(),
                 refusals: CompileFailureCache::default(),
                 engine,
@@ -503,7 +514,9 @@ impl Host {
                 cpu_features: None,
             };
             host.tally.compiled.fetch_add(1, Ordering::Relaxed);
-            let mut code = compile::compile(&host.engine, host.compiler.as_ref(), &job)?;
+            let is_confined = host.confines_all || effort != CompileCost::Little;
+            let compiler = host.compiler.as_ref().filter(|_| is_confined);
+            let mut code = compile::compile(&host.engine, compiler, &job)?;
             let in_use = |digest: &str| host.in_use(digest);
             host.cache
                 .keep(&host.engine, &digest, &mut code, component, &in_use)

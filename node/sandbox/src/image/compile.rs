@@ -1,11 +1,11 @@
 //! Queues compilations and chooses where they run.
 //!
-//! Cheap images are compiled in this process, each on a temporary thread pool. wasmtime would share
-//! one pool between all images, where a small image waits behind a large one and compilation has
-//! the same priority as requests.
+//! Images are compiled by another process ([`Compiler`]), because wasmtime's compiler can be neither limited nor cancelled, and
+//! an image may exploit it.
 //!
-//! Expensive images are compiled by another process ([`Compiler`]), because wasmtime's compiler can
-//! be neither limited nor cancelled.
+//! Without one, and by default if they are cheap, they are compiled in this process, each on a temporary thread pool. wasmtime
+//! would share one pool between all images,
+//! where a small image waits behind a large one and compilation has the same priority as requests.
 
 use crate::error::{ImageError, wasmtime_chain};
 use crate::image::compiler::Compiler;
@@ -113,9 +113,7 @@ pub(crate) fn compile(
                 .to_owned(),
         });
     }
-    if let Some(compiler) = compiler
-        && job.effort != CompileCost::Little
-    {
+    if let Some(compiler) = compiler {
         return Ok(Box::new(compiler.compile(job)?));
     }
     let compiled = apart(job, || precompile(engine, job.wasm, job.component));

@@ -136,6 +136,17 @@ async fn usual_guests_need_no_other_process() {
 }
 
 #[tokio::test]
+async fn a_runtime_for_untrusted_images_compiles_nothing_itself() {
+    let dir = tempfile::tempdir().expect("a temporary folder");
+    let mut config = RuntimeConfig::new(dir.path().join("code"));
+    config.memory_budget_bytes = Some(64 << 20);
+    config.compiler = Some(shell("exit 1"));
+    let runtime = Runtime::for_untrusted_images(config).expect("a runtime");
+    let error = refused(&runtime, command(0, "", 0)).await;
+    assert!(error.contains("the compiler process failed"), "{error}");
+}
+
+#[tokio::test]
 async fn a_compiler_that_dies_fails_its_own_image() {
     for (name, compiler, expect, lasts) in [
         (

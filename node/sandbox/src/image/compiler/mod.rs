@@ -1,7 +1,7 @@
 //! Compiles in a child process, with resource limits and without access to files or the network.
 //!
 //! wasmtime's compiler can be neither limited nor cancelled, and it is easy to write code that
-//! keeps it busy for hours. So the same executable is started again for each expensive image. The
+//! keeps it busy for hours. So the same executable is started again for each image. The
 //! parent sends the binary and reads the code through one socket, which is the child's only access
 //! to it. [`child`] is the other side.
 
@@ -31,7 +31,7 @@ const PATIENCE: u32 = 20;
 /// The exit code of a Rust program that panicked.
 const PANICKED: i32 = 101;
 
-/// The program that compiles expensive images, and its resource limits.
+/// The program that compiles images, and its resource limits.
 ///
 /// With two cores, the interpreters of JavaScript (12 MiB) and Python (18 MiB) take some 20 s of CPU time and 630 MiB, a tenth and a fourth
 /// of their bounds. More cores take more memory.
