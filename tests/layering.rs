@@ -63,6 +63,16 @@ const ALLOWED: &[Rule] = &[
         "the data log gets its authorization and limits through a trait",
     ),
     (
+        "euston-events",
+        &["fuzz-support"],
+        "the dispatcher, the controllers and the nodes share the types of events",
+    ),
+    (
+        "euston-dispatcher",
+        &["euston-data", "euston-data-log", "euston-events"],
+        "the dispatcher gets its configuration from the controllers, and its links from the caller",
+    ),
+    (
         "euston-access",
         &["euston-api", "euston-data"],
         "authorization is a pure function of its inputs",
@@ -74,12 +84,12 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-project",
-        &["euston-api", "euston-spin", "fuzz-support"],
+        &["euston-api", "euston-knative", "euston-spin", "fuzz-support"],
         "euston.toml is parsed without a cluster",
     ),
     (
         "euston-knative",
-        &["euston-api", "euston-json"],
+        &["euston-api", "euston-json", "fuzz-support"],
         "Knative's rules are shared by admission and the controllers",
     ),
     (
@@ -213,6 +223,7 @@ const ALLOWED: &[Rule] = &[
             "euston-access",
             "euston-client",
             "euston-data",
+            "euston-events",
             "euston-heartbeat",
             "euston-knative",
             "euston-spin",
@@ -293,12 +304,19 @@ const ALLOWED: &[Rule] = &[
         "the pod network is independent of the sandbox; the runtime connects the two",
     ),
     (
+        "euston-events-node",
+        &["euston-events", "euston-interfaces", "euston-network"],
+        "a node's end of the event link knows no informer and no sandbox",
+    ),
+    (
         "euston-runtime",
         &[
             "euston-api",
             "euston-data",
             "euston-data-node",
             "euston-databases",
+            "euston-events",
+            "euston-events-node",
             "euston-interfaces",
             "euston-network",
             "euston-sandbox",
@@ -317,6 +335,8 @@ const ALLOWED: &[Rule] = &[
             "euston-code",
             "euston-data",
             "euston-data-node",
+            "euston-events",
+            "euston-events-node",
             "euston-volumes",
             "euston-heartbeat",
             "euston-tls",

@@ -6,12 +6,12 @@ use std::process::{Command, Stdio};
 
 use crate::cluster::{Cluster, finish};
 
-fn here(path: &str) -> PathBuf {
+pub(crate) fn here(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
 /// The path of a fetched tool; reports it as missing otherwise.
-fn fetched(path: &str, by: &str) -> Option<PathBuf> {
+pub(crate) fn fetched(path: &str, by: &str) -> Option<PathBuf> {
     let path = here("../target/tools").join(path);
     if path.exists() {
         return Some(path);
@@ -20,7 +20,7 @@ fn fetched(path: &str, by: &str) -> Option<PathBuf> {
     None
 }
 
-fn run(command: &mut Command) -> (bool, String) {
+pub(crate) fn run(command: &mut Command) -> (bool, String) {
     let child = command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

@@ -1,6 +1,6 @@
 //! Workload metrics, traces and pod logs.
 
-mod collector;
+pub(crate) mod collector;
 mod export;
 mod metrics;
 
