@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 
 use axum::response::{IntoResponse, Response};
@@ -170,7 +171,11 @@ impl Producer {
         relay(client, namespace, "producer", None).await;
         let [_, mut service] = relay_objects(namespace, "producer", None);
         service["spec"]["type"] = json!("NodePort");
-        let port = &apply(client, service).await["spec"]["ports"][0]["nodePort"];
+        // Concurrent clusters share 127.0.0.1, and would choose the same port.
+        static NEXT_PORT: AtomicU16 = AtomicU16::new(32_100);
+        let port = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
+        service["spec"]["ports"][0]["nodePort"] = json!(port);
+        apply(client, service).await;
         let url = format!("http://{node_ip}:{port}");
         let health = format!("{url}/healthz");
         until("the producer responds", || crate::web::get_once(&health)).await;
