@@ -6,6 +6,7 @@ import { spansOf } from "./src/model/ansi";
 import { ofCronJob, ofWorkload } from "./src/model/apps";
 import { edited, formatEnv, parseEnv } from "./src/model/env";
 import { failingFirst, withErrors } from "./src/model/health";
+import { policyOf, verdict } from "./src/model/policy";
 import { subscriptionStatus } from "./src/model/status";
 import { earlier, minutesOf, totals } from "./src/model/traffic";
 
@@ -110,4 +111,15 @@ test("a Trigger shows why it is not Ready, or its last error while events wait",
   assert.equal(shown("True", { backlog: 2, deadLetters: 1, lastError: "400" }), "Dead letters,bad,400");
   assert.equal(shown("True", { backlog: 2, lastError: "503" }), "Delivering,warn,503");
   assert.equal(shown("True", { backlog: 0, lastError: "503" }), "Ready,good");
+});
+
+test("a namespace without a policy follows the cluster's default, which may be unknown", () => {
+  const namespace = (annotations) => ({ metadata: { annotations } });
+  const defaults = namespace({ "euston.dev/default-capabilities": "files", "euston.dev/default-capabilities-mode": "deny-calls" });
+  const label = (own, defaults) => verdict("events", policyOf(namespace(own), defaults)).label;
+  assert.equal(label(undefined, namespace()), "Allowed");
+  assert.equal(label(undefined, defaults), "Calls fail");
+  assert.equal(label(), "Cluster default");
+  assert.equal(label({ "euston.dev/capabilities": "files, events" }, defaults), "Allowed");
+  assert.equal(label({ "euston.dev/capabilities": "" }, defaults), "Denied");
 });

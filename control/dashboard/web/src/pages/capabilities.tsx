@@ -6,7 +6,8 @@ import { pathOf, withQuery } from "../api/client";
 import { usePoll } from "../api/poll";
 import type { Labels, Pod, Resource } from "../api/types";
 import { shortImage } from "../model/format";
-import { containerStatuses, type Status } from "../model/status";
+import { type Policy, policyOf, verdict } from "../model/policy";
+import { containerStatuses } from "../model/status";
 import { Badge, Card, Empty, Facts, Missing } from "../ui/parts";
 import { Table } from "../ui/table";
 
@@ -19,16 +20,7 @@ const CAPABILITIES: Labels = {
   events: "Brokers and wasmcloud:messaging",
 };
 
-function verdict(capability: string, policy: Labels): Status {
-  const allowed = policy["euston.dev/capabilities"]?.split(",").map((name) => name.trim());
-  if (!allowed || allowed.includes(capability)) return { label: "Allowed", tone: "good" };
-  const mode = policy["euston.dev/capabilities-mode"];
-  if (mode === "warn") return { label: "Allowed with a warning", tone: "warn" };
-  return { label: mode === "deny-calls" ? "Calls fail" : "Denied", tone: "bad" };
-}
-
-/** `policy` holds the annotations of the namespace. */
-export function ImageCapabilities({ image, policy }: { image: string; policy?: Labels }): VNode {
+export function ImageCapabilities({ image, policy }: { image: string; policy?: Policy }): VNode {
   // The author of a pod chooses its image, so another registry is contacted only at the user's request.
   const host = /^([^/]*[.:A-Z][^/]*|localhost)\//.exec(image)?.[1];
   const [confirmed, confirm] = useState(host === undefined);
@@ -63,7 +55,8 @@ export function ImageCapabilities({ image, policy }: { image: string; policy?: L
 
 export function Capabilities({ pod }: { pod: Pod }): VNode {
   const namespace = usePoll<Resource>(pathOf("Namespace", "", pod.metadata.namespace));
-  const policy = namespace.data && (namespace.data.metadata.annotations ?? {});
+  const defaults = usePoll<Resource>(pathOf("Namespace", "", "kube-system"));
+  const policy = namespace.data && policyOf(namespace.data, defaults.data);
   return (
     <>
       {[...pod.spec.containers, ...(pod.spec.initContainers ?? [])].map(({ name, image, volumeMounts = [] }) => {
