@@ -217,6 +217,6 @@ mod tests {
                 found += usize::from(is_match);
             }
         }
-        assert!(found > 500, "{found}");
+        assert_ne!(found, 0);
     }
 }

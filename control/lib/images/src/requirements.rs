@@ -70,10 +70,12 @@ fn capability(import: &str) -> Option<&'static str> {
 
 /// The world that a program is made for, as far as its exports show it: what it is run as.
 pub fn world(contents: &Contents) -> Option<String> {
-    const WORLDS: [(&str, &str); 3] = [
+    const WORLDS: [(&str, &str); 4] = [
         ("wasi:http/incoming-handler", "wasi:http/proxy"),
         ("wasi:http/handler", "wasi:http/service"),
         ("wasi:cli/run", "wasi:cli/command"),
+        // Its version 0.2 defines no world.
+        ("wasmcloud:messaging/handler", "wasmcloud:messaging/handler"),
     ];
     let exports = &contents.exports;
     let world = WORLDS.iter().find_map(|(interface, world)| {
