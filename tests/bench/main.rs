@@ -17,6 +17,7 @@ mod code;
 mod counters;
 mod data;
 mod density;
+mod events;
 mod guests;
 mod hostile;
 mod load;
@@ -24,9 +25,11 @@ mod machine;
 mod metrics;
 mod neighbours;
 mod report;
+mod rows;
 mod sample;
 mod sandbox;
 mod scale;
+mod servers;
 mod startup;
 mod throughput;
 mod tunnel;
@@ -100,6 +103,9 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     databases: data::Selection,
+
+    #[command(flatten)]
+    events: events::Selection,
 
     /// Calls of the part `calls`
     #[arg(
@@ -198,6 +204,8 @@ enum Part {
     Metrics,
     /// SQLite on a claim and replicated, on three servers and two agents, beside dqlite
     Data,
+    /// Brokers and Triggers on three servers and two agents, beside NATS
+    Events,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -368,6 +376,9 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
     if wants(Part::Data) {
         let rows = Box::pin(data::measure(&at, &args.databases, seconds)).await;
         report.data = Some(rows.into());
+    }
+    if wants(Part::Events) {
+        report.events = Some(Box::pin(events::measure(&at, &args.events, seconds)).await);
     }
     if wants(Part::Zero) {
         progress(&format!("first bytes of {} idle applications", args.apps));

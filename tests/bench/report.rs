@@ -7,12 +7,12 @@ use serde::Serialize;
 use crate::call_costs;
 use crate::calls::Calls;
 use crate::code::Code;
-use crate::data;
 use crate::density::Density;
 use crate::guests;
 use crate::load::{Latency, Load};
 use crate::machine::Facts;
 use crate::neighbours::Neighbours;
+use crate::rows::{Figure, Row};
 use crate::sandbox::Sandboxes;
 use crate::scale::Scale;
 use crate::startup::Start;
@@ -74,7 +74,8 @@ pub(crate) struct Report {
     pub(crate) updates: Option<Outcome<Latency>>,
     pub(crate) metrics: Option<Outcome<crate::metrics::Overhead>>,
     pub(crate) cloud: Option<Outcome<crate::cloud::Cloud>>,
-    pub(crate) data: Option<Outcome<Vec<data::Row>>>,
+    pub(crate) data: Option<Outcome<Vec<Row>>>,
+    pub(crate) events: Option<Vec<Row>>,
 }
 
 /// Whether it was measured to its end, or not asked for.
@@ -103,6 +104,7 @@ impl Report {
             metrics: None,
             cloud: None,
             data: None,
+            events: None,
         }
     }
 
@@ -129,6 +131,7 @@ impl Report {
             && whole(self.data.as_ref(), |rows| {
                 rows.iter().all(|row| row.figure.ok().is_some())
             })
+            && (self.events.iter().flatten()).all(|row| row.figure.ok().is_some())
     }
 
     pub(crate) fn text(&self) -> String {
@@ -258,17 +261,19 @@ impl Report {
             });
         }
         if let Some(rows) = &self.data {
-            rows.row(&mut out, "data", |out, rows| show_data(out, rows));
+            rows.row(&mut out, "data", |out, rows| show_rows(out, rows));
         }
+        show_rows(&mut out, self.events.as_deref().unwrap_or_default());
         out.0
     }
 }
 
-fn show_data(out: &mut Table, rows: &[data::Row]) {
-    for data::Row { name, figure } in rows {
+fn show_rows(out: &mut Table, rows: &[Row]) {
+    for Row { name, figure } in rows {
         figure.row(out, name, |out, figure| match figure {
-            data::Figure::Load(load) => out.row(name, load_line(load).trim_start()),
-            data::Figure::Latency(latency) => out.row(name, &show_latency(latency)),
+            Figure::Load(load) => out.row(name, load_line(load).trim_start()),
+            Figure::Latency(latency) => out.row(name, &show_latency(latency)),
+            Figure::Amount { value, unit } => out.row(name, &format!("{value:.1} {unit}")),
         });
     }
 }
@@ -495,7 +500,7 @@ struct Table(String);
 
 impl Table {
     fn row(&mut self, name: &str, value: &str) {
-        self.line(&format!("{name:<20}{value}"));
+        self.line(&format!("{name:<19} {value}"));
     }
 
     fn line(&mut self, text: &str) {

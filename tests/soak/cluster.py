@@ -98,7 +98,7 @@ class Cluster:
             shutil.copy(token.with_name(role), directory / f"{role}-token")
         for count, machine in enumerate(self.machines[1:], 2):
             self.start(machine, binary)
-            wait_for(f"node {machine.name}", lambda: self._unready(FIXED_NODES, count))
+            wait_for(f"node {machine.name}", lambda: self.unready(FIXED_NODES, count))
         for guest in ["hello", "counter"]:
             run(str(binary), "image", "push", f"{GUESTS}/{guest}.wasm", f"{guest}:v1", *self.kubeconfig())
         for path, manifest in workloads():
@@ -143,11 +143,11 @@ class Cluster:
             command = [*self.network.enter(machine.host), *command]
             machine.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
 
-    def request(self, server: Machine, method: str, path: str, body: object = None) -> tuple[int, Any]:
+    def request(self, server: Machine, method: str, path: str, body: object = None, headers: dict[str, str] | None = None) -> tuple[int, Any]:
         connection = http.client.HTTPSConnection(address(server.host), 6443, timeout=20, context=self._tls)
         try:
             kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-            connection.request(method, path, None if body is None else json.dumps(body), {"content-type": kind})
+            connection.request(method, path, None if body is None else json.dumps(body), {"content-type": kind, **(headers or {})})
             response = connection.getresponse()
             text = response.read()
             return response.status, json.loads(text) if text.startswith(b"{") else text
@@ -174,8 +174,8 @@ class Cluster:
                 raise Failure(f"bare pods were destroyed: {lost}")
             failed = [machine.name for machine in self.machines if get_application(machine) != 200]
             return (
-                self._unready(FIXED_NODES, len(self.machines))
-                or self._unready(PODS, REPLICAS + FENCED_REPLICAS + len(self.machines))
+                self.unready(FIXED_NODES, len(self.machines))
+                or self.unready(PODS, REPLICAS + FENCED_REPLICAS + len(self.machines))
                 or (f"the node port fails on {failed}" if failed else None)
             )
 
@@ -201,7 +201,7 @@ class Cluster:
         (self.directory / "cloud.yaml").write_text(json.dumps({"exec": provider}))
         return ["--cloud-provider", "exec", "--cloud-config", f"{self.directory}/cloud.yaml"]
 
-    def _unready(self, path: str, count: int) -> str | None:
+    def unready(self, path: str, count: int) -> str | None:
         items = self.items(path)
         names = [item["metadata"]["name"] for item in items if not is_ready(item)]
         return f"{path} has {len(items)} of {count} items; not Ready: {names}" if names or len(items) != count else None

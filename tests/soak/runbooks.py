@@ -11,12 +11,13 @@ from collections.abc import Callable
 from applications import NAMESPACE, Application
 from bank import Bank
 from cluster import Cluster, Failure, Machine, wait_for
+from events import Events
 from load import Load
 
 
 class Runbooks:
-    def __init__(self, cluster: Cluster, load: Load, ledger: Application, bank: Bank, dice: random.Random) -> None:
-        self.cluster, self.load, self.ledger, self.bank, self.dice = cluster, load, ledger, bank, dice
+    def __init__(self, cluster: Cluster, load: Load, ledger: Application, bank: Bank, events: Events, dice: random.Random) -> None:
+        self.cluster, self.load, self.ledger, self.bank, self.events, self.dice = cluster, load, ledger, bank, events, dice
 
     def all(self) -> dict[str, Callable[[], list[Machine]]]:
         return {
@@ -36,8 +37,9 @@ class Runbooks:
     def force_new(self) -> list[Machine]:
         survivor, *others = self.cluster.servers
         # Only what the survivor has is kept.
-        with self.load.paused(), self.bank.paused():
+        with self.load.paused(), self.bank.paused(), self.events.paused():
             self.load.check_writes()
+            # Events are in the same log.
             self.bank.wait_until_applied(survivor)
             kill(self.cluster.servers)
         self.cluster.euston("snapshot", "force-new", "--data-dir", str(survivor.directory))
@@ -55,16 +57,17 @@ class Runbooks:
 
     def restore(self) -> list[Machine]:
         """Loses every server's store, and the volumes of both agents."""
-        writes, rows, transfers = self.load.snapshot(), self.ledger.rows, self.bank.snapshot()
+        writes, rows, transfers, events = self.load.snapshot(), self.ledger.rows, self.bank.snapshot(), self.events.snapshot()
         saved = json.loads(self.cluster.euston("backup", "save", f"{self.cluster.directory}/backups/", "-o", "json"))
         if [volume["state"] for volume in saved["volumes"]] != ["saved", "saved"]:
             raise Failure(f"the backup is incomplete: {saved['volumes']}")
         time.sleep(3)
         first, *others = self.cluster.servers
-        with self.load.paused(), self.ledger.lock, self.bank.paused():
+        with self.load.paused(), self.ledger.lock, self.bank.paused(), self.events.paused():
             kill(self.cluster.machines)
             self.load.acknowledged, self.ledger.rows = writes, rows
             self.bank.roll_back(transfers)
+            self.events.roll_back(events)
         agents = [machine for machine in self.cluster.machines if not machine.is_server]
         for agent in agents:
             shutil.rmtree(agent.directory / "nodes" / agent.name / "volumes", ignore_errors=True)

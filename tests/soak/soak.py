@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs three servers and two agents under load and random faults. Needs root, iproute2 and a C compiler.
 
-Fails if an acknowledged write or an application's data is lost, a database returns stale or inconsistent rows, a
+Fails if an acknowledged write, an accepted event or an application's data is lost, a database returns stale or inconsistent rows, a
 StatefulSet pod runs twice, a bare pod is destroyed, a process exits, or the cluster does not recover from a fault or a recovery
 procedure. Reports failed requests and needless pod replacements.
 """
@@ -20,6 +20,7 @@ from pathlib import Path
 from applications import deploy
 from bank import Bank
 from cluster import Cluster, Failure, Machine
+from events import Events
 from fencing import Fencing
 from load import Load, remove_from_rotation
 from network import DROP, isolate
@@ -121,10 +122,10 @@ class Faults:
 def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[str]) -> None:
     cluster = Cluster(binary, directory, cloud=True)
     applications = deploy(cluster)
-    bank = Bank(cluster)
+    bank, events = Bank(cluster), Events(cluster)
     dice = random.Random(seed)
     faults, fencing, load = Faults(cluster, binary, dice), Fencing(directory), Load(cluster)
-    rounds = faults.all() | Runbooks(cluster, load, applications[0], bank, dice).all()
+    rounds = faults.all() | Runbooks(cluster, load, applications[0], bank, events, dice).all()
     kinds = only or list(rounds)
     totals: dict[str, Counter[str]] = defaultdict(Counter)
     pods = cluster.pods()
@@ -141,6 +142,7 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
         for application in applications:
             application.check()
         bank.check()
+        events.check()
         before, pods = pods, cluster.pods()
         replaced = [pod for uid, pod in before.items() if uid not in pods]
         counts = load.take_counts()
@@ -149,6 +151,9 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
         totals[kind].update(counts)
         instances = fencing.check()
     load.stop()
+    with events.paused():
+        events.check()
+        delivered = len(events.snapshot())
     load.check_writes()
     if not instances:
         raise Failure("no log of a StatefulSet pod was found")
@@ -161,6 +166,7 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
     print(f"All {len(load.acknowledged)} acknowledged writes are on every server.")
     print(f"No row was lost: {({application.name: application.rows for application in applications})}")
     print(f"The bank is consistent, and has all {bank.transfers()} acknowledged transfers; its responses: {dict(bank.responses)}")
+    print(f"All {delivered} accepted events were delivered; duplicates: {events.duplicates()}; responses: {dict(events.responses)}")
     print(f"None of {instances} StatefulSet pods ran beside its replacement.")
 
 

@@ -8,9 +8,9 @@ use anyhow::{Context, ensure};
 use euston_tests::process::Process;
 use tokio::process::Command;
 
-use super::group::until;
 use crate::cluster::{Setting, free_port};
 use crate::load::{self, Load};
+use crate::servers::until;
 
 /// The workers start before the other nodes vote, so the run is longer by this and its beginning is not counted.
 const PROMOTION_MAX: Duration = Duration::from_secs(6);

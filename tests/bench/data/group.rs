@@ -1,18 +1,15 @@
-//! Three servers and two agents in processes of their own, and pods with a SQLite database.
+//! Pods with a SQLite database.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::time::{Duration, Instant};
+use std::net::SocketAddr;
 
 use anyhow::{Context, ensure};
-use euston_tests::process::Process;
 use http::Request;
 use kube::Client;
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
-use crate::apart::command;
-use crate::cluster::{self, Setting, call, free_port};
+use crate::cluster::{Setting, call};
 use crate::load::Connection;
+use crate::servers::{Agent, Servers, until};
 use crate::throughput::responds;
 
 /// The application that is measured.
@@ -21,26 +18,6 @@ pub(super) const BANK: &str = "spin-bank";
 pub(super) const SQL: &str = "spin-databases-async";
 
 const CORE: &str = "/api/v1/namespaces/default";
-const SERVERS: usize = 3;
-/// For servers to vote, and for a database to become idle.
-const WAIT_MAX: Duration = Duration::from_secs(180);
-const POLL: Duration = Duration::from_millis(200);
-
-#[derive(Clone, Copy)]
-pub(super) enum Agent {
-    First,
-    Second,
-}
-
-impl Agent {
-    pub(super) fn name(self) -> &'static str {
-        ["w1", "w2"][self as usize]
-    }
-
-    fn address(self) -> Ipv4Addr {
-        Ipv4Addr::new(127, 0, 0, self as u8 + 2)
-    }
-}
 
 #[derive(Clone, Copy)]
 pub(super) enum Storage<'a> {
@@ -52,74 +29,16 @@ pub(super) enum Storage<'a> {
 /// Dropping it kills the processes.
 pub(super) struct Group {
     pub(super) client: Client,
-    _servers: Vec<Process>,
-    agents: Vec<Process>,
+    servers: Servers,
     pods: usize,
 }
 
 impl Group {
     pub(super) async fn start(at: &Setting<'_>) -> anyhow::Result<Self> {
-        let data = at.scratch.join("data");
-        std::fs::create_dir_all(&data).context("cannot make a folder")?;
-        let (tokens, kubeconfig) = (data.join("s0/tokens"), data.join("s0/kubeconfig"));
-        let (mut servers, mut urls) = (Vec::new(), Vec::<String>::new());
-        for number in 0..SERVERS {
-            let (name, port) = (format!("s{number}"), free_port()?);
-            let mut server = command(at, &data, "server", &name, Ipv4Addr::LOCALHOST);
-            server.args(["--no-agent", "--api-port", &port.to_string()]);
-            server.args(["--peer-port", &free_port()?.to_string()]);
-            if let Some(first) = urls.first() {
-                server
-                    .args(["--join", first, "--token"])
-                    .arg(tokens.join("server"));
-            }
-            let log = data.join(format!("{name}.log"));
-            let mut server = Process::start(server, "`euston server`", &log)?;
-            for file in [
-                data.join(&name).join("kubeconfig"),
-                tokens.join("server"),
-                tokens.join("agent"),
-            ] {
-                cluster::written(&file, || server.still_runs()).await?;
-            }
-            servers.push(server);
-            urls.push(format!("https://127.0.0.1:{port}"));
-        }
-        until("three voters", async || {
-            let mut list = tokio::process::Command::new(at.euston);
-            list.args(["member", "list", "-o", "json", "--kubeconfig"]);
-            let output = list.arg(&kubeconfig).kill_on_drop(true).output().await?;
-            let list: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-            let members = list["members"].as_array().into_iter().flatten();
-            Ok(members.filter(|member| member["learner"] == false).count() == SERVERS)
-        })
-        .await?;
-        let mut agents = Vec::new();
-        for agent in [Agent::First, Agent::Second] {
-            let mut command = command(at, &data, "agent", agent.name(), agent.address());
-            command.args(["--agent-port", &free_port()?.to_string()]);
-            command.args(["--ingress-http=off", "--ingress-https=off"]);
-            command
-                .args(["--server", &urls.join(","), "--token"])
-                .arg(tokens.join("agent"));
-            let log = data.join(format!("{}.log", agent.name()));
-            agents.push(Process::start(command, "`euston agent`", &log)?);
-        }
-        let client = cluster::connected(&kubeconfig, || servers[0].still_runs()).await?;
-        cluster::node_ready(&client, || agents[0].still_runs()).await?;
-        for guest in [BANK, SQL] {
-            cluster::push(
-                at,
-                &kubeconfig,
-                &at.example(guest)?,
-                &format!("{guest}:bench"),
-            )
-            .await?;
-        }
+        let servers = Box::pin(Servers::start(at, "data", &[BANK, SQL])).await?;
         Ok(Self {
-            client,
-            _servers: servers,
-            agents,
+            client: servers.client.clone(),
+            servers,
             pods: 0,
         })
     }
@@ -183,7 +102,7 @@ impl Group {
         let address = SocketAddr::from((agent.address(), port));
         // At this path, the guest `SQL` opens no database.
         responds(address, "/balance", || {
-            self.agents[agent as usize].still_runs()
+            self.servers.agents[agent as usize].still_runs()
         })
         .await?;
         Ok(address)
@@ -221,7 +140,7 @@ impl Group {
     }
 
     pub(super) async fn kill(&mut self, agent: Agent) -> anyhow::Result<()> {
-        self.agents[agent as usize].kill().await
+        self.servers.agents[agent as usize].kill().await
     }
 }
 
@@ -243,17 +162,5 @@ pub(super) async fn execute(address: SocketAddr, script: &str) -> anyhow::Result
         results.lines().all(|line| line.starts_with('[')),
         "a statement failed: {results}"
     );
-    Ok(())
-}
-
-pub(super) async fn until(
-    what: &str,
-    mut holds: impl AsyncFnMut() -> anyhow::Result<bool>,
-) -> anyhow::Result<()> {
-    let deadline = Instant::now() + WAIT_MAX;
-    while !holds().await? {
-        ensure!(Instant::now() < deadline, "waited {WAIT_MAX:?} for {what}");
-        sleep(POLL).await;
-    }
     Ok(())
 }

@@ -12,14 +12,13 @@ use clap::ValueEnum;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use kube::api::PostParams;
-use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::cluster::{Setting, call};
-use crate::load::{self, INSERT_PATH, Latency, Load};
-use crate::progress;
-use crate::report::Outcome;
-use group::{Agent, BANK, Group, SQL, Storage};
+use crate::load::{self, INSERT_PATH};
+use crate::rows::{Figure, Row, Rows, latency};
+use crate::servers::{Agent, until};
+use group::{BANK, Group, SQL, Storage};
 
 const SCHEMA: &str = include_str!("../../../wasm-examples/spin-bank/schema.sql");
 const READ_PATH: &str = "/account?id=1";
@@ -67,29 +66,6 @@ enum Case {
     Idle,
     /// The time without writes after the owner is killed
     Failover,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Figure {
-    Load(Load),
-    Latency(Latency),
-}
-
-#[derive(Serialize)]
-pub(crate) struct Row {
-    pub(crate) name: String,
-    pub(crate) figure: Outcome<Figure>,
-}
-
-struct Rows(Vec<Row>);
-
-impl Rows {
-    async fn add(&mut self, name: &str, figure: impl Future<Output = anyhow::Result<Figure>>) {
-        progress(name);
-        let (name, figure) = (name.to_owned(), Box::pin(figure).await.into());
-        self.0.push(Row { name, figure });
-    }
 }
 
 pub(crate) async fn measure(
@@ -182,20 +158,12 @@ pub(crate) async fn measure(
 
 /// Reads from the first agent until it owns the bank's database. Ownership follows demand.
 async fn move_to_first(group: &Group, first: SocketAddr) -> anyhow::Result<()> {
-    group::until("the first agent to own the database", async || {
+    until("the first agent to own the database", async || {
         load::get_once(first, READ_PATH).await?;
         let owner = group.owner("bank").await.unwrap_or_default();
         Ok(owner.as_deref() == Some(Agent::First.name()))
     })
     .await
-}
-
-fn latency(times: &[Duration]) -> anyhow::Result<Figure> {
-    let mut micros = load::histogram()?;
-    for time in times {
-        micros.saturating_record(u64::try_from(time.as_micros())?);
-    }
-    Ok(Figure::Latency(Latency::of(&micros, 0)))
 }
 
 /// Creates ConfigMaps, one at a time.

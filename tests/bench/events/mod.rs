@@ -1,0 +1,304 @@
+//! Brokers and Triggers on three servers and two agents, beside NATS. Each case has a new cluster.
+
+mod broker;
+mod nats;
+mod producer;
+
+use std::cell::Cell;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, bail, ensure};
+use clap::ValueEnum;
+use futures::future::try_join_all;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::Setting;
+use crate::load::Load;
+use crate::machine::{cpu_ticks, resident_bytes};
+use crate::progress;
+use crate::rows::{Figure, Row, Rows, latency};
+use crate::servers::until;
+use broker::{Broker, CORE, TRIGGERS};
+use nats::Nats;
+use producer::{Producer, flood};
+
+const PRODUCERS: usize = 64;
+/// More producers make larger batches, which fill a backlog sooner.
+const BACKLOG_PRODUCERS: usize = 512;
+/// A slow machine measures a smaller backlog.
+const BACKLOG_TIME_MAX: Duration = Duration::from_secs(120);
+/// How often each idle application gets an event, and the pause between two applications.
+const ZERO_ROUNDS: usize = 3;
+const ZERO_PACE: Duration = Duration::from_millis(60);
+const DELIVERY_MAX: Duration = Duration::from_secs(30);
+/// Before idle CPU time or memory is read.
+const SETTLE: Duration = Duration::from_secs(5);
+
+/// What the part `events` measures.
+#[derive(clap::Args)]
+#[group(skip)]
+pub(crate) struct Selection {
+    /// Rows of the part `events`
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "rate,zero,idle,backlog"
+    )]
+    events: Vec<Case>,
+
+    /// A `nats-server`, 2.10 or later, to compare with in the part `events`
+    #[arg(long, value_name = "PATH")]
+    nats: Option<PathBuf>,
+
+    /// Subscribers at zero in the part `events`
+    #[arg(long, default_value_t = 100)]
+    subscribers: u32,
+
+    /// Idle Triggers in the part `events`
+    #[arg(long, default_value_t = 10_000)]
+    triggers: u32,
+
+    /// Events of 1 KiB in the backlog of the part `events`
+    #[arg(long, default_value_t = 1_000_000)]
+    backlog: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Case {
+    /// Events per second from 64 producers
+    Rate,
+    /// From acceptance to the handler of an application at zero
+    Zero,
+    /// The servers' CPU time with idle Triggers
+    Idle,
+    /// The servers' memory with a large backlog
+    Backlog,
+}
+
+pub(crate) async fn measure(
+    at: &Setting<'_>,
+    selection: &Selection,
+    seconds: Duration,
+) -> Vec<Row> {
+    let mut rows = Rows(Vec::new());
+    let wants_rate = selection.events.contains(&Case::Rate);
+    if let Some(program) = selection.nats.as_ref().filter(|_| wants_rate) {
+        progress("events, NATS");
+        let result = Box::pin(nats_rate(at, program, seconds, &mut rows)).await;
+        rows.note_failure("NATS", result);
+    }
+    for case in &selection.events {
+        let name = format!("events-{case:?}").to_lowercase();
+        progress(&name);
+        let result = async {
+            let (broker, rows) = (Box::pin(Broker::start(at, &name)).await?, &mut rows);
+            match case {
+                Case::Rate => Box::pin(rate(at, &broker, seconds, rows)).await,
+                Case::Zero => Box::pin(zero(at, &broker, selection.subscribers, rows)).await,
+                Case::Idle => Box::pin(idle(&broker, selection.triggers, seconds, rows)).await,
+                Case::Backlog => Box::pin(backlog(at, &broker, selection.backlog, rows)).await,
+            }
+        };
+        let result = result.await;
+        rows.note_failure(&name, result);
+    }
+    rows.0
+}
+
+fn add_delivered(rows: &mut Rows, name: &str, (load, value): (Load, f64)) {
+    rows.push(&format!("{name}, consumed"), Figure::Load(load));
+    let unit = "deliveries/s";
+    rows.push(&format!("{name}, consumed"), Figure::Amount { value, unit });
+}
+
+async fn nats_rate(
+    at: &Setting<'_>,
+    program: &Path,
+    seconds: Duration,
+    rows: &mut Rows,
+) -> anyhow::Result<()> {
+    let dir = at.scratch.join("nats");
+    std::fs::create_dir(&dir)?;
+    let (nats, delivered) = (Nats::start(program, &dir).await?, AtomicU64::new(0));
+    let run = async |servers: &[std::net::SocketAddr]| {
+        let servers = servers.iter().cycle().take(PRODUCERS);
+        let mut producers = try_join_all(servers.map(|one| nats::Client::connect(*one))).await?;
+        flood(&mut producers, seconds, &delivered).await
+    };
+    let leader = [nats.leader];
+    rows.push("NATS, leader", Figure::Load(run(&leader).await?.0));
+    rows.push(
+        "NATS, any server",
+        Figure::Load(run(&nats.addresses).await?.0),
+    );
+    tokio::select! {
+        result = run(&leader) => add_delivered(rows, "NATS", result?),
+        result = nats.consume(&delivered) => result?,
+    }
+    Ok(())
+}
+
+async fn rate(
+    at: &Setting<'_>,
+    broker: &Broker,
+    seconds: Duration,
+    rows: &mut Rows,
+) -> anyhow::Result<()> {
+    broker.subscribe_absent().await?;
+    let (leader, delivered) = (
+        [broker.servers.leader(at).await?],
+        Arc::new(AtomicU64::new(0)),
+    );
+    let mut direct = broker.producers(&leader, PRODUCERS).await?;
+    let mut spread = broker
+        .producers(&broker.servers.addresses, PRODUCERS)
+        .await?;
+    for (name, producers) in [("leader", &mut direct), ("any server", &mut spread)] {
+        let (load, _) = flood(producers, seconds, &delivered).await?;
+        rows.push(&format!("Euston, {name}"), Figure::Load(load));
+    }
+    let mut pods = broker.pod_producers(PRODUCERS).await?;
+    let (load, _) = flood(&mut pods, seconds, &delivered).await?;
+    rows.push("Euston, from a pod", Figure::Load(load));
+
+    // A new Trigger of the same name starts without a backlog.
+    let delete = http::Request::delete(format!("{TRIGGERS}/bench")).body(Vec::new())?;
+    broker.servers.client.request_text(delete).await?;
+    let counter = delivered.clone();
+    let count = move |_: &http::HeaderMap| {
+        counter.fetch_add(1, Ordering::Relaxed);
+    };
+    let _sink = broker.serve_sink(count).await?;
+    broker.subscribe([("bench".into(), "sink".into())]).await?;
+    let mut direct = broker.producers(&leader, PRODUCERS).await?;
+    add_delivered(
+        rows,
+        "Euston",
+        flood(&mut direct, seconds, &delivered).await?,
+    );
+    Ok(())
+}
+
+async fn zero(at: &Setting<'_>, broker: &Broker, apps: u32, rows: &mut Rows) -> anyhow::Result<()> {
+    let (sender, mut starts) = tokio::sync::mpsc::channel(16);
+    let record = move |headers: &http::HeaderMap| {
+        let micros = headers.get("x-started-micros");
+        let micros = micros.and_then(|micros| micros.to_str().ok()?.parse().ok());
+        let _ = sender.try_send(micros.map(|micros| UNIX_EPOCH + Duration::from_micros(micros)));
+    };
+    let _sink = broker.serve_sink(record).await?;
+    let names = Vec::from_iter((0..apps).map(|number| format!("app-{number}")));
+    for name in &names {
+        let metadata = json!({"name": name, "annotations": {"euston.dev/scale-to-zero": "2s"}});
+        broker.deploy(metadata, "ClusterIP", None).await?;
+    }
+    let pairs = names.iter().map(|name| (name.clone(), name.clone()));
+    broker.subscribe(pairs).await?;
+    let leader = [broker.servers.leader(at).await?];
+    let (mut from_response, mut from_request) = (Vec::new(), Vec::new());
+    for _ in 0..ZERO_ROUNDS {
+        until("all subscribers to reach zero", async || {
+            let all = broker.list("/apis/apps/v1/namespaces/default/deployments");
+            let are_zero = all.await?.iter().all(|one| one["spec"]["replicas"] == 0);
+            Ok(are_zero && broker.list(&format!("{CORE}/pods")).await?.is_empty())
+        })
+        .await?;
+        let mut producers = broker.producers(&leader, 1).await?;
+        for name in &names {
+            let sent = SystemTime::now();
+            producers[0].send(name).await?;
+            let accepted = SystemTime::now();
+            let Ok(Some(Some(started))) = timeout(DELIVERY_MAX, starts.recv()).await else {
+                bail!("{name} did not forward its event within {DELIVERY_MAX:?}");
+            };
+            from_response.push(started.duration_since(accepted).unwrap_or_default());
+            from_request.push(
+                started
+                    .duration_since(sent)
+                    .context("a duplicate arrived")?,
+            );
+            sleep(ZERO_PACE).await;
+        }
+    }
+    rows.push("zero, from the 202", latency(&from_response)?);
+    rows.push("zero, from the POST", latency(&from_request)?);
+    Ok(())
+}
+
+/// A value of each server's process.
+fn of_servers(broker: &Broker, read: fn(u32) -> anyhow::Result<u64>) -> anyhow::Result<Vec<u64>> {
+    let processes = broker.servers.processes.iter();
+    processes.map(|process| read(process.id()?)).collect()
+}
+
+#[allow(clippy::cast_precision_loss)] // far below 2^52
+async fn idle(
+    broker: &Broker,
+    triggers: u32,
+    seconds: Duration,
+    rows: &mut Rows,
+) -> anyhow::Result<()> {
+    let _sink = broker.serve_sink(|_| ()).await?;
+    let window = 2 * seconds;
+    for count in [0, triggers] {
+        let pairs = (0..count).map(|number| (format!("type-{number}"), "sink".to_owned()));
+        broker.subscribe(pairs).await?;
+        sleep(SETTLE).await;
+        let ticks = || anyhow::Ok(of_servers(broker, cpu_ticks)?.iter().sum::<u64>());
+        let before = ticks()?;
+        sleep(window).await;
+        let value = (ticks()? - before) as f64 / window.as_secs_f64();
+        let unit = "% of a core, all servers";
+        rows.push(&format!("{count} Triggers"), Figure::Amount { value, unit });
+    }
+    Ok(())
+}
+
+#[allow(clippy::cast_precision_loss)] // far below 2^52
+async fn backlog(
+    at: &Setting<'_>,
+    broker: &Broker,
+    events: u32,
+    rows: &mut Rows,
+) -> anyhow::Result<()> {
+    broker.subscribe_absent().await?;
+    let leader = [broker.servers.leader(at).await?];
+    sleep(SETTLE).await;
+    let before = of_servers(broker, resident_bytes)?;
+    let mut producers = broker.producers(&leader, BACKLOG_PRODUCERS).await?;
+    let (sent, deadline) = (&Cell::new(0), Instant::now() + BACKLOG_TIME_MAX);
+    try_join_all(producers.iter_mut().map(|producer| async move {
+        while sent.get() < events && Instant::now() < deadline {
+            sent.set(sent.get() + 1);
+            producer.publish().await?;
+        }
+        anyhow::Ok(())
+    }))
+    .await?;
+    drop(producers);
+    let sent = sent.get();
+    until("the Trigger to report its backlog", async || {
+        let triggers = broker.list(TRIGGERS).await?;
+        let backlog = triggers
+            .first()
+            .and_then(|one| one["status"]["queue"]["backlog"].as_u64());
+        ensure!(backlog <= Some(sent.into()), "the backlog has duplicates");
+        Ok(backlog == Some(sent.into()))
+    })
+    .await?;
+    sleep(SETTLE).await;
+    for (before, after) in before.into_iter().zip(of_servers(broker, resident_bytes)?) {
+        let value = (after as f64 - before as f64) / f64::from(1 << 20);
+        let unit = "MiB more on a server";
+        rows.push(
+            &format!("backlog of {sent}"),
+            Figure::Amount { value, unit },
+        );
+    }
+    Ok(())
+}
