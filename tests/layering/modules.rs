@@ -211,3 +211,16 @@ fn the_pod_network_imports_only_lower_layers() {
         ],
     );
 }
+
+#[test]
+fn the_event_link_imports_only_lower_layers() {
+    check(
+        "node/events/src",
+        &[
+            &["serve"],
+            &["deliver", "ingress"],
+            &["links"],
+            &["budget", "node"],
+        ],
+    );
+}
