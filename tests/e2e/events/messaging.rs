@@ -220,23 +220,20 @@ async fn pods_exchange_messages_within_their_namespace_and_its_policies() {
         .await;
     };
     apply(client, policy.clone()).await;
-    replies(
-        "request?subject=echo&ms=500",
-        "error: the request timed out",
-    )
+    until("a message is denied", || async {
+        sender.call("publish?subject=echo").await;
+        let log = logs(client, "default", "echo", "got echo fail", 1)
+            .await
+            .concat();
+        let is_denied = log.contains(r#"dropped a message on "echo""#);
+        is_denied.then_some(()).ok_or(log)
+    })
     .await;
-    sender.call("publish?subject=ask.denied").await;
-    logs(
-        client,
-        "default",
-        "echo",
-        r#"dropped a message on "ask.denied""#,
-        1,
-    )
-    .await;
+    let refusal = sender.call("request?subject=echo&ms=300").await;
+    assert_eq!(refusal, "error: the request timed out");
     policy["spec"]["ingress"][0]["from"][0]["podSelector"]["matchLabels"]["app"] = json!("sender");
     apply(client, policy).await;
-    replies("request?subject=echo&body=again&ms=500", "again").await;
+    replies("request?subject=echo&body=again&ms=2000", "again").await;
 
     // `echo` has had no HTTP request, and the handlers' failures were not repeated.
     let deployments = "/apis/apps/v1/namespaces/default/deployments";

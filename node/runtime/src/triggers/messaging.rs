@@ -270,7 +270,7 @@ mod tests {
         (0..11).for_each(|_| enqueue(message.clone()));
         assert_eq!(waiting.len(), 7);
         assert!(log.0.lock().ends_with("so far: 4\n"));
-        waiting.try_recv().unwrap();
+        drop(waiting.try_recv().unwrap());
         enqueue(message);
         assert_eq!(waiting.len(), 7);
     }
