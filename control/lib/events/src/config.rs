@@ -108,7 +108,11 @@ pub struct DeliveryPolicy {
 pub struct Status {
     /// Accepted events that are not delivered yet.
     pub backlog: u64,
-    /// When the oldest of them was accepted.
+    /// Those of them that are neither in flight nor waiting for a retry.
+    pub queued: u64,
+    /// The size of the backlog and the dead letters, as the quota counts it.
+    pub bytes: u64,
+    /// When the oldest event of the backlog was accepted.
     pub oldest: Option<SystemTime>,
     /// Failed attempts since the subscription was created.
     pub failures: u64,
