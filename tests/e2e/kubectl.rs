@@ -20,7 +20,7 @@ mod placing;
 mod project;
 mod seldom;
 mod services;
-mod session;
+pub(crate) mod session;
 mod sockets;
 mod spinkube;
 mod steps;
