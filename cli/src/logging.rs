@@ -33,9 +33,11 @@ pub(crate) fn stop_hint() -> &'static str {
 pub(crate) fn start(options: &LoggingArgs, verbose: u8) {
     // "euston" is a prefix of the names of all our crates but one. kube warns of each rejected
     // watch, which is routine when a node watches objects of pods that were just deleted. Our
-    // informers log failures that persist.
+    // informers log failures that persist. kube also logs failed requests, which their callers report.
     let asked = match verbose {
-        0 => "warn,kube_runtime::watcher=error,raft_store::leader=info",
+        0 => {
+            "warn,kube_runtime::watcher=error,kube_client::client::builder=off,raft_store::leader=info"
+        }
         1 => "warn,kube_runtime::watcher=error,euston=info,raft_store=info",
         2 => "info,euston=debug,raft_store=debug",
         _ => "debug,euston=trace,raft_store=trace",

@@ -34,6 +34,8 @@ const LEADER_WAIT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// For an event's body to arrive, and for one attempt.
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// For the rest of a refused request.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 /// The least that an event counts towards [`EVENT_BYTES`], which thereby also limits their number.
 const EVENT_BYTES_MIN: usize = 32 << 10;
 
@@ -95,21 +97,38 @@ async fn send(
     State(routes): State<Arc<Routes>>,
     Path((namespace, name)): Path<(String, String)>,
     request: Request,
+) -> Response {
+    let ((caller, mut body), broker) = (request.into_parts(), Name { namespace, name });
+    match try_send(&routes, &caller, broker, &mut body).await {
+        Ok(response) => response,
+        Err(refusal) => {
+            // An unread body resets an HTTP/2 stream, and curl 7.88 then loses the response.
+            let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+            let _ = timeout(DISCARD_TIMEOUT, discard).await;
+            refusal
+        }
+    }
+}
+
+async fn try_send(
+    routes: &Routes,
+    caller: &Parts,
+    broker: Name,
+    body: &mut Body,
 ) -> Result<Response, Response> {
-    let ((caller, body), broker) = (request.into_parts(), Name { namespace, name });
     let right = broker_right("create", &broker);
-    routes.access.require(&caller, right).await?;
+    routes.access.require(caller, right).await?;
     let length = body.size_hint().upper().unwrap_or(u64::MAX);
     let weight = length.clamp(EVENT_BYTES_MIN as u64, MESSAGE_BYTES_MAX as u64);
     let permit = EVENT_BYTES.try_acquire_many(u32::try_from(weight).unwrap_or(u32::MAX));
     let busy = "this server has too many events in progress";
     let _permit = permit.map_err(|_| refused(&RefusalKind::Full.because(busy)))?;
-    let event = read_event(&caller, body).await;
+    let event = read_event(caller, body).await;
     let event = event.map_err(|refusal| refused(&refusal))?;
-    Ok(routes.serve(&caller, Operation::Send(broker, event)).await)
+    Ok(routes.serve(caller, Operation::Send(broker, event)).await)
 }
 
-async fn read_event(caller: &Parts, body: Body) -> Result<Event, Refusal> {
+async fn read_event(caller: &Parts, body: &mut Body) -> Result<Event, Refusal> {
     let body = match timeout(TIMEOUT, Limited::new(body, MESSAGE_BYTES_MAX).collect()).await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
