@@ -296,7 +296,7 @@ pub(crate) async fn open_registry(
     Ok(Registry::open_shared(dir, catalog, siblings).await?)
 }
 
-/// The argument with which the sandbox host starts this program again, to compile images that may take long.
+/// The argument with which the sandbox host starts this program again, to compile an image.
 pub(crate) const COMPILE: &str = "compile-for-parent";
 
 /// This program as the compiler process.
