@@ -84,7 +84,12 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-project",
-        &["euston-api", "euston-knative", "euston-spin", "fuzz-support"],
+        &[
+            "euston-api",
+            "euston-knative",
+            "euston-spin",
+            "fuzz-support",
+        ],
         "euston.toml is parsed without a cluster",
     ),
     (

@@ -58,7 +58,7 @@ impl EventLog {
         Ok(store.read_local(&first).map_err(store_error)?.count > 0)
     }
 
-    /// Becomes the writer.
+    /// Becomes the writer, and if possible the leader of the log.
     pub(crate) async fn open(
         store: Store,
         control: Option<&Store>,
@@ -86,6 +86,8 @@ impl EventLog {
             Ok(())
         })
         .await?;
+        // On a follower, each commit would take two more messages, one of them with all its events.
+        drop(timeout(ATTEMPT_TIMEOUT, store.move_leader(store.status().member_id)).await);
         Ok(Self {
             files: EventFiles(store),
             free_bytes,

@@ -15,7 +15,8 @@ const LEADER_WAIT: Duration = Duration::from_secs(2);
 const DECISION_TIMEOUT: Duration = CALL_TIMEOUT.saturating_sub(Duration::from_secs(1));
 
 const UNREADABLE: &str = "cannot read a file of the data log";
-pub(crate) const NO_QUORUM: &str = "the data log has no quorum: a majority of the servers must be running";
+pub(crate) const NO_QUORUM: &str =
+    "the data log has no quorum: a majority of the servers must be running";
 
 /// Applies `decide` atomically, or returns its result for a current state if it changes nothing.
 ///

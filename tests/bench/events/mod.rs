@@ -30,7 +30,7 @@ const PRODUCERS: usize = 64;
 /// More producers make larger batches, which fill a backlog sooner.
 const BACKLOG_PRODUCERS: usize = 512;
 /// A slow machine measures a smaller backlog.
-const BACKLOG_TIME_MAX: Duration = Duration::from_secs(120);
+const BACKLOG_TIME_MAX: Duration = Duration::from_secs(240);
 /// How often each idle application gets an event, and the pause between two applications.
 const ZERO_ROUNDS: usize = 3;
 const ZERO_PACE: Duration = Duration::from_millis(60);
