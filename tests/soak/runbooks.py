@@ -11,7 +11,7 @@ from collections.abc import Callable
 from applications import NAMESPACE, Application
 from bank import Bank
 from cluster import Cluster, Failure, Machine, wait_for
-from events import Events
+from event_load import Events
 from load import Load
 
 

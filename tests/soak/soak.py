@@ -20,7 +20,7 @@ from pathlib import Path
 from applications import deploy
 from bank import Bank
 from cluster import Cluster, Failure, Machine
-from events import Events
+from event_load import Events
 from fencing import Fencing
 from load import Load, remove_from_rotation
 from network import DROP, isolate
