@@ -61,7 +61,7 @@ async fn a_backup_without_quorum_fails_with_the_cause_and_is_not_retried() {
     site.voters("s1", 2).await;
     second.kill();
     let mut save = Command::new(binary());
-    save.args(["backup", "save", &site.backups()])
+    save.args(["backup", "save", "-v", &site.backups()])
         .env("KUBECONFIG", site.kubeconfig("s1"));
     let output = crate::cluster::finish(save.stderr(Stdio::piped()).spawn().unwrap(), "save");
     assert_fails(&output, "a majority of the servers");
