@@ -305,6 +305,7 @@ fn a_changed_trigger_keeps_its_backlog_and_a_new_one_does_not() {
     assert_eq!(world.counts("a"), (80, 0));
     let uid = "2".into();
     world.set("a", Some(Subscription { uid, ..any() }));
+    assert_eq!(world.engine.status(&key("a")), None);
     world.begin_commit();
     world.apply();
     assert!(
