@@ -4,8 +4,8 @@
 //! an image may exploit it.
 //!
 //! Without one, and by default if they are cheap, they are compiled in this process, each on a temporary thread pool. wasmtime
-//! would share one pool between all images,
-//! where a small image waits behind a large one and compilation has the same priority as requests.
+//! would share one pool between all images, where a small image waits behind a large one and compilation has the same priority
+//! as requests.
 
 use crate::error::{ImageError, wasmtime_chain};
 use crate::image::compiler::Compiler;
