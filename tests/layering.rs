@@ -317,6 +317,7 @@ const ALLOWED: &[Rule] = &[
         "euston-runtime",
         &[
             "euston-api",
+            "euston-client",
             "euston-data",
             "euston-data-node",
             "euston-databases",

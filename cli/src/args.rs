@@ -20,6 +20,7 @@ use crate::kubeconfig::KubeconfigArgs;
 use crate::kv::KvArgs;
 use crate::member::MemberCommand;
 use crate::new::NewArgs;
+use crate::reload::command::ReloadArgs;
 use crate::secret::SecretArgs;
 use crate::server::ServerArgs;
 use crate::snapshot::SnapshotCommand;
@@ -61,6 +62,8 @@ pub(crate) enum Command {
     Server(Box<ServerArgs>),
     /// Run a worker node
     Agent(Box<AgentArgs>),
+    /// Make a running server or agent use its new binary and configuration, without failing requests
+    Reload(ReloadArgs),
     /// Create, list and delete join tokens
     #[command(subcommand)]
     Token(TokenCommand),

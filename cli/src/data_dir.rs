@@ -104,7 +104,8 @@ impl DataDir {
         Ok(locked)
     }
 
-    async fn acquire(mut self) -> anyhow::Result<Self> {
+    /// Only takes the directory.
+    pub(crate) async fn acquire(mut self) -> anyhow::Result<Self> {
         let context = || format!("cannot lock the data directory {}", self.path.display());
         let directory = fs::File::open(&self.path).with_context(context)?;
         let deadline = Instant::now() + LOCK_TIMEOUT;

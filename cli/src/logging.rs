@@ -29,14 +29,14 @@ pub(crate) fn stop_hint() -> &'static str {
     }
 }
 
-/// Starts logging: warnings and leader changes with repeats folded, unless `-v` or `RUST_LOG` asks for more.
+/// Starts logging: warnings, leader changes and reloads with repeats folded, unless `-v` or `RUST_LOG` asks for more.
 pub(crate) fn start(options: &LoggingArgs, verbose: u8) {
     // "euston" is a prefix of the names of all our crates but one. kube warns of each rejected
     // watch, which is routine when a node watches objects of pods that were just deleted. Our
     // informers log failures that persist. kube also logs failed requests, which their callers report.
     let asked = match verbose {
         0 => {
-            "warn,kube_runtime::watcher=error,kube_client::client::builder=off,raft_store::leader=info"
+            "warn,kube_runtime::watcher=error,kube_client::client::builder=off,raft_store::leader=info,euston::reload=info"
         }
         1 => "warn,kube_runtime::watcher=error,euston=info,raft_store=info",
         2 => "info,euston=debug,raft_store=debug",
@@ -62,9 +62,14 @@ pub(crate) fn start(options: &LoggingArgs, verbose: u8) {
     let _ = tracing::subscriber::set_global_default(subscriber);
 }
 
-/// Logs the remaining counts of folded messages, and the error that ends the process.
-pub(crate) fn finish(options: &LoggingArgs, result: anyhow::Result<()>) -> ExitCode {
+/// Logs the remaining counts of folded messages.
+pub(crate) fn flush() {
     fold::flush();
+}
+
+/// The same, and the error that ends the process.
+pub(crate) fn finish(options: &LoggingArgs, result: anyhow::Result<()>) -> ExitCode {
+    flush();
     let Err(error) = result else {
         return ExitCode::SUCCESS;
     };

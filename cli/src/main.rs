@@ -20,6 +20,7 @@ mod dev;
 mod download;
 mod encryption;
 mod event;
+mod executor;
 mod gateway;
 mod global;
 mod hollow;
@@ -36,6 +37,8 @@ mod new;
 mod node;
 mod node_images;
 mod node_options;
+mod node_plan;
+mod node_process;
 mod output;
 mod parse;
 mod partial_file;
@@ -44,6 +47,7 @@ mod plane;
 mod project;
 mod proxy;
 mod registration;
+mod reload;
 mod scheduling;
 mod secret;
 mod server;
@@ -53,6 +57,7 @@ mod snapshot;
 mod spin_project;
 mod store;
 mod streaming;
+mod supervisor;
 mod systemd;
 mod telemetry;
 mod text_file;
@@ -61,70 +66,119 @@ mod version;
 mod volume;
 mod volume_transfer;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use args::{Cli, Command};
 use clap::{CommandFactory, Parser};
+use node_plan::Flags;
+use reload::{Inheritance, Invocation};
+use supervisor::protocol;
 
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
+#[allow(unsafe_code)] // see SAFETY
 fn main() -> ExitCode {
-    // The internal compiler mode. It is not a subcommand, because it must run before any thread
-    // starts or file is opened.
-    if std::env::args_os()
-        .nth(1)
-        .is_some_and(|first| first == plane::COMPILE)
-    {
+    // The internal modes are not subcommands, because they must run before any thread starts or file is opened.
+    let mut arguments: Vec<_> = std::env::args_os().collect();
+    let [is_compiler, is_node, is_plan] = [plane::COMPILE, protocol::NODE, protocol::PLAN]
+        .map(|mode| arguments.get(1).is_some_and(|first| first == mode));
+    if is_compiler {
         return euston_sandbox::compile_for_parent();
     }
     // The allocator requests huge pages, which cost an idle cluster 30 MiB. A failure to disable
     // them costs only that memory.
     euston_platform::process::disable_huge_pages();
-    // SAFETY: no thread has been started yet.
-    #[allow(unsafe_code)]
-    unsafe {
+    // SAFETY: no thread has been started yet, and no file is open.
+    let inheritance = unsafe {
         proxy::normalize_environment();
         // wasmtime reports the end of a stream as an error. With RUST_BACKTRACE=1, which is meant for panics, each would capture a
         // backtrace.
         if std::env::var_os("RUST_LIB_BACKTRACE").is_none() {
             std::env::set_var("RUST_LIB_BACKTRACE", "0");
         }
-    }
-    let cli = match config_file::expand(&Cli::command(), std::env::args_os().collect()) {
-        Ok(arguments) => Cli::parse_from(arguments),
-        Err(e) => {
-            eprintln!("error: {}", output::sentence(&e));
-            return ExitCode::from(2);
+        if is_node {
+            return node_process::main();
         }
+        Inheritance::take()
     };
+    if is_plan {
+        arguments.remove(1);
+    }
+    let expanded = config_file::expand(&Cli::command(), arguments);
+    let (mut inheritance, arguments) = match (inheritance, expanded) {
+        (Ok(inheritance), Ok(arguments)) => (inheritance, arguments),
+        (Ok(Some(inheritance)), Err(error)) => return usage_error(&inheritance.fall_back(error)),
+        (Err(error), _) | (_, Err(error)) => return usage_error(&error),
+    };
+    let cli = Cli::parse_from(&arguments);
+    if is_plan {
+        let plan = Flags::parse(&arguments).and_then(|flags| flags.plan(&cli.command));
+        let printed = plan.and_then(|plan| output::text(&serde_json::to_string(&plan)?));
+        return printed.map_or_else(|error| usage_error(&error), |()| ExitCode::SUCCESS);
+    }
     logging::start(&cli.global.logging, cli.global.verbose);
     let logging = cli.global.logging.clone();
-    let runtime = match tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-    {
-        Ok(runtime) => runtime,
-        Err(e) => {
-            eprintln!("error: cannot start the async runtime: {e}");
-            return ExitCode::FAILURE;
-        }
+    let result = executor::block_on(run(cli, &arguments, &mut inheritance));
+    logging::flush();
+    let result = match (result, inheritance) {
+        (Ok(Some(next)), _) => Err(next.exec()),
+        (Err(error), Some(previous)) => Err(previous.fall_back(error)),
+        (result, _) => result.map(drop),
     };
-    runtime.spawn(allocator::release_free_pages());
-    let result = runtime.block_on(run(cli));
-    // Blocking work that is left (a compilation, a name lookup) must not hold up the exit.
-    runtime.shutdown_background();
     logging::finish(&logging, result)
 }
 
-async fn run(cli: Cli) -> anyhow::Result<()> {
-    let global = cli.global;
+fn usage_error(error: &anyhow::Error) -> ExitCode {
+    eprintln!("error: {}", output::sentence(error));
+    ExitCode::from(2)
+}
+
+/// After a reload, returns what the new binary continues with.
+async fn run(
+    cli: Cli,
+    arguments: &[OsString],
+    inheritance: &mut Option<Inheritance>,
+) -> anyhow::Result<Option<Inheritance>> {
     systemd::keep_alive();
-    let runs_nodes = matches!(
-        cli.command,
-        Command::Dev(_) | Command::Server(_) | Command::Agent(_)
-    );
-    let _telemetry = runs_nodes.then(telemetry::start).transpose()?;
+    let exports = match &cli.command {
+        Command::Dev(_) | Command::Server(_) => true,
+        // Otherwise its node's process does.
+        Command::Agent(options) => options.hollow.is_some(),
+        _ => false,
+    };
+    let _telemetry = exports.then(telemetry::start).transpose()?;
+    let format = cli.global.output;
+    match &cli.command {
+        Command::Server(options) => {
+            Box::pin(options.operations.prepare(options)).await?;
+            let invocation = invocation(&cli.command, arguments, inheritance)?;
+            Box::pin(server::run(options, format, invocation)).await
+        }
+        Command::Agent(options) if options.hollow.is_none() => {
+            let invocation = invocation(&cli.command, arguments, inheritance)?;
+            Box::pin(agent::run(options, format, invocation)).await
+        }
+        _ => Box::pin(run_command(cli)).await.map(|()| None),
+    }
+}
+
+fn invocation<'a>(
+    command: &Command,
+    arguments: &[OsString],
+    inheritance: &'a mut Option<Inheritance>,
+) -> anyhow::Result<Invocation<'a>> {
+    let flags = Flags::parse(arguments)?;
+    Ok(Invocation {
+        plan: flags.plan(command)?,
+        fallback: matches!(command, Command::Server(_)).then(|| flags.without_token()),
+        inheritance,
+    })
+}
+
+async fn run_command(cli: Cli) -> anyhow::Result<()> {
+    let global = cli.global;
     match cli.command {
         Command::Dev(options) => {
             if let Some(dir) = &options.data_dir {
@@ -132,14 +186,12 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
             }
             Box::pin(dev::run(*options, global.output)).await
         }
-        Command::Server(options) => {
-            Box::pin(options.operations.prepare(&options)).await?;
-            Box::pin(server::run(*options, global.output)).await
+        Command::Agent(options) if let Some(count) = options.hollow => {
+            Box::pin(hollow::run(count, *options, &global)).await
         }
-        Command::Agent(options) => match options.hollow {
-            Some(count) => Box::pin(hollow::run(count, *options, &global)).await,
-            None => Box::pin(agent::run(*options, global.output)).await,
-        },
+        // `run` has handled these.
+        Command::Server(_) | Command::Agent(_) => Ok(()),
+        Command::Reload(options) => reload::command::run(&options, global.output).await,
         Command::Deploy(options) => Box::pin(deploy::run(&options, &global)).await,
         Command::New(options) => new::run(&options, global.output).await,
         Command::App(args) => Box::pin(app::run(&args, &global)).await,

@@ -14,7 +14,7 @@ pub(crate) struct PodArgs {
     #[command(flatten)]
     pub(crate) registration: Registration,
     /// Let pods mount files and directories of this machine (hostPath, and local PersistentVolumes). Any user with
-    /// permission to create pods then has this process's access to files
+    /// permission to create pods then has the node's access to files
     #[arg(long)]
     pub(crate) allow_host_path: bool,
     /// Eviction thresholds in the kubelet's syntax, as in memory.available<100Mi,nodefs.available<10%. An empty value

@@ -39,6 +39,11 @@ pub(crate) fn ready() {
     notify(NotifyState::Ready);
 }
 
+/// Sets the line that `systemctl status` shows.
+pub(crate) fn status(text: &str) {
+    notify(NotifyState::Status(&text.replace('\n', " ")));
+}
+
 /// Shutdown has begun.
 pub(crate) fn stopping() {
     STARTING.store(false, Ordering::Relaxed);

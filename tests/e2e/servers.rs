@@ -17,6 +17,7 @@ mod failure;
 mod limits;
 mod members;
 mod messaging;
+mod node_process;
 mod outage;
 mod partition;
 mod proxy;
@@ -84,6 +85,19 @@ impl Machine {
 
     fn said(&self, field: &str) -> &str {
         self.said[field].as_str().unwrap()
+    }
+
+    /// The children that run its node. During a reload there are two.
+    fn node_processes(&self) -> Vec<rustix::process::Pid> {
+        let parent = self.child.id().to_string();
+        let of_node = |entry: std::fs::DirEntry| {
+            let stat = std::fs::read_to_string(entry.path().join("stat")).ok()?;
+            let (pid, rest) = stat.split_once(" (euston-node) ")?;
+            let pid = rustix::process::Pid::from_raw(pid.parse().ok()?);
+            pid.filter(|_| rest.split(' ').nth(1) == Some(&parent))
+        };
+        let entries = std::fs::read_dir("/proc").unwrap().flatten();
+        entries.filter_map(of_node).collect()
     }
 
     fn kill(&mut self) {

@@ -43,14 +43,16 @@ fn the_command_line_imports_only_lower_layers() {
     check(
         "cli/src",
         &[
-            // These two need the whole command line.
-            &["config_file", "manual"],
+            // These need the whole command line.
+            &["node_plan"],
+            &["config_file", "manual", "node_process"],
             &["args"],
             // Commands, and the parts of a cluster that they start.
             &["dev", "hollow", "member", "snapshot"],
             &["server"],
             &["agent", "cloud", "new", "store"],
-            &["dashboard", "plane", "secret", "volume"],
+            &["dashboard", "plane", "reload", "secret", "volume"],
+            &["supervisor"],
             &["app"],
             &["backup", "certificate", "deploy", "encryption"],
             &["data_dir", "db", "event", "image", "kv", "token", "version"],
@@ -69,6 +71,7 @@ fn the_command_line_imports_only_lower_layers() {
             &[
                 "api_options",
                 "config_flag",
+                "executor",
                 "gateway",
                 "kubeconfig_file",
                 "node_images",
@@ -117,6 +120,7 @@ fn the_agent_imports_only_lower_layers() {
     check(
         "node/agent/src",
         &[
+            &["handover"],
             &[
                 "server",
                 "checkpoint",
@@ -135,7 +139,7 @@ fn the_agent_imports_only_lower_layers() {
             &["env"],
             &["configs"],
             &["heartbeat", "allocations"],
-            &["config", "addresses", "clock"],
+            &["config", "addresses", "clock", "succession"],
             &["eviction", "metrics", "logs", "capabilities"],
             &[
                 "pod",
@@ -203,6 +207,7 @@ fn the_pod_network_imports_only_lower_layers() {
             &["table", "extensions"],
             &["standby", "remote"],
             &["handler", "socket_table", "topology"],
+            &["listeners", "migration"],
             &["netpolicy", "policy"],
             &["framing", "ipam", "message", "protocol"],
             &[

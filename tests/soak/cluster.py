@@ -48,8 +48,15 @@ class Machine:
         return self.name.startswith("s")
 
     def signal(self, number: int) -> None:
+        """Signals the machine's main process and its node's."""
         assert self.process is not None
+        self.signal_node(number)
         self.process.send_signal(number)
+
+    def signal_node(self, number: int) -> None:
+        assert self.process is not None
+        command = ["pkill", f"-{number}", "--parent", str(self.process.pid), "--exact", "euston-node"]
+        subprocess.run(command, check=False)
 
     def stop(self, number: int) -> None:
         assert self.process is not None

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs three servers and two agents under load and random faults. Needs root, iproute2 and a C compiler.
+"""Runs three servers and two agents under load and random faults. Needs root, iproute2, pkill and a C compiler.
 
 Fails if an acknowledged write, an accepted event or an application's data is lost, a database returns stale or inconsistent rows, a
 StatefulSet pod runs twice, a bare pod is destroyed, a process exits, or the cluster does not recover from a fault or a recovery
@@ -10,6 +10,7 @@ import argparse
 import random
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -39,6 +40,8 @@ class Faults:
         return {
             "kill": self.kill,
             "restart": self.restart,
+            "node crash": self.node_crash,
+            "reload": self.reload,
             "pause": self.pause,
             "partition": self.partition,
             "quorum loss": self.quorum_loss,
@@ -68,6 +71,19 @@ class Faults:
         remove_from_rotation(machine)
         machine.stop(signal.SIGTERM)
         time.sleep(3)
+        return []
+
+    def node_crash(self) -> list[Machine]:
+        machine = self.victim()
+        remove_from_rotation(machine)
+        machine.signal_node(signal.SIGKILL)
+        time.sleep(3)
+        machine.down = False
+        return []
+
+    def reload(self) -> list[Machine]:
+        for machine in self.dice.sample(self.cluster.machines, 3):
+            subprocess.run([self.binary, "reload", "--data-dir", machine.directory], check=True, timeout=120)
         return []
 
     def pause(self) -> list[Machine]:

@@ -1,25 +1,19 @@
-//! `euston agent`: a node of a cluster.
+//! `euston agent`: a node of a cluster. It runs in a child process, which also joins the cluster.
 
 mod args;
-mod identity;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
-use euston_agent::Agent;
+use anyhow::bail;
 use serde::Serialize;
-use tokio_util::sync::CancellationToken;
 
-use crate::data_dir::DataDir;
 use crate::output::Format;
 use crate::registration::Provider;
+use crate::reload::{Ending, Inheritance, Invocation, Service};
 use crate::signals::Signals;
-use crate::{machine, node, output, plane};
+use crate::{machine, output, plane};
 pub(crate) use args::AgentArgs;
-
-/// How long the node's pods may take to stop.
-const STOP: Duration = Duration::from_secs(20);
 
 const PARENT_POLL: Duration = Duration::from_millis(250);
 
@@ -28,17 +22,20 @@ const PARENT_POLL: Duration = Duration::from_millis(250);
 #[serde(rename_all = "camelCase")]
 struct Started<'a> {
     name: &'a str,
-    address: String,
+    address: IpAddr,
     servers: Vec<String>,
     ready_seconds: f64,
 }
 
-/// Runs the node until a signal.
+/// Runs the node until a signal. After a reload, returns what the new binary continues with.
 ///
 /// # Errors
 /// When it cannot join the cluster or cannot start.
-pub(crate) async fn run(args: AgentArgs, format: Format) -> anyhow::Result<()> {
-    let begun = Instant::now();
+pub(crate) async fn run(
+    args: &AgentArgs,
+    format: Format,
+    invocation: Invocation<'_>,
+) -> anyhow::Result<Option<Inheritance>> {
     if let Some(Provider::Local | Provider::Exec) = args.pods.registration.cloud_provider {
         bail!(
             "an agent accepts only --cloud-provider external; the other providers run in the servers"
@@ -48,34 +45,85 @@ pub(crate) async fn run(args: AgentArgs, format: Format) -> anyhow::Result<()> {
     if let Some(parent) = args.parent_pid {
         tokio::spawn(exit_with(parent));
     }
+    let begun = Instant::now();
     let mut signals = Signals::new()?;
     plane::raise_file_limit();
-    let node = tokio::select! {
-        node = Box::pin(Node::start(&args)) => node?,
-        () = signals.next() => return Ok(()),
+    let mut service = Service::new(invocation)?;
+    let place = tokio::select! {
+        place = service.lock(&args.data_dir) => place?,
+        () = signals.next() => return Ok(None),
     };
-    let shown = tokio::select! {
-        shown = Box::pin(node.show(begun, format)) => shown,
-        other = node.agent.duplicate() => bail!(
-            "another agent runs as the node {} at {other}, probably from a copy of this data directory; stop that \
-             one first, or start this one with an empty --data-dir and another --name",
-            node.name
-        ),
-        () = signals.next() => Ok(()),
+    let (name, address) = (
+        machine::name(args.name.as_deref())?,
+        machine::address(args.address)?,
+    );
+    let (node, is_reloading) = (service.supervisor.node(), service.is_reloading());
+    let start = async {
+        if !is_reloading {
+            plane::until_free(&[SocketAddr::new(address, args.agent_port)]).await;
+        }
+        node.prepare(None);
+        node.start().await;
     };
-    if shown.is_ok() && format == Format::Text {
-        output::text("\nStopping.\n")?;
+    let started = tokio::select! {
+        () = start => Ok(true),
+        failure = service.supervisor.failure() => Err(failure),
+        () = signals.next() => Ok(false),
+    };
+    if !matches!(started, Ok(true)) {
+        service.close().await;
+        return started.map(|_| None);
     }
-    node.staying.cancel();
+    let serve = async {
+        if is_reloading {
+            service.ready(&place);
+        } else {
+            let servers = tokio::select! {
+                servers = node.ready() => servers,
+                failure = service.supervisor.failure() => return Err(failure),
+            };
+            service.ready(&place);
+            let ready_seconds = begun.elapsed().as_secs_f64();
+            show(
+                &Started {
+                    name: &name,
+                    address,
+                    servers,
+                    ready_seconds,
+                },
+                format,
+            )?;
+        }
+        service.run().await
+    };
+    let outcome = tokio::select! {
+        biased;
+        () = signals.next() => Ok(Ending::Stop),
+        outcome = Box::pin(serve) => outcome,
+    };
+    if matches!(outcome, Ok(Ending::Reload)) {
+        return service.bequeath(None).await.map(Some);
+    }
+    if outcome.is_ok() && format == Format::Text {
+        // The terminal may be closed.
+        let _ = output::text("\nStopping.\n");
+    }
     let stop = async {
-        node.agent.drain().await;
-        node.agent.shutdown(STOP).await;
+        service.supervisor.drain().await;
+        service
+            .supervisor
+            .shutdown(args.pods.shutdown_grace_period.unwrap_or_default())
+            .await;
     };
-    tokio::select! {
-        () = Box::pin(stop) => {}
-        () = signals.next() => bail!("forced exit on a second signal; pods were not drained"),
+    let is_forced = tokio::select! {
+        () = Box::pin(stop) => false,
+        () = signals.next() => true,
+    };
+    service.close().await;
+    if is_forced {
+        bail!("forced exit on a second signal; pods were not drained");
     }
-    shown
+    outcome.map(|_| None)
 }
 
 /// Ends this process when it is no longer a child of `parent`.
@@ -86,78 +134,19 @@ async fn exit_with(parent: u32) {
     std::process::exit(1);
 }
 
-struct Node {
-    name: String,
-    address: std::net::IpAddr,
-    servers: Vec<String>,
-    client: kube::Client,
-    agent: Agent,
-    /// Ends the renewal of certificates.
-    staying: CancellationToken,
-    /// Holds the lock on the data directory.
-    _place: DataDir,
-}
-
-impl Node {
-    async fn start(args: &AgentArgs) -> anyhow::Result<Self> {
-        let name = machine::name(args.name.as_deref())?;
-        let address = machine::address(args.address)?;
-        let place = DataDir::open(Some(&args.data_dir), "")?.lock().await?;
-        plane::until_free(&[SocketAddr::new(address, args.agent_port)]).await;
-        let staying = CancellationToken::new();
-        let (mut config, servers) = identity::join(args, &name, address, &place, &staying).await?;
-        let client = config.client.clone();
-        config.port = args.agent_port;
-        config.exclusive = true;
-        args.images.apply(&mut config)?;
-        args.pods.settle(&mut config);
-        args.gateway.settle(&mut config);
-        config.runtime = Some(
-            plane::make_runtime(
-                &place.code_cache(),
-                euston_sandbox::Runtime::for_untrusted_images,
-            )
-            .await?,
-        );
-        let agent = Box::pin(Agent::start(config))
-            .await
-            .with_context(|| format!("cannot start the node {name}"))?;
-        Ok(Self {
-            name,
-            address,
-            servers,
-            client,
-            agent,
-            staying,
-            _place: place,
-        })
-    }
-
-    /// Reports when the node is Ready, and then waits forever.
-    async fn show(&self, begun: Instant, format: Format) -> anyhow::Result<()> {
-        self.agent.confirmed().await;
-        node::ready_eventually(&self.client, &self.name).await;
-        crate::systemd::ready();
-        let ready = begun.elapsed().as_secs_f64();
-        let servers = self.servers.join(", ");
-        match format {
-            Format::Json => {
-                let started = Started {
-                    name: &self.name,
-                    address: self.address.to_string(),
-                    servers: self.servers.clone(),
-                    ready_seconds: ready,
-                };
-                output::text(&format!("{}\n", serde_json::to_string(&started)?))?;
-            }
-            Format::Text => output::text(&format!(
-                "Euston {}: node {} ({}) Ready after {ready:.2} s, in the cluster of {servers}\n{}",
-                env!("CARGO_PKG_VERSION"),
-                self.name,
-                self.address,
-                crate::logging::stop_hint(),
-            ))?,
-        }
-        std::future::pending().await
-    }
+/// Reports that the node is Ready.
+fn show(started: &Started<'_>, format: Format) -> anyhow::Result<()> {
+    crate::systemd::ready();
+    output::text(&match format {
+        Format::Json => format!("{}\n", serde_json::to_string(started)?),
+        Format::Text => format!(
+            "Euston {}: node {} ({}) Ready after {:.2} s, in the cluster of {}\n{}",
+            env!("CARGO_PKG_VERSION"),
+            started.name,
+            started.address,
+            started.ready_seconds,
+            started.servers.join(", "),
+            crate::logging::stop_hint(),
+        ),
+    })
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
 use euston_tls::{Authority, Certificate, Identity, Renewable};
+use tokio::sync::watch;
 
 use crate::{kubeconfig, output};
 
@@ -19,6 +20,7 @@ pub(crate) struct Renewer {
     dir: PathBuf,
     admin: Renewable,
     kubeconfig: Mutex<Option<Kubeconfig>>,
+    refreshed: watch::Sender<()>,
 }
 
 struct Kubeconfig {
@@ -40,6 +42,7 @@ impl Renewer {
             dir: dir.to_owned(),
             admin: Renewable::find(admin).context("the admin certificate is not renewable")?,
             kubeconfig: Mutex::default(),
+            refreshed: watch::Sender::default(),
         });
         let weak = Arc::downgrade(&renewer);
         std::thread::Builder::new()
@@ -59,9 +62,16 @@ impl Renewer {
         kept.get_or_insert(Kubeconfig { url, written });
     }
 
+    /// Changes whenever certificates or the trust bundle may have.
+    pub(crate) fn refreshed(&self) -> watch::Receiver<()> {
+        self.refreshed.subscribe()
+    }
+
     /// Renews the certificates that are due, or with `force` all. Blocks on the disk.
     pub(super) fn refresh(&self, force: bool) -> anyhow::Result<()> {
-        let renewed = self.authority.renew(force)?;
+        let renewed = self.authority.renew(force);
+        self.refreshed.send_replace(());
+        let renewed = renewed?;
         if !renewed.is_empty() {
             tracing::info!(certificates = renewed.join(", "), "renewed certificates");
         }

@@ -25,14 +25,18 @@ use raft_store::Store;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tower::Layer;
+use tower::util::MapFutureLayer;
 
 use crate::volume_transfer::{self, Transfers};
 pub(crate) use parts::Parts;
 pub(crate) use pki::{Pki, SERVERS};
 
-/// How long requests in flight may take at shutdown. Watches end immediately, because the API
-/// server is notified first.
+/// How long requests in flight may take at shutdown. Watches end once the other requests have their responses.
 const DRAIN: Duration = Duration::from_secs(2);
+/// Requests that clients have sent before they learned of the shutdown arrive within this time on a local network.
+const LAST_REQUESTS: Duration = Duration::from_millis(50);
 /// How long a start waits for ports that are in use.
 const PORTS_PATIENCE: Duration = Duration::from_secs(5);
 const PORTS_AGAIN: Duration = Duration::from_millis(50);
@@ -71,8 +75,12 @@ pub(crate) struct Plane {
     events: events::Events,
     /// Ends controllers and scheduler.
     working: CancellationToken,
-    /// Ends watches, and then the server.
+    /// Ends watches and the caches.
     serving: CancellationToken,
+    /// Closes the listener, and tells clients to send no further request on their connections.
+    accepting: CancellationToken,
+    /// The requests from the listener that have no response head yet.
+    in_flight: TaskTracker,
 }
 
 impl Plane {
@@ -164,9 +172,13 @@ impl Plane {
         let router = router.merge(volumes).merge(databases).merge(event_routes);
         let router = router.merge(crate::acme::router(api.router(), config.issuer.is_some()));
         let router = router.merge(data_log::router(data.clone()));
+        let (accepting, in_flight) = (CancellationToken::new(), TaskTracker::new());
+        let tracker = in_flight.clone();
+        let track = MapFutureLayer::new(move |response| tracker.track_future(response));
+        let router = Router::new().fallback_service(track.layer(router));
         parts.spawn(
             "API server",
-            euston_tls::serve(config.listener, tls, router, limits, serving.clone()),
+            euston_tls::serve(config.listener, tls, router, limits, accepting.clone()),
         );
         let options = euston_controllers::Options {
             signer: Some(Arc::new(signer::Signer(config.pki.authority.clone()))),
@@ -203,6 +215,8 @@ impl Plane {
             events,
             working,
             serving,
+            accepting,
+            in_flight,
         })
     }
 
@@ -223,6 +237,11 @@ impl Plane {
 
     /// Stops the parts in reverse order, so that each can still use its dependencies.
     pub(crate) async fn stop(self, mut parts: Parts) {
+        self.accepting.cancel();
+        tokio::time::sleep(LAST_REQUESTS).await;
+        self.in_flight.close();
+        // A write whose server stops has an unknown outcome, and its client cannot repeat it.
+        let _ = tokio::time::timeout(DRAIN, self.in_flight.wait()).await;
         self.working.cancel();
         self.serving.cancel();
         parts.ended(PART_STOP).await;

@@ -1,16 +1,17 @@
 //! Starting and stopping a server's parts.
 
 use std::net::SocketAddr;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use euston_agent::Agent;
 use euston_images::{HttpPeers, RegistryPeers};
 use euston_join::client::{JOIN_PATIENCE, ServerJoin, join_server};
 use euston_tls::HttpsClient;
 use kube::Client;
 use raft_store::{Start, Store};
+use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use super::args::ServerArgs;
@@ -20,10 +21,9 @@ use super::retirement::watch::Watch;
 use super::{code, duplicate, node, retirement};
 use crate::data_dir::DataDir;
 use crate::plane::{self, Parts, Pki, Plane};
+use crate::supervisor::{Node, Supervisor};
 use crate::{machine, output};
 
-/// How long the node's pods may take to stop.
-const AGENT_STOP: Duration = Duration::from_secs(20);
 /// A restarted server that has no quorum after this time starts its node first, which then runs from its checkpoint.
 const QUORUM_WAIT: Duration = Duration::from_secs(1);
 
@@ -52,16 +52,23 @@ pub(crate) struct Server {
     /// The API, in process, with all rights.
     pub(crate) admin: Client,
     pub(crate) ca_pem: String,
-    pub(crate) agent: Option<Agent>,
+    pub(crate) has_node: bool,
+    /// A duplicate of the API's listener, on which clients wait during a reload.
+    listener: OwnedFd,
     pub(crate) plane: Plane,
     member: Member,
 }
 
-/// Starts everything.
+/// Starts everything. `inherited` is the API's listener after a reload.
 ///
 /// # Errors
 /// When a part cannot start; what was started by then ends with the process.
-pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> {
+pub(crate) async fn start(
+    args: &ServerArgs,
+    lock: impl Future<Output = anyhow::Result<DataDir>>,
+    node: Node,
+    inherited: Option<OwnedFd>,
+) -> anyhow::Result<(Server, Parts)> {
     let name = machine::name(args.name.as_deref())?;
     let address = machine::address(args.address)?;
     let (api, peer) = (
@@ -71,32 +78,29 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
     let api_options = args.api.options()?;
     let provider_keys = args.encryption.load()?;
     args.images.providers()?;
-    let place = DataDir::open(Some(&args.data_dir), "")?.lock().await?;
+    let place = lock.await?;
     retirement::marker::check(&place.store())?;
     duplicate::check(&place.pki(), peer).await?;
     let of_agent = (!args.no_agent).then(|| SocketAddr::new(address, args.agent_port));
     let ports: Vec<_> = [api, peer].into_iter().chain(of_agent).collect();
-    plane::until_free(&ports).await;
     // Bind the port first: it is the most likely failure, and the cheapest to detect.
-    let listener = plane::listen(api).await?;
+    let listener = match inherited {
+        Some(listener) => TcpListener::from_std(listener.into())?,
+        None => {
+            plane::until_free(&ports).await;
+            plane::listen(api).await?
+        }
+    };
+    let kept = listener.as_fd().try_clone_to_owned()?;
     let (origin, start) = begin(args, &name, &place, peer).await?;
     let pki = operations::open_pki(args, &name, api, &place)?;
-    let cache = place.code_cache();
-    let (member, mut runtime) = tokio::try_join!(
-        Member::open(&args.store, &name, &place, &pki, peer, start),
-        async {
-            if args.no_agent {
-                return Ok(None);
-            }
-            plane::make_runtime(&cache, euston_sandbox::Runtime::for_untrusted_images)
-                .await
-                .map(Some)
-        },
-    )?;
+    let node = (!args.no_agent).then_some(node);
+    if let Some(node) = &node {
+        node::prepare(node, &name, address, &place, &pki)?;
+    }
+    let member = Member::open(&args.store, &name, &place, &pki, peer, start).await?;
     let url = format!("https://{api}");
     let ca_pem = pki.authority.ca_pem().to_owned();
-    let start_node = |runtime| node::start(args, &name, api, &place, &pki, runtime);
-    let mut agent = None;
     let watch = Watch {
         store: member.store.clone(),
         dir: place.store(),
@@ -111,8 +115,8 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
             timeout(QUORUM_WAIT, member.has_leader())
         );
         checked?;
-        if let Some(runtime) = runtime.take_if(|_| led.is_err()) {
-            agent = Some(start_node(runtime).await?);
+        if let Some(node) = node.as_ref().filter(|_| led.is_err()) {
+            node.start().await;
         }
     }
     tokio::select! {
@@ -183,8 +187,8 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         ending.cancelled().await;
         Ok(())
     });
-    if let Some(runtime) = runtime {
-        agent = Some(start_node(runtime).await?);
+    if let Some(node) = &node {
+        node.start().await;
     }
     let server = Server {
         admin: plane.admin(),
@@ -194,7 +198,8 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
         api,
         peer,
         ca_pem,
-        agent,
+        has_node: node.is_some(),
+        listener: kept,
         plane,
         member,
     };
@@ -203,19 +208,27 @@ pub(crate) async fn start(args: &ServerArgs) -> anyhow::Result<(Server, Parts)> 
 
 impl Server {
     /// Stops the parts in reverse order, so that each can still use its dependencies.
-    pub(crate) async fn stop(self, parts: Parts) {
-        if let Some(agent) = &self.agent {
-            agent.drain().await;
-        }
+    pub(crate) async fn stop(self, parts: Parts, node: &mut Supervisor, grace: Duration) {
+        drop(self.listener);
+        node.drain().await;
         self.plane.stop_events().await;
-        if let Some(agent) = self.agent {
+        if self.has_node {
             // Pods may take long to terminate, and the cluster needs a dispatcher meanwhile.
             self.member.hand_over().await;
-            agent.shutdown(AGENT_STOP).await;
+            node.shutdown(grace).await;
         }
         self.member.hand_over().await;
         self.plane.stop(parts).await;
         self.member.stop().await;
+    }
+
+    /// Stops only the control plane, for a reload. Returns the API's listener.
+    pub(crate) async fn suspend(self, parts: Parts) -> OwnedFd {
+        self.plane.stop_events().await;
+        self.member.hand_over().await;
+        self.plane.stop(parts).await;
+        self.member.stop().await;
+        self.listener
     }
 }
 

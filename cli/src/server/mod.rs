@@ -13,6 +13,7 @@ mod operations;
 pub(crate) mod retirement;
 mod summary;
 
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::bail;
@@ -21,48 +22,97 @@ use euston_tls::PeerIdentity;
 
 use self::retirement::marker::Retired;
 use crate::output::Format;
+use crate::reload::{Ending, Inheritance, Invocation, Service};
 use crate::signals::Signals;
 use crate::{output, plane};
 
 pub(crate) use args::ServerArgs;
 
-/// Runs the server until a signal, or until a part of it fails.
+/// Runs the server until a signal, or until a part of it fails. After a reload, returns what the new binary continues with.
 ///
 /// # Errors
 /// When it cannot start, is not let into the cluster, or a part fails.
-pub(crate) async fn run(args: ServerArgs, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    args: &ServerArgs,
+    format: Format,
+    invocation: Invocation<'_>,
+) -> anyhow::Result<Option<Inheritance>> {
     let started = Instant::now();
     let mut signals = Signals::new()?;
     plane::raise_file_limit();
-    let (server, mut parts) = tokio::select! {
-        started = Box::pin(boot::start(&args)) => started?,
-        () = signals.next() => return Ok(()),
+    if let Some(token) = args
+        .token
+        .as_deref()
+        .filter(|token| !Path::new(token).is_file())
+        && let Err(error) = euston_platform::process::hide_argument("--token", token)
+    {
+        tracing::warn!(%error, "the node's process can read the join token in this process's command line");
+    }
+    let mut service = Service::new(invocation)?;
+    let (lock, node) = (service.lock(&args.data_dir), service.supervisor.node());
+    let boot = Box::pin(boot::start(args, lock, node, service.api_listener()));
+    let booted = tokio::select! {
+        booted = boot => booted.map(Some),
+        failure = service.supervisor.failure() => Err(failure),
+        () = signals.next() => Ok(None),
+    };
+    let Ok(Some((server, mut parts))) = booted else {
+        service.close().await;
+        return booted.map(|_| None);
+    };
+    let serve = async {
+        if service.is_reloading() {
+            service.ready(&server.place);
+        } else {
+            tokio::select! {
+                ready = Box::pin(summary::ready(&server)) => ready?,
+                failure = service.supervisor.failure() => return Err(failure),
+            }
+            service.ready(&server.place);
+            summary::show(&server, started, format)?;
+        }
+        service.run().await
     };
     let outcome = tokio::select! {
-        shown = Box::pin(summary::show(&server, started, format)) => match shown {
-            Ok(()) => tokio::select! {
-                failure = parts.failure() => Err(failure),
-                () = signals.next() => Ok(()),
-            },
-            Err(e) => Err(e),
-        },
+        outcome = Box::pin(serve) => outcome,
         failure = parts.failure() => Err(failure),
-        () = signals.next() => Ok(()),
+        () = signals.next() => Ok(Ending::Stop),
     };
-    let outcome = match outcome.map_err(anyhow::Error::downcast::<Retired>) {
-        // An orderly stop would keep serving for seconds.
-        Err(Ok(retired)) => return Err(retired.into()),
+    let grace = args.pods.shutdown_grace_period.unwrap_or_default();
+    let stop = async {
+        match &outcome {
+            // An orderly stop would keep serving for seconds.
+            Err(failure) if failure.is::<Retired>() => {}
+            Ok(Ending::Reload) => return Some(server.suspend(parts).await),
+            _ => {
+                if format == Format::Text && outcome.is_ok() {
+                    // The terminal may be closed.
+                    let _ = output::text("\nStopping.\n");
+                }
+                server.stop(parts, &mut service.supervisor, grace).await;
+            }
+        }
+        None
+    };
+    let stopped = tokio::select! {
+        biased;
+        () = signals.next() => None,
+        listener = Box::pin(stop) => Some(listener),
+    };
+    if let Some(Some(listener)) = stopped {
+        return service.bequeath(Some(listener)).await.map(Some);
+    }
+    service.close().await;
+    if stopped.is_none() {
+        bail!(
+            "forced exit on a second signal; unfinished requests are lost, stored data is intact"
+        );
+    }
+    match outcome.map_err(anyhow::Error::downcast::<Retired>) {
+        Err(Ok(retired)) => Err(retired.into()),
         Err(Err(failure)) => Err(failure),
-        Ok(()) => Ok(()),
-    };
-    if format == Format::Text && outcome.is_ok() {
-        output::text("\nStopping.\n")?;
+        Ok(_) => Ok(None),
     }
-    tokio::select! {
-        () = Box::pin(server.stop(parts)) => {}
-        () = signals.next() => bail!("forced exit on a second signal; unfinished requests are lost, stored data is intact"),
-    }
-    outcome
 }
 
 /// Whether a request has a certificate with full rights: an administrator's or a server's.

@@ -1,39 +1,39 @@
-//! The node that runs in a server's process.
+//! The credentials of a server's node, which runs in a child process.
 
-use std::net::SocketAddr;
+use std::net::IpAddr;
 
 use anyhow::Context;
-use euston_agent::{Agent, AgentConfig, Heartbeat};
-use euston_sandbox::Runtime;
+use euston_tls::Renewable;
 
-use super::args::ServerArgs;
 use crate::data_dir::DataDir;
 use crate::plane::Pki;
+use crate::supervisor::Node;
+use crate::supervisor::protocol::Credentials;
 
-/// Starts the node of this server.
-pub(super) async fn start(
-    args: &ServerArgs,
+/// Starts the node's process with a node's certificate, and sends it each renewal.
+pub(super) fn prepare(
+    node: &Node,
     name: &str,
-    api: SocketAddr,
+    address: IpAddr,
     place: &DataDir,
     pki: &Pki,
-    runtime: Runtime,
-) -> anyhow::Result<Agent> {
-    let address = api.ip();
+) -> anyhow::Result<()> {
     let identity = pki.node(&place.pki(), "node", name, address)?;
-    let ca_pem = pki.authority.ca_pem();
-    // The node connects only to its own server, which runs whenever the node does.
-    let (client, _) = euston_client::connect(vec![api.into()], ca_pem, Some(&identity))?;
-    let data_dir = place.node(name);
-    let heartbeat = Heartbeat::to(format!("https://{api}"), &identity);
-    let mut config = AgentConfig::new(name, address, data_dir, client, ca_pem, identity);
-    config.heartbeat = Some(heartbeat);
-    config.port = args.agent_port;
-    args.images.apply(&mut config)?;
-    args.pods.settle(&mut config);
-    args.gateway.settle(&mut config);
-    config.runtime = Some(runtime);
-    Box::pin(Agent::start(config))
-        .await
-        .with_context(|| format!("cannot start the node {name}"))
+    let identity = Renewable::find(&identity).context("the node's certificate is not renewable")?;
+    let (node, mut refreshed) = (node.clone(), pki.renewer.refreshed());
+    let send = move || {
+        let current = identity.current();
+        node.prepare(Some(Credentials {
+            ca_pem: identity.trust().pem(),
+            cert_pem: current.cert_pem,
+            key_pem: current.key_pem,
+        }));
+    };
+    send();
+    tokio::spawn(async move {
+        while refreshed.changed().await.is_ok() {
+            send();
+        }
+    });
+    Ok(())
 }

@@ -35,20 +35,28 @@ struct Summary {
     ready_seconds: f64,
 }
 
-/// Creates the tokens of a new cluster, waits for the node, and prints the summary.
+/// Creates the tokens of a new cluster, and waits for the node.
 ///
 /// # Errors
-/// When the tokens cannot be created, the node cannot be watched, or stdout is closed.
-pub(super) async fn show(server: &Server, started: Instant, format: Format) -> anyhow::Result<()> {
+/// When the tokens cannot be created, or the node cannot be watched.
+pub(super) async fn ready(server: &Server) -> anyhow::Result<()> {
     if server.origin == Origin::First {
         first_tokens(server).await?;
     }
-    match (&server.agent, server.origin) {
-        (None, _) => {}
+    match (server.has_node, server.origin) {
+        (false, _) => {}
         // Its node may be running pods, which must not end because the quorum is lost again.
-        (Some(_), Origin::Back) => node::ready_eventually(&server.admin, &server.name).await,
-        (Some(_), _) => node::ready_soon(&server.admin, &server.name).await?,
+        (true, Origin::Back) => node::ready_eventually(&server.admin, &server.name).await,
+        (true, _) => node::ready_soon(&server.admin, &server.name).await?,
     }
+    Ok(())
+}
+
+/// Prints the summary.
+///
+/// # Errors
+/// When stdout is closed.
+pub(super) fn show(server: &Server, started: Instant, format: Format) -> anyhow::Result<()> {
     crate::systemd::ready();
     let ready = started.elapsed();
     let status = server.plane.store.status();
@@ -88,7 +96,7 @@ fn text(summary: &Summary, server: &Server, ready: Duration) -> String {
         summary.peer,
         summary.data_dir.display(),
     );
-    if server.agent.is_some() {
+    if server.has_node {
         text += &format!("  node   {} ({})\n", summary.name, server.api.ip());
     }
     text += &format!("\n  export KUBECONFIG={}\n", summary.kubeconfig.display());

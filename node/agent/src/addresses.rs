@@ -41,10 +41,19 @@ impl PodAddresses {
             .ok_or("the agent is shutting down")?;
         let take = || {
             let mut pool = pool.lock();
-            match before {
-                Some(ip) if pool.reserve(ip) => Ok(ip),
-                _ => pool.allocate(),
+            if let Some(ip) = before.filter(|ip| pool.reserve(*ip)) {
+                return Ok(ip);
             }
+            // The pods of the previous process have not all taken their addresses yet.
+            let mut skipped = Vec::new();
+            let taken = loop {
+                match pool.allocate() {
+                    Ok(ip) if self.net.migration().is_expected(ip) => skipped.push(ip),
+                    taken => break taken,
+                }
+            };
+            skipped.into_iter().for_each(|ip| pool.release(ip));
+            taken
         };
         let taken = take().or_else(|_| {
             // Pods have priority over the addresses of warm standbys.
@@ -55,6 +64,7 @@ impl PodAddresses {
     }
 
     pub(crate) fn release(&self, ip: IpAddr) {
+        self.net.migration().forget(ip);
         self.net.policies().leave(ip);
         self.net.table().close_host_ports(ip);
         if let Some(pool) = self.pool.borrow().as_ref() {

@@ -230,6 +230,9 @@ pub enum AgentError {
     /// The certificate for unknown names cannot be used.
     #[error(transparent)]
     Certificate(#[from] euston_network::BadCertificate),
+    /// This program cannot run an image that the node runs.
+    #[error("{0}")]
+    Image(String),
     /// A metric cannot be made.
     #[error(transparent)]
     Metrics(#[from] prometheus::Error),

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 /// The subdirectory for a pod's volumes. No container can have this name.
 pub(crate) const VOLUMES: &str = "volumes~";
 
-/// The directory for copies of the replicated databases that the node owns.
+/// The directory for copies of the replicated databases that the node owns. During a handover, two processes have some.
 pub(crate) fn database_cache(data_dir: &Path) -> PathBuf {
-    data_dir.join("database-cache")
+    let process = std::process::id().to_string();
+    data_dir.join("database-cache").join(process)
 }
 
 /// The directory of a pod's files.

@@ -5,6 +5,7 @@
 //!
 //! | Modules | Responsibility |
 //! | --- | --- |
+//! | [`handover`] | The change from one process of the node to the next |
 //! | [`server`], [`checkpoint`], [`pressure`], [`shutdown`], [`hollow`] | The node's API; state on disk for a start without the control plane; node-pressure eviction; the graceful stop; simulated nodes |
 //! | [`manager`] | Runs a worker for each pod |
 //! | [`worker`] | One task per pod, which performs the actions that [`pod`] plans |
@@ -16,7 +17,7 @@
 //! | [`mod@env`] | Environment variables, the downward API, `/etc/hosts` |
 //! | [`configs`] | ConfigMaps and Secrets |
 //! | [`heartbeat`], [`allocations`] | Heartbeats and fencing; the resource requests of pods |
-//! | [`config`], [`addresses`], [`clock`] | The agent's settings; pod addresses; time |
+//! | [`config`], [`addresses`], [`clock`], [`succession`] | The agent's settings; pod addresses; time; the state of a handover |
 //! | [`eviction`], [`metrics`], [`logs`], [`capabilities`] | Eviction decisions; metric formats; container logs; the policies of namespaces |
 //! | [`pod`], [`health`], [`status_writer`], [`checkpoint_queue`], [`layout`] | The pod lifecycle as pure functions; node conditions; pod statuses; pending checkpoint records; paths |
 
@@ -32,6 +33,7 @@ mod configs;
 mod env;
 mod events;
 mod eviction;
+mod handover;
 mod health;
 mod heartbeat;
 mod hollow;
@@ -52,15 +54,18 @@ mod shutdown;
 mod standby;
 mod status_writer;
 mod streams;
+mod succession;
 mod volumes;
 mod worker;
 
 pub use compat::*;
 pub use config::{AgentConfig, AgentError, Capacity, Heartbeat};
-pub use euston_network::ListenPort;
+pub use euston_network::{ListenPort, SocketKey, SocketStore};
 pub use euston_runtime::compose_spin_component;
 pub use eviction::threshold::{BadThreshold, EvictionThresholds};
+pub use handover::{HandoverStep, preload};
 pub use hollow::{HollowConfig, HollowNodes, TAINT as HOLLOW_TAINT};
+pub use succession::{Predecessor, Supervision};
 
 use crate::addresses::PodAddresses;
 use crate::allocations::Allocations;
@@ -86,8 +91,10 @@ use crate::network::transport::Transport;
 use crate::node::LocalNode;
 use crate::node::exclusive::Exclusivity;
 use crate::pressure::PressureMonitor;
+use crate::server::Stops;
 use crate::standby::logs::StandbyLogs;
 use crate::status_writer::StatusWriter;
+use crate::succession::Succession;
 use crate::volumes::populate::{self, VolumeManager, VolumeSources};
 use crate::worker::WorkerContext;
 use euston_client::EventRecorder;
@@ -100,11 +107,11 @@ use euston_runtime::disk::on_disk;
 use euston_runtime::{ContainerRuntime, DataLogClient};
 use euston_sandbox::{Runtime, RuntimeConfig};
 use euston_tls::{ClientAuth, HttpsClient, ServeLimits};
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::context::TokioContext;
@@ -127,6 +134,9 @@ pub struct Agent {
     events: Arc<euston_events_node::Events>,
     /// Cancels the parts that outlive the pods at shutdown.
     feeds: CancellationToken,
+    stops: Stops,
+    api_stopped: CancellationToken,
+    resumed: CancellationToken,
     tasks: JoinSet<()>,
     address: SocketAddr,
 }
@@ -138,24 +148,55 @@ impl Agent {
     /// # Errors
     /// See [`AgentError`].
     pub async fn start(config: AgentConfig) -> Result<Self, AgentError> {
-        Self::start_boxed(config).await
+        Self::start_boxed(config, None).await
+    }
+
+    /// The same in a process that may follow another one.
+    ///
+    /// # Errors
+    /// See [`AgentError`].
+    pub async fn start_supervised(
+        config: AgentConfig,
+        supervision: Supervision,
+    ) -> Result<Self, AgentError> {
+        Self::start_boxed(config, Some(supervision)).await
     }
 
     /// Compiles the agent's tasks once, in this crate, instead of in each crate that polls [`Self::start`].
     #[inline(never)]
-    fn start_boxed(config: AgentConfig) -> BoxFuture<'static, Result<Self, AgentError>> {
-        Box::pin(Self::assemble(config))
+    fn start_boxed(
+        config: AgentConfig,
+        supervision: Option<Supervision>,
+    ) -> BoxFuture<'static, Result<Self, AgentError>> {
+        Box::pin(Self::assemble(config, supervision))
     }
 
-    async fn assemble(config: AgentConfig) -> Result<Self, AgentError> {
+    async fn assemble(
+        config: AgentConfig,
+        supervision: Option<Supervision>,
+    ) -> Result<Self, AgentError> {
+        let (succession, sockets) = match supervision {
+            Some(given) => (
+                Succession::new(given.predecessor, &given.held_back),
+                Some((given.sockets, given.store)),
+            ),
+            None => (Succession::default(), None),
+        };
+        let (is_successor, predecessor) = (
+            succession.predecessor.is_some(),
+            succession.running_predecessor(),
+        );
         let data_dir = |source| AgentError::DataDir {
             path: config.data_dir.clone(),
             source,
         };
         std::fs::create_dir_all(config.data_dir.join("pods")).map_err(data_dir)?;
-        // Before any pod mounts a volume. A failure leaves the affected volume missing, which its pods report.
+        // Before any pod mounts a volume. A failure leaves the affected volume missing, which its pods report. A predecessor that
+        // still runs ends its own transfers.
         let directories = volumes::local_path::Directories::new(&config.data_dir);
-        if let Ok(Err(error)) = on_disk(move || directories.recover()).await {
+        if predecessor.is_none()
+            && let Ok(Err(error)) = on_disk(move || directories.recover()).await
+        {
             tracing::warn!(%error, "cannot clean up after interrupted volume transfers");
         }
         let mut runtime = match &config.runtime {
@@ -190,11 +231,6 @@ impl Agent {
         let tls =
             euston_tls::server_config(&config.ca_pem, &config.identity, ClientAuth::Required)?;
         let outbound = HttpsClient::new(&config.ca_pem, Some(&config.identity))?;
-        let address = SocketAddr::new(config.address, config.port);
-        let listener = TcpListener::bind(address)
-            .await
-            .map_err(|source| AgentError::Listen { address, source })?;
-        let address = listener.local_addr().unwrap_or(address);
 
         let table = Arc::new(ServiceTable::new(&config.node_name));
         if config.expose_loopback {
@@ -213,6 +249,16 @@ impl Agent {
             }),
             transport.clone(),
         ));
+        if let Some((sockets, store)) = sockets {
+            net.listeners().inherit(sockets, store);
+        }
+        if is_successor {
+            net.listeners().defer();
+        }
+        let address = SocketAddr::new(config.address, config.port);
+        let listener = net.listeners().tcp(address).await;
+        let listener = listener.map_err(|source| AgentError::Listen { address, source })?;
+        let address = listener.local_addr().unwrap_or(address);
         let databases = euston_data_node::Config::new(
             Arc::new(DataLogClient::new(config.client.clone())),
             transport.clone(),
@@ -275,6 +321,7 @@ impl Agent {
             &runtime,
             &databases,
             &event_links,
+            succession,
         )?);
         let metrics = Arc::new(NodeMetrics {
             machine: Machine::new(),
@@ -305,6 +352,21 @@ impl Agent {
             informers.clone(),
             &mut tasks,
         );
+        let resumed = CancellationToken::new();
+        if is_successor {
+            let loaded = network_sync.loaded.clone();
+            let take_over = handover::take_over(workers.clone(), loaded, resumed.clone());
+            tasks.spawn(
+                shutdown
+                    .clone()
+                    .run_until_cancelled_owned(take_over)
+                    .map(drop),
+            );
+        } else {
+            resumed.cancel();
+        }
+        let copies = layout::database_cache(&config.data_dir);
+        tasks.spawn(handover::remove_old_copies(copies, predecessor));
         spawn_storage(&node, &workers, &informers, &mut tasks);
         let manager = spawn_pods(&node, &workers, &informers, &mut tasks);
         tasks.spawn(node::keep_registered(node.clone(), informers.pods.clone()));
@@ -313,6 +375,7 @@ impl Agent {
             heartbeat: node.heartbeat.clone(),
             health: node.health.clone(),
             table: net.table().clone(),
+            is_successor,
         };
         tasks.spawn(heartbeat::beat::keep(heartbeats, feeds.clone()));
         tasks.spawn(checkpoint::run(Arc::new(Checkpointer {
@@ -343,17 +406,27 @@ impl Agent {
             shutdown: shutdown.clone(),
         };
         tasks.spawn(pressure::run(monitor, manager.clone()));
+        let stops = Stops {
+            api: feeds.child_token(),
+            event_link: feeds.child_token(),
+            ..Stops::default()
+        };
         let router = server::router(
             config,
-            net,
+            net.clone(),
             manager.clone(),
             databases.clone(),
             metrics,
-            (events.clone(), feeds.clone()),
+            (events.clone(), stops.clone()),
             shutdown,
         );
-        let stop_serving = feeds.clone();
+        let (stop_serving, api_stopped) = (stops.api.clone(), CancellationToken::new());
+        let serving = api_stopped.clone().drop_guard();
         let serve = async move {
+            let _serving = serving;
+            stop_serving
+                .run_until_cancelled(net.listeners().loaded())
+                .await;
             let served =
                 euston_tls::serve(listener, tls, router, ServeLimits::default(), stop_serving);
             if let Err(error) = served.await {
@@ -371,6 +444,9 @@ impl Agent {
             _abort_databases,
             events,
             feeds,
+            stops,
+            api_stopped,
+            resumed,
             tasks,
             address,
         })
@@ -427,6 +503,8 @@ impl Agent {
         self.workers.checkpoint.close().await;
         let orderly = async {
             self.node.shutdown.cancel();
+            self.stops.request_links.cancel();
+            self.stops.socket_links.cancel();
             self.manager.tasks.close();
             self.manager.tasks.wait().await;
             self.databases.stop().await;
@@ -454,6 +532,7 @@ fn worker_context(
     sandboxes: &Runtime,
     databases: &euston_data_node::Manager,
     event_links: &euston_events_node::Links,
+    succession: Succession,
 ) -> Result<WorkerContext, AgentError> {
     let (config, clock) = (&node.config, Clock::start());
     let client = || config.client.clone();
@@ -495,6 +574,7 @@ fn worker_context(
         net: net.clone(),
         addresses: node.addresses.clone(),
         heartbeat: node.heartbeat.clone(),
+        succession,
         log_disk: LogDisk::start().map_err(|source| AgentError::DataDir {
             path: config.data_dir.clone(),
             source,

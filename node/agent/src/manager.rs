@@ -6,9 +6,11 @@ use crate::logs::recent::RecentLogs;
 use crate::logs::writer::LogWriter;
 use crate::metrics::PodMetrics;
 use crate::pod::bound::BoundPod;
+use crate::pod::desired::Role;
 use crate::pod::state::EndCause;
 use crate::status_writer::PodId;
 use crate::streams::live::LiveContainer;
+use crate::succession::Returning;
 use crate::volumes::orphans;
 use crate::worker::{self, Input, WorkerContext, WorkerStatus};
 use ahash::{AHashMap, AHashSet};
@@ -134,13 +136,18 @@ impl Manager {
         if !self.pods.populated().await {
             return;
         }
+        self.expect_returning();
         // Listed before any worker adds to them.
         let dirs = orphans::list(&self.context.config.data_dir).await;
         let removal = orphans::remove(self.context.shutdown.clone(), self.pods.clone(), dirs);
-        if self.pods.is_synced() {
-            removal.await;
-        } else {
-            self.tasks.spawn(removal);
+        match self.context.launcher.succession.running_predecessor() {
+            None if self.pods.is_synced() => removal.await,
+            None => drop(self.tasks.spawn(removal)),
+            // Its warm standbys have directories there.
+            Some(exited) => drop(self.tasks.spawn(async move {
+                exited.cancelled().await;
+                removal.await;
+            })),
         }
         while let Some(batch) = changes.next().await {
             match batch {
@@ -154,6 +161,24 @@ impl Manager {
                 }
             }
         }
+    }
+
+    /// Makes requests wait for the pods that the previous process ran.
+    fn expect_returning(&self) {
+        let succession = &self.context.launcher.succession;
+        if succession.predecessor.is_none() {
+            return;
+        }
+        for pod in self.pods.list().iter().filter(|pod| !pod.has_ended()) {
+            let ip = pod.status().and_then(|status| status.pod_ip?.parse().ok());
+            if let Some((uid, ip)) = pod.metadata.uid.clone().zip(ip) {
+                self.context.net.migration().expect(ip);
+                let starting = pod.is_ready().then(|| succession.starting.token());
+                let returning = Returning { ip, starting };
+                succession.returning.lock().insert(uid, returning);
+            }
+        }
+        succession.listed.cancel();
     }
 
     fn sync_pod(&self, key: &ObjectKey) {
@@ -383,6 +408,44 @@ impl Manager {
             Some(ip)
         };
         workers.values().filter_map(withdraw).collect()
+    }
+
+    /// The uids of all pods that have a worker, and their addresses.
+    pub(crate) fn addresses(&self) -> AHashMap<Arc<str>, Option<IpAddr>> {
+        let workers = self.workers.lock();
+        let all = workers.iter();
+        all.map(|(uid, handle)| (uid.clone(), handle.published.borrow().ip))
+            .collect()
+    }
+
+    /// The pods that can finish their requests while the next process starts them again.
+    pub(crate) fn overlapping(&self) -> AHashMap<Arc<str>, IpAddr> {
+        let can_overlap = |(uid, handle): (&Arc<str>, &Handle)| {
+            let (input, published) = (handle.input.borrow(), handle.published.borrow());
+            let (pod, live) = (&input.pod, &published.live);
+            let containers = &pod.desire().containers;
+            // Other containers start again under the same number, and so with the same files.
+            let can = containers
+                .iter()
+                .all(|c| c.role == Role::Main && c.again(0))
+                && live.len() == containers.len()
+                && live.iter().all(|(_, one)| one.application.can_overlap())
+                && !pod.requires_fencing()
+                && pod.metadata.deletion_timestamp.is_none();
+            Some((uid.clone(), published.ip.filter(|_| can)?))
+        };
+        self.workers.lock().iter().filter_map(can_overlap).collect()
+    }
+
+    /// Waits until the workers of these pods have ended.
+    pub(crate) async fn stopped(&self, uids: &[String]) {
+        for uid in uids {
+            let published = (self.workers.lock().get(&**uid)).map(|one| one.published.clone());
+            if let Some(mut published) = published {
+                // It fails when the worker has dropped the sender.
+                let _ = published.wait_for(|_| false).await;
+            }
+        }
     }
 
     /// What the checkpoint keeps of a pod's status, if the pod has a worker.

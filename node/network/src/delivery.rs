@@ -7,6 +7,7 @@ use crate::body::{Body, holding, plain};
 use crate::extensions::{ForStandby, sender};
 use crate::handler::{Handlers, Undelivered};
 use crate::message::{normalize_response, strip_hop_by_hop};
+use crate::migration::{self, Migration};
 use crate::netpolicy::{Flow, NetPolicies, Peer, Protocol, guarded, unless_revoked};
 use crate::protocol::BackendProtocol;
 use crate::relay::Relay;
@@ -25,6 +26,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
+
+/// How often a request that waits for a pod looks for its listener.
+const EXPECTED_POLL: Duration = Duration::from_millis(10);
 
 /// What listens on a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +49,7 @@ pub(crate) struct Delivery {
     pub(crate) policies: Arc<NetPolicies>,
     pub(crate) observer: Arc<Observer>,
     pub(crate) relay: Relay,
+    pub(crate) migration: Migration,
 }
 
 impl Delivery {
@@ -55,6 +60,25 @@ impl Delivery {
             None if self.sockets.listener(at, true).is_some() => Listener::Socket,
             None => Listener::None,
         }
+    }
+
+    /// Whether a port's pod is expected, and does not listen yet.
+    #[inline]
+    pub(crate) fn is_awaited(&self, at: SocketAddr) -> bool {
+        self.migration.is_expecting()
+            && self.listener(at) == Listener::None
+            && self.migration.is_expected(at.ip())
+    }
+
+    /// Waits while that is so. Policies must be checked afterwards, because the pod has no identity yet.
+    pub(crate) async fn wait_for_pod(&self, at: SocketAddr) {
+        let wait = async {
+            while self.is_awaited(at) {
+                tokio::time::sleep(EXPECTED_POLL).await;
+            }
+        };
+        // The caller then finds that nothing listens.
+        let _ = tokio::time::timeout(migration::WAIT_MAX, wait).await;
     }
 
     /// Delivers a request to the pod at `to`, or to the standby that the request is marked for.
@@ -68,6 +92,9 @@ impl Delivery {
                 Some(standby) => Box::pin(self.to_standby(&standby, to.port(), request)).await,
                 None => Err(no_standby(request)),
             };
+        }
+        if self.is_awaited(to) {
+            Box::pin(self.wait_for_pod(to)).await;
         }
         let pod = self.policies.peer(to.ip());
         self.admit(pod, to.port(), request, |request| {

@@ -20,6 +20,7 @@
 //! | `server`, `stream_client`, `outside` | HTTP servers and clients; `message` has the rules for forwarding, and `identify` confirms which Service an address leads to |
 //! | `table` | [`ServiceTable`]: Services and endpoints, with one writer and lock-free readers. [`names`] resolves host names in it |
 //! | `handler`, `standby`, `socket_table`, `topology` | Tables of HTTP handlers, warm standbys, sockets and nodes |
+//! | `listeners`, `migration` | The sockets and pods that pass from one process of the node to the next |
 //! | [`netpolicy`], [`policy`] | Evaluate NetworkPolicies, and the rules for external addresses |
 //!
 //! This crate does not depend on wasmtime, the cluster's TLS certificates or the API client. The
@@ -42,7 +43,9 @@ mod handler;
 mod hostname;
 mod identify;
 mod ipam;
+mod listeners;
 mod message;
+mod migration;
 pub mod netpolicy;
 mod nodeport;
 mod outside;
@@ -77,7 +80,9 @@ pub use gateway::{
 };
 pub use handler::{HttpHandler, PortInUse, Undelivered};
 pub use ipam::{IpPool, PoolExhausted};
+pub use listeners::{Listeners, SocketKey, SocketStore};
 pub use message::restore_scheme;
+pub use migration::Migration;
 pub use nodeport::{NodePortEvent, NodePorts, NodePortsConfig};
 pub use outside::{EgressClient, OutsideConfig, PodRoots, PodTls, TlsSetupError};
 pub use podnet::PodNet;

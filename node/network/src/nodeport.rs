@@ -6,6 +6,7 @@
 
 use crate::body::{Body, plain};
 use crate::identify;
+use crate::listeners::SocketKey;
 use crate::message::normalize_response;
 use crate::podnet::PodNet;
 use crate::server::{self, ConnectionLimit, TimeoutStream, closing, failure, with_read_timeout};
@@ -19,9 +20,10 @@ use hyper::service::service_fn;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -64,6 +66,7 @@ pub enum NodePortEvent {
 pub struct NodePorts {
     shutdown: CancellationToken,
     task: JoinHandle<()>,
+    connections: TaskTracker,
 }
 
 impl NodePorts {
@@ -76,17 +79,27 @@ impl NodePorts {
     ) -> Self {
         net.table().set_own(&config.addresses, &config.not);
         net.gateway_ports().open(&config.not);
-        let shutdown = CancellationToken::new();
+        let (shutdown, connections) = (CancellationToken::new(), TaskTracker::new());
         let supervisor = Supervisor {
             limit: ConnectionLimit::new(config.connections_max),
             config,
             net,
             events,
             open: AHashMap::new(),
-            connections: TaskTracker::new(),
+            connections: connections.clone(),
         };
         let task = tokio::spawn(supervisor.run(shutdown.clone()));
-        Self { shutdown, task }
+        Self {
+            shutdown,
+            task,
+            connections,
+        }
+    }
+
+    /// Completes when the last connection has ended, after [`Listeners::hand_over`](crate::Listeners::hand_over).
+    pub async fn idle(&self) {
+        self.connections.close();
+        self.connections.wait().await;
     }
 
     /// Closes every listener, and waits up to `at_most` for in-flight requests.
@@ -114,7 +127,7 @@ impl Supervisor {
         let mut changes = self.net.table().watch_node_ports();
         loop {
             changes.mark_unchanged();
-            let all_open = self.reconcile().await;
+            let all_open = self.net.listeners().is_handed_over() || self.reconcile().await;
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 changed = changes.changed() => if changed.is_err() { break },
@@ -143,11 +156,12 @@ impl Supervisor {
                 here.map(move |(_, port, purpose)| (SocketAddr::new(*ip, *port), *purpose))
             })
             .collect();
-        let events = &self.events;
+        let (events, listeners) = (&self.events, self.net.listeners());
         self.open.retain(|port, close| {
             let keep = wanted.contains(port);
             if !keep {
                 close.cancel();
+                listeners.close(key(*port));
                 let _ = events.try_send(NodePortEvent::Closed(port.0.port()));
             }
             keep
@@ -185,20 +199,20 @@ impl Supervisor {
     async fn listen(&self, (at, purpose): Port, close: CancellationToken) -> io::Result<()> {
         let net = self.net.clone();
         if purpose == Use::Datagrams {
-            let socket = UdpSocket::bind(at).await?;
-            descriptors::admit(&socket, Class::Application)?;
+            let socket = net.listeners().udp(at).await?;
+            self.admit(&socket, (at, purpose))?;
             let serving = net.sockets().clone().serve_datagrams(socket, at);
             self.connections.spawn(async move {
                 tokio::select! {
-                    () = serving => {}
+                    () = net.listeners().serve(serving) => {}
                     () = close.cancelled() => {}
                 }
             });
             return Ok(());
         }
         let port = ListeningPort { net, at, purpose };
-        let listener = TcpListener::bind(at).await?;
-        descriptors::admit(&listener, Class::Application)?;
+        let listener = self.net.listeners().tcp(at).await?;
+        self.admit(&listener, (at, purpose))?;
         self.connections.spawn(accept_loop(
             listener,
             port,
@@ -208,6 +222,16 @@ impl Supervisor {
         ));
         Ok(())
     }
+
+    fn admit(&self, socket: &impl AsRawFd, port: Port) -> io::Result<()> {
+        let admitted = descriptors::admit(socket, Class::Application);
+        admitted.inspect_err(|_| self.net.listeners().close(key(port)))
+    }
+}
+
+fn key((address, purpose): Port) -> SocketKey {
+    let is_udp = purpose == Use::Datagrams;
+    SocketKey { address, is_udp }
 }
 
 /// What a connection to a port needs to know.
@@ -240,7 +264,7 @@ async fn accept_loop(
         }
     };
     tokio::select! {
-        () = accept => {}
+        () = port.net.listeners().serve(accept) => {}
         () = close.cancelled() => {}
     }
 }
@@ -287,6 +311,7 @@ async fn serve(
             // As at the gateway, close the connection after a chunked request, against request
             // smuggling.
             let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
+            let version = request.version();
             let response = match server::read_request(request, at.port(), Some(forwarded_for)) {
                 Ok(request) => {
                     let request = request.map(with_read_timeout);
@@ -297,7 +322,8 @@ async fn serve(
                 }
                 Err(response) => response,
             };
-            Ok::<_, Infallible>(if chunked { closing(response) } else { response })
+            let is_last = chunked || server::is_last(net.listeners(), version, &response);
+            Ok::<_, Infallible>(if is_last { closing(response) } else { response })
         }
     });
     server::serve(TimeoutStream::new(stream), service, false, close, DRAIN_MAX).await;

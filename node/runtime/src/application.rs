@@ -32,9 +32,10 @@ pub(crate) struct Parts {
     pub(crate) listener: Option<Arc<Listener>>,
     pub(crate) ports: Option<OpenPorts>,
     pub(crate) is_replicated: bool,
+    pub(crate) has_sqlite: bool,
     pub(crate) schedules: Option<Box<Schedules>>,
     pub(crate) subscriber: Option<Box<Subscriber>>,
-    pub(crate) _triggers: Vec<AbortOnDropHandle<()>>,
+    pub(crate) triggers: Vec<AbortOnDropHandle<()>>,
 }
 
 /// The ports of a pod that lead to a listener.
@@ -214,6 +215,17 @@ impl Application {
     /// Whether its SQLite databases and its blob store, if it has any, are all replicated.
     pub fn is_replicated(&self) -> bool {
         self.0.is_replicated
+    }
+
+    /// Whether a copy in another process can take over while this one finishes its requests: it only handles HTTP, and has
+    /// no SQLite database, which one process locks.
+    pub fn can_overlap(&self) -> bool {
+        let parts = &*self.0;
+        parts.listener.is_some()
+            && !parts.has_sqlite
+            && parts.schedules.is_none()
+            && parts.subscriber.is_none()
+            && parts.triggers.is_empty()
     }
 
     /// Its HTTP server; `None` for a command.

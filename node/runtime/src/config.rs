@@ -42,6 +42,8 @@ pub struct ContainerConfig<'a> {
     pub output: Arc<dyn Output>,
     /// Suspends a fenced pod; `None` for others.
     pub permission: Option<Arc<dyn Permission>>,
+    /// Identifies its guests after a crash of the process.
+    pub activity_tag: u64,
 }
 
 /// What the pod gives its program. A manifest decides which parts each of its components sees.

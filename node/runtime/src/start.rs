@@ -25,6 +25,7 @@ use euston_sandbox::{ContainerSpec, Entry, Extensions, Image, Input, Queue, Runt
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -101,6 +102,7 @@ impl ContainerRuntime {
             data_log: self.data.log(),
             replicated_sqlite: &self.data,
             has_local_data: false.into(),
+            has_sqlite: false.into(),
             bindings: resources::bindings(config.pod)?,
             is_supplied: config.is_supplied,
             buckets: OnceLock::new(),
@@ -124,6 +126,7 @@ impl ContainerRuntime {
             resources: config.resources,
             limits: config.limits,
             input: config.input,
+            activity_tag: config.activity_tag,
         };
         let ids: Vec<_> = plan.components.iter().map(|one| one.id.clone()).collect();
         let mounts = plan.components[0].backends.mounts.clone();
@@ -168,9 +171,10 @@ impl ContainerRuntime {
             listener,
             ports,
             is_replicated: resources.is_replicated(),
+            has_sqlite: resources.has_sqlite.load(Ordering::Relaxed),
             schedules,
             subscriber,
-            _triggers: tasks,
+            triggers: tasks,
         })))
     }
 
@@ -227,6 +231,7 @@ struct CommonSpec {
     resources: Resources,
     limits: Limits,
     input: Input,
+    activity_tag: u64,
 }
 
 impl CommonSpec {
@@ -280,6 +285,7 @@ impl CommonSpec {
             reuse_p2: self.limits.reuse_p2,
             // A pod's own limit counts streams too.
             streams_max: requests.at_once.map_or(STREAMS_MAX, |_| 0),
+            activity_tag: self.activity_tag,
         };
         (spec, extensions)
     }

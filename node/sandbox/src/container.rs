@@ -141,6 +141,7 @@ pub(crate) fn start(
             first.cpu_limit_millis,
             host.threads.lanes(),
             first.permission.clone(),
+            components[0].1.activity_tag,
         )),
         files: FileAccounts::new(Arc::clone(&host.node_files)),
     };

@@ -69,7 +69,7 @@ impl Clients {
 }
 
 impl Site {
-    fn deploy_bank(&self) {
+    pub(super) fn deploy_bank(&self) {
         let (example, project) = (
             repository().join("wasm-examples/spin-bank"),
             self.data("bank"),

@@ -17,7 +17,7 @@ use super::{Machine, Site, available, deployment};
 use crate::cluster::guest;
 
 /// Its one pod prints a line each millisecond.
-fn once() -> StatefulSet {
+pub(super) fn once() -> StatefulSet {
     let labels = json!({ "app": "once" });
     serde_json::from_value(json!({
         "metadata": { "name": "once" },
@@ -102,7 +102,11 @@ fn open_log(dir: &Path, uid: &str) -> Option<File> {
     None
 }
 
+/// Signals all processes of a machine.
 pub(super) fn signal(machine: &Machine, signal: Signal) {
+    for node in machine.node_processes() {
+        kill_process(node, signal).unwrap();
+    }
     kill_process(Pid::from_child(&machine.child), signal).unwrap();
 }
 

@@ -42,7 +42,8 @@ async fn idle_connections_leave_descriptors_for_the_store_and_the_api() {
     let gateway = idle_connections(&format!("{}:8080", site.address(1))).await;
     assert!(node_port.len() > 256, "{} connections", node_port.len());
     // Checked now, because idle connections time out while a starved request waits.
-    let open = std::fs::read_dir(format!("/proc/{}/fd", server.child.id()));
+    let node = server.node_processes()[0].as_raw_pid();
+    let open = std::fs::read_dir(format!("/proc/{node}/fd"));
     let open = open.unwrap().count();
     assert!(open < 768, "{open} of 1024 descriptors are in use");
     // Each of these needs a new connection, and the last two need new files.

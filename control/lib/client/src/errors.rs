@@ -11,6 +11,17 @@ pub fn status(error: &kube::Error) -> Option<&Status> {
     }
 }
 
+/// A request that no server has begun to process, so that it is safe to repeat.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Unsent(pub String);
+
+/// Whether the error is [`Unsent`], as when a server restarts.
+#[must_use]
+pub fn is_unsent(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Service(error) if error.is::<Unsent>())
+}
+
 /// 404: the object (or its kind) does not exist.
 #[must_use]
 pub fn is_not_found(error: &kube::Error) -> bool {

@@ -66,6 +66,25 @@ pub fn list() -> io::Result<Vec<RawFd>> {
     list_in(Path::new(DIRECTORY))
 }
 
+/// Closes the descriptors inherited from the parent, except the standard ones and `kept`. Some libraries, including that of
+/// the store's log, do not set close-on-exec.
+///
+/// # Errors
+/// The system's.
+///
+/// # Safety
+/// The process must not have opened a file that it still uses.
+#[allow(unsafe_code)] // see Safety
+pub unsafe fn close_inherited(kept: &[RawFd]) -> io::Result<()> {
+    for number in list()? {
+        if number > 2 && !kept.contains(&number) {
+            // SAFETY: the caller guarantees that nothing uses the descriptor.
+            unsafe { rustix::io::close(number) };
+        }
+    }
+    Ok(())
+}
+
 fn list_in(directory: &Path) -> io::Result<Vec<RawFd>> {
     let mut numbers: Vec<RawFd> = std::fs::read_dir(directory)?
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())

@@ -5,18 +5,22 @@
 //!
 //! | Module | Subject |
 //! | --- | --- |
+//! | [`activity`] | What the threads of a crashed child process were working on |
 //! | [`clock`] | Time since boot, and CPU time |
 //! | [`confinement`] | Landlock and seccomp, for a process that only computes |
 //! | [`descriptors`] | The limit on open files, and the control plane's reserve |
 //! | [`files`] | Paths of open files, preallocation, default permissions, the memory file system |
+//! | [`isolation`] | Landlock and seccomp, for a process that needs files and the network |
 //! | [`machine`] | Identity and CPU usage of the machine |
 //! | [`process`] | Settings and usage of this process and its threads |
 //! | [`resources`] | Memory and CPU capacity, within cgroup limits |
 
+pub mod activity;
 pub mod clock;
 pub mod confinement;
 pub mod descriptors;
 pub mod files;
+pub mod isolation;
 pub mod machine;
 pub mod process;
 mod procfs;

@@ -77,6 +77,42 @@ pub fn exit_with_parent() -> io::Result<()> {
     }
 }
 
+/// Ignores SIGHUP until a handler is installed. Unlike a handler, this lasts across `exec`.
+#[allow(unsafe_code)] // see SAFETY
+pub fn ignore_hangup() {
+    // SAFETY: ignoring a signal runs no code.
+    unsafe { libc::signal(libc::SIGHUP, libc::SIG_IGN) };
+}
+
+/// Overwrites the value of `flag` in this process's command line, which every process can read, if that value is `secret`.
+/// [`std::env::args`] returns the changed value afterwards. Does nothing on macOS.
+///
+/// # Errors
+/// The system's.
+pub fn hide_argument(flag: &str, secret: &str) -> io::Result<()> {
+    use std::os::unix::fs::FileExt;
+    if !LINUX {
+        return Ok(());
+    }
+    // Field 48 of proc_pid_stat(5) is the address of the command line.
+    let stat = read("/proc/self/stat");
+    let after_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
+    let address = after_name.split_whitespace().nth(48 - 3);
+    let address = address.and_then(|address| address.parse::<u64>().ok());
+    let address = address.ok_or(io::ErrorKind::InvalidData)?;
+    let line = std::fs::read("/proc/self/cmdline")?;
+    for separator in ['\0', '='] {
+        let pattern = format!("\0{flag}{separator}{secret}\0");
+        let mut windows = line.windows(pattern.len());
+        if let Some(start) = windows.position(|window| window == pattern.as_bytes()) {
+            let memory = std::fs::File::options().write(true).open("/proc/self/mem");
+            let at = address + (start + flag.len() + 2) as u64;
+            memory?.write_all_at(&vec![b'x'; secret.len()], at)?;
+        }
+    }
+    Ok(())
+}
+
 /// Resource usage of this process. macOS reports only the CPU time; the other fields are zero.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {

@@ -20,6 +20,7 @@ use crate::manager::Manager;
 use euston_network::ServiceTable;
 use file::Log;
 use records::Sources;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -80,6 +81,14 @@ pub(crate) async fn run(task: Arc<Checkpointer>) {
         let sources = Sources::follow(&task);
         keep_current(checkpoint, Arc::new(sources), path).await;
     }
+}
+
+/// The images of the containers that run, by the checkpoint in `data_dir`.
+pub(crate) async fn running_images(data_dir: &Path) -> BTreeSet<String> {
+    let body = read(&data_dir.join(FILE)).await.unwrap_or_default();
+    let decoded = spawn_blocking(move || restore::running_images(&body)).await;
+    // The start reports a checkpoint that cannot be decoded.
+    decoded.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 async fn read(path: &Path) -> Option<Vec<u8>> {

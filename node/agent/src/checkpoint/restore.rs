@@ -12,6 +12,7 @@ use euston_heartbeat::FencingDelay;
 use euston_network::LastEndpoint;
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -59,6 +60,21 @@ fn objects<T: DeserializeOwned>(latest: &Latest<'_>, kind: Kind) -> io::Result<V
 
 fn address(pod: &BoundPod) -> Option<IpAddr> {
     pod.status()?.pod_ip?.parse().ok()
+}
+
+pub(super) fn running_images(body: &[u8]) -> io::Result<BTreeSet<String>> {
+    let mut images = BTreeSet::new();
+    for pod in objects::<BoundPod>(&file::latest(body)?, Kind::Pod)? {
+        let status = pod.status().unwrap_or_default();
+        let statuses = status.container_statuses.iter();
+        let statuses = statuses.chain(&status.init_container_statuses).flatten();
+        let desire = pod.desire();
+        for running in statuses.filter(|one| one.state.iter().any(|s| s.running.is_some())) {
+            let desired = desire.containers.iter().find(|c| c.name == running.name);
+            images.extend(desired.map(|desired| desired.image.clone()));
+        }
+    }
+    Ok(images)
 }
 
 fn apply(task: &Checkpointer, body: &[u8]) -> io::Result<Vec<Standby>> {

@@ -24,6 +24,8 @@ use tokio_util::task::AbortOnDropHandle;
 /// Without a lease for this long, plus twice the recent latency, the node is offline. Longer than an election on a healthy
 /// network, and than the first heartbeat at a round trip of 300 ms.
 const OFFLINE_AFTER: Duration = Duration::from_secs(3);
+/// The same for the first heartbeat after another process of the node, whose clients wait until the checkpoint is restored.
+const SUCCESSOR_OFFLINE_AFTER: Duration = Duration::from_millis(600);
 /// Without a lease for this long, requests use new connections: TCP is slow to notice that a path works again.
 const RECONNECT_AFTER: Duration = Duration::from_secs(2);
 /// Between two attempts to open a stream. Requests work as well, at a higher cost.
@@ -58,6 +60,8 @@ pub(crate) struct HeartbeatTask {
     pub(crate) heartbeat: Arc<HeartbeatClient>,
     pub(crate) health: watch::Sender<Health>,
     pub(crate) table: Arc<ServiceTable>,
+    /// Whether this process follows another one directly.
+    pub(crate) is_successor: bool,
 }
 
 /// Sends heartbeats until `stop`, which must come after the pods have drained: fenced pods need the lease for that.
@@ -79,13 +83,14 @@ pub(crate) async fn keep(task: HeartbeatTask, stop: CancellationToken) {
 async fn run(task: &HeartbeatTask, mut heartbeat: Heartbeat) {
     let mut hedger = Hedger::default();
     let mut connections = Connections::default();
+    let mut first = task.is_successor.then_some(SUCCESSOR_OFFLINE_AFTER);
     loop {
         if heartbeat.identity.has_changed().unwrap_or(false) {
             heartbeat.identity.mark_unchanged();
             connections.client = None;
         }
         let began = Instant::now();
-        let offline_at = began + OFFLINE_AFTER + 2 * hedger.latency();
+        let offline_at = began + first.take().unwrap_or(OFFLINE_AFTER) + 2 * hedger.latency();
         let grant = {
             let send = |server: &str| connections.send(task, &heartbeat, server, began);
             let mut beat = pin!(hedger.beat(&*heartbeat.servers, BootInstant::now, send));

@@ -4,13 +4,14 @@
 //! - [`Images::ensure`] applies the pull policy for containers, and [`files`] for volumes.
 //! - [`pull`] downloads into the [`store`], with credentials from [`secrets`].
 //! - [`unpacked`] and [`spin`] compile the programs of images with more than one file.
-//! - [`collect`] keeps the store within its budget, and [`ahead`] precompiles after an upgrade.
+//! - [`collect`] keeps the store within its budget, and [`ahead`] precompiles after an upgrade, as [`mod@preload`] does before a reload.
 //! - [`pull_limiter`] keeps a slow registry from delaying other registries' images, and [`room`] keeps
 //!   slow compilations from delaying small images.
 
 mod ahead;
 pub(crate) mod collect;
 mod files;
+mod preload;
 mod prepared;
 mod pull;
 mod pull_limiter;
@@ -23,6 +24,7 @@ mod store;
 mod tests;
 mod unpacked;
 
+pub(crate) use preload::preload;
 pub(crate) use prepared::{ImageCommand, PreparedImage, Programs};
 pub(crate) use shared_code::SharedCode;
 pub(crate) use unpacked::Unpacked;

@@ -192,6 +192,16 @@ impl Store {
         })
     }
 
+    /// The store of another process, which this one only reads.
+    pub(super) fn read_only(dir: PathBuf) -> io::Result<Self> {
+        let index = serde_json::from_slice(&std::fs::read(dir.join(INDEX))?)?;
+        Ok(Self {
+            dir,
+            salt: [0; 32],
+            index: Arc::new(Mutex::new(index)),
+        })
+    }
+
     pub(super) fn hash(&self, credential: &Credential) -> String {
         let mut hasher = blake3::Hasher::new_keyed(&self.salt);
         for part in credential.parts() {

@@ -8,6 +8,7 @@ use crate::images::{
     Unpacked, secrets,
 };
 use crate::pod::bound::BoundPod;
+use crate::pod::desired::PullPolicy;
 use crate::pod::state::HoldReason;
 use euston_client::{EventType, reference};
 use euston_interfaces::policy::{Capabilities, Mode};
@@ -31,15 +32,14 @@ pub(super) async fn prepare(
         about,
     };
     let secrets = secrets::of_pod(&launcher.configs, pod, name, since, events).await;
+    // The container has not ended by itself, so neither a moved tag nor a registry's outage may affect it.
+    let policy = match desired.pull {
+        PullPolicy::Always if start.is_returning => PullPolicy::IfNotPresent,
+        wanted => launcher.pull_policy(wanted),
+    };
     let present = launcher
         .images
-        .ensure(
-            name,
-            launcher.pull_policy(desired.pull),
-            since,
-            &secrets,
-            events,
-        )
+        .ensure(name, policy, since, &secrets, events)
         .await;
     let LocalImage { id, loaded, pulled } = present.map_err(|none| (none.why, none.message))?;
     let message = match pulled {

@@ -29,6 +29,7 @@ use crate::logs::writer::LogDisk;
 use crate::pod::desired::PullPolicy;
 use crate::pod::state::HoldReason;
 use crate::standby::logs::StandbyLogs;
+use crate::succession::Succession;
 use crate::volumes::populate::VolumeManager;
 use euston_client::EventRecorder;
 use euston_network::PodNet;
@@ -59,6 +60,7 @@ pub(crate) struct Launcher {
     pub(crate) net: Arc<PodNet>,
     pub(crate) addresses: Arc<PodAddresses>,
     pub(crate) heartbeat: Arc<HeartbeatClient>,
+    pub(crate) succession: Succession,
     pub(crate) log_disk: LogDisk,
     pub(crate) standby_logs: StandbyLogs,
     pub(crate) recent_logs: Arc<RecentLogs>,

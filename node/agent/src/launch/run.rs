@@ -6,8 +6,9 @@ use super::{Launcher, StartFailure, config_error};
 use crate::env::hosts;
 use crate::images::PreparedImage;
 use crate::pod::desired::DesiredContainer;
-use crate::pod::namespace;
 use crate::pod::state::HoldReason;
+use crate::pod::{namespace, spec_of};
+use crate::succession::crash_tag;
 use euston_network::Caller;
 use euston_runtime::{Application, ContainerConfig, Process, Role, StartError};
 use euston_sandbox::{Input, Mount, Output, Permission};
@@ -67,6 +68,7 @@ impl Launcher {
             input: connections.input,
             output: connections.output,
             permission: connections.permission,
+            activity_tag: crash_tag(&pod.metadata, &pod.metadata, spec_of(pod)),
         });
         started.await.map_err(|error| match error {
             StartError::Forbidden(why) => config_error(format!("image {} {why}", image.id)),

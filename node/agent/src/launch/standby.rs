@@ -192,6 +192,7 @@ impl Launcher {
             dir: &dir,
             ip,
             attempt: 0,
+            is_returning: false,
         };
         let mut shared = None;
         let outcome = match Box::pin(self.start_container(start)).await {

@@ -13,6 +13,7 @@ use crate::standby;
 use crate::streams::live::{LiveContainer, Stdin};
 use crate::streams::output::ContainerOutput;
 use crate::streams::pipe::Taps;
+use crate::succession::crash_tag;
 use crate::volumes::layer;
 use crate::volumes::populate::{DeferredTokens, Part};
 use euston_client::{EventRecorder, EventType, reference};
@@ -26,6 +27,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// The container to start.
 pub(crate) struct ContainerStart<'a> {
@@ -37,6 +39,8 @@ pub(crate) struct ContainerStart<'a> {
     pub(crate) ip: IpAddr,
     /// The number of its earlier starts.
     pub(crate) attempt: i32,
+    /// It ran in the node's previous process until a moment ago.
+    pub(crate) is_returning: bool,
 }
 
 /// A container that runs.
@@ -74,6 +78,14 @@ impl Launcher {
             return Err(config_error(format!(
                 "the container {name:?} cannot be started: {why}"
             )));
+        }
+        let pod = start.pod;
+        let tag = crash_tag(&pod.metadata, pod.shared_metadata(), pod.spec());
+        if let Some(until) = self.succession.held_until(tag) {
+            let message = format!(
+                "held back until {until:.0}, because this workload's code was running in repeated crashes of the node's process"
+            );
+            return Err((HoldReason::NodeCrash, message));
         }
         let image = super::image::prepare(self, &start, since).await?;
         let populator = self
@@ -137,7 +149,8 @@ impl Launcher {
             setup::fill_later(&mut setup.mounted.mounts, spec, dir, populator);
         }
         let own_dir = dir.join(&desired.name);
-        remove_earlier_attempts(&own_dir, attempt).await;
+        let predecessor = self.succession.running_predecessor();
+        remove_earlier_attempts(&own_dir, attempt, predecessor).await;
         let mounts = setup.take_mounts(pod, ip, &image, &own_dir, attempt).await;
         let mut mounts = mounts.map_err(config_error)?;
         let termination_message = image.application.is_command().then(|| {
@@ -212,15 +225,25 @@ impl Launcher {
     }
 }
 
-/// Removes the logs from before the previous start, and the roots that a killed agent has left.
-async fn remove_earlier_attempts(dir: &Path, attempt: i32) {
+/// Removes the logs from before the previous start, and the roots that a killed agent has left. A `predecessor` uses the
+/// root of the previous start until it exits.
+async fn remove_earlier_attempts(dir: &Path, attempt: i32, predecessor: Option<CancellationToken>) {
     if attempt > 1 {
         let dir = dir.to_owned();
         // A failure only leaves old logs on disk.
         let _ = on_disk(move || logs::forget_before(&dir, attempt - 1)).await;
     }
-    for old in (attempt - 1).max(0)..=attempt {
-        layer::remove(dir, old).await;
+    layer::remove(dir, attempt).await;
+    match predecessor {
+        _ if attempt == 0 => {}
+        None => layer::remove(dir, attempt - 1).await,
+        Some(exited) => {
+            let dir = dir.to_owned();
+            tokio::spawn(async move {
+                exited.cancelled().await;
+                layer::remove(&dir, attempt - 1).await;
+            });
+        }
     }
 }
 

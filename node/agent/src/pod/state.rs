@@ -190,6 +190,8 @@ pub(crate) enum HoldReason {
     Config,
     /// The sandbox cannot be made.
     Create,
+    /// Its code was running in repeated crashes of the node's process.
+    NodeCrash,
 }
 
 /// How long a failed pull or a termination is reported before the state changes to waiting. Clients
@@ -208,6 +210,7 @@ impl Hold {
             HoldReason::ImageInspect => "ImageInspectError",
             HoldReason::Config => "CreateContainerConfigError",
             HoldReason::Create => "CreateContainerError",
+            HoldReason::NodeCrash => "NodeCrashBackOff",
         }
     }
 

@@ -52,9 +52,21 @@ struct ApiState {
     metrics: Arc<NodeMetrics>,
     sessions: Sessions,
     events: Arc<Events>,
-    /// Cancelled after the pods have stopped, which may publish until then.
-    stop_events: CancellationToken,
+    stops: Stops,
     shutdown: CancellationToken,
+}
+
+/// Each token ends one kind of connection to the node's API.
+#[derive(Clone, Default)]
+pub(crate) struct Stops {
+    /// The listener, and the connections that are not links.
+    pub(crate) api: CancellationToken,
+    /// They finish their requests.
+    pub(crate) request_links: CancellationToken,
+    /// Their connections are cut.
+    pub(crate) socket_links: CancellationToken,
+    /// Pods can publish until then.
+    pub(crate) event_link: CancellationToken,
 }
 
 /// To be served on the guests' threads. Only requests for pods and events stay there; the other handlers run on the caller's runtime.
@@ -64,7 +76,7 @@ pub(crate) fn router(
     manager: Manager,
     databases: euston_data_node::Manager,
     metrics: Arc<NodeMetrics>,
-    (events, stop_events): (Arc<Events>, CancellationToken),
+    (events, stops): (Arc<Events>, Stops),
     shutdown: CancellationToken,
 ) -> Router {
     Router::new()
@@ -94,7 +106,7 @@ pub(crate) fn router(
             metrics,
             sessions: Sessions::default(),
             events,
-            stop_events,
+            stops,
             shutdown,
         }))
 }

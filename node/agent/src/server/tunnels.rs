@@ -30,7 +30,7 @@ pub(super) async fn request(State(api): State<Api>, peer: Peer, request: Request
 
 /// Accepts a link that multiplexes requests.
 pub(super) async fn request_link(State(api): State<Api>, peer: Peer, request: Request) -> Response {
-    let (net, shutdown) = (api.net.clone(), api.shutdown.clone());
+    let (net, shutdown) = (api.net.clone(), api.stops.request_links.clone());
     let (response, upgrade) = accept(&peer, NODES, request, tunnel::PROTOCOL);
     if let Some(upgrade) = upgrade {
         if shutdown.is_cancelled() {
@@ -48,7 +48,7 @@ pub(super) async fn request_link(State(api): State<Api>, peer: Peer, request: Re
 
 /// Accepts a link that multiplexes connections.
 pub(super) async fn socket_link(State(api): State<Api>, peer: Peer, request: Request) -> Response {
-    let (net, shutdown) = (api.net.clone(), api.shutdown.clone());
+    let (net, shutdown) = (api.net.clone(), api.stops.socket_links.clone());
     let (response, upgrade) = accept(&peer, NODES, request, LINK_PROTOCOL);
     if let Some(upgrade) = upgrade {
         tokio::spawn(shutdown.run_until_cancelled_owned(async move {
@@ -82,7 +82,7 @@ pub(super) async fn database_link(
 pub(super) async fn event_link(State(api): State<Api>, peer: Peer, request: Request) -> Response {
     let (response, upgrade) = accept(&peer, MASTERS, request, euston_events::link::PROTOCOL);
     if let Some(upgrade) = upgrade {
-        let (events, stop) = (api.events.clone(), api.stop_events.clone());
+        let (events, stop) = (api.events.clone(), api.stops.event_link.clone());
         // Tracked, so that the agent exits only after the last results are sent.
         api.manager.links.spawn(async move {
             if let Some(wire) = upgraded(upgrade).await {

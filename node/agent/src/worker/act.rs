@@ -117,6 +117,7 @@ impl Worker {
             self.dir.clone(),
         );
         let Some(ip) = self.observed.ip else { return };
+        let is_returning = self.returning.is_some();
         self.op(async move {
             let start = ContainerStart {
                 uid: &uid,
@@ -125,6 +126,7 @@ impl Worker {
                 dir: &dir,
                 ip,
                 attempt,
+                is_returning,
             };
             match context.launcher.start_container(start).await {
                 Ok((running, image_id)) => OperationResult::Started {

@@ -52,8 +52,15 @@ impl Worker {
 
     /// The agent shuts down: containers stop, and the API keeps the pod as it is.
     pub(super) async fn leave(mut self) {
+        // A start that is in progress must not complete.
+        self.ops.clear();
+        let succession = &self.context.launcher.succession;
+        let is_handover = succession.wait_for_stop(&self.id.uid).await;
         let deadline = Instant::now() + self.desire.grace.min(DRAIN_MAX);
         let left = || deadline.saturating_duration_since(Instant::now());
+        if let Some(ip) = self.observed.ip.filter(|_| is_handover) {
+            self.context.net.quiet(ip, left()).await;
+        }
         let stops = self
             .slots
             .iter_mut()

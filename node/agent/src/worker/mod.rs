@@ -3,6 +3,7 @@
 //! - [`spec`] handles new versions of the pod's spec; [`act`] performs actions; [`results`] turns
 //!   their results into events.
 //! - [`confine`] stops containers when the capability policy changes.
+//! - [`returning`] keeps a pod in its Services while it starts again in a new process of the node.
 //! - [`report`] publishes the pod's state; [`end`] cleans up.
 
 mod act;
@@ -10,6 +11,7 @@ mod confine;
 mod end;
 mod report;
 mod results;
+mod returning;
 mod spec;
 
 pub(crate) use end::{DRAIN_MAX, delete};
@@ -42,6 +44,7 @@ use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::jiff::Timestamp;
 use results::OperationResult;
+use returning::Return;
 use spec::{Deferred, Deletion};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -150,6 +153,7 @@ struct Worker {
     /// Its conditions; before the first report, those that an earlier agent wrote.
     conditions: Box<[ReportedCondition]>,
     hold_report: Option<Duration>,
+    returning: Option<Box<Return>>,
     node_stopping: bool,
     published: watch::Sender<WorkerStatus>,
 }
@@ -161,6 +165,11 @@ pub(crate) async fn run(
     mut input: watch::Receiver<Input>,
     published: watch::Sender<WorkerStatus>,
 ) {
+    let released = context.launcher.succession.released(&id.uid);
+    let released = Box::pin(context.shutdown.run_until_cancelled(released));
+    if released.await.is_none() {
+        return;
+    }
     let pod = input.borrow_and_update().pod.clone();
     let mut worker = Worker::new(context, id, pod, published);
     worker.publish();
@@ -221,7 +230,14 @@ impl Worker {
         let conditions = old.and_then(|old| old.conditions.as_ref());
         let before = old.and_then(|old| old.pod_ip.as_deref());
         heartbeat::follow(&context.heartbeat, &context.config, &id, &pod);
+        let returning = context
+            .launcher
+            .succession
+            .returning
+            .lock()
+            .remove(&*id.uid);
         let worker = Self {
+            returning: returning.map(|pod| Return::new(pod, &desire, now.mono)),
             node_stopping: false,
             dir: crate::layout::pod_dir(&context.config.data_dir, &id.namespace, &id.name, &id.uid),
             before: before.and_then(|ip| ip.parse().ok()),

@@ -68,6 +68,11 @@ impl Worker {
                 .collect(),
         };
         let status = status(&self.desire, &self.observed, &around, now);
+        let mut conditions = status.conditions.iter().flatten();
+        let is_ready = conditions.any(|c| c.type_ == READY && c.status == "True");
+        if let Some(until) = self.hold_for_return(is_ready, now.mono) {
+            return Some(until);
+        }
         let hash = json_hash(&status);
         if self.reported == Some(hash) {
             return None;
@@ -90,13 +95,10 @@ impl Worker {
             .into_iter()
             .filter(gone)
             .collect();
-        let is_ready = |condition: &[ReportedCondition]| {
-            condition.iter().any(|condition| condition.is_true(READY))
-        };
-        let was_ready = is_ready(&self.conditions);
+        let was_ready = self.conditions.iter().any(|c| c.is_true(READY));
         let condition = status.conditions.iter().flatten();
         self.conditions = condition.filter_map(ReportedCondition::of).collect();
-        if !was_ready && is_ready(&self.conditions) && self.observed.ending.is_none() {
+        if !was_ready && is_ready && self.observed.ending.is_none() {
             self.serve_early();
         }
         self.save(&status);

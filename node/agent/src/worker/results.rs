@@ -117,7 +117,11 @@ impl Worker {
                 message,
             } => {
                 if self.slots[index].generation == generation {
-                    self.event(EventType::Warning, "Failed", message.clone());
+                    let reason = match why {
+                        HoldReason::NodeCrash => "HeldBack",
+                        _ => "Failed",
+                    };
+                    self.event(EventType::Warning, reason, message.clone());
                     self.apply_event(LifecycleEvent::StartFailed {
                         index,
                         why,

@@ -41,6 +41,7 @@ pub struct Dns {
     udp: Arc<UdpSocket>,
     tcp: TcpListener,
     names: Arc<Names>,
+    net: Arc<PodNet>,
 }
 
 /// The state for resolving queries.
@@ -60,10 +61,10 @@ impl Dns {
         let failed = |error: io::Error| {
             io::Error::new(error.kind(), format!("cannot serve DNS on {at}: {error}"))
         };
-        let tcp = TcpListener::bind(at).await.map_err(failed)?;
+        let tcp = net.listeners().tcp(at).await.map_err(failed)?;
         // UDP uses the same port as TCP, also if port 0 was requested.
         let at = tcp.local_addr().map_err(failed)?;
-        let udp = UdpSocket::bind(at).await.map_err(failed)?;
+        let udp = net.listeners().udp(at).await.map_err(failed)?;
         Ok(Self {
             udp: Arc::new(udp),
             tcp,
@@ -73,6 +74,7 @@ impl Dns {
                 address: at.ip(),
                 outside: Arc::new(Semaphore::new(OUTSIDE_MAX)),
             }),
+            net,
         })
     }
 
@@ -93,7 +95,7 @@ impl Dns {
             )
         };
         tokio::select! {
-            _ = both => {}
+            () = self.net.listeners().serve(both) => {}
             () = stop.cancelled() => {}
         }
     }

@@ -6,7 +6,7 @@ use crate::extensions::Admitted;
 use crate::identify;
 use crate::message::{self, ClientTls};
 use crate::podnet::PodNet;
-use crate::server::{boxed, closing, failure, with_read_timeout};
+use crate::server::{boxed, closing, failure, is_last, with_read_timeout};
 use crate::table::{Service, Use};
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
@@ -76,8 +76,10 @@ impl Connection {
         // front (RFC 9112, 6.1). Hyper uses the chunks and hides the length, so the connection is
         // closed after every chunked request.
         let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
+        let version = request.version();
         let response = self.pass_on(request).await;
-        if chunked { closing(response) } else { response }
+        let is_last = chunked || is_last(self.net.listeners(), version, &response);
+        if is_last { closing(response) } else { response }
     }
 
     /// The Service of the path `/` of the request's host.

@@ -3,6 +3,7 @@
 use super::certs::Certificates;
 use super::forward::{Client, Connection};
 use super::routes::Routes;
+use crate::listeners::Listeners;
 use crate::message::HEAD_BYTES_MAX;
 use crate::podnet::PodNet;
 use crate::server::{ConnectionLimit, TimeoutStream};
@@ -56,11 +57,17 @@ pub enum ListenPort {
 
 impl ListenPort {
     /// Listens at all addresses, on one port.
-    async fn listen(self, at: &[IpAddr], usual: u16, high: u16) -> io::Result<Vec<TcpListener>> {
+    async fn listen(
+        self,
+        sockets: &Listeners,
+        at: &[IpAddr],
+        usual: u16,
+        high: u16,
+    ) -> io::Result<Vec<TcpListener>> {
         let mut listeners = Vec::new();
         let mut port = self;
         for address in at {
-            let Some(listener) = port.bind(*address, usual, high).await? else {
+            let Some(listener) = port.bind(sockets, *address, usual, high).await? else {
                 break;
             };
             port = Self::Fixed(listener.local_addr()?.port());
@@ -69,16 +76,24 @@ impl ListenPort {
         Ok(listeners)
     }
 
-    async fn bind(self, address: IpAddr, usual: u16, high: u16) -> io::Result<Option<TcpListener>> {
-        let ports = match self {
+    async fn bind(
+        self,
+        sockets: &Listeners,
+        address: IpAddr,
+        usual: u16,
+        high: u16,
+    ) -> io::Result<Option<TcpListener>> {
+        let mut ports = match self {
             Self::Off => return Ok(None),
             Self::Fixed(port) => vec![port],
             Self::Auto => [usual].into_iter().chain(high..high + NEXT_PORTS).collect(),
         };
+        // The port of the previous process, even if an earlier one has become free.
+        ports.sort_by_key(|port| !sockets.is_inherited(SocketAddr::new(address, *port)));
         let mut failure = None;
         for port in ports {
             let at = SocketAddr::new(address, port);
-            match TcpListener::bind(at).await {
+            match sockets.tcp(at).await {
                 Ok(listener) => return Ok(Some(listener)),
                 Err(error) => {
                     let why = format!("cannot listen on {at} for Ingresses: {error}");
@@ -133,8 +148,9 @@ impl Gateway {
         routes: Arc<Routes>,
         certificates: Arc<Certificates>,
     ) -> io::Result<Self> {
-        let http = config.http.listen(&config.addresses, 80, 8080).await?;
-        let https = config.https.listen(&config.addresses, 443, 8443).await?;
+        let (sockets, at) = (net.listeners(), &config.addresses);
+        let http = config.http.listen(sockets, at, 80, 8080).await?;
+        let https = config.https.listen(sockets, at, 443, 8443).await?;
         let port = |listeners: &[TcpListener]| {
             let address = listeners.first().and_then(|one| one.local_addr().ok());
             address.map(|address| address.port())
@@ -190,6 +206,12 @@ impl Gateway {
         self.https
     }
 
+    /// Completes when the last connection has ended, after [`Listeners::hand_over`].
+    pub async fn idle(&self) {
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+
     /// Stops accepting connections, and waits up to `at_most` for in-flight requests.
     pub async fn shutdown(self, at_most: Duration) {
         self.stop.cancel();
@@ -214,7 +236,7 @@ impl Shared {
             }
         };
         tokio::select! {
-            () = accepting => {}
+            () = self.net.listeners().serve(accepting) => {}
             () = self.stop.cancelled() => {}
         }
     }

@@ -11,6 +11,8 @@ use crate::delivery::{Delivery, Listener};
 use crate::egress::Egress;
 use crate::error::SendError;
 use crate::handler::{Handlers, HttpHandler, PortInUse, Undelivered};
+use crate::listeners::Listeners;
+use crate::migration::Migration;
 use crate::netpolicy::{NetPolicies, Peer};
 use crate::outside::{EgressClient, PodRoots, PodTls};
 use crate::policy::GatewayPorts;
@@ -41,6 +43,7 @@ pub struct PodNet {
     sockets: Arc<SocketRouter>,
     brokers: Arc<Brokers>,
     router: Router,
+    listeners: Listeners,
 }
 
 impl PodNet {
@@ -61,6 +64,7 @@ impl PodNet {
             policies: policies.clone(),
             observer: observer.clone(),
             relay: Relay::current(),
+            migration: Migration::default(),
         });
         let gateway_ports = outside.gates().clone();
         let brokers = Arc::new(Brokers {
@@ -102,6 +106,7 @@ impl PodNet {
             sockets,
             brokers,
             router,
+            listeners: Listeners::default(),
         }
     }
 
@@ -115,6 +120,16 @@ impl PodNet {
 
     pub(crate) fn gateway_ports(&self) -> &GatewayPorts {
         self.egress.client.gates()
+    }
+
+    /// The sockets on the node's own addresses.
+    pub fn listeners(&self) -> &Listeners {
+        &self.listeners
+    }
+
+    /// The pods that are changing processes.
+    pub fn migration(&self) -> &Migration {
+        &self.delivery.migration
     }
 
     /// The NetworkPolicies.

@@ -42,6 +42,9 @@ impl Forwarder {
         options: SendOptions,
     ) -> Result<Response<Body>, Undelivered> {
         match &endpoint.place {
+            Location::ThisNode if self.delivery.migration.has_moved(to.ip()) => {
+                Box::pin(self.to_pod(to, request)).await
+            }
             Location::ThisNode => {
                 deny_tls(is_tls(&request), to).map_err(Undelivered::Failed)?;
                 self.delivery.deliver(to, request).await
@@ -62,8 +65,9 @@ impl Forwarder {
         to: SocketAddr,
         request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
+        let has_moved = self.delivery.migration.has_moved(to.ip());
         match self.topology.node_of(to.ip()) {
-            Some(node) if *node == *self.topology.node_name() => {
+            Some(node) if *node == *self.topology.node_name() && !has_moved => {
                 deny_tls(is_tls(&request), to).map_err(Undelivered::Failed)?;
                 self.delivery.deliver(to, request).await
             }

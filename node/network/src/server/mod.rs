@@ -9,11 +9,12 @@ pub(crate) use timeouts::{TimeoutStream, with_read_timeout};
 
 use crate::body::{Body, empty, plain};
 use crate::error::{SendError, failure_status};
+use crate::listeners::Listeners;
 use crate::message::{self, HEAD_BYTES_MAX};
 use euston_tls::ResponseBody;
 use head_timer::HeadTimer;
 use http::uri::Authority;
-use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Version, header};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::{Service, service_fn};
@@ -89,10 +90,8 @@ pub(crate) fn read_request(
     let authority = match message::authority(&head).map_err(invalid)? {
         Some(authority) => authority,
         // HTTP/1.0 knows no Host header; the node port is all that is known.
-        None if head.version < http::Version::HTTP_11 => {
-            Authority::try_from(format!("localhost:{port}"))
-                .map_err(|_| invalid("the node port cannot be written as a host"))?
-        }
+        None if head.version < Version::HTTP_11 => Authority::try_from(format!("localhost:{port}"))
+            .map_err(|_| invalid("the node port cannot be written as a host"))?,
         None => return Err(invalid("HTTP/1.1 requires a Host header")),
     };
     if let Some(response) = message::own_response(&head) {
@@ -122,6 +121,15 @@ pub(crate) fn closing(mut response: Response<Body>) -> Response<Body> {
     let close = HeaderValue::from_static("close");
     response.headers_mut().insert(header::CONNECTION, close);
     response
+}
+
+/// Whether a connection ends with this response because another process has the node's sockets. An HTTP/2 connection ends
+/// with a GOAWAY frame instead.
+#[inline]
+pub(crate) fn is_last(listeners: &Listeners, version: Version, response: &Response<Body>) -> bool {
+    listeners.is_handed_over()
+        && version < Version::HTTP_2
+        && response.status() != StatusCode::SWITCHING_PROTOCOLS
 }
 
 /// The response to a client outside the cluster whose request reached no pod.

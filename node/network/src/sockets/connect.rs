@@ -6,10 +6,10 @@ use crate::broker;
 use crate::caller::Caller;
 use crate::error::SendError;
 use crate::netpolicy::Peer;
-use crate::policy;
 use crate::socket_table::{Client, Resource, Stream, carry, refused, source};
 use crate::table::names::BROKER_ADDRESS;
 use crate::table::{Endpoint, InFlight, Location, Scope, Service, Tried, Use};
+use crate::{migration, policy};
 use euston_platform::descriptors::{self, Class};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -103,8 +103,9 @@ impl SocketRouter {
         to: SocketAddr,
         listeners_only: bool,
     ) -> io::Result<Stream> {
+        let has_moved = self.local.delivery.migration.has_moved(to.ip());
         match self.topology.node_of(to.ip()) {
-            Some(node) if *node == *self.topology.node_name() => {
+            Some(node) if *node == *self.topology.node_name() && !has_moved => {
                 self.local.connect(client, to, listeners_only).await
             }
             Some(node) => self.links.connect(&node, client, to, listeners_only).await,
@@ -156,7 +157,11 @@ impl SocketRouter {
         }
         let client = Client::remote(from, Peer::Address(from.ip()));
         let connecting = self.to_service(&service, port, Scope::External, &client, true);
-        match timeout(NODE_PORT_WAIT, connecting).await.ok()? {
+        let patience = match self.local.delivery.migration.is_expecting() {
+            true => migration::WAIT_MAX + NODE_PORT_WAIT,
+            false => NODE_PORT_WAIT,
+        };
+        match timeout(patience, connecting).await.ok()? {
             Err(error) if error.kind() != ErrorKind::PermissionDenied => None,
             found => Some(found),
         }

@@ -28,6 +28,9 @@ impl LocalSockets {
         to: SocketAddr,
         listeners_only: bool,
     ) -> io::Result<Stream> {
+        if self.delivery.is_awaited(to) {
+            Box::pin(self.delivery.wait_for_pod(to)).await;
+        }
         match self.delivery.listener(to) {
             Listener::Http if listeners_only => return Err(ErrorKind::Unsupported.into()),
             Listener::None if listeners_only => return Err(refused(to)),

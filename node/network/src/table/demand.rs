@@ -252,6 +252,16 @@ impl ServiceTable {
         self.activate(service, true)
     }
 
+    /// Requests a pod for a Service that scales with its requests, as a request to its warm standby does.
+    pub fn wake(&self, namespace: &str, name: &str) {
+        let service = self.by_name(namespace, name);
+        if let Some(active) = service.and_then(|service| self.activate(&service, false))
+            && let (_, true) = active.demand().wake(self.is_outage())
+        {
+            self.notify_urgent();
+        }
+    }
+
     /// Replaces the requests that are active only because their handlers still run on this node. The node that received
     /// such a request stopped counting it when its client left.
     pub(crate) fn set_unattended(&self, by_service: &[(Arc<Service>, usize)]) {

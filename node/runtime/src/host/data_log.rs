@@ -50,8 +50,13 @@ impl DataLogClient {
             .body(Body::from(request.encode_to_vec()))
             .map_err(|error| Error::Invalid(format!("cannot build the request: {error}")))?;
         let response = self.client.send(request).await;
-        let response = response
-            .map_err(|error| Error::Unknown(format!("no server can be reached: {error}")))?;
+        let response = response.map_err(|error| {
+            let why = format!("no server can be reached: {error}");
+            match euston_client::errors::is_unsent(&error) {
+                true => Error::Unavailable(why),
+                false => Error::Unknown(why),
+            }
+        })?;
         let (parts, body) = response.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| {

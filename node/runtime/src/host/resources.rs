@@ -62,6 +62,8 @@ pub(crate) struct PodResources<'a> {
     pub(crate) is_supplied: &'a (dyn Fn(&str) -> bool + Sync),
     /// Set once a database or the blob store is found to be in files of the container.
     pub(crate) has_local_data: AtomicBool,
+    /// Set once a component gets a SQLite database that a node runs.
+    pub(crate) has_sqlite: AtomicBool,
     /// Created on first use.
     pub(crate) buckets: OnceLock<Arc<dyn KeyValue>>,
     pub(crate) pools: OnceLock<DatabasePools>,
@@ -126,6 +128,7 @@ impl PodResources<'_> {
     ) -> ConfigResult<Arc<Databases>> {
         let mut sqlite = BTreeMap::from_iter(services.keys().map(|label| (label.clone(), None)));
         for (label, path) in labels {
+            self.has_sqlite.store(true, Ordering::Relaxed);
             let mut file = None;
             if let Some(name) = self.replicated(&path, |bindings| bindings.sqlite(label))? {
                 let service = ReplicatedSqlite {

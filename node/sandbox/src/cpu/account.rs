@@ -33,6 +33,7 @@ pub(crate) struct CpuAccount {
     pub(crate) starts: StartQueue,
     /// Whether other containers had run recently at the end of its last slice.
     has_neighbours: AtomicBool,
+    pub(super) activity_tag: u64,
 }
 
 impl CpuAccount {
@@ -42,6 +43,7 @@ impl CpuAccount {
         limit_millis: Option<u32>,
         lanes: &Arc<Lanes>,
         permission: Option<Arc<dyn Permission>>,
+        activity_tag: u64,
     ) -> Self {
         let now = Instant::now();
         let share = Arc::new(Share::new(request_millis));
@@ -57,6 +59,7 @@ impl CpuAccount {
             pauses: AtomicU32::new(0),
             starts: StartQueue::new(lanes.workers),
             has_neighbours: AtomicBool::new(true),
+            activity_tag,
         }
     }
 

@@ -7,6 +7,7 @@ use super::rounds::{Wait, Work};
 use super::scheduler::Ticket;
 use super::slice::{self, Slice};
 use super::start::{HOLD_MAX, StartPermit};
+use euston_platform::activity;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -140,6 +141,7 @@ impl<F: Future> Future for Metered<F> {
         let result = {
             let is_short = account.needs_short_slices(is_turn);
             let _running = account.lanes.pulse.running(is_short);
+            let _recorded = activity::enter(account.activity_tag);
             this.guest.as_mut().poll(cx)
         };
         let elapsed = slice.end();

@@ -36,6 +36,8 @@ pub struct Extensions {
     /// Responses of unknown length, such as event streams, that may be open in addition to
     /// [`max_concurrent_requests`](ContainerSpec::max_concurrent_requests).
     pub streams_max: usize,
+    /// Recorded with [`euston_platform::activity`] while a guest runs. That of the first component applies.
+    pub activity_tag: u64,
 }
 
 /// Shared by all sandboxes of a container.

@@ -1,5 +1,7 @@
 //! Restores of a whole cluster, and the replacement of a server.
 
+use rustix::process::Pid;
+
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -132,16 +134,23 @@ async fn surviving_volumes_keep_their_newer_data_and_lost_ones_get_the_backups()
     site.reads("kept-0", "/data/note", "new").await;
 }
 
-/// The peak resident memory of a process in MiB.
+/// The peak resident memory of a machine's processes in MiB.
 fn peak_memory(machine: &Machine) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", machine.child.id())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    line.unwrap()
-        .trim_end_matches("kB")
-        .trim()
-        .parse::<u64>()
-        .unwrap()
-        >> 10
+    let peak = |pid: Pid| {
+        let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_pid())).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+        line.unwrap()
+            .trim_end_matches("kB")
+            .trim()
+            .parse::<u64>()
+            .unwrap()
+            >> 10
+    };
+    let nodes = machine.node_processes().into_iter();
+    nodes
+        .chain([Pid::from_child(&machine.child)])
+        .map(peak)
+        .sum()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

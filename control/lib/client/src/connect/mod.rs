@@ -11,6 +11,7 @@ mod dial;
 mod servers;
 mod silence;
 
+use std::error::Error as _;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use hyper_util::client::legacy::connect::capture_connection;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::client::Body;
 
+use crate::errors::Unsent;
 pub use address::{AddressError, DEFAULT_PORT, ServerAddress};
 use dial::{Dial, Via};
 pub use servers::Servers;
@@ -95,7 +97,7 @@ async fn send(
     let response = tokio::time::timeout(RESPONSE_TIMEOUT, http.request(request))
         .await
         .map_err(|_| format!("no response within {RESPONSE_TIMEOUT:?}"))?
-        .map_err(|e| euston_tls::chain(&e))?;
+        .map_err(|e| classify(&e))?;
     // The server is up but has no quorum. Send the next request to another one.
     if response.status() == StatusCode::SERVICE_UNAVAILABLE
         && let Some(via) = response.extensions().get::<Via>()
@@ -108,6 +110,25 @@ async fn send(
         cut_later(via);
     }
     Ok(response)
+}
+
+/// Marks the failures before a server has processed the request. For those of HTTP/2, see RFC 9113, 8.7.
+fn classify(error: &hyper_util::client::legacy::Error) -> SendError {
+    let is_refusal = |error: &h2::Error| match error.reason() {
+        Some(h2::Reason::NO_ERROR) => error.is_remote() && error.is_go_away(),
+        Some(h2::Reason::REFUSED_STREAM) => error.is_remote(),
+        _ => false,
+    };
+    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+    let is_unsent = error.is_connect()
+        || causes.any(|cause| {
+            cause.downcast_ref().is_some_and(hyper::Error::is_canceled)
+                || cause.downcast_ref().is_some_and(is_refusal)
+        });
+    match is_unsent {
+        true => Box::new(Unsent(euston_tls::chain(error))),
+        false => euston_tls::chain(error).into(),
+    }
 }
 
 /// Closes a connection after a delay. Takes effect once per connection, however many of its

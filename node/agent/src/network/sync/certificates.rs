@@ -8,6 +8,7 @@ use k8s_openapi::api::networking::v1::Ingress;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 /// The retry delay for an unreadable Secret. The API server may not know yet that this node needs
 /// it.
@@ -45,12 +46,18 @@ impl SecretWatch {
         key: ObjectKey,
         wanted: TlsSecrets,
         certificates: Arc<Certificates>,
+        loading: TaskTrackerToken,
     ) -> Self {
         let secrets = wanted.iter().map(|(secret, hosts)| {
             let secret = ConfigKey::new(ConfigKind::Secret, &key.namespace, secret);
             (configs.watch(&secret), hosts.clone())
         });
-        let task = tokio::spawn(keep(key.clone(), secrets.collect(), certificates));
+        let task = tokio::spawn(keep(
+            key.clone(),
+            secrets.collect(),
+            certificates,
+            Some(loading),
+        ));
         Self { wanted, key, task }
     }
 
@@ -69,10 +76,12 @@ impl Drop for SecretWatch {
     }
 }
 
+/// Drops `loading` after the first attempt.
 async fn keep(
     key: ObjectKey,
     secrets: Vec<(Arc<Watched>, Vec<String>)>,
     certificates: Arc<Certificates>,
+    mut loading: Option<TaskTrackerToken>,
 ) {
     let mut changes: Vec<_> = secrets.iter().map(|(secret, _)| secret.changes()).collect();
     loop {
@@ -97,7 +106,7 @@ async fn keep(
         for error in certificates.set((&key.namespace, &key.name), pairs.collect()) {
             tracing::warn!(ingress = %key, %error, "a certificate cannot be used");
         }
-        drop(found);
+        drop((found, loading.take()));
         let next = select_all(changes.iter_mut().map(|changes| Box::pin(changes.next())));
         if all {
             if next.await.0.is_none() {

@@ -9,6 +9,12 @@ use euston_network::{Certificates, Routes};
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// How long the first certificates may delay all connections.
+const CERTIFICATES_MAX: Duration = Duration::from_secs(2);
 
 struct IngressSync {
     configs: Arc<Configs>,
@@ -18,14 +24,17 @@ struct IngressSync {
     certificates: Arc<Certificates>,
     /// Those that have certificates.
     encrypted: HashMap<ObjectKey, certificates::SecretWatch>,
+    /// Counts those whose Secrets are being fetched.
+    loading: TaskTracker,
 }
 
-/// Follows them until the informers stop.
+/// Follows them until the informers stop. Cancels `loaded` once the gateway has the first routes and certificates.
 pub(super) async fn follow(
     configs: Arc<Configs>,
     routes: Arc<Routes>,
     certificates: Arc<Certificates>,
     informers: Informers,
+    loaded: CancellationToken,
 ) {
     // Services too: some have the gateway's port, and every route leads to one.
     if !informers.populated().await {
@@ -40,11 +49,15 @@ pub(super) async fn follow(
         routes,
         certificates,
         encrypted: HashMap::new(),
+        loading: TaskTracker::new(),
     };
     for ingress in sync.ingresses.list() {
         sync.take(ObjectKey::of(&ingress.metadata)).await;
     }
     sync.routes.set_loading(false);
+    sync.loading.close();
+    let _ = tokio::time::timeout(CERTIFICATES_MAX, sync.loading.wait()).await;
+    loaded.cancel();
     loop {
         let batch = tokio::select! {
             batch = changed.next() => batch,
@@ -99,6 +112,7 @@ impl IngressSync {
                 key.clone(),
                 wanted,
                 self.certificates.clone(),
+                self.loading.token(),
             );
             self.encrypted.insert(key, following);
         }

@@ -20,6 +20,7 @@ use crate::informers::Informers;
 use euston_network::{Certificates, Gateway, GatewayConfig, PodNet, Routes};
 use std::sync::Arc;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 /// Concurrent connections to the gateway. With those to node ports, this is half of a common file
 /// descriptor limit.
@@ -28,6 +29,8 @@ const CONNECTIONS_MAX: usize = 16_384;
 /// The gateway, with the routes and certificates that it serves.
 pub(crate) struct NetworkSync {
     pub(crate) gateway: Gateway,
+    /// Cancelled when the network has the cluster's objects.
+    pub(crate) loaded: CancellationToken,
     routes: Arc<Routes>,
     certificates: Arc<Certificates>,
 }
@@ -50,6 +53,7 @@ impl NetworkSync {
         let gateway = Gateway::start(wished, net.clone(), routes.clone(), certificates.clone());
         Ok(Self {
             gateway: gateway.await.map_err(AgentError::Gateway)?,
+            loaded: CancellationToken::new(),
             routes,
             certificates,
         })
@@ -75,6 +79,7 @@ impl NetworkSync {
             routes,
             certificates,
             informers.clone(),
+            self.loaded.clone(),
         ));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Calls are small protobuf messages on the node's existing connection, and concurrent ones share a
 //! request ([`batcher`]). A failed read is retried, on another server if there is one. A write is
-//! retried only if the server reports that it did not start, because it could otherwise be applied
+//! retried only if it certainly did not start, because it could otherwise be applied
 //! twice.
 
 mod batcher;
@@ -24,6 +24,8 @@ use request::{CALL_TIMEOUT, Failure};
 /// Concurrent calls of all guests of a node; further ones wait. Each may need a stream of its own.
 /// The API server allows 1,000 per connection, and the node's watches need some.
 const CALLS_MAX: usize = 64;
+/// How long a write is retried while no server can be reached. That covers a server's restart, but not an outage.
+const UNREACHABLE_MAX: Duration = Duration::from_secs(5);
 /// The pause between two attempts.
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -69,7 +71,8 @@ impl Calls {
             bucket: bucket.to_owned(),
             call: Call { verb: Some(verb) }.encode_to_vec().into(),
         };
-        let deadline = Instant::now() + CALL_TIMEOUT;
+        let began = Instant::now();
+        let deadline = began + CALL_TIMEOUT;
         let slot = match self.slots.clone().try_acquire_owned() {
             Ok(slot) => Some(slot),
             // The semaphore is never closed.
@@ -90,7 +93,12 @@ impl Calls {
             match failure {
                 Failure::Unknown(why) if !reads => return Err(CallError::MaybeApplied(why)),
                 Failure::Overloaded(_) | Failure::Unknown(_) if time_left => {}
-                Failure::Overloaded(why) | Failure::Unknown(why) | Failure::Rejected(why) => {
+                Failure::Unsent(_) if time_left && (reads || began.elapsed() < UNREACHABLE_MAX) => {
+                }
+                Failure::Overloaded(why)
+                | Failure::Unsent(why)
+                | Failure::Unknown(why)
+                | Failure::Rejected(why) => {
                     return Err(CallError::NotApplied(why));
                 }
             }

@@ -8,6 +8,7 @@ use euston_api::keyvalue::{
     Answer, BATCH_MEDIA_TYPE, BATCH_PATH, Batch, BatchCall, BatchResponse, CallOutcome, CallResult,
     MEDIA_TYPE, path,
 };
+use euston_client::errors;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
@@ -25,6 +26,8 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 pub(super) enum Failure {
     /// The server was overloaded and did not start the call.
     Overloaded(String),
+    /// No server has received the call.
+    Unsent(String),
     /// The call may have been applied.
     Unknown(String),
     /// The call was rejected, and a retry would be too.
@@ -121,8 +124,13 @@ async fn post(
         .body(Body::from(body))
         .map_err(|e| Failure::Rejected(format!("cannot build the request for the bucket: {e}")))?;
     let response = client.send(request).await;
-    let response =
-        response.map_err(|e| Failure::Unknown(format!("the API server cannot be reached: {e}")))?;
+    let response = response.map_err(|error| {
+        let why = format!("the API server cannot be reached: {error}");
+        match errors::is_unsent(&error) {
+            true => Failure::Unsent(why),
+            false => Failure::Unknown(why),
+        }
+    })?;
     let (parts, body) = response.into_parts();
     let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
     let body = body

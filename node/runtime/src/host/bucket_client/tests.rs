@@ -206,6 +206,21 @@ async fn each_write_of_a_batch_has_its_own_outcome() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_that_reached_no_server_is_retried_for_the_time_of_a_restart() {
+    let refuse = |_: Request<Body>| async {
+        Err::<Response<Body>, _>(euston_client::errors::Unsent("refused".into()))
+    };
+    let calls = Calls::new(kube::Client::new(tower::service_fn(refuse), "default"));
+    let began = Instant::now();
+    let outcome = calls.call("a", "b", set(1)).await;
+    assert!(
+        matches!(outcome, Err(CallError::NotApplied(_))),
+        "{outcome:?}"
+    );
+    assert_eq!(began.elapsed().as_secs(), UNREACHABLE_MAX.as_secs());
+}
+
+#[tokio::test(start_paused = true)]
 async fn after_an_unknown_outcome_reads_are_retried_and_writes_are_not() {
     let faults: [fn(Received); 5] = [
         drop,

@@ -23,9 +23,11 @@ pub fn compile_for_parent() -> ExitCode {
     }
 }
 
+#[allow(unsafe_code)] // see SAFETY
 fn answer() -> io::Result<()> {
     process::exit_with_parent()?;
-    close_inherited()?;
+    // SAFETY: the process has not opened any file yet.
+    unsafe { descriptors::close_inherited(&[])? };
     let mut parent = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let request = Request::read(&mut parent)?;
     limit_resources(request.bounds)?;
@@ -97,15 +99,4 @@ fn limit(resource: Resource, to: u64) -> io::Result<()> {
         maximum: Some(to.saturating_add(1).min(highest)),
     };
     setrlimit(resource, new).map_err(io::Error::from)
-}
-
-/// Closes descriptors inherited from the parent. Some libraries, including that of the store's log,
-/// do not set close-on-exec.
-#[allow(unsafe_code)] // see SAFETY
-fn close_inherited() -> io::Result<()> {
-    for number in descriptors::list()?.into_iter().filter(|n| *n > 2) {
-        // SAFETY: nothing in this process uses the descriptor, because it has not opened any file yet.
-        unsafe { rustix::io::close(number) };
-    }
-    Ok(())
 }

@@ -1,17 +1,54 @@
-//! Joining an agent to its cluster, and renewing its certificate.
+//! How a node authenticates: an agent's joins and renews its certificate, and a server's gets one from its parent.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use euston_agent::{AgentConfig, Heartbeat};
 use euston_join::client::{AgentJoin, JOIN_PATIENCE, Renewal, join_agent, keep_joined};
-use euston_tls::{Renewable, Trust};
+use euston_tls::{Identity, Renewable, Trust};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::args::AgentArgs;
+use crate::agent::AgentArgs;
 use crate::data_dir::DataDir;
 use crate::machine;
+use crate::supervisor::protocol::Credentials;
+
+/// Uses the server's latest credentials for all new connections.
+pub(super) fn renew(own: &mut Option<Renewable>, new: Credentials) -> anyhow::Result<()> {
+    let identity = Identity {
+        cert_pem: new.cert_pem,
+        key_pem: new.key_pem,
+    };
+    match own {
+        Some(own) => {
+            own.trust().replace(&new.ca_pem)?;
+            own.replace(&identity)?;
+        }
+        None => *own = Some(Renewable::new(&identity, Trust::new(&new.ca_pem)?)?),
+    }
+    Ok(())
+}
+
+/// The configuration of a server's node. It connects only to its own server, which runs whenever the node does.
+pub(super) fn of_server(
+    args: &AgentArgs,
+    name: &str,
+    address: IpAddr,
+    place: &DataDir,
+    own: &Renewable,
+) -> anyhow::Result<AgentConfig> {
+    let (identity, ca_pem) = (own.current(), own.trust().pem());
+    let (client, _) =
+        euston_client::connect(machine::servers(&args.server)?, &ca_pem, Some(&identity))?;
+    let heartbeat = args
+        .server
+        .first()
+        .map(|url| Heartbeat::to(url.clone(), &identity));
+    let mut config = AgentConfig::new(name, address, place.node(name), client, ca_pem, identity);
+    config.heartbeat = heartbeat;
+    Ok(config)
+}
 
 /// Joins the cluster, or loads the stored identity, and renews it until `stop`. Returns a configuration that
 /// authenticates as the node, and the known servers.
