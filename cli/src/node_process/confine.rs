@@ -38,12 +38,20 @@ impl Confinement {
     /// Restricts this thread and all that it starts. `own` is writable although it is below a secret directory. Returns
     /// warnings about what the kernel does not enforce.
     pub(super) fn apply(&self, own: &[PathBuf]) -> Vec<String> {
-        let files = isolation::restrict_files(&self.rules(own)).map_err(|error| format!(
-            "the node's process can read this server's keys and data, because Landlock of Linux 5.19 is not available ({error})"
-        ));
-        let calls = isolation::restrict_system_calls().map_err(|error| format!(
-            "the node's process can make any system call, because seccomp is not available ({error})"
-        ));
+        let warning = |what: &str, error: std::io::Error| {
+            // Landlock's errors go on to list all access rights.
+            let error = error.to_string();
+            let cause = error.split(": BitFlags").next().unwrap_or_default();
+            format!("the node's process can {what} is not available ({cause})")
+        };
+        let files = isolation::restrict_files(&self.rules(own)).map_err(|error| {
+            warning(
+                "read this server's keys and data, because Landlock of Linux 5.19",
+                error,
+            )
+        });
+        let calls = isolation::restrict_system_calls()
+            .map_err(|error| warning("make any system call, because seccomp", error));
         files.err().into_iter().chain(calls.err()).collect()
     }
 
@@ -113,6 +121,45 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn only_an_open_node_reaches_other_files_and_none_reaches_a_secret() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = [
+            "data/nodes/own",
+            "data/pki/ca.key",
+            "config/server.yaml",
+            "home/notes",
+        ];
+        let files = files.map(|file| dir.path().join(file));
+        for file in &files {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "").unwrap();
+        }
+        for (is_open, expect) in [(false, ["rw", "", "r", ""]), (true, ["rw", "", "r", "rw"])] {
+            let confinement = Confinement {
+                secret: vec![dir.path().join("data")],
+                protected: vec![files[2].clone()],
+                readable: Vec::new(),
+                is_open,
+            };
+            let access =
+                |file: &PathBuf| match (fs::read(file).is_ok(), fs::write(file, "").is_ok()) {
+                    (true, true) => "rw",
+                    (true, false) => "r",
+                    (false, true) => "w",
+                    (false, false) => "",
+                };
+            let confined = || {
+                assert_eq!(confinement.apply(&[dir.path().join("data/nodes")]), [""; 0]);
+                std::net::ToSocketAddrs::to_socket_addrs("localhost:80").unwrap();
+                files.each_ref().map(access)
+            };
+            let found = std::thread::scope(|scope| scope.spawn(confined).join().unwrap());
+            assert_eq!(found, expect, "open: {is_open}");
+        }
+    }
 
     #[test]
     fn no_rule_covers_a_denied_path_or_a_link_to_it() {

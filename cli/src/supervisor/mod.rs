@@ -286,7 +286,10 @@ impl Supervisor {
         }
         let now = Instant::now();
         let delay = self.crashes.record(now.into_std(), lifetime, running);
-        tracing::error!("{sentence}; starting it again after {delay:?}");
+        match delay.is_zero() {
+            true => tracing::error!("{sentence}; starting it again"),
+            false => tracing::error!("{sentence}; starting it again in {delay:?}"),
+        }
         self.crash = Some((exit.how.clone(), now + delay));
         if self.trial == Some(None) {
             self.trial = Some(Some(exit.how.clone()));
