@@ -120,7 +120,9 @@ fn the_agent_imports_only_lower_layers() {
     check(
         "node/agent/src",
         &[
+            &["start"],
             &["handover"],
+            &["agent"],
             &[
                 "server",
                 "checkpoint",

@@ -10,10 +10,11 @@
 //!
 //! After a crash there is only the right column, without the first row.
 
+use crate::agent::Agent;
 use crate::config::AgentError;
 use crate::succession::{Predecessor, RETURN_MAX};
 use crate::worker::WorkerContext;
-use crate::{Agent, checkpoint, images};
+use crate::{checkpoint, images};
 use euston_client::EventType;
 use euston_runtime::disk::on_disk;
 use euston_sandbox::{Image, Runtime};
