@@ -1,4 +1,4 @@
-//! A `euston dev` process that the benchmark starts, and a client of it.
+//! A `euston dev` or `euston server` that the benchmark starts, and a client of it.
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -68,6 +68,29 @@ impl Cluster {
         name: &str,
         more: &[&str],
     ) -> anyhow::Result<Self> {
+        Self::start_as(at, "dev", name, more).await
+    }
+
+    /// The same with `euston server`, whose node is a child process.
+    pub(crate) async fn start_server(at: &Setting<'_>, name: &str) -> anyhow::Result<Self> {
+        let peer_port = free_port()?.to_string();
+        let flags = [
+            "--name",
+            name,
+            "--address",
+            "127.0.0.1",
+            "--peer-port",
+            &peer_port,
+        ];
+        Self::start_as(at, "server", name, &flags).await
+    }
+
+    async fn start_as(
+        at: &Setting<'_>,
+        role: &str,
+        name: &str,
+        more: &[&str],
+    ) -> anyhow::Result<Self> {
         let data = at.scratch.join(name);
         let kubeconfig = data.join("kubeconfig");
         let mut command = Command::new(at.euston);
@@ -76,7 +99,7 @@ impl Cluster {
             // Where it records its session; keeps that out of the user's own.
             .env("HOME", at.scratch)
             .env("EUSTON_OPTIMIZED_ONLY", "true")
-            .arg("dev")
+            .arg(role)
             .args(["--api-port", &free_port()?.to_string()])
             .args(["--agent-port", &free_port()?.to_string()])
             .args(more)
@@ -84,7 +107,7 @@ impl Cluster {
             .arg(&data);
         let log = at.scratch.join(format!("{name}.log"));
         let started = Instant::now();
-        let mut process = Process::start(command, "`euston dev`", &log)?;
+        let mut process = Process::start(command, &format!("`euston {role}`"), &log)?;
         let client = connected(&kubeconfig, || process.still_runs()).await?;
         node_ready(&client, || process.still_runs()).await?;
         Ok(Self {

@@ -43,13 +43,32 @@ impl Facts {
     }
 }
 
-/// VmRSS of a process.
+/// The child processes that a process's main thread has started, such as the node of a server or agent.
+pub(crate) fn children(pid: u32) -> Vec<u32> {
+    let list = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
+    list.split_whitespace().flat_map(str::parse).collect()
+}
+
+/// The resident memory of a process and its [`children`]. Pages that they share count for each.
 pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
-    let path = format!("/proc/{pid}/status");
-    let status = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    field(&status, "VmRSS")
-        .and_then(|value| kibibytes(&value))
-        .with_context(|| format!("{path} has no VmRSS in kB"))
+    memory_bytes(pid, "status", "VmRSS")
+}
+
+/// The same with each shared page divided among its processes.
+pub(crate) fn proportional_bytes(pid: u32) -> anyhow::Result<u64> {
+    memory_bytes(pid, "smaps_rollup", "Pss")
+}
+
+fn memory_bytes(pid: u32, file: &str, name: &str) -> anyhow::Result<u64> {
+    let of = |pid: u32| {
+        let path = format!("/proc/{pid}/{file}");
+        let text = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
+        field(&text, name)
+            .and_then(|value| kibibytes(&value))
+            .with_context(|| format!("{path} has no {name} in kB"))
+    };
+    // A child may have exited meanwhile.
+    Ok(of(pid)? + children(pid).into_iter().flat_map(of).sum::<u64>())
 }
 
 /// The CPU time that a process has used, in hundredths of a second, the unit of Linux's /proc.

@@ -24,6 +24,7 @@ mod load;
 mod machine;
 mod metrics;
 mod neighbours;
+mod node_process;
 mod report;
 mod rows;
 mod sample;
@@ -60,6 +61,10 @@ pub(crate) struct Args {
     /// The binary to measure; otherwise target/release/euston, otherwise target/debug/euston
     #[arg(long)]
     euston: Option<PathBuf>,
+
+    /// Another build of Euston to compare with in the part `server`
+    #[arg(long, value_name = "PATH")]
+    baseline: Option<PathBuf>,
 
     /// A `wasmtime` to compare with, from `cargo install wasmtime-cli@48 --locked`
     #[arg(long)]
@@ -144,7 +149,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=300))]
     load_seconds: u64,
 
-    /// Interleaved rounds to take the median of [default: 3 for `guests` and `calls`, 10 for `metrics`]
+    /// Interleaved rounds to take the median of [default: 3 for `guests`, `calls` and `server`, 10 for `metrics`]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: Option<u32>,
 
@@ -176,6 +181,8 @@ impl Args {
 enum Part {
     /// Start to Ready
     Start,
+    /// `euston server` beside a baseline, and a crash and a reload of its node
+    Server,
     /// One Deployment to many replicas
     Scale,
     /// Requests through a port of the node, beside `wasmtime serve`
@@ -271,6 +278,7 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
         &args.wasmtime,
         "install it with `cargo install wasmtime-cli@48 --locked`",
     )?;
+    let baseline = tool(&args.baseline, "build the commit to compare with")?;
     let wrk = tool(&args.wrk, "install the package wrk, and give its path")?;
     let perf = tool(
         &args.perf,
@@ -301,6 +309,11 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
     if wants(Part::Start) {
         progress(&format!("{} starts of {}", args.starts, euston.display()));
         report.start = Some(startup::measure(&at, args.starts).await.into());
+    }
+    if wants(Part::Server) {
+        progress("a server and its node's process");
+        let rows = node_process::measure(&at, baseline.as_deref(), args.rounds());
+        report.server = Some(Box::pin(rows).await.into());
     }
     if wants(Part::Scale) {
         progress(&format!("scaling 0 to {} replicas", args.replicas));

@@ -58,6 +58,7 @@ pub(crate) struct Report {
     pub(crate) machine: Facts,
     // Absent where it was not asked for.
     pub(crate) start: Option<Outcome<Start>>,
+    pub(crate) server: Option<Outcome<Vec<Row>>>,
     pub(crate) scale: Option<Outcome<Scale>>,
     /// By the number of replicas.
     pub(crate) euston: Option<Outcome<Vec<Throughput>>>,
@@ -88,6 +89,7 @@ impl Report {
         Self {
             machine,
             start: None,
+            server: None,
             scale: None,
             euston: None,
             wasmtime: None,
@@ -110,6 +112,7 @@ impl Report {
 
     /// Whether everything asked for was measured to its end.
     pub(crate) fn complete(&self) -> bool {
+        let all_measured = |rows: &Vec<Row>| rows.iter().all(|row| row.figure.ok().is_some());
         whole(self.start.as_ref(), |_| true)
             && whole(self.scale.as_ref(), |s| s.available >= s.replicas)
             && whole(self.euston.as_ref(), |_| true)
@@ -128,10 +131,9 @@ impl Report {
             && whole(self.updates.as_ref(), |_| true)
             && whole(self.metrics.as_ref(), |_| true)
             && whole(self.cloud.as_ref(), |_| true)
-            && whole(self.data.as_ref(), |rows| {
-                rows.iter().all(|row| row.figure.ok().is_some())
-            })
-            && (self.events.iter().flatten()).all(|row| row.figure.ok().is_some())
+            && whole(self.server.as_ref(), all_measured)
+            && whole(self.data.as_ref(), all_measured)
+            && self.events.as_ref().is_none_or(all_measured)
     }
 
     pub(crate) fn text(&self) -> String {
@@ -259,6 +261,9 @@ impl Report {
                     out.row(&format!("Plan, {} apps", plan.workloads), &figures);
                 }
             });
+        }
+        if let Some(rows) = &self.server {
+            rows.row(&mut out, "server", |out, rows| show_rows(out, rows));
         }
         if let Some(rows) = &self.data {
             rows.row(&mut out, "data", |out, rows| show_rows(out, rows));
