@@ -1,4 +1,4 @@
-//! Fuzz targets for audit policies, the traffic reports and logs of nodes, and what OIDC providers and their clients send. `control/fuzz` has their binaries;
+//! Fuzz targets for audit policies, admission configurations, the traffic reports and logs of nodes, and what OIDC providers and their clients send. `control/fuzz` has their binaries;
 //! see docs/internals/fuzzing.md. Not part of the public interface.
 
 use euston_access::{Action, RequestAttributes, User};
@@ -6,6 +6,7 @@ use fuzz_support::Target;
 
 use crate::access::oidc::Settings;
 use crate::access::oidc::verify::{Keys, Verifier};
+use crate::admission::PodSecurityConfig;
 use crate::audit::Policy;
 use crate::endpoints::usage::history::{self, History};
 use crate::endpoints::usage::traffic::{self, Traffic};
@@ -17,7 +18,20 @@ pub const TARGETS: &[Target] = &[
     ("oidc_token", oidc_token),
     ("node_traffic", node_traffic),
     ("workload_logs", workload_logs),
+    ("admission_config", admission_config),
 ];
+
+/// An AdmissionConfiguration, and after a zero byte the file that it may name, are accepted or rejected with a message.
+///
+/// # Panics
+/// If the message is empty.
+pub fn admission_config(data: &[u8]) {
+    let mut files = data.splitn(2, |byte| *byte == 0);
+    let mut next = || files.next().unwrap_or_default();
+    if let Err(message) = PodSecurityConfig::parse(next(), |_| Ok(next().to_vec())) {
+        assert!(!message.is_empty());
+    }
+}
 
 /// Two lines: a query and a node's response. The merged lines are in order, and the cursor is accepted in the next request.
 ///
@@ -132,6 +146,13 @@ eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJodHRwczovL2EifQ.AAAA
     const LOGS: &str = r#"tailLines=3&sinceTime=2026-01-01T00:00:00Z&cursor=a:5,b:7
 {"lines":[{"time":"2026-01-02T00:00:00Z","pod":"p","container":"c","standby":false,"stream":"stdout","text":"x"}],"traps":[],"position":9,"gap":false}"#;
 
+    const ADMISSION: &str = "apiVersion: apiserver.config.k8s.io/v1
+kind: AdmissionConfiguration
+plugins: [{name: PodSecurity, path: a}]\0apiVersion: pod-security.admission.config.k8s.io/v1
+kind: PodSecurityConfiguration
+defaults: {enforce: baseline, enforce-version: v1.30}
+exemptions: {usernames: [a], namespaces: [b], runtimeClasses: [c]}";
+
     #[test]
     fn seeds_pass() {
         let seeds = [
@@ -139,6 +160,7 @@ eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJodHRwczovL2EifQ.AAAA
             ("oidc_token", OIDC.into()),
             ("node_traffic", TRAFFIC.into()),
             ("workload_logs", LOGS.into()),
+            ("admission_config", ADMISSION.into()),
         ];
         let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus");
         fuzz_support::replay(corpus.as_ref(), TARGETS, &seeds);
@@ -153,7 +175,7 @@ eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJodHRwczovL2EifQ.AAAA
 
         #[test]
         fn edited_seeds_pass(at in any::<usize>(), length in 0..12usize, text in "[ -~]{0,4}") {
-            for ((_, target), seed) in TARGETS.iter().zip([Policy::DEFAULT, OIDC, TRAFFIC, LOGS]) {
+            for ((_, target), seed) in TARGETS.iter().zip([Policy::DEFAULT, OIDC, TRAFFIC, LOGS, ADMISSION]) {
                 let (mut edited, start) = (seed.to_owned(), at % (seed.len() - length));
                 edited.replace_range(start..start + length, &text);
                 target(edited.as_bytes());
