@@ -22,14 +22,14 @@ pub(crate) enum Source {
 }
 
 /// The inputs of [`choose`].
-pub(crate) struct Surroundings {
+pub(crate) struct ClusterSources {
     pub(crate) option: Option<PathBuf>,
     pub(crate) variable: Option<OsString>,
     pub(crate) home_file: Option<PathBuf>,
     pub(crate) sessions: Vec<Session>,
 }
 
-impl Surroundings {
+impl ClusterSources {
     pub(crate) fn look(option: Option<&Path>) -> Self {
         let home = std::env::var_os("HOME").filter(|h| !h.is_empty());
         Self {
@@ -46,7 +46,7 @@ impl Surroundings {
 }
 
 /// Picks the configuration: the option, `KUBECONFIG`, `~/.kube/config`, the running `dev`.
-pub(crate) fn choose(around: Surroundings) -> anyhow::Result<Source> {
+pub(crate) fn choose(around: ClusterSources) -> anyhow::Result<Source> {
     if let Some(file) = around.option {
         return Ok(Source::File(file));
     }
@@ -122,7 +122,7 @@ pub(crate) async fn connect(global: &Global) -> anyhow::Result<(Client, String)>
 
 /// As [`connect`]. `context` applies unless `--context` is given.
 pub(crate) async fn open(global: &Global, context: Option<&str>) -> anyhow::Result<Connection> {
-    let around = Surroundings::look(global.kubeconfig.as_deref());
+    let around = ClusterSources::look(global.kubeconfig.as_deref());
     let (sessions, variable) = (around.sessions.clone(), around.variable.clone());
     let context = global.context.as_deref().or(context);
     let source = choose(around)?;
@@ -157,7 +157,7 @@ fn passed_over(sessions: &[Session], server: &str, origin: &str) -> Option<Strin
 pub(crate) async fn reopen(global: &Global, old: &Connection) -> anyhow::Result<Connection> {
     let server = &old.server;
     let new = if old.is_dev {
-        let mut sessions = Surroundings::look(None).sessions.into_iter();
+        let mut sessions = ClusterSources::look(None).sessions.into_iter();
         let dev = sessions.find(|dev| dev.api == *server);
         let dev = dev.with_context(|| format!("no `euston dev` runs at {server}"))?;
         Connection {
@@ -225,8 +225,8 @@ pub(crate) async fn ca_of_servers(client: &Client, url: &str) -> anyhow::Result<
 mod tests {
     use super::*;
 
-    fn nothing() -> Surroundings {
-        Surroundings {
+    fn nothing() -> ClusterSources {
+        ClusterSources {
             option: None,
             variable: None,
             home_file: None,
@@ -245,25 +245,25 @@ mod tests {
     #[test]
     fn the_most_explicit_choice_wins() {
         let file = |f: &str| Source::File(f.into());
-        let home = Surroundings {
+        let home = ClusterSources {
             home_file: Some("/home".into()),
             sessions: vec![session(1)],
             ..nothing()
         };
         assert_eq!(choose(home).unwrap(), file("/home"));
-        let variable = Surroundings {
+        let variable = ClusterSources {
             variable: Some("/v".into()),
             home_file: Some("/home".into()),
             ..nothing()
         };
         assert_eq!(choose(variable).unwrap(), Source::Environment);
-        let option = Surroundings {
+        let option = ClusterSources {
             option: Some("/o".into()),
             variable: Some("/v".into()),
             ..nothing()
         };
         assert_eq!(choose(option).unwrap(), file("/o"));
-        let dev = Surroundings {
+        let dev = ClusterSources {
             sessions: vec![session(1)],
             ..nothing()
         };
@@ -287,7 +287,7 @@ mod tests {
     fn without_a_clear_choice_the_error_says_what_to_do() {
         let error = choose(nothing()).unwrap_err().to_string();
         assert!(error.contains("start one with `euston dev`"), "{error}");
-        let two = Surroundings {
+        let two = ClusterSources {
             sessions: vec![session(1), session(2)],
             ..nothing()
         };

@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use euston_tls::Identity;
 
-use crate::cluster::{Source, Surroundings, choose};
+use crate::cluster::{ClusterSources, Source, choose};
 use crate::global::Global;
 use crate::output::{self, Format};
 use crate::text_file;
@@ -87,10 +87,10 @@ pub(crate) fn print(args: &KubeconfigArgs, global: &Global) -> anyhow::Result<()
         Some(dir) => dir.join(FILE),
         None => {
             // This command prints only the kubeconfig of `euston dev`, so ignore the other sources.
-            let around = Surroundings {
+            let around = ClusterSources {
                 variable: None,
                 home_file: None,
-                ..Surroundings::look(global.kubeconfig.as_deref())
+                ..ClusterSources::look(global.kubeconfig.as_deref())
             };
             ensure!(
                 around.option.is_some() || !around.sessions.is_empty(),

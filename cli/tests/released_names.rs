@@ -21,6 +21,7 @@ fn released_types_are_the_renamed_ones() {
         access::Asked<'static> => access::RequestAttributes<'static>,
         access::action::Asked<'static> => access::RequestAttributes<'static>,
         euston_agent::PortWish => euston_agent::ListenPort,
+        euston_api::keyvalue::Answer => euston_api::keyvalue::CallResponse,
         euston_fields::Beginnings => euston_fields::InitialFieldSetCache,
         euston_fields::Misfit => euston_fields::SchemaMismatch,
         euston_fields::Place => euston_fields::SchemaNode,

@@ -755,7 +755,7 @@ impl Store {
     async fn send(
         &self,
         bytes: usize,
-        request: impl FnOnce(node::Room) -> Request,
+        request: impl FnOnce(node::QueuePermit) -> Request,
     ) -> Result<(), Error> {
         self.check_running()?;
         let inner = &self.inner;

@@ -8,7 +8,7 @@ use euston_tests::samples::sample;
 use serde_json::{Value, json};
 
 use crate::every_kind::{every_kind, path};
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 /// A value that no field accepts.
 const WRONG: &str = "Wrong";
@@ -248,7 +248,7 @@ fn allowed(document: &Value, object: &Value, way: &[String]) -> Option<Vec<Strin
 }
 
 /// The error message about the invalid value.
-fn complaint(answer: &Answer) -> Option<&str> {
+fn complaint(answer: &RawResponse) -> Option<&str> {
     let causes = answer.body["details"]["causes"].as_array()?;
     let mut messages = causes.iter().filter_map(|c| c["message"].as_str());
     messages.find(|message| message.contains(WRONG))

@@ -6,19 +6,19 @@ use kube::Client;
 use serde_json::{Value, json};
 
 use crate::every_kind;
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const APPLY: &str = "application/apply-patch+yaml";
 const JSON_PATCH: &str = "application/json-patch+json";
 const MERGE_PATCH: &str = "application/merge-patch+json";
 
 /// Sends an apply as `manager`.
-async fn apply(client: &Client, path: &str, manager: &str, config: &Value) -> Answer {
+async fn apply(client: &Client, path: &str, manager: &str, config: &Value) -> RawResponse {
     let path = format!("{path}?fieldManager={manager}");
     raw::send(client, "PATCH", &path, APPLY, config.to_string()).await
 }
 
-async fn force(client: &Client, path: &str, manager: &str, config: &Value) -> Answer {
+async fn force(client: &Client, path: &str, manager: &str, config: &Value) -> RawResponse {
     let path = format!("{path}?fieldManager={manager}&force=true");
     raw::send(client, "PATCH", &path, APPLY, config.to_string()).await
 }
@@ -30,7 +30,7 @@ async fn read(client: &Client, path: &str) -> Value {
 }
 
 #[track_caller]
-fn ok(answer: &Answer) {
+fn ok(answer: &RawResponse) {
     assert!(answer.status.is_success(), "{answer:?}");
 }
 

@@ -18,15 +18,15 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::callee::Callee;
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// The number of objects in each conversion request.
-type Asked = Arc<Mutex<Vec<usize>>>;
+type BatchSizes = Arc<Mutex<Vec<usize>>>;
 
 /// Doors that have `address` in v1, and `host` and `port` in v2.
-async fn convert(State(asked): State<Asked>, uri: Uri, Json(review): Json<Value>) -> Response {
+async fn convert(State(asked): State<BatchSizes>, uri: Uri, Json(review): Json<Value>) -> Response {
     let request = &review["request"];
     let objects = request["objects"].as_array().unwrap();
     asked.lock().await.push(objects.len());
@@ -101,7 +101,7 @@ fn doors(version: &str, rest: &str) -> String {
     format!("/apis/example.org/{version}/namespaces/default/doors{rest}")
 }
 
-async fn post(client: &Client, version: &str, name: &str, spec: Value) -> Answer {
+async fn post(client: &Client, version: &str, name: &str, spec: Value) -> RawResponse {
     let door = json!({
         "apiVersion": format!("example.org/{version}"), "kind": "Door", "metadata": { "name": name }, "spec": spec,
     });
@@ -109,7 +109,7 @@ async fn post(client: &Client, version: &str, name: &str, spec: Value) -> Answer
 }
 
 #[track_caller]
-fn check(answer: &Answer, version: &str, spec: Value) {
+fn check(answer: &RawResponse, version: &str, spec: Value) {
     assert!(answer.status.is_success(), "{answer:?}");
     let expect = (json!(format!("example.org/{version}")), spec);
     let got = (
@@ -123,7 +123,7 @@ fn check(answer: &Answer, version: &str, spec: Value) {
 async fn a_webhook_converts_what_is_read_written_and_watched() {
     let plane = ControlPlane::start().await;
     let client = &plane.client;
-    let asked = Asked::default();
+    let asked = BatchSizes::default();
     let router = Router::new().fallback(convert).with_state(asked.clone());
     let server = Callee::start(router).await;
     define(client, &definition(&server, "/convert")).await;
@@ -197,7 +197,9 @@ async fn a_webhook_converts_what_is_read_written_and_watched() {
 async fn what_cannot_be_converted_can_be_deleted() {
     let plane = ControlPlane::start().await;
     let client = &plane.client;
-    let router = Router::new().fallback(convert).with_state(Asked::default());
+    let router = Router::new()
+        .fallback(convert)
+        .with_state(BatchSizes::default());
     let server = Callee::start(router).await;
     define(client, &definition(&server, "/refuse")).await;
     let made = post(client, "v1", "a", json!({ "address": "x:1" })).await;
@@ -232,7 +234,9 @@ async fn after_a_migration_nobody_has_to_convert() {
     let stop = CancellationToken::new();
     let _stop = stop.clone().drop_guard();
     plane.spawn_controllers(stop);
-    let router = Router::new().fallback(convert).with_state(Asked::default());
+    let router = Router::new()
+        .fallback(convert)
+        .with_state(BatchSizes::default());
     let server = Callee::start(router).await;
     define(client, &definition(&server, "/convert")).await;
     for name in ["a", "b"] {

@@ -11,7 +11,7 @@ use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Client, ResourceExt};
 use serde_json::{Value, json};
 
-use crate::raw::{Answer, send, send_accepting};
+use crate::raw::{RawResponse, send, send_accepting};
 
 const SHIRTS: &str = "/apis/stable.example.com/v1/namespaces/default/shirts";
 
@@ -91,15 +91,15 @@ async fn define(client: &Client, definition: Value) {
     .await;
 }
 
-async fn get(client: &Client, path: &str) -> Answer {
+async fn get(client: &Client, path: &str) -> RawResponse {
     send(client, "GET", path, "application/json", "").await
 }
 
-async fn post(client: &Client, path: &str, object: &Value) -> Answer {
+async fn post(client: &Client, path: &str, object: &Value) -> RawResponse {
     send(client, "POST", path, "application/json", object.to_string()).await
 }
 
-async fn patch(client: &Client, path: &str, of: &str, body: &Value) -> Answer {
+async fn patch(client: &Client, path: &str, of: &str, body: &Value) -> RawResponse {
     let of = format!("application/{of}+json");
     send(client, "PATCH", path, &of, body.to_string()).await
 }

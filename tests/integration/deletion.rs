@@ -4,7 +4,7 @@ use euston_tests::control_plane::ControlPlane;
 use euston_tests::samples::sample;
 use serde_json::{Value, json};
 
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -17,17 +17,17 @@ impl Api {
         Api(ControlPlane::start().await)
     }
 
-    async fn send(&self, method: &str, path: &str, body: &Value) -> Answer {
+    async fn send(&self, method: &str, path: &str, body: &Value) -> RawResponse {
         raw::json(&self.0.client, method, path, body).await
     }
 
-    async fn make(&self, path: &str, object: &Value) -> Answer {
+    async fn make(&self, path: &str, object: &Value) -> RawResponse {
         let made = self.send("POST", path, object).await;
         assert_eq!(made.status, 201, "{path}: {made:?}");
         made
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    async fn get(&self, path: &str) -> RawResponse {
         raw::get(&self.0.client, path).await
     }
 

@@ -4,14 +4,14 @@ use euston_tests::control_plane::ControlPlane;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const JSON: &str = "application/json";
 const MERGE: &str = "application/merge-patch+json";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const BUDGETS: &str = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
 
-async fn send(plane: &ControlPlane, method: &str, path: &str, body: &Value) -> Answer {
+async fn send(plane: &ControlPlane, method: &str, path: &str, body: &Value) -> RawResponse {
     let content = if method == "PATCH" { MERGE } else { JSON };
     raw::send(&plane.client, method, path, content, body.to_string()).await
 }
@@ -50,7 +50,7 @@ async fn budget(plane: &ControlPlane, name: &str, spec: Value, status: Value) {
     assert_eq!(done.status, 200, "{done:?}");
 }
 
-async fn evict(plane: &ControlPlane, name: &str, options: Value) -> Answer {
+async fn evict(plane: &ControlPlane, name: &str, options: Value) -> RawResponse {
     let eviction = json!({
         "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "name": name },
         "deleteOptions": options,

@@ -93,7 +93,7 @@ fn series(name: &str, labels: &str) -> String {
     format!(r#"apiserver_flowcontrol_{name}{{flow_schema="all",priority_level="all"{labels}}}"#)
 }
 
-async fn review(client: &Client, query: &str) -> raw::Answer {
+async fn review(client: &Client, query: &str) -> raw::RawResponse {
     raw::json(client, "POST", &format!("{REVIEWS}{query}"), &json!({})).await
 }
 

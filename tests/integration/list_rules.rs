@@ -6,7 +6,7 @@ use euston_tests::samples::sample;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
@@ -37,7 +37,7 @@ enum Expect {
     Error(u16, &'static str, &'static str),
 }
 
-fn check(case: &str, got: &Answer, expect: &Expect) {
+fn check(case: &str, got: &RawResponse, expect: &Expect) {
     match expect {
         Expect::Page(names, remaining) => {
             assert_eq!(got.status, 200, "{case}: {got:?}");

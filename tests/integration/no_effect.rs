@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::every_kind::{every_kind, path};
 use crate::raw;
 
-fn warnings(response: &raw::Answer) -> Vec<&str> {
+fn warnings(response: &raw::RawResponse) -> Vec<&str> {
     assert!(response.status.is_success(), "{response:?}");
     let all = response.headers.get_all("warning").iter();
     let all = all.map(|value| value.to_str().unwrap());

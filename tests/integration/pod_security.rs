@@ -7,13 +7,13 @@ use euston_tests::wait::until;
 use serde_json::{Value, json};
 
 use crate::every_kind::{every_kind, path};
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const NAMESPACE: &str = "/api/v1/namespaces/default";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const HOST_PATH: &str = r#"PodSecurity "baseline:latest": hostPath volumes (volume "host")"#;
 
-async fn label(client: &kube::Client, key: &str, value: &str) -> Answer {
+async fn label(client: &kube::Client, key: &str, value: &str) -> RawResponse {
     let key = format!("pod-security.kubernetes.io/{key}");
     let patch = json!({"metadata": {"labels": {key: value}}});
     raw::json(client, "PATCH", NAMESPACE, &patch).await
@@ -26,7 +26,7 @@ fn host_pod(name: &str) -> Value {
 }
 
 #[track_caller]
-fn warnings(response: &Answer) -> Vec<String> {
+fn warnings(response: &RawResponse) -> Vec<String> {
     assert!(response.status.is_success(), "{response:?}");
     let all = response.headers.get_all("warning").iter();
     let all = all.map(|value| serde_json::from_slice::<String>(&value.as_bytes()[6..]).unwrap());
@@ -34,7 +34,7 @@ fn warnings(response: &Answer) -> Vec<String> {
 }
 
 #[track_caller]
-fn check(response: &Answer, code: u16, message: &str) {
+fn check(response: &RawResponse, code: u16, message: &str) {
     assert_eq!(response.status, code, "{response:?}");
     assert!(response.message().contains(message), "{response:?}");
 }

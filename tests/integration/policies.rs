@@ -5,7 +5,7 @@ use euston_tests::samples::sample;
 use kube::Client;
 use serde_json::{Value, json};
 
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
@@ -44,13 +44,13 @@ fn fill(object: &mut Value, fields: Value) {
     }
 }
 
-async fn deploy(client: &Client, name: &str, replicas: i32) -> Answer {
+async fn deploy(client: &Client, name: &str, replicas: i32) -> RawResponse {
     let mut deployment = sample("Deployment", name);
     deployment["spec"]["replicas"] = json!(replicas);
     raw::json(client, "POST", DEPLOYMENTS, &deployment).await
 }
 
-fn check(answer: &Answer, status: u16, says: &str) {
+fn check(answer: &RawResponse, status: u16, says: &str) {
     assert_eq!(answer.status.as_u16(), status, "{answer:?}");
     assert!(answer.message().contains(says), "{says}: {answer:?}");
 }
@@ -214,7 +214,7 @@ async fn a_policy_is_asked_about_evictions_bindings_and_tokens() {
 }
 
 /// A policy that changes Deployments, and what binds it.
-async fn change(client: &Client, name: &str, spec: Value) -> Answer {
+async fn change(client: &Client, name: &str, spec: Value) -> RawResponse {
     let mut policy = json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingAdmissionPolicy",
         "metadata": { "name": name },

@@ -12,7 +12,7 @@ const JSON: &str = "application/json";
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-async fn post(plane: &ControlPlane, path: &str, body: &Value) -> raw::Answer {
+async fn post(plane: &ControlPlane, path: &str, body: &Value) -> raw::RawResponse {
     raw::send(&plane.client, "POST", path, JSON, body.to_string()).await
 }
 

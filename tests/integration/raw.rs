@@ -6,13 +6,13 @@ use serde_json::Value;
 
 /// A response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct RawResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub body: Value,
 }
 
-impl Answer {
+impl RawResponse {
     pub fn reason(&self) -> &str {
         self.body["reason"].as_str().unwrap_or_default()
     }
@@ -59,7 +59,7 @@ pub async fn send(
     path: &str,
     content_type: &str,
     body: impl Into<Vec<u8>>,
-) -> Answer {
+) -> RawResponse {
     send_accepting(client, method, path, content_type, "application/json", body).await
 }
 
@@ -71,7 +71,7 @@ pub async fn send_accepting(
     content_type: &str,
     accept: &str,
     body: impl Into<Vec<u8>>,
-) -> Answer {
+) -> RawResponse {
     let request = Request::builder()
         .method(method)
         .uri(path)
@@ -84,7 +84,7 @@ pub async fn send_accepting(
     let bytes = body.collect_bytes().await.unwrap();
     let text = String::from_utf8_lossy(&bytes).into_owned();
     let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
-    Answer {
+    RawResponse {
         status: parts.status,
         headers: parts.headers,
         body,
@@ -92,12 +92,12 @@ pub async fn send_accepting(
 }
 
 /// Reads a path.
-pub async fn get(client: &kube::Client, path: &str) -> Answer {
+pub async fn get(client: &kube::Client, path: &str) -> RawResponse {
     send(client, "GET", path, "", "").await
 }
 
 /// Sends JSON.
-pub async fn json(client: &kube::Client, method: &str, path: &str, body: &Value) -> Answer {
+pub async fn json(client: &kube::Client, method: &str, path: &str, body: &Value) -> RawResponse {
     let content_type = match method {
         "PATCH" => "application/merge-patch+json",
         _ => "application/json",

@@ -6,7 +6,7 @@ use futures::TryStreamExt;
 use http::Request;
 use serde_json::{Value, json};
 
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const JSON: &str = "application/json";
 const MERGE: &str = "application/merge-patch+json";
@@ -16,7 +16,7 @@ const OLDER: &str = "/api/v1/namespaces/default/events";
 const NEWER: &str = "/apis/events.k8s.io/v1/namespaces/default/events";
 const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
 
-async fn send(plane: &ControlPlane, method: &str, path: &str, body: &Value) -> Answer {
+async fn send(plane: &ControlPlane, method: &str, path: &str, body: &Value) -> RawResponse {
     let content = if method == "PATCH" { MERGE } else { JSON };
     let body = if body.is_null() {
         String::new()

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use crate::callee::Callee;
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -80,7 +80,13 @@ async fn review(State(seen): State<Seen>, uri: Uri, Json(review): Json<Value>) -
 }
 
 /// Registers a webhook that is asked about everything that is written of some resources.
-async fn register(client: &Client, sort: &str, hooks: &Hooks, path: &str, more: Value) -> Answer {
+async fn register(
+    client: &Client,
+    sort: &str,
+    hooks: &Hooks,
+    path: &str,
+    more: Value,
+) -> RawResponse {
     let name = path.trim_start_matches('/');
     let mut hook = json!({
         "name": format!("{name}.example.com"), "sideEffects": "None", "admissionReviewVersions": ["v1"],
@@ -115,7 +121,7 @@ fn map(name: &str, data: Value) -> Value {
 }
 
 #[track_caller]
-fn check(answer: &Answer, status: u16, says: &str) {
+fn check(answer: &RawResponse, status: u16, says: &str) {
     assert_eq!(answer.status.as_u16(), status, "{answer:?}");
     assert!(answer.message().contains(says), "{says}: {answer:?}");
 }

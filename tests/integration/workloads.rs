@@ -4,7 +4,7 @@ use euston_tests::control_plane::ControlPlane;
 use euston_tests::samples::sample;
 use serde_json::{Value, json};
 
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const JSON: &str = "application/json";
 const MERGE: &str = "application/merge-patch+json";
@@ -18,7 +18,7 @@ async fn send(
     path: &str,
     content: &str,
     body: &Value,
-) -> Answer {
+) -> RawResponse {
     raw::send(&plane.client, method, path, content, body.to_string()).await
 }
 

@@ -23,7 +23,7 @@ use crate::parse::duration;
 use crate::{cluster, output};
 pub(crate) use missing::check_ca;
 pub(crate) use renewer::Renewer;
-use report::{Machine, PATH, Progress, Report, Role, State, Survey};
+use report::{ClusterReport, Machine, PATH, Progress, Report, Role, State};
 
 use crate::text_file;
 pub(crate) use service::Service;
@@ -130,7 +130,7 @@ impl Cluster {
 }
 
 /// The certificates in a data directory.
-fn read_dir(data_dir: &Path) -> anyhow::Result<Survey> {
+fn read_dir(data_dir: &Path) -> anyhow::Result<ClusterReport> {
     let dir = data_dir.join("pki");
     let context = || format!("cannot read the certificates in {}", dir.display());
     let mut certificates = BTreeMap::new();
@@ -152,7 +152,7 @@ fn read_dir(data_dir: &Path) -> anyhow::Result<Survey> {
             trust,
         }),
     };
-    Ok(Survey {
+    Ok(ClusterReport {
         rotation: None,
         machines: vec![machine],
         nodes_error: None,
@@ -160,7 +160,7 @@ fn read_dir(data_dir: &Path) -> anyhow::Result<Survey> {
 }
 
 /// Prints the certificates, and then fails if there are problems.
-fn show(survey: &Survey, mut problems: Vec<String>, format: Format) -> anyhow::Result<()> {
+fn show(survey: &ClusterReport, mut problems: Vec<String>, format: Format) -> anyhow::Result<()> {
     let (rows, unreadable) = table::rows(&survey.machines, SystemTime::now());
     problems.extend(unreadable.into_iter().chain(survey.nodes_error.clone()));
     for row in rows.iter().filter(|row| row.status != "ok") {
@@ -187,7 +187,7 @@ fn show(survey: &Survey, mut problems: Vec<String>, format: Format) -> anyhow::R
 }
 
 async fn rotate(cluster: &Cluster, timeout: Duration, format: Format) -> anyhow::Result<()> {
-    let leaves = |survey: &Survey| {
+    let leaves = |survey: &ClusterReport| {
         let (rows, _) = table::rows(&survey.machines, SystemTime::now());
         rows.into_iter().filter(|row| row.name != "ca")
     };

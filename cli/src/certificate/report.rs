@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use euston_tls::{Certificate, Phase};
 use serde::{Deserialize, Serialize};
 
-/// [`Survey`]; a `POST` to `rotate` below it renews every certificate, and one to `ca/GOAL` returns [`Progress`].
+/// [`ClusterReport`]; a `POST` to `rotate` below it renews every certificate, and one to `ca/GOAL` returns [`Progress`].
 pub(super) const PATH: &str = "/euston/v1/certificates";
 /// [`Report`], on servers and nodes; also for a `POST` to `sync` or `rotate` below it.
 pub(super) const LOCAL_PATH: &str = "/euston/v1/certificates/local";
@@ -42,7 +42,7 @@ pub(super) struct Machine {
 
 /// All servers, then all nodes.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Survey {
+pub(super) struct ClusterReport {
     /// The phase of the CA rotation in progress.
     pub(super) rotation: Option<String>,
     pub(super) machines: Vec<Machine>,

@@ -23,7 +23,7 @@ use serde::Deserialize;
 
 use super::renewer::Renewer;
 use super::report::{
-    self, Goal, LOCAL_PATH, Machine, PATH, Progress, Report, Role, State, Step, Survey,
+    self, ClusterReport, Goal, LOCAL_PATH, Machine, PATH, Progress, Report, Role, State, Step,
 };
 use crate::management::{RESTART_WAIT, failure, only_masters, query, respond, until_connected};
 use crate::output;
@@ -108,7 +108,7 @@ impl Service {
 
     /// Servers before nodes, so that a node that is woken learns the same from every server. An action that changes
     /// something waits for servers that are restarting, and with `wait_for_nodes` for nodes.
-    async fn survey(&self, action: Action, wait_for_nodes: bool) -> Survey {
+    async fn survey(&self, action: Action, wait_for_nodes: bool) -> ClusterReport {
         let own_id = self.store.status().member_id;
         let deadline_if =
             |wait: bool| Instant::now() + if wait { RESTART_WAIT } else { Duration::ZERO };
@@ -149,7 +149,7 @@ impl Service {
         let queries = futures::stream::iter(nodes).map(of_node);
         machines.extend(queries.buffered(CONCURRENCY).collect::<Vec<_>>().await);
         let rotation = self.renewer.authority.rotation();
-        Survey {
+        ClusterReport {
             rotation: rotation.map(|rotation| rotation.phase.as_str().to_owned()),
             machines,
             nodes_error,

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use euston_api::keyvalue::{
-    ANNOTATION, Answer, BATCH_CALLS_MAX, BATCH_PATH, Batch, BatchCall, BatchResponse, Call,
-    CallFailure, CallOutcome, Get, Increment, Pair, QUOTA_KEYS, Set, Swap, VALUE_BYTES_MAX, Verb,
+    ANNOTATION, BATCH_CALLS_MAX, BATCH_PATH, Batch, BatchCall, BatchResponse, Call, CallFailure,
+    CallOutcome, CallResponse, Get, Increment, Pair, QUOTA_KEYS, Set, Swap, VALUE_BYTES_MAX, Verb,
     path,
 };
 use euston_apiserver::audit::{AuditLog, Policy, Rotation};
@@ -132,7 +132,7 @@ fn outcomes(response: Response<Bytes>) -> Vec<CallOutcome> {
 /// The status of each call, or 0 if it was omitted.
 fn codes(outcomes: &[CallOutcome]) -> Vec<u32> {
     let code = |outcome: &CallOutcome| match outcome {
-        CallOutcome::Answer(_) => 200,
+        CallOutcome::Response(_) => 200,
         CallOutcome::Failure(failure) => failure.code,
         CallOutcome::Omitted(()) => 0,
     };
@@ -198,7 +198,7 @@ async fn each_call_gets_the_result_of_a_request_of_its_own() {
         let request = Request::post(path(&call.namespace, &call.bucket));
         let response = send(&cluster.node, request, call.call.into()).await;
         let alone = match response.status().as_u16().into() {
-            200 => CallOutcome::Answer(Answer::decode(response.into_body()).unwrap()),
+            200 => CallOutcome::Response(CallResponse::decode(response.into_body()).unwrap()),
             code => {
                 let status: Value = serde_json::from_slice(response.body()).unwrap();
                 let message = status["message"].as_str().unwrap().to_owned();
@@ -218,7 +218,7 @@ async fn writes_share_a_transaction_and_the_next_batch_reads_them() {
         writes[BATCH_CALLS_MAX - 1] = call("b", increment("n"));
         assert_eq!(codes(&cluster.batch(&writes).await), [200; BATCH_CALLS_MAX]);
         let reads = ["a", "b"].map(|bucket| call(bucket, get("n")));
-        let [CallOutcome::Answer(a), CallOutcome::Answer(b)] = &cluster.batch(&reads).await[..]
+        let [CallOutcome::Response(a), CallOutcome::Response(b)] = &cluster.batch(&reads).await[..]
         else {
             panic!("a read failed");
         };
@@ -289,7 +289,7 @@ async fn batches_and_responses_are_bounded() {
     let outcomes = outcomes(response);
     assert_eq!(codes(&outcomes), [200, 0, 0, 200, 200, 403]);
     // The rejected batch did not increment it.
-    assert!(matches!(&outcomes[4], CallOutcome::Answer(sum) if sum.number == 1));
+    assert!(matches!(&outcomes[4], CallOutcome::Response(sum) if sum.number == 1));
 }
 
 #[tokio::test]

@@ -19,14 +19,14 @@ const MOST: Duration = Duration::from_secs(15 * 60);
 const FORGIVEN: Duration = Duration::from_secs(10 * 60);
 
 #[derive(Clone, Debug)]
-struct Setback {
+struct FailureRecord {
     /// Uid of the pod that ended last.
     uid: String,
     count: u32,
     at: Timestamp,
 }
 
-impl Setback {
+impl FailureRecord {
     fn delay(&self) -> Duration {
         match self.count {
             0 | 1 => Duration::ZERO,
@@ -40,7 +40,7 @@ impl Setback {
 /// places of existing owners.
 #[derive(Default)]
 pub(crate) struct FailedPodBackoff {
-    places: Mutex<HashMap<ObjectKey, HashMap<String, Setback>, RandomState>>,
+    places: Mutex<HashMap<ObjectKey, HashMap<String, FailureRecord>, RandomState>>,
 }
 
 impl FailedPodBackoff {
@@ -59,7 +59,7 @@ impl FailedPodBackoff {
             .entry(key.clone())
             .or_default()
             .entry(place.to_owned())
-            .or_insert_with(|| Setback {
+            .or_insert_with(|| FailureRecord {
                 uid: String::new(),
                 count: 0,
                 at: now,

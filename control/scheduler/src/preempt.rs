@@ -37,7 +37,7 @@ pub struct Preemption {
 
 /// The cost of a preemption; lower is better. Compares budget violations, then the victims'
 /// priorities and number, then the age of the highest-priority victims.
-type Harm = (usize, i32, i64, usize, Reverse<i64>);
+type PreemptionCost = (usize, i32, i64, usize, Reverse<i64>);
 
 impl Scheduler {
     /// Finds the node on which `pod` needs the fewest and lowest-priority victims. Avoids violating
@@ -57,7 +57,7 @@ impl Scheduler {
         let nodes = cache.nodes();
         let enough = (nodes.len() / 10).max(CANDIDATES_MIN);
         let start = self.random.below(nodes.len());
-        let mut best: Option<(Harm, Preemption)> = None;
+        let mut best: Option<(PreemptionCost, Preemption)> = None;
         let mut found = 0;
         for at in (start..nodes.len()).chain(0..start) {
             let Some((harm, victims)) = self.victims(pod, &nodes[at], &views, budgets) else {
@@ -81,7 +81,7 @@ impl Scheduler {
         node: &NodeInfo,
         views: &Views<'_>,
         budgets: &[Budget],
-    ) -> Option<(Harm, Vec<Arc<PodInfo>>)> {
+    ) -> Option<(PreemptionCost, Vec<Arc<PodInfo>>)> {
         // Fast path: most infeasible nodes fail a filter that eviction cannot satisfy.
         let mut reasons = Vec::new();
         for filter in &self.plugins.filters {
@@ -130,7 +130,7 @@ impl Scheduler {
             .map(|p| i64::from(p.priority) - i64::from(i32::MIN) + 1);
         let most_important = gone.iter().filter(|p| p.priority == highest);
         let oldest = most_important.map(|p| p.created).min()?;
-        let harm: Harm = (broken, highest, weights.sum(), gone.len(), Reverse(oldest));
+        let harm: PreemptionCost = (broken, highest, weights.sum(), gone.len(), Reverse(oldest));
         Some((harm, gone))
     }
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::framework::Plugins;
 use crate::plugins::plugins;
-use crate::settings::{API_VERSION, NAMES, Settings, Weighed};
+use crate::settings::{API_VERSION, NAMES, ResourceWeight, Settings};
 
 /// The profile of pods that name no scheduler.
 const DEFAULT: &str = "default-scheduler";
@@ -78,8 +78,8 @@ struct PluginsFields {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct PluginSet {
-    enabled: Vec<Weighed>,
-    disabled: Vec<Weighed>,
+    enabled: Vec<ResourceWeight>,
+    disabled: Vec<ResourceWeight>,
 }
 
 #[derive(Deserialize)]

@@ -31,7 +31,7 @@ use crate::profile::Profile;
 use crate::queue::Queue;
 use crate::report::{says, write_condition};
 use crate::resize::settled;
-use crate::storage::{Informed, Progress, Waiting};
+use crate::storage::{Progress, StorageInformers, Waiting};
 use crate::volumes::Demand;
 
 /// The number of decisions between two polls for events, which takes a few milliseconds.
@@ -113,7 +113,7 @@ async fn run_until_shutdown(
 ) -> Result<(), Error> {
     let follow = without_managed_fields(&client);
     let nodes: Informer<Node> = Informer::start(follow.clone(), Selection::all(), shutdown.clone());
-    let storage = Informed::start(&follow, pods.clone(), &shutdown);
+    let storage = StorageInformers::start(&follow, pods.clone(), &shutdown);
     let namespaces: Informer<Namespace> =
         Informer::start(follow.clone(), Selection::all(), shutdown.clone());
     let budgets: Informer<PodDisruptionBudget> =
@@ -181,7 +181,7 @@ struct Driver {
     bindings: JoinSet<(Instant, Bound)>,
     conditions: JoinSet<()>,
     evictions: JoinSet<Evicted>,
-    storage: Informed,
+    storage: StorageInformers,
     /// Pods that wait for their claims to be bound. Bounded by the number of unscheduled pods.
     waiting: HashMap<ObjectKey, (Instant, Waiting)>,
 }

@@ -37,13 +37,13 @@ pub(crate) struct Settings {
 /// A resource name with its weight.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Weighed {
+pub(crate) struct ResourceWeight {
     pub(crate) name: String,
     #[serde(default)]
     weight: i64,
 }
 
-impl Weighed {
+impl ResourceWeight {
     /// Defaults to 1, as in Kubernetes.
     pub(crate) fn weight(&self, path: &Path, errors: &mut ErrorList) -> i64 {
         if !(0..=WEIGHT_MAX).contains(&self.weight) {
@@ -66,13 +66,13 @@ struct Strategy {
     #[serde(rename = "type")]
     type_: String,
     #[serde(default)]
-    resources: Vec<Weighed>,
+    resources: Vec<ResourceWeight>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct BalancedArgs {
-    resources: Vec<Weighed>,
+    resources: Vec<ResourceWeight>,
 }
 
 #[derive(Default, Deserialize)]

@@ -17,7 +17,7 @@ use crate::pod::{PodInfo, Situation, scheduler_of, situation};
 use crate::preempt::Budget;
 use crate::profile::Profile;
 use crate::resize::settled;
-use crate::storage::Informed;
+use crate::storage::StorageInformers;
 use crate::volumes::Demand;
 
 /// Nodes and pods that the caller may change freely, and the filters of each profile.
@@ -125,12 +125,12 @@ pub fn budgets(all: &[Arc<PodDisruptionBudget>]) -> Vec<Budget> {
 }
 
 /// Informers of claims, volumes and storage classes.
-pub struct Volumes(Informed);
+pub struct Volumes(StorageInformers);
 
 impl Volumes {
     /// Starts them. `pods` are [`all_pods`](euston_client::pods::all_pods).
     pub fn start(client: &Client, pods: Informer<Pod>, shutdown: &CancellationToken) -> Self {
-        Self(Informed::start(client, pods, shutdown))
+        Self(StorageInformers::start(client, pods, shutdown))
     }
 
     /// Waits for the first lists; `false` if the informers stopped before that.

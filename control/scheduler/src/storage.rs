@@ -23,7 +23,7 @@ const FREE: &str = "free";
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// The informers behind [`Storage`].
-pub(crate) struct Informed {
+pub(crate) struct StorageInformers {
     claims: Informer<PersistentVolumeClaim>,
     pub(crate) volumes: Informer<PersistentVolume>,
     classes: Informer<StorageClass>,
@@ -32,7 +32,7 @@ pub(crate) struct Informed {
     pub(crate) changed: Arc<Notify>,
 }
 
-impl Informed {
+impl StorageInformers {
     pub(crate) fn start(
         client: &Client,
         pods: Informer<Pod>,
@@ -101,7 +101,7 @@ impl Informed {
     }
 }
 
-impl Storage for Informed {
+impl Storage for StorageInformers {
     fn claim(&self, namespace: &str, name: &str) -> Option<Arc<PersistentVolumeClaim>> {
         self.claims.get(namespace, name)
     }

@@ -149,7 +149,7 @@ fn step(count: u32, up: bool) -> u32 {
     }
 }
 
-struct Tally {
+struct QueryCounts {
     query: Query,
     counts: Counts,
 }
@@ -167,7 +167,7 @@ struct Domains {
 /// All cached counts.
 #[derive(Default)]
 pub(crate) struct TopologyCounts {
-    tallies: Vec<Tally>,
+    tallies: Vec<QueryCounts>,
     by_query: HashMap<Query, usize>,
     /// Indexes into `tallies` by namespace. Queries that span namespaces use the empty name.
     by_namespace: HashMap<Arc<str>, Vec<usize>>,
@@ -277,7 +277,7 @@ impl TopologyCounts {
             let place = self.by_namespace.entry(only.unwrap_or_default());
             place.or_default().push(at);
             self.by_query.insert(query.clone(), at);
-            self.tallies.push(Tally { query, counts });
+            self.tallies.push(QueryCounts { query, counts });
         }
     }
 

@@ -6,7 +6,7 @@ use crate::cpu::task;
 use crate::error::StartError;
 use crate::exit::Exit;
 use crate::image::{Command, Image, Linked};
-use crate::pool::{Holder, Room};
+use crate::pool::{Holder, SlotPermit};
 use crate::runtime::Host;
 use crate::state::{Guest, Limited, ModuleGuest};
 use crate::trap::Failure;
@@ -20,7 +20,7 @@ use wasmtime_wasi::p3::bindings::CommandPre;
 /// Pool slots, held while the command runs.
 pub(crate) struct Permits {
     _share: OwnedSemaphorePermit,
-    _room: Room,
+    _room: SlotPermit,
 }
 
 /// Reserves pool slots for a command. Fails if none are free; the caller retries later.
@@ -46,7 +46,7 @@ pub(crate) fn spawn(shared: &Arc<Shared>, permits: Permits) {
     let task = {
         let shared = Arc::clone(shared);
         async move {
-            let _told = Told(Arc::clone(&shared));
+            let _told = PanicGuard(Arc::clone(&shared));
             let exit = {
                 let guest = Metered::new(run(Arc::clone(&shared)), Arc::clone(&shared.cpu));
                 tokio::select! {
@@ -72,9 +72,9 @@ pub(crate) fn spawn(shared: &Arc<Shared>, permits: Permits) {
 
 /// Reports the exit of a command whose task panics, which is a bug in the host. The command would
 /// otherwise appear to run forever.
-struct Told(Arc<Shared>);
+struct PanicGuard(Arc<Shared>);
 
-impl Drop for Told {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let message = "the host failed on this command; see the node's log";

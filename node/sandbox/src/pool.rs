@@ -31,7 +31,7 @@ pub(crate) struct Holder {
 
 /// The slots of one sandbox; released on drop.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct SlotPermit {
     pool: Arc<Pool>,
     holder: Arc<Holder>,
     slots: u32,
@@ -54,13 +54,13 @@ type Rank = (u32, u64, u64);
 #[derive(Debug)]
 struct Queue {
     holder: Arc<Holder>,
-    wishes: BTreeMap<u64, Wish>,
+    wishes: BTreeMap<u64, SlotRequest>,
 }
 
 #[derive(Debug)]
-struct Wish {
+struct SlotRequest {
     slots: u32,
-    grant: oneshot::Sender<Room>,
+    grant: oneshot::Sender<SlotPermit>,
 }
 
 impl Holder {
@@ -98,7 +98,11 @@ impl Pool {
     }
 
     /// Takes slots for a sandbox, unless the container has enough for now or others come first.
-    pub(crate) fn try_take(self: &Arc<Self>, holder: &Arc<Holder>, slots: u32) -> Option<Room> {
+    pub(crate) fn try_take(
+        self: &Arc<Self>,
+        holder: &Arc<Holder>,
+        slots: u32,
+    ) -> Option<SlotPermit> {
         let mut state = self.0.lock();
         if state.waiting.contains_key(&holder.id) || state.first_lacks_room() {
             return None;
@@ -110,9 +114,9 @@ impl Pool {
     }
 
     /// Takes slots as soon as the container may have them. Dropping the future cancels the request.
-    pub(crate) async fn take(self: &Arc<Self>, holder: &Arc<Holder>, slots: u32) -> Room {
+    pub(crate) async fn take(self: &Arc<Self>, holder: &Arc<Holder>, slots: u32) -> SlotPermit {
         let (grant, granted) = oneshot::channel();
-        let number = self.0.lock().wish(holder, Wish { slots, grant });
+        let number = self.0.lock().wish(holder, SlotRequest { slots, grant });
         let _guard = QueueGuard {
             pool: self,
             holder,
@@ -127,8 +131,8 @@ impl Pool {
         }
     }
 
-    fn room(self: &Arc<Self>, holder: &Arc<Holder>, slots: u32) -> Room {
-        Room {
+    fn room(self: &Arc<Self>, holder: &Arc<Holder>, slots: u32) -> SlotPermit {
+        SlotPermit {
             pool: Arc::clone(self),
             holder: Arc::clone(holder),
             slots,
@@ -140,7 +144,7 @@ impl Pool {
         loop {
             // Send without the lock: if the receiver is gone, the slots are released immediately.
             let next = self.0.lock().next();
-            let Some((holder, Wish { slots, grant })) = next else {
+            let Some((holder, SlotRequest { slots, grant })) = next else {
                 return;
             };
             let _ = grant.send(self.room(&holder, slots));
@@ -148,7 +152,7 @@ impl Pool {
     }
 }
 
-impl Drop for Room {
+impl Drop for SlotPermit {
     fn drop(&mut self) {
         self.pool.0.lock().take_back(&self.holder, self.slots);
         self.pool.serve();
@@ -218,7 +222,7 @@ impl State {
         });
     }
 
-    fn wish(&mut self, holder: &Arc<Holder>, wish: Wish) -> u64 {
+    fn wish(&mut self, holder: &Arc<Holder>, wish: SlotRequest) -> u64 {
         self.last += 1;
         let number = self.last;
         self.change(holder, |state| {
@@ -231,7 +235,7 @@ impl State {
         number
     }
 
-    fn forget(&mut self, holder: &Arc<Holder>, number: u64) -> Option<Wish> {
+    fn forget(&mut self, holder: &Arc<Holder>, number: u64) -> Option<SlotRequest> {
         self.change(holder, |state| {
             let queue = state.waiting.get_mut(&holder.id)?;
             queue.wishes.remove(&number)
@@ -252,7 +256,7 @@ impl State {
     }
 
     /// Dequeues the next request that can be granted, and takes its slots.
-    fn next(&mut self) -> Option<(Arc<Holder>, Wish)> {
+    fn next(&mut self) -> Option<(Arc<Holder>, SlotRequest)> {
         let (holder, number, slots) = self.first()?;
         if !may_have(holder.held(), slots, self.free) {
             // No other waiting container holds fewer slots.
@@ -271,9 +275,9 @@ mod tests {
     use futures::FutureExt;
 
     /// Lets containers take slots in turns until none gets any more.
-    fn grab(pool: &Arc<Pool>, containers: usize) -> Vec<Vec<Room>> {
+    fn grab(pool: &Arc<Pool>, containers: usize) -> Vec<Vec<SlotPermit>> {
         let holders: Vec<_> = (0..containers).map(|_| Holder::new()).collect();
-        let mut rooms: Vec<Vec<Room>> = holders.iter().map(|_| Vec::new()).collect();
+        let mut rooms: Vec<Vec<SlotPermit>> = holders.iter().map(|_| Vec::new()).collect();
         loop {
             let mut any = false;
             for (holder, rooms) in holders.iter().zip(&mut rooms) {

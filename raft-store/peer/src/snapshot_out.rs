@@ -38,7 +38,7 @@ pub(crate) fn start(
 ) {
     let done = Done(Some(done));
     // Claimed before spawning, so that of two calls it is the second that fails.
-    let way = peer.and_then(Way::take);
+    let way = peer.and_then(SnapshotPermit::take);
     let shared = Arc::clone(network);
     network.spawn(async move {
         // A snapshot is in progress, or the peer is unknown. Dropping `done` reports the failure.
@@ -91,16 +91,16 @@ impl Drop for Done {
 }
 
 /// The exclusive right to send a snapshot to a member.
-struct Way(Arc<Peer>);
+struct SnapshotPermit(Arc<Peer>);
 
-impl Way {
+impl SnapshotPermit {
     fn take(peer: Arc<Peer>) -> Option<Self> {
         let was_taken = peer.snapshot.swap(true, Relaxed);
         (!was_taken).then(|| Self(peer))
     }
 }
 
-impl Drop for Way {
+impl Drop for SnapshotPermit {
     fn drop(&mut self) {
         self.0.snapshot.store(false, Relaxed);
     }

@@ -67,7 +67,7 @@ pub use snapshot::{Backup, SnapshotFormat};
 pub(crate) use start::{Opened, open};
 
 /// A slot in a bounded queue, released when its request is done.
-pub(crate) type Room = OwnedSemaphorePermit;
+pub(crate) type QueuePermit = OwnedSemaphorePermit;
 
 /// A request to the Raft thread.
 pub(crate) enum Request {
@@ -75,24 +75,24 @@ pub(crate) enum Request {
     Propose {
         entry: Vec<u8>,
         reply: Reply,
-        room: Room,
+        room: QueuePermit,
     },
     /// Change the membership, and reply when that is done.
     Change {
         change: MemberChange,
         reply: Reply,
-        room: Room,
+        room: QueuePermit,
     },
     /// Find the revision that a linearizable read must reach, and reply when it is applied.
     ReadIndex {
         reply: oneshot::Sender<Result<Revision, Error>>,
-        room: Room,
+        room: QueuePermit,
     },
     /// Ask the leader.
     Ask {
         question: LeaderQuery,
         reply: oneshot::Sender<Result<LeaderResponse, Error>>,
-        room: Room,
+        room: QueuePermit,
     },
     /// Remove compacted history from this member's files.
     Scrub(Scrub),
@@ -100,7 +100,7 @@ pub(crate) enum Request {
     Frames {
         from: u64,
         frames: Vec<frame::Frame>,
-        _room: Room,
+        _room: QueuePermit,
     },
     /// A snapshot has arrived whole, and is durable under a name of its own.
     Snapshot {
@@ -122,7 +122,7 @@ pub(crate) enum Request {
 /// See [`crate::Store::scrub`].
 pub(crate) struct Scrub {
     pub(crate) reply: oneshot::Sender<Result<(), Error>>,
-    pub(crate) _room: Room,
+    pub(crate) _room: QueuePermit,
 }
 
 impl Request {

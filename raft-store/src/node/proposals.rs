@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use super::frame::{Proposal, ProposalId, Refusal};
-use super::{Reply, Room};
+use super::{QueuePermit, Reply};
 
 /// Ranges of commands that a leader remembers, to drop duplicates. Each lost frame leaves a gap
 /// until it is resent, so there are far fewer.
@@ -19,7 +19,7 @@ const RANGES_REMEMBERED: usize = 4096;
 pub(super) struct Pending {
     pub(super) proposal: Proposal,
     pub(super) reply: Reply,
-    pub(super) _room: Option<Room>,
+    pub(super) _room: Option<QueuePermit>,
     sent: Option<Sent>,
 }
 
@@ -57,7 +57,7 @@ impl Proposals {
     }
 
     /// Adds a command as unsent.
-    pub(super) fn add(&mut self, proposal: Proposal, reply: Reply, room: Option<Room>) {
+    pub(super) fn add(&mut self, proposal: Proposal, reply: Reply, room: Option<QueuePermit>) {
         self.last += 1;
         self.unsent.insert(self.last);
         let pending = Pending {

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::Room;
+use super::QueuePermit;
 use crate::error::Error;
 use crate::kv::Revision;
 
 /// A caller that waits for a read.
 pub(super) struct Waiting {
     pub(super) reply: oneshot::Sender<Result<Revision, Error>>,
-    pub(super) _room: Option<Room>,
+    pub(super) _room: Option<QueuePermit>,
 }
 
 struct Round {

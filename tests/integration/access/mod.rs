@@ -11,12 +11,12 @@ use euston_tests::wait;
 use kube::Client;
 use serde_json::{Value, json};
 
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-async fn post(client: &Client, path: &str, body: &Value) -> Answer {
+async fn post(client: &Client, path: &str, body: &Value) -> RawResponse {
     raw::send(client, "POST", path, "application/json", body.to_string()).await
 }
 
@@ -25,7 +25,7 @@ async fn get(client: &Client, path: &str) -> u16 {
 }
 
 /// A request with a bearer token.
-async fn with_token(client: &Client, method: &str, path: &str, token: &str) -> Answer {
+async fn with_token(client: &Client, method: &str, path: &str, token: &str) -> RawResponse {
     let request = http::Request::builder()
         .method(method)
         .uri(path)
@@ -36,7 +36,7 @@ async fn with_token(client: &Client, method: &str, path: &str, token: &str) -> A
     let (parts, body) = client.send(request).await.unwrap().into_parts();
     let bytes = body.collect_bytes().await.unwrap();
     let text = String::from_utf8_lossy(&bytes).into_owned();
-    Answer {
+    RawResponse {
         status: parts.status,
         headers: parts.headers,
         body: serde_json::from_str(&text).unwrap_or(Value::String(text)),

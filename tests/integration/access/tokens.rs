@@ -8,7 +8,7 @@ use kube::Client;
 use serde_json::{Value, json};
 
 use super::{RBAC, binding, get, made, post, with_token};
-use crate::raw::{self, Answer};
+use crate::raw::{self, RawResponse};
 
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -19,7 +19,7 @@ async fn account(plane: &ControlPlane, name: &str) {
     made(plane, ACCOUNTS, json!({ "metadata": { "name": name } })).await;
 }
 
-async fn ask(client: &Client, account: &str, spec: Value) -> Answer {
+async fn ask(client: &Client, account: &str, spec: Value) -> RawResponse {
     let path = format!("{ACCOUNTS}/{account}/token");
     post(client, &path, &json!({ "spec": spec })).await
 }

@@ -22,7 +22,7 @@ pub struct NodeRestriction;
 
 /// The operation that an agent requests.
 #[derive(Clone, Copy, PartialEq)]
-enum Does {
+enum NodeOperation {
     Create,
     Update(Part),
     Delete,
@@ -31,22 +31,32 @@ enum Does {
 impl Plugin for NodeRestriction {
     fn permit(&self, request: &Request<'_>, by: &User, object: &dyn AnyObject) -> Result<()> {
         let does = if request.creates() {
-            Does::Create
+            NodeOperation::Create
         } else {
-            Does::Update(request.part)
+            NodeOperation::Update(request.part)
         };
         check(by, request, does, object)
     }
 
     fn delete(&self, resource: Resource<'_>, object: &dyn AnyObject) -> Result<()> {
         match resource.by {
-            Some(by) => check(by, &Request::create(resource), Does::Delete, object),
+            Some(by) => check(
+                by,
+                &Request::create(resource),
+                NodeOperation::Delete,
+                object,
+            ),
             None => Ok(()),
         }
     }
 }
 
-fn check(by: &User, request: &Request<'_>, does: Does, object: &dyn AnyObject) -> Result<()> {
+fn check(
+    by: &User,
+    request: &Request<'_>,
+    does: NodeOperation,
+    object: &dyn AnyObject,
+) -> Result<()> {
     let Some(me) = by.node() else {
         return Ok(());
     };
@@ -61,16 +71,16 @@ fn check(by: &User, request: &Request<'_>, does: Does, object: &dyn AnyObject) -
             labels.ne(object.meta().labels.iter().flatten())
         });
         return match does {
-            Does::Create => refused(format!(
+            NodeOperation::Create => refused(format!(
                 "pod does not have \"kubernetes.io/config.mirror\" annotation, node {me:?} can only create mirror pods, and this cluster has no static pods"
             )),
-            Does::Update(_) if place != Some(me) => refused(format!(
+            NodeOperation::Update(_) if place != Some(me) => refused(format!(
                 "node {me:?} can only update pod status for pods with spec.nodeName set to itself"
             )),
-            Does::Update(Part::Status) if relabels => refused(format!(
+            NodeOperation::Update(Part::Status) if relabels => refused(format!(
                 "node {me:?} cannot update labels through pod status"
             )),
-            Does::Delete if place != Some(me) => refused(format!(
+            NodeOperation::Delete if place != Some(me) => refused(format!(
                 "node {me:?} can only delete pods with spec.nodeName set to itself"
             )),
             _ => Ok(()),
@@ -81,8 +91,8 @@ fn check(by: &User, request: &Request<'_>, does: Does, object: &dyn AnyObject) -
         object.as_any().downcast_ref::<PersistentVolume>(),
     ) {
         return match does {
-            Does::Create if is_own_retained_copy(me, new) => Ok(()),
-            Does::Update(Part::Main) if is_allowed_update(me, old, new) => Ok(()),
+            NodeOperation::Create if is_own_retained_copy(me, new) => Ok(()),
+            NodeOperation::Update(Part::Main) if is_allowed_update(me, old, new) => Ok(()),
             _ => refused(format!(
                 "node {me:?} can only report the state of volumes that are its directories"
             )),
@@ -105,7 +115,7 @@ fn check(by: &User, request: &Request<'_>, does: Does, object: &dyn AnyObject) -
             ));
         }
         let before = old.and_then(|o| o.as_any().downcast_ref::<Node>());
-        if does == Does::Update(Part::Main) && before.map(taints) != Some(taints(new)) {
+        if does == NodeOperation::Update(Part::Main) && before.map(taints) != Some(taints(new)) {
             return refused(format!("node {me:?} is not allowed to modify taints"));
         }
         let empty = BTreeMap::new();

@@ -63,7 +63,7 @@ pub struct Version {
 
 /// The discovery results of the last check.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct DiscoveryResults {
     /// Incremented on every change.
     pub generation: u64,
     /// One entry per group version.
@@ -76,7 +76,7 @@ pub struct Aggregated {
     table: Arc<Table>,
     caller: Arc<Caller>,
     identity: Option<Identity>,
-    told: ArcSwap<Told>,
+    told: ArcSwap<DiscoveryResults>,
 }
 
 impl Aggregated {
@@ -131,7 +131,7 @@ impl Aggregated {
     }
 
     /// The latest discovery results.
-    pub fn told(&self) -> Arc<Told> {
+    pub fn told(&self) -> Arc<DiscoveryResults> {
         self.told.load_full()
     }
 
@@ -140,7 +140,7 @@ impl Aggregated {
         let before = self.told.load();
         if before.versions != versions {
             let generation = before.generation + 1;
-            self.told.store(Arc::new(Told {
+            self.told.store(Arc::new(DiscoveryResults {
                 generation,
                 versions,
             }));

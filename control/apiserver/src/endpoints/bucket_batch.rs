@@ -11,8 +11,8 @@ use axum::body::Body;
 use axum::response::Response;
 use euston_access::{Action, RequestAttributes, User};
 use euston_api::keyvalue::{
-    Answer, BATCH_CALLS_MAX, BATCH_MEDIA_TYPE, BATCH_PATH, BUCKETS, Batch, BatchCall,
-    BatchResponse, CALL_BYTES_MAX, CallFailure, CallOutcome, CallResult, DATA, GROUP, VERSION,
+    BATCH_CALLS_MAX, BATCH_MEDIA_TYPE, BATCH_PATH, BUCKETS, Batch, BatchCall, BatchResponse,
+    CALL_BYTES_MAX, CallFailure, CallOutcome, CallResponse, CallResult, DATA, GROUP, VERSION,
 };
 use euston_api::names;
 use euston_model::error::{ApiError, Result};
@@ -159,17 +159,17 @@ struct ResponseBuilder {
 }
 
 impl ResponseBuilder {
-    fn push(&mut self, result: Result<Answer>) {
+    fn push(&mut self, result: Result<CallResponse>) {
         let outcome = match result {
             // Only reads and failed swaps return keys or values, so an applied write is never omitted.
             Ok(answer) if answer.found.is_empty() && answer.keys.is_empty() => {
-                CallOutcome::Answer(answer)
+                CallOutcome::Response(answer)
             }
             Ok(answer) => match self.bytes + answer.encoded_len() {
                 bytes if bytes > CALL_BYTES_MAX && self.bytes > 0 => CallOutcome::Omitted(()),
                 bytes => {
                     self.bytes = bytes;
-                    CallOutcome::Answer(answer)
+                    CallOutcome::Response(answer)
                 }
             },
             Err(ApiError {

@@ -223,12 +223,12 @@ impl Caller {
     ) -> Result<http::Response<Incoming>, String> {
         let path = request.uri().path_and_query().map_or("/", |p| p.as_str());
         match self.way(service).map_err(|missing| missing.message)? {
-            Way::Outside(authority) => {
+            ServiceRoute::Outside(authority) => {
                 let uri = format!("https://{authority}{path}");
                 self.over_tls(to, at(request, &uri)?).await
             }
             // Pods serve plain HTTP. The connection to their node uses TLS.
-            Way::Pod { node, pod, port } => {
+            ServiceRoute::Pod { node, pod, port } => {
                 let agent = Agent::of(&self.table, self.nodes.as_ref(), &node);
                 let agent = agent.map_err(|error| error.message)?;
                 let uri = format!("/proxy/{}/{pod}/{port}{path}", service.namespace);
@@ -246,7 +246,7 @@ impl Caller {
     }
 
     /// Chooses an endpoint of a Service.
-    fn way(&self, to: &ServiceReference) -> Result<Way, Missing> {
+    fn way(&self, to: &ServiceReference) -> Result<ServiceRoute, Missing> {
         let missing = |reason, message| Missing { reason, message };
         let (namespace, port) = (to.namespace.as_str(), to.port.unwrap_or(HTTPS));
         let key = ObjectKey::new(Some(namespace), &to.name);
@@ -262,7 +262,7 @@ impl Caller {
             .map_err(|error| missing("ServiceAccessError", error.to_string()))?;
         let spec = found.spec.as_ref();
         if let Some(name) = spec.and_then(|spec| spec.external_name.as_deref()) {
-            return Ok(Way::Outside(format!("{name}:{port}")));
+            return Ok(ServiceRoute::Outside(format!("{name}:{port}")));
         }
         let endpoints = service::slices(&self.table, namespace, &to.name)
             .and_then(|slices| service::endpoints(&found, &slices, &to.name, &port.to_string()))
@@ -272,8 +272,8 @@ impl Caller {
                 let message = format!("no endpoints available for service {:?}", to.name);
                 Err(missing("MissingEndpoints", message))
             }
-            Some(Endpoint::Outside(address)) => Ok(Way::Outside(address.to_string())),
-            Some(Endpoint::Pod { node, pod, port }) => Ok(Way::Pod { node, pod, port }),
+            Some(Endpoint::Outside(address)) => Ok(ServiceRoute::Outside(address.to_string())),
+            Some(Endpoint::Pod { node, pod, port }) => Ok(ServiceRoute::Pod { node, pod, port }),
         }
     }
 }
@@ -288,7 +288,7 @@ pub struct Missing {
 }
 
 /// Where a request to a Service goes.
-enum Way {
+enum ServiceRoute {
     /// Host and port.
     Outside(String),
     /// A pod, through its node.

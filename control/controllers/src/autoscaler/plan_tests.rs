@@ -12,7 +12,9 @@ use serde_json::json;
 
 use super::behavior::{Behavior, Memory};
 use super::plan::{Decision, MetricFailure, ReplicaRecommendation, by_metrics, without_metrics};
-use super::proposal::{Aim, Proposal, Sample, Target, Tolerance, of_share, of_whole, per_pod};
+use super::proposal::{
+    Proposal, Sample, Target, Tolerance, UsageTarget, of_share, of_whole, per_pod,
+};
 use crate::pods::tests::at;
 
 const NOW: i64 = 10_000;
@@ -113,7 +115,7 @@ fn pods_are_as_many_as_their_load_asks_for() {
         (1, &["9000000000000000/1"], i32::MAX),
     ] {
         let (pods, samples) = pods(words);
-        let aim = Aim::Utilization {
+        let aim = UsageTarget::Utilization {
             percent,
             resource: "cpu",
             container: None,
@@ -137,7 +139,7 @@ fn averages_and_values_have_targets_of_their_own() {
         (0, &["1/0"], 1),
     ] {
         let (pods, samples) = pods(words);
-        let aim = Aim::Average {
+        let aim = UsageTarget::Average {
             milli,
             resource: None,
         };

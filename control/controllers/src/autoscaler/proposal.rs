@@ -31,7 +31,7 @@ pub(super) struct Sample {
 
 /// The target usage per pod.
 #[derive(Clone, Debug)]
-pub(super) enum Aim<'a> {
+pub(super) enum UsageTarget<'a> {
     /// A percentage of the resource request, of one container or of the whole pod.
     Utilization {
         percent: i32,
@@ -107,7 +107,7 @@ fn ratio(is: i64, wanted: i64) -> f64 {
 
 /// The proposal for a metric that has one value per pod.
 pub(super) fn per_pod(
-    aim: &Aim<'_>,
+    aim: &UsageTarget<'_>,
     samples: &HashMap<String, Sample>,
     target: &Target<'_>,
 ) -> Result<Proposal, String> {
@@ -119,12 +119,12 @@ pub(super) fn per_pod(
         return Err("did not receive metrics for targeted pods (pods might be unready)".to_owned());
     }
     let requests = match aim {
-        Aim::Utilization {
+        UsageTarget::Utilization {
             resource,
             container,
             ..
         } => requests(target.pods, resource, *container)?,
-        Aim::Average { .. } => HashMap::new(),
+        UsageTarget::Average { .. } => HashMap::new(),
     };
     let mut usage = sorted.measured;
     let seen = usage_ratio(aim, &usage, &requests)?;
@@ -149,11 +149,11 @@ pub(super) fn per_pod(
     for name in sorted.missing {
         let assumed = match aim {
             _ if grows => 0,
-            Aim::Utilization { percent, .. } => {
+            UsageTarget::Utilization { percent, .. } => {
                 let request = requests.get(name).copied().unwrap_or_default();
                 request.saturating_mul(i64::from(*percent).max(100)) / 100
             }
-            Aim::Average { milli, .. } => *milli,
+            UsageTarget::Average { milli, .. } => *milli,
         };
         usage.insert(name, assumed);
     }
@@ -183,11 +183,15 @@ struct Sorted<'a> {
     missing: Vec<&'a str>,
 }
 
-fn sort<'a>(aim: &Aim<'_>, samples: &HashMap<String, Sample>, target: &Target<'a>) -> Sorted<'a> {
+fn sort<'a>(
+    aim: &UsageTarget<'_>,
+    samples: &HashMap<String, Sample>,
+    target: &Target<'a>,
+) -> Sorted<'a> {
     let mut sorted = Sorted::default();
     let resource = match aim {
-        Aim::Utilization { resource, .. } => Some(*resource),
-        Aim::Average { resource, .. } => *resource,
+        UsageTarget::Utilization { resource, .. } => Some(*resource),
+        UsageTarget::Average { resource, .. } => *resource,
     };
     for pod in target.pods {
         let name = pod.metadata.name.as_deref().unwrap_or_default();
@@ -268,7 +272,7 @@ struct Usage {
 }
 
 fn usage_ratio(
-    aim: &Aim<'_>,
+    aim: &UsageTarget<'_>,
     usage: &HashMap<&str, i64>,
     requests: &HashMap<&str, i64>,
 ) -> Result<Usage, String> {
@@ -276,8 +280,8 @@ fn usage_ratio(
     let mean = total / i64::try_from(usage.len()).unwrap_or(i64::MAX).max(1);
     let mut status = average(mean);
     let ratio = match aim {
-        Aim::Average { milli, .. } => ratio(mean, *milli),
-        Aim::Utilization { percent, .. } => {
+        UsageTarget::Average { milli, .. } => ratio(mean, *milli),
+        UsageTarget::Utilization { percent, .. } => {
             let of = |name: &&str| requests.get(*name).copied();
             let requested = usage.keys().filter_map(of).fold(0, i64::saturating_add);
             if requested == 0 {

@@ -8,7 +8,7 @@ use k8s_openapi::api::autoscaling::v2::{
 use kube::Client;
 
 use super::plan::{MetricFailure, ReplicaRecommendation};
-use super::proposal::{Aim, Proposal, Target, of_share, of_whole, per_pod};
+use super::proposal::{Proposal, Target, UsageTarget, of_share, of_whole, per_pod};
 use super::source;
 
 /// The client and scope for metric queries.
@@ -85,7 +85,7 @@ pub(super) async fn wish(
         let samples = source::of_pods(client, namespace, selector, &source.metric)
             .await
             .map_err(failed)?;
-        let aim = Aim::Average {
+        let aim = UsageTarget::Average {
             milli: average(&source.target).unwrap_or(1),
             resource: None,
         };
@@ -154,14 +154,14 @@ async fn of_resource(
     };
     let (aim, name) = match (average(target), target.average_utilization) {
         (Some(milli), _) => (
-            Aim::Average {
+            UsageTarget::Average {
                 milli,
                 resource: Some(resource),
             },
             format!("{resource} {what}"),
         ),
         (None, Some(percent)) => (
-            Aim::Utilization {
+            UsageTarget::Utilization {
                 percent,
                 resource,
                 container,

@@ -22,7 +22,7 @@ const SCHEDULED: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 /// Added to the requeue delay, so that the wall clock has reached the scheduled time on wakeup.
 const MARGIN: Duration = Duration::from_millis(20);
 
-pub(super) type News = (EventType, &'static str, String);
+pub(super) type PlannedEvent = (EventType, &'static str, String);
 
 /// Applied in this order: delete Jobs, start a Job, write the status.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub(super) struct Plan {
     pub(super) start: Option<Timestamp>,
     pub(super) status: CronJobStatus,
     pub(super) next: Option<Duration>,
-    pub(super) news: Vec<News>,
+    pub(super) news: Vec<PlannedEvent>,
 }
 
 /// Plans a CronJob. `jobs` are all the Jobs that it owns.
@@ -129,7 +129,7 @@ fn thin_out(plan: &mut Plan, cron: &CronJob, jobs: &[Arc<Job>]) {
 }
 
 /// Parses the schedule and its time zone. If either is invalid, adds a warning and returns `None`.
-fn schedule(cron: &CronJob, news: &mut Vec<News>) -> Option<(Schedule, TimeZone)> {
+fn schedule(cron: &CronJob, news: &mut Vec<PlannedEvent>) -> Option<(Schedule, TimeZone)> {
     let text = &cron.spec.schedule;
     let zone = zone_of(text)
         .or(cron.spec.time_zone.as_deref())

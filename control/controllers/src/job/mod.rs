@@ -39,7 +39,7 @@ use crate::Shared;
 use crate::claim::{claims, concerned, newest_owned, settle};
 use crate::error::{Attempt, Error, explain, unless_gone};
 use crate::informers::{BY_CONTROLLER, orphans_of};
-use crate::podcontrol::{Crowded, post};
+use crate::podcontrol::{OwnersAtLimit, post};
 use crate::pods;
 use crate::replicaset::{SETTLE, is_swarm_change};
 use crate::run::{Reconcile, run_controller};
@@ -84,7 +84,7 @@ struct Controller {
     /// Jobs with a pod creation whose outcome is unknown. They are checked against the API once.
     /// Bounded by the number of unfinished Jobs.
     unsure: Mutex<HashSet<ObjectKey, RandomState>>,
-    crowded: Crowded,
+    crowded: OwnersAtLimit,
 }
 
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -117,7 +117,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         status_written: WriteFence::default(),
         failures: Mutex::default(),
         unsure: Mutex::default(),
-        crowded: Crowded::default(),
+        crowded: OwnersAtLimit::default(),
         shared: shared.clone(),
     };
     tokio::join!(

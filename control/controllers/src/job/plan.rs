@@ -38,7 +38,7 @@ pub(super) struct PodToCreate {
 }
 
 /// An event to record once the Job's status is stored.
-pub(super) type News = (EventType, String, String);
+pub(super) type PlannedEvent = (EventType, String, String);
 
 /// Applied in this order: create, discard and stop pods; write the status; remove finalizers.
 #[derive(Debug, Default)]
@@ -58,7 +58,7 @@ pub(super) struct Plan {
     pub(super) backoff: Backoff,
     /// The delay after which the Job must be reconciled even without an event.
     pub(super) next: Option<Duration>,
-    pub(super) news: Vec<News>,
+    pub(super) news: Vec<PlannedEvent>,
 }
 
 /// A Job's outcome and its reason.

@@ -21,9 +21,9 @@ use crate::pods;
 use crate::pods::tests::at;
 
 /// A seeded generator, so that failures can be reproduced.
-struct Dice(SplitMix64);
+struct SeededRng(SplitMix64);
 
-impl Dice {
+impl SeededRng {
     fn below(&mut self, bound: u64) -> u64 {
         self.0.next_u64() % bound
     }
@@ -40,7 +40,7 @@ struct Stopped;
 
 struct World {
     seed: u64,
-    dice: Dice,
+    dice: SeededRng,
     second: i64,
     serial: u32,
     /// Every version of the object, oldest first. A cache is an index into this list.
@@ -62,7 +62,7 @@ impl World {
     fn new(seed: u64, words: &str) -> Self {
         Self {
             seed,
-            dice: Dice(SplitMix64::seed_from_u64(seed)),
+            dice: SeededRng(SplitMix64::seed_from_u64(seed)),
             second: 0,
             serial: 0,
             jobs: vec![job(words)],

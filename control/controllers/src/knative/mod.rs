@@ -47,7 +47,7 @@ use crate::statuses::write_status;
 use conditions::Verdict;
 use kinds::{App, Configuration, Object, Revision, Route, Spec, labels};
 use revisions::Revisions;
-use write::{Onto, create_missing, keep, refusal};
+use write::{MergeDesired, create_missing, keep, refusal};
 
 /// Objects of one kind reconciled at once.
 const WORKERS: usize = 4;
@@ -304,7 +304,7 @@ impl World {
         wanted: K,
     ) -> Result<Result<Arc<K>, Verdict>, Error>
     where
-        K: Onto,
+        K: MergeDesired,
         O: kube::Resource<DynamicType = ()>,
     {
         let name = wanted.meta().name.clone().unwrap_or_default();

@@ -322,7 +322,7 @@ impl<'a> Workload<'a> {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::super::write::Onto;
+    use super::super::write::MergeDesired;
     use super::*;
 
     fn revision(annotations: Value, container: Value) -> Revision {

@@ -28,7 +28,7 @@ use super::workload::{BY_HPA, SCALING_KEYS};
 use crate::error::{Attempt, Error, unless_gone};
 
 /// An object whose desired state can be merged into the existing object.
-pub(super) trait Onto:
+pub(super) trait MergeDesired:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone
     + Debug
@@ -65,7 +65,7 @@ fn sync_annotations(names: &[&str], wanted: &ObjectMeta, current: &mut ObjectMet
     }
 }
 
-impl<S: Spec> Onto for Object<S> {
+impl<S: Spec> MergeDesired for Object<S> {
     /// The specification requires that labels and annotations which the Service does not have are removed.
     fn onto(&self, current: &Self) -> Self {
         let mut object = current.clone();
@@ -79,7 +79,7 @@ impl<S: Spec> Onto for Object<S> {
     }
 }
 
-impl Onto for Service {
+impl MergeDesired for Service {
     fn onto(&self, current: &Self) -> Self {
         let mut object = current.clone();
         add_labels(&self.metadata, &mut object.metadata);
@@ -107,7 +107,7 @@ impl Onto for Service {
     }
 }
 
-impl Onto for Deployment {
+impl MergeDesired for Deployment {
     /// A revision's spec is immutable, so the template changes only for labels, digests and what older versions omitted.
     fn onto(&self, current: &Self) -> Self {
         let mut object = current.clone();
@@ -137,7 +137,7 @@ impl Onto for Deployment {
     }
 }
 
-impl Onto for HorizontalPodAutoscaler {
+impl MergeDesired for HorizontalPodAutoscaler {
     fn onto(&self, current: &Self) -> Self {
         let mut object = current.clone();
         object.spec = self.spec.clone();
@@ -153,7 +153,7 @@ impl Onto for HorizontalPodAutoscaler {
     }
 }
 
-impl Onto for Ingress {
+impl MergeDesired for Ingress {
     fn onto(&self, current: &Self) -> Self {
         let mut object = current.clone();
         add_labels(&self.metadata, &mut object.metadata);
@@ -187,7 +187,7 @@ pub(super) fn refusal<T>(result: Result<T, Error>) -> Result<Result<T, Verdict>,
 ///
 /// # Errors
 /// Those of the API. A conflict requeues the key.
-pub(super) async fn keep<K: Onto>(
+pub(super) async fn keep<K: MergeDesired>(
     client: &Client,
     owner_uid: &str,
     current: Option<Arc<K>>,

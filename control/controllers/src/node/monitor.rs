@@ -39,19 +39,19 @@ const PROBES_MAX: usize = 256;
 
 /// When each node was last heard from, by the local clock, because node clocks are not trusted. All
 /// nodes count as heard at startup. Bounded by the number of nodes and leases.
-type Heard = Arc<Mutex<HashMap<String, Instant, RandomState>>>;
+type LastContacts = Arc<Mutex<HashMap<String, Instant, RandomState>>>;
 
 struct Controller {
     shared: Arc<Shared>,
     recorder: EventRecorder,
-    heard: Heard,
+    heard: LastContacts,
     /// How many nodes are ready, as the cache shows them.
     ready: Arc<AtomicUsize>,
 }
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let queue = shared.nodes_to_judge.clone();
-    let heard: Heard = Arc::default();
+    let heard: LastContacts = Arc::default();
     let ready: Arc<AtomicUsize> = Arc::default();
     let recorder = EventRecorder::new(shared.client.clone(), "node-controller", None);
     shared.informers.leases.on_change({

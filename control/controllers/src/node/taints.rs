@@ -30,12 +30,12 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// When each taint without `timeAdded`, such as one from `kubectl taint`, was first seen, by node.
 /// Bounded by the number of taints.
 #[derive(Clone, Default)]
-struct Noticed(Arc<Mutex<HashMap<String, Undated, RandomState>>>);
+struct TaintsFirstSeen(Arc<Mutex<HashMap<String, Undated, RandomState>>>);
 
 /// Taints of one node, with when they were first seen.
 type Undated = Vec<(Taint, Timestamp)>;
 
-impl Noticed {
+impl TaintsFirstSeen {
     /// Records a node's current taints.
     fn follow(&self, node: &str, taints: &[Taint], now: Timestamp) {
         let mut all = self.0.lock();
@@ -66,7 +66,7 @@ impl Noticed {
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let queue: WorkQueue<ObjectKey> = WorkQueue::default();
-    let noticed = Noticed::default();
+    let noticed = TaintsFirstSeen::default();
     shared.informers.nodes.on_change({
         let (queue, noticed) = (queue.clone(), noticed.clone());
         let pods = shared.informers.pods.clone();
@@ -132,7 +132,7 @@ fn tolerations(pod: &Pod) -> Option<&Vec<k8s_openapi::api::core::v1::Toleration>
 struct Controller {
     shared: Arc<Shared>,
     recorder: EventRecorder,
-    noticed: Noticed,
+    noticed: TaintsFirstSeen,
 }
 
 impl Reconcile for Controller {
@@ -216,7 +216,7 @@ mod tests {
             effect: NO_EXECUTE.to_owned(),
             ..Taint::default()
         };
-        let noticed = Noticed::default();
+        let noticed = TaintsFirstSeen::default();
         let since = |key: &str| {
             let mut taints = [taint(key)];
             noticed.date("n1", &mut taints);

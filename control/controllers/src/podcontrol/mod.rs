@@ -23,7 +23,7 @@ use crate::claim::newest_owned;
 use crate::error::{Attempt, Error, explain};
 use crate::{pods, writes};
 
-pub(crate) use pending_limit::{Crowded, is_crowded, room};
+pub(crate) use pending_limit::{OwnersAtLimit, is_crowded, room};
 pub(crate) use template::{encode, pod, post};
 
 /// Maximum pods created or deleted per reconcile, so that a huge owner does not hold a worker for
@@ -61,7 +61,7 @@ pub(crate) struct PodControl {
     /// Owners with a write whose outcome is unknown. They are checked against the API once. Bounded
     /// by the number of owners.
     unsure: Mutex<HashSet<ObjectKey, RandomState>>,
-    crowded: Crowded,
+    crowded: OwnersAtLimit,
 }
 
 impl PodControl {
@@ -89,7 +89,7 @@ impl PodControl {
             fence: WriteFence::default(),
             doomed,
             unsure: Mutex::default(),
-            crowded: Crowded::default(),
+            crowded: OwnersAtLimit::default(),
         }
     }
 

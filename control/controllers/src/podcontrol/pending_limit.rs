@@ -36,9 +36,9 @@ pub(crate) fn is_crowded(owned: &[Arc<Pod>]) -> bool {
 
 /// Owners that have reached the limit and already have an event. Bounded by the number of owners.
 #[derive(Default)]
-pub(crate) struct Crowded(Mutex<HashSet<ObjectKey, RandomState>>);
+pub(crate) struct OwnersAtLimit(Mutex<HashSet<ObjectKey, RandomState>>);
 
-impl Crowded {
+impl OwnersAtLimit {
     /// Tracks whether the owner `about` is at the limit, records an event when it first is, and
     /// returns the failure for its status.
     pub(crate) fn note(

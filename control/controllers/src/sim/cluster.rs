@@ -43,12 +43,12 @@ impl Group for Term {
 
 /// The heartbeat service and the leader term.
 #[derive(Clone)]
-pub(super) struct Hearing {
+pub(super) struct HeartbeatState {
     pub(super) heartbeats: HeartbeatService,
     term: Arc<Term>,
 }
 
-impl Hearing {
+impl HeartbeatState {
     pub(super) fn start() -> Self {
         let term: Arc<Term> = Arc::default();
         let heartbeats = HeartbeatService::start(term.clone(), HeartbeatConfig::default(), None);
@@ -58,7 +58,7 @@ impl Hearing {
 
 impl Cluster {
     /// Starts the cluster. With `hearing`, the node controllers run too.
-    pub(super) fn start(server: &Server, hearing: Option<Hearing>) -> Self {
+    pub(super) fn start(server: &Server, hearing: Option<HeartbeatState>) -> Self {
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         tasks.spawn(lead(server.clone(), hearing, stop.clone()));
@@ -77,7 +77,7 @@ impl Drop for Cluster {
 }
 
 /// Runs one leader after another. Each starts from the state in the API.
-async fn lead(server: Server, hearing: Option<Hearing>, stop: CancellationToken) {
+async fn lead(server: Server, hearing: Option<HeartbeatState>, stop: CancellationToken) {
     loop {
         let term = stop.child_token();
         let mut controllers = JoinSet::new();

@@ -17,7 +17,7 @@ struct Promise {
 }
 
 /// The checks for one kind.
-struct Judge {
+struct KindChecks {
     resource: &'static str,
     /// `None` if the kind has no invariant.
     promise: Option<fn(&State, &Value) -> Promise>,
@@ -25,33 +25,33 @@ struct Judge {
     settled: fn(&State, &Value) -> Result<(), String>,
 }
 
-const JUDGES: [Judge; 6] = [
-    Judge {
+const JUDGES: [KindChecks; 6] = [
+    KindChecks {
         resource: "deployments",
         promise: Some(deployment_promise),
         settled: deployment_settled,
     },
-    Judge {
+    KindChecks {
         resource: "statefulsets",
         promise: Some(stateful_promise),
         settled: stateful_settled,
     },
-    Judge {
+    KindChecks {
         resource: "daemonsets",
         promise: Some(daemon_promise),
         settled: daemon_settled,
     },
-    Judge {
+    KindChecks {
         resource: "replicationcontrollers",
         promise: Some(replication_promise),
         settled: replication_settled,
     },
-    Judge {
+    KindChecks {
         resource: "jobs",
         promise: Some(job_promise),
         settled: job_settled,
     },
-    Judge {
+    KindChecks {
         resource: "poddisruptionbudgets",
         promise: None,
         settled: budget_settled,

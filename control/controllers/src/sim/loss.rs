@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::api::{State, at, text};
-use super::cluster::{Cluster, Hearing};
+use super::cluster::{Cluster, HeartbeatState};
 use super::random::Random;
 use super::serve::{FaultRates, Server};
 use super::story::{create, seeds, target, template};
@@ -32,7 +32,13 @@ const SOON: Duration = Duration::from_secs(30);
 type Link = Arc<Mutex<bool>>;
 
 /// Sends heartbeats while the node can reach a server, and stops everything when the lease is over.
-async fn agent(server: Server, hearing: Hearing, name: String, link: Link, offset: Duration) {
+async fn agent(
+    server: Server,
+    hearing: HeartbeatState,
+    name: String,
+    link: Link,
+    offset: Duration,
+) {
     sleep(offset).await;
     let mut until = Instant::now();
     loop {
@@ -136,7 +142,7 @@ async fn play(seed: u64, trouble: FaultRates) {
     let server = Server::new(seed);
     let mut random = Random::new(seed ^ 0xdead);
     set_up(&server, &mut random);
-    let hearing = Hearing::start();
+    let hearing = HeartbeatState::start();
     let mut agents = JoinSet::new();
     let links: Vec<Link> = (0..NODES).map(|_| Arc::new(Mutex::new(true))).collect();
     for (n, link) in links.iter().enumerate() {

@@ -35,7 +35,7 @@ use crate::informers::{
     BY_CLAIM, CLAIMS_OF_VOLUME, CLAIMS_WITHOUT_VOLUME, FREE_VOLUMES, VOLUMES_ON_NODE, claim_value,
 };
 use crate::run::{Reconcile, run_controller};
-use plan::{Around, Note};
+use plan::{ClaimContext, Note};
 
 /// Claims and volumes reconciled concurrently. If two claims choose the same volume, its
 /// resourceVersion lets only one bind.
@@ -199,7 +199,7 @@ impl Volumes {
         &self,
         key: &ObjectKey,
         claim: &PersistentVolumeClaim,
-    ) -> Result<Around, Error> {
+    ) -> Result<ClaimContext, Error> {
         let informers = &self.shared.informers;
         let name = claim.spec.as_ref().and_then(|s| s.volume_name.as_deref());
         let name = name.filter(|name| !name.is_empty());
@@ -233,7 +233,7 @@ impl Volumes {
             .filter_map(|pod| pod.metadata.name.clone())
             .collect();
         waiting.sort_unstable();
-        Ok(Around {
+        Ok(ClaimContext {
             named,
             candidates,
             class: informers.storage_classes.get("", claim_class(claim)),
@@ -311,7 +311,7 @@ impl Volumes {
     }
 }
 
-impl Around {
+impl ClaimContext {
     fn volume(&self, name: &str) -> Option<Arc<PersistentVolume>> {
         let known = self.named.iter().chain(&self.candidates);
         let mut known = known.filter(|v| v.metadata.name.as_deref() == Some(name));

@@ -18,7 +18,7 @@ use super::provision;
 
 /// The cluster state that affects a claim.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Around {
+pub(super) struct ClaimContext {
     /// The volume that it names, if that exists.
     pub(super) named: Option<Arc<PersistentVolume>>,
     /// Unclaimed volumes of its class, and those reserved for it.
@@ -87,7 +87,7 @@ pub(super) fn annotate(meta: &mut ObjectMeta, name: &str, value: &str) {
 }
 
 /// Decides about a claim.
-pub(super) fn plan(claim: &PersistentVolumeClaim, around: &Around) -> Plan {
+pub(super) fn plan(claim: &PersistentVolumeClaim, around: &ClaimContext) -> Plan {
     let mut plan = Plan {
         claim: claim.clone(),
         volume: None,
@@ -126,7 +126,7 @@ impl Plan {
     }
 
     /// The claim was bound before: it stays bound or becomes Lost.
-    fn keep(&mut self, around: &Around) {
+    fn keep(&mut self, around: &ClaimContext) {
         let lost = |plan: &mut Self, reason, message: &str| {
             let status = plan.claim.status.get_or_insert_default();
             // Warn only on the transition.
@@ -159,7 +159,7 @@ impl Plan {
     }
 
     /// The claim names its volume.
-    fn take_named(&mut self, around: &Around) {
+    fn take_named(&mut self, around: &ClaimContext) {
         let Some(volume) = &around.named else {
             let name = volume_name(&self.claim).to_owned();
             self.warn("FailedBinding", format!("volume {name:?} does not exist."));
@@ -185,7 +185,7 @@ impl Plan {
     }
 
     /// Binds the claim to an existing volume, or provisions one.
-    fn find(&mut self, around: &Around) {
+    fn find(&mut self, around: &ClaimContext) {
         let mode = around
             .class
             .as_ref()
@@ -225,7 +225,7 @@ impl Plan {
         self.provision(around);
     }
 
-    fn provision(&mut self, around: &Around) {
+    fn provision(&mut self, around: &ClaimContext) {
         let Some(class) = &around.class else {
             let name = claim_class(&self.claim).to_owned();
             let message = format!("storageclass.storage.k8s.io {name:?} not found");

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
 use serde_json::{Value, json};
 
-use super::plan::{Around, plan};
+use super::plan::{ClaimContext, plan};
 use super::reclaim;
 
 fn merge(into: &mut Value, from: &Value) {
@@ -50,7 +50,7 @@ fn class(provisioner: &str, mode: &str) -> Option<Arc<StorageClass>> {
 }
 
 /// Phase and volume of the claim, what is written of the volume, and the events.
-fn decided(claim_change: &Value, around: &Around) -> String {
+fn decided(claim_change: &Value, around: &ClaimContext) -> String {
     let claim = claim(claim_change);
     let plan = plan(&claim, around);
     let phase = plan.claim.status.as_ref().and_then(|s| s.phase.clone());
@@ -86,12 +86,12 @@ fn local(node: &str) -> Value {
 
 #[test]
 fn a_claim_gets_what_is_there_or_is_made_for_it() {
-    let check = |case: &str, claim: Value, around: Around, expect: &str| {
+    let check = |case: &str, claim: Value, around: ClaimContext, expect: &str| {
         assert_eq!(decided(&claim, &around), expect, "{case}");
     };
-    let with = |provisioner, mode| Around {
+    let with = |provisioner, mode| ClaimContext {
         class: class(provisioner, mode),
-        ..Around::default()
+        ..ClaimContext::default()
     };
     let selected =
         json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "n1"}}});
@@ -99,13 +99,13 @@ fn a_claim_gets_what_is_there_or_is_made_for_it() {
     check(
         "no class",
         json!({"spec": {"storageClassName": ""}}),
-        Around::default(),
+        ClaimContext::default(),
         "Pending; FailedBinding: no persistent volumes available for this claim and no storage class is set",
     );
     check(
         "no such class",
         json!({}),
-        Around::default(),
+        ClaimContext::default(),
         "Pending; ProvisioningFailed: storageclass.storage.k8s.io \"fast\" not found",
     );
     check(
@@ -117,7 +117,7 @@ fn a_claim_gets_what_is_there_or_is_made_for_it() {
     check(
         "a free one",
         json!({}),
-        Around {
+        ClaimContext {
             candidates: free(),
             ..with("x.com/y", "Immediate")
         },
@@ -126,7 +126,7 @@ fn a_claim_gets_what_is_there_or_is_made_for_it() {
     check(
         "a free one whose node matters",
         json!({}),
-        Around {
+        ClaimContext {
             candidates: free(),
             ..with(OURS, LATER)
         },
@@ -135,7 +135,7 @@ fn a_claim_gets_what_is_there_or_is_made_for_it() {
     check(
         "a pod waits",
         json!({}),
-        Around {
+        ClaimContext {
             waiting: vec!["p".into()],
             ..with(OURS, LATER)
         },
@@ -144,7 +144,7 @@ fn a_claim_gets_what_is_there_or_is_made_for_it() {
     check(
         "pods wait",
         json!({}),
-        Around {
+        ClaimContext {
             waiting: vec!["p".into(), "q".into()],
             ..with(OURS, LATER)
         },
@@ -153,7 +153,7 @@ fn a_claim_gets_what_is_there_or_is_made_for_it() {
     check(
         "the node is chosen",
         selected.clone(),
-        Around {
+        ClaimContext {
             node_known: true,
             ..with(OURS, LATER)
         },
@@ -179,7 +179,7 @@ fn a_claim_gets_what_is_there_or_is_made_for_it() {
     check(
         "for many nodes",
         many,
-        Around {
+        ClaimContext {
             node_known: true,
             ..with(OURS, LATER)
         },
@@ -196,9 +196,9 @@ fn a_claim_gets_what_is_there_or_is_made_for_it() {
 #[test]
 fn a_claim_may_name_its_volume() {
     let check = |case: &str, change: Option<Value>, expect: &str| {
-        let around = Around {
+        let around = ClaimContext {
             named: change.map(|change| Arc::new(volume(&change))),
-            ..Around::default()
+            ..ClaimContext::default()
         };
         assert_eq!(
             decided(&json!({"spec": {"volumeName": "pv"}}), &around),
@@ -247,9 +247,9 @@ fn a_bound_claim_keeps_its_volume_or_says_that_it_is_lost() {
         let mut all = bound.clone();
         merge(&mut all, &claim);
         let named = change.map(|change| Arc::new(volume(&change)));
-        let around = Around {
+        let around = ClaimContext {
             named,
-            ..Around::default()
+            ..ClaimContext::default()
         };
         assert_eq!(decided(&all, &around), expect, "{case}");
     };
@@ -305,9 +305,9 @@ fn a_bound_claim_keeps_its_volume_or_says_that_it_is_lost() {
 #[test]
 fn a_claim_goes_when_no_pod_has_it() {
     let held = |change: Value, used: bool| {
-        let around = Around {
+        let around = ClaimContext {
             used,
-            ..Around::default()
+            ..ClaimContext::default()
         };
         let plan = plan(&claim(&change), &around);
         plan.claim.metadata.finalizers.unwrap_or_default()
@@ -322,10 +322,10 @@ fn a_claim_goes_when_no_pod_has_it() {
 fn a_provisioned_volume_is_bound_to_its_node_and_claim() {
     let selected =
         json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "n1"}}});
-    let around = Around {
+    let around = ClaimContext {
         class: class(OURS, LATER),
         node_known: true,
-        ..Around::default()
+        ..ClaimContext::default()
     };
     let made = serde_json::to_value(plan(&claim(&selected), &around).volume.unwrap()).unwrap();
     assert_eq!(

@@ -25,7 +25,7 @@ pub fn source_ranges(service: &Service) -> Vec<&str> {
 
 /// The values with which an annotation restricts access.
 #[derive(Clone, Copy)]
-enum When {
+enum RestrictingValues {
     /// Any but `false`, `none` and `off`.
     Set,
     Is(&'static str),
@@ -34,63 +34,92 @@ enum When {
 }
 
 /// By the end of the key, which several vendors share.
-const OF_SERVICES: &[(&str, When)] = &[
-    ("-load-balancer-internal", When::Set),
-    ("-internal-load-balancer", When::Set),
-    ("-load-balancer-internal-vpc", When::Set),
-    ("-loadbalancer-internal-subnetid", When::Set),
-    ("/load-balancer-type", When::Is("internal")),
-    ("-load-balancer-scheme", When::Is("internal")),
-    ("-loadbalancer-address-type", When::Is("intranet")),
-    ("-loadbalancer-acl-status", When::Is("on")),
-    ("-cloud-provider-ip-type", When::Is("private")),
-    ("/do-loadbalancer-network", When::Is("internal")),
-    ("/scw-loadbalancer-private", When::Set),
-    ("/disable-public-network", When::Set),
-    ("-load-balancer-security-groups", When::Set),
-    ("-security-group-prefix-lists", When::Set),
-    ("/oci-network-security-groups", When::Set),
-    ("/azure-allowed-ip-ranges", When::Ranges),
-    ("/azure-allowed-service-tags", When::Set),
-    ("-loadbalancer-allow-rules", When::Set),
-    ("-loadbalancer-deny-rules", When::Set),
-    ("-loadbalancer-firewall-acl", When::Set),
-    ("-loadbalancer-firewall-id", When::Set),
+const OF_SERVICES: &[(&str, RestrictingValues)] = &[
+    ("-load-balancer-internal", RestrictingValues::Set),
+    ("-internal-load-balancer", RestrictingValues::Set),
+    ("-load-balancer-internal-vpc", RestrictingValues::Set),
+    ("-loadbalancer-internal-subnetid", RestrictingValues::Set),
+    ("/load-balancer-type", RestrictingValues::Is("internal")),
+    ("-load-balancer-scheme", RestrictingValues::Is("internal")),
+    (
+        "-loadbalancer-address-type",
+        RestrictingValues::Is("intranet"),
+    ),
+    ("-loadbalancer-acl-status", RestrictingValues::Is("on")),
+    ("-cloud-provider-ip-type", RestrictingValues::Is("private")),
+    (
+        "/do-loadbalancer-network",
+        RestrictingValues::Is("internal"),
+    ),
+    ("/scw-loadbalancer-private", RestrictingValues::Set),
+    ("/disable-public-network", RestrictingValues::Set),
+    ("-load-balancer-security-groups", RestrictingValues::Set),
+    ("-security-group-prefix-lists", RestrictingValues::Set),
+    ("/oci-network-security-groups", RestrictingValues::Set),
+    ("/azure-allowed-ip-ranges", RestrictingValues::Ranges),
+    ("/azure-allowed-service-tags", RestrictingValues::Set),
+    ("-loadbalancer-allow-rules", RestrictingValues::Set),
+    ("-loadbalancer-deny-rules", RestrictingValues::Set),
+    ("-loadbalancer-firewall-acl", RestrictingValues::Set),
+    ("-loadbalancer-firewall-id", RestrictingValues::Set),
 ];
 
-const OF_INGRESSES: &[(&str, When)] = &[
-    ("/whitelist-source-range", When::Ranges),
-    ("/allowlist-source-range", When::Ranges),
-    ("/denylist-source-range", When::Set),
-    ("/blocklist-source-range", When::Set),
-    ("haproxy.org/allow-list", When::Ranges),
-    ("haproxy.org/whitelist", When::Ranges),
-    ("haproxy.org/deny-list", When::Set),
-    ("haproxy.org/blacklist", When::Set),
-    ("haproxy.org/auth-type", When::Set),
-    ("ingress.kubernetes.io/auth-type", When::Set),
-    ("ingress.kubernetes.io/auth-secret", When::Set),
-    ("ingress.kubernetes.io/auth-url", When::Set),
-    ("ingress.kubernetes.io/auth-tls-secret", When::Set),
-    ("haproxy-ingress.github.io/auth-secret", When::Set),
-    ("haproxy-ingress.github.io/auth-url", When::Set),
-    ("haproxy-ingress.github.io/auth-tls-secret", When::Set),
-    ("nginx.org/basic-auth-secret", When::Set),
-    ("nginx.com/jwt-key", When::Set),
-    ("alb.ingress.kubernetes.io/scheme", When::Is("internal")),
-    ("alb.ingress.kubernetes.io/inbound-cidrs", When::Ranges),
-    ("alb.ingress.kubernetes.io/security-groups", When::Set),
-    ("/security-group-prefix-lists", When::Set),
-    ("appgw.ingress.kubernetes.io/use-private-ip", When::Set),
+const OF_INGRESSES: &[(&str, RestrictingValues)] = &[
+    ("/whitelist-source-range", RestrictingValues::Ranges),
+    ("/allowlist-source-range", RestrictingValues::Ranges),
+    ("/denylist-source-range", RestrictingValues::Set),
+    ("/blocklist-source-range", RestrictingValues::Set),
+    ("haproxy.org/allow-list", RestrictingValues::Ranges),
+    ("haproxy.org/whitelist", RestrictingValues::Ranges),
+    ("haproxy.org/deny-list", RestrictingValues::Set),
+    ("haproxy.org/blacklist", RestrictingValues::Set),
+    ("haproxy.org/auth-type", RestrictingValues::Set),
+    ("ingress.kubernetes.io/auth-type", RestrictingValues::Set),
+    ("ingress.kubernetes.io/auth-secret", RestrictingValues::Set),
+    ("ingress.kubernetes.io/auth-url", RestrictingValues::Set),
+    (
+        "ingress.kubernetes.io/auth-tls-secret",
+        RestrictingValues::Set,
+    ),
+    (
+        "haproxy-ingress.github.io/auth-secret",
+        RestrictingValues::Set,
+    ),
+    ("haproxy-ingress.github.io/auth-url", RestrictingValues::Set),
+    (
+        "haproxy-ingress.github.io/auth-tls-secret",
+        RestrictingValues::Set,
+    ),
+    ("nginx.org/basic-auth-secret", RestrictingValues::Set),
+    ("nginx.com/jwt-key", RestrictingValues::Set),
+    (
+        "alb.ingress.kubernetes.io/scheme",
+        RestrictingValues::Is("internal"),
+    ),
+    (
+        "alb.ingress.kubernetes.io/inbound-cidrs",
+        RestrictingValues::Ranges,
+    ),
+    (
+        "alb.ingress.kubernetes.io/security-groups",
+        RestrictingValues::Set,
+    ),
+    ("/security-group-prefix-lists", RestrictingValues::Set),
+    (
+        "appgw.ingress.kubernetes.io/use-private-ip",
+        RestrictingValues::Set,
+    ),
 ];
 
-fn restricts(table: &[(&str, When)], key: &str, value: &str) -> bool {
+fn restricts(table: &[(&str, RestrictingValues)], key: &str, value: &str) -> bool {
     let is = |word: &str| value.trim().eq_ignore_ascii_case(word);
     let mut rows = table.iter().filter(|(end, _)| key.ends_with(end));
     rows.any(|(_, when)| match when {
-        When::Set => !["", "false", "none", "off"].into_iter().any(is),
-        When::Is(word) => is(word),
-        When::Ranges => !is("") && !value.split(',').any(|one| one.trim() == "0.0.0.0/0"),
+        RestrictingValues::Set => !["", "false", "none", "off"].into_iter().any(is),
+        RestrictingValues::Is(word) => is(word),
+        RestrictingValues::Ranges => {
+            !is("") && !value.split(',').any(|one| one.trim() == "0.0.0.0/0")
+        }
     })
 }
 

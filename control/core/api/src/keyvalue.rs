@@ -3,6 +3,9 @@
 //!
 //! The messages are protobuf, so that nodes and servers of different versions stay compatible.
 
+#[allow(deprecated)]
+pub use crate::compat::Answer;
+
 use prost::bytes::Bytes;
 
 /// The API group of buckets.
@@ -38,7 +41,7 @@ pub const CALL_BYTES_MAX: usize = 2 << 20;
 /// The maximum number of keys in one list response.
 pub const PAGE_KEYS_MAX: usize = 1_000;
 
-/// The media type of [`Call`] and [`Answer`].
+/// The media type of [`Call`] and [`CallResponse`].
 pub const MEDIA_TYPE: &str = "application/vnd.euston.keyvalue";
 
 /// The path to which a node posts a [`Batch`]. A server without this route responds with 403 or 404.
@@ -77,10 +80,10 @@ pub struct Call {
 /// The operations on a bucket.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Verb {
-    /// Read keys; answered by [`Answer::found`].
+    /// Read keys; answered by [`CallResponse::found`].
     #[prost(message, tag = "1")]
     Get(Get),
-    /// List keys in their order; answered by [`Answer::keys`].
+    /// List keys in their order; answered by [`CallResponse::keys`].
     #[prost(message, tag = "2")]
     List(List),
     /// Write values.
@@ -89,10 +92,10 @@ pub enum Verb {
     /// Remove keys. Missing ones are ignored.
     #[prost(message, tag = "4")]
     Delete(Delete),
-    /// Add to a number; answered by [`Answer::number`].
+    /// Add to a number; answered by [`CallResponse::number`].
     #[prost(message, tag = "5")]
     Increment(Increment),
-    /// Compare and swap. On a mismatch, the response has [`Answer::moved`] and the current value.
+    /// Compare and swap. On a mismatch, the response has [`CallResponse::moved`] and the current value.
     #[prost(message, tag = "6")]
     Swap(Swap),
 }
@@ -176,7 +179,7 @@ pub struct Swap {
 
 /// The result of a successful [`Call`]. A rejected one gets a `Status`, like any API request.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Answer {
+pub struct CallResponse {
     /// One entry per requested key, in request order.
     #[prost(message, repeated, tag = "1")]
     pub found: Vec<Found>,
@@ -250,7 +253,7 @@ pub struct CallResult {
 pub enum CallOutcome {
     /// It succeeded.
     #[prost(message, tag = "1")]
-    Answer(Answer),
+    Response(CallResponse),
     /// It failed.
     #[prost(message, tag = "2")]
     Failure(CallFailure),

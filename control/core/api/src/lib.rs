@@ -2,6 +2,7 @@
 //! quantities, selectors, placement, well-known labels. No I/O of any kind.
 
 pub mod canary;
+mod compat;
 pub mod cron;
 pub mod duration;
 pub mod exposure;

@@ -24,11 +24,11 @@ const JOINED_TIMES_MAX: usize = 4;
 pub struct DecodeError {
     path: String,
     /// What is wrong.
-    pub(crate) why: Why,
+    pub(crate) why: DecodeFailure,
 }
 
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub(crate) enum Why {
+pub(crate) enum DecodeFailure {
     #[error(transparent)]
     Wire(#[from] WireError),
     #[error("it is {got} on the wire, and should be {wanted}")]
@@ -62,7 +62,7 @@ impl std::fmt::Display for DecodeError {
 
 impl std::error::Error for DecodeError {}
 
-impl<W: Into<Why>> From<W> for DecodeError {
+impl<W: Into<DecodeFailure>> From<W> for DecodeError {
     fn from(why: W) -> Self {
         DecodeError {
             path: String::new(),
@@ -74,7 +74,7 @@ impl<W: Into<Why>> From<W> for DecodeError {
 impl DecodeError {
     /// True if the bytes may be valid, but their JSON exceeds the limit.
     pub fn is_too_large(&self) -> bool {
-        matches!(self.why, Why::TooLarge(_))
+        matches!(self.why, DecodeFailure::TooLarge(_))
     }
 
     fn within(mut self, segment: &str) -> Self {
@@ -196,7 +196,7 @@ impl Decoder {
         for value in found.occurrences() {
             if let Value::Bytes(bytes) = value {
                 let left = self.joins_left.checked_sub(bytes.len());
-                self.joins_left = left.ok_or(Why::TooManyParts)?;
+                self.joins_left = left.ok_or(DecodeFailure::TooManyParts)?;
                 joined.extend_from_slice(bytes);
             }
         }
@@ -206,7 +206,7 @@ impl Decoder {
     /// Writes the fields of a message, without the braces around them.
     fn fields(&mut self, of: Message, bytes: &[u8], first: &mut bool, depth: usize) -> Result<()> {
         if depth == DEPTH_MAX {
-            return Err(Why::TooDeep.into());
+            return Err(DecodeFailure::TooDeep.into());
         }
         for found in survey(of, bytes)? {
             let field = found.field;
@@ -218,7 +218,7 @@ impl Decoder {
             }
             let mark = self.out.len();
             if mark > self.json_max {
-                return Err(Why::TooLarge(self.json_max).into());
+                return Err(DecodeFailure::TooLarge(self.json_max).into());
             }
             if !*first {
                 self.out.push(b',');
@@ -252,7 +252,7 @@ impl Decoder {
 
     fn separate(&mut self, index: usize) -> Result<()> {
         if self.out.len() > self.json_max {
-            return Err(Why::TooLarge(self.json_max).into());
+            return Err(DecodeFailure::TooLarge(self.json_max).into());
         }
         if index > 0 {
             self.out.push(b',');
@@ -350,7 +350,9 @@ impl Decoder {
                 };
                 let number = f64::from_bits(bits);
                 if !number.is_finite() {
-                    return Err(Why::Range(format!("{number} has no form in JSON")).into());
+                    return Err(
+                        DecodeFailure::Range(format!("{number} has no form in JSON")).into(),
+                    );
                 }
                 if lean && number == 0.0 {
                     return Ok(false);
@@ -372,7 +374,7 @@ impl Decoder {
                 let seconds = number(seconds)?;
                 let nanos = number(nanos)?;
                 let time = forms::time_text(seconds, nanos, form == Form::MicroTime)
-                    .map_err(Why::Range)?;
+                    .map_err(DecodeFailure::Range)?;
                 self.string(&time);
             }
             Form::Duration => {
@@ -388,8 +390,8 @@ impl Decoder {
                 if raw.is_empty() {
                     return Ok(false);
                 }
-                let json: &serde_json::value::RawValue =
-                    serde_json::from_slice(raw).map_err(|e| Why::NotJson(e.to_string()))?;
+                let json: &serde_json::value::RawValue = serde_json::from_slice(raw)
+                    .map_err(|e| DecodeFailure::NotJson(e.to_string()))?;
                 self.out.extend_from_slice(json.get().as_bytes());
             }
             Form::Strings => self.repeated(message_bytes(value)?, 1, Form::String, depth)?,
@@ -446,9 +448,10 @@ impl Decoder {
             }
             1 => self.string(string.map(text).transpose()?.unwrap_or_default()),
             other => {
-                return Err(
-                    Why::Range(format!("an IntOrString of type {other}: must be 0 or 1")).into(),
-                );
+                return Err(DecodeFailure::Range(format!(
+                    "an IntOrString of type {other}: must be 0 or 1"
+                ))
+                .into());
             }
         }
         Ok(())
@@ -481,7 +484,7 @@ fn wrong(value: Value<'_>, wanted: &'static str) -> DecodeError {
         Value::Bytes(_) => "length-delimited",
         Value::Group => "a group",
     };
-    Why::WireType { got, wanted }.into()
+    DecodeFailure::WireType { got, wanted }.into()
 }
 
 fn varint(value: Value<'_>) -> Result<u64> {
@@ -508,5 +511,5 @@ fn message_bytes(value: Value<'_>) -> Result<&[u8]> {
 }
 
 fn text(value: Value<'_>) -> Result<&str> {
-    std::str::from_utf8(bytes(value, "a string")?).map_err(|_| Why::NotUtf8.into())
+    std::str::from_utf8(bytes(value, "a string")?).map_err(|_| DecodeFailure::NotUtf8.into())
 }

@@ -1,7 +1,7 @@
 //! Converts the position of a decoding error to a field path.
 
 /// A list or object that encloses the position, and the place within it.
-enum Around {
+enum Enclosing {
     /// In an object, at the value of this key; at none while the key is being read.
     Key(Option<String>),
     /// In a list, at this item.
@@ -26,13 +26,13 @@ pub(crate) fn path_of(json: &[u8], error: &serde_json::Error) -> String {
 }
 
 /// The lists and objects that enclose the value at byte `place`.
-fn around(json: &[u8], place: usize) -> Vec<Around> {
+fn around(json: &[u8], place: usize) -> Vec<Enclosing> {
     let mut around = Vec::new();
     let mut at = 0;
     while let Some(byte) = json.get(at) {
         if *byte == b'"' {
             let end = end_of_string(json, at);
-            if let Some(Around::Key(key @ None)) = around.last_mut() {
+            if let Some(Enclosing::Key(key @ None)) = around.last_mut() {
                 if place < end {
                     break;
                 }
@@ -48,11 +48,11 @@ fn around(json: &[u8], place: usize) -> Vec<Around> {
             break;
         }
         match (byte, around.last_mut()) {
-            (b'{', _) => around.push(Around::Key(None)),
-            (b'[', _) => around.push(Around::Item(0)),
+            (b'{', _) => around.push(Enclosing::Key(None)),
+            (b'[', _) => around.push(Enclosing::Item(0)),
             (b'}' | b']', _) => drop(around.pop()),
-            (b',', Some(Around::Key(key))) => *key = None,
-            (b',', Some(Around::Item(index))) => *index += 1,
+            (b',', Some(Enclosing::Key(key))) => *key = None,
+            (b',', Some(Enclosing::Item(index))) => *index += 1,
             _ => {}
         }
         at += 1;
@@ -73,20 +73,20 @@ fn end_of_string(json: &[u8], start: usize) -> usize {
     json.len()
 }
 
-fn show(around: &[Around]) -> String {
+fn show(around: &[Enclosing]) -> String {
     use std::fmt::Write as _;
     let mut path = String::new();
     for step in around {
         match step {
-            Around::Key(Some(key)) => {
+            Enclosing::Key(Some(key)) => {
                 if !path.is_empty() {
                     path.push('.');
                 }
                 path.push_str(key);
             }
-            Around::Key(None) => {}
+            Enclosing::Key(None) => {}
             // Writing to a String cannot fail.
-            Around::Item(index) => drop(write!(path, "[{index}]")),
+            Enclosing::Item(index) => drop(write!(path, "[{index}]")),
         }
     }
     path

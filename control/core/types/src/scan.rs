@@ -35,7 +35,7 @@ pub(crate) fn scan(json: &[u8], of: Option<TypeId>) -> Result<Scanned, String> {
         irregular: false,
     };
     let mut de = serde_json::Deserializer::from_slice(json);
-    let look = Look {
+    let look = ValueScanner {
         path: &mut String::new(),
         found: &mut found,
         shape: of.map(Shape::Struct),
@@ -84,7 +84,7 @@ impl<'a> Keys<'a> {
 }
 
 /// Scans one value.
-struct Look<'a> {
+struct ValueScanner<'a> {
     path: &'a mut String,
     found: &'a mut Scanned,
     /// `None` below what the schema knows.
@@ -105,7 +105,7 @@ enum Null {
     Zero,
 }
 
-impl Look<'_> {
+impl ValueScanner<'_> {
     /// Notes a scalar; `empty` is where it would be a zero.
     fn scalar(self, empty: &[Scalar]) {
         let is = |shape: Shape| matches!(shape, Shape::Scalar(of) if empty.contains(&of));
@@ -113,7 +113,7 @@ impl Look<'_> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Look<'_> {
+impl<'de> DeserializeSeed<'de> for ValueScanner<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -121,7 +121,7 @@ impl<'de> DeserializeSeed<'de> for Look<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Look<'_> {
+impl<'de> Visitor<'de> for ValueScanner<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -179,7 +179,7 @@ impl<'de> Visitor<'de> for Look<'_> {
             use fmt::Write;
             // Writing to a String cannot fail.
             let _ = write!(self.path, "[{index}]");
-            let more = seq.next_element_seed(Look {
+            let more = seq.next_element_seed(ValueScanner {
                 path: &mut *self.path,
                 found: &mut *self.found,
                 shape,
@@ -226,7 +226,7 @@ impl<'de> Visitor<'de> for Look<'_> {
                 let duplicate = format!("duplicate field {:?}", self.path);
                 self.found.duplicates.push(duplicate);
             }
-            map.next_value_seed(Look {
+            map.next_value_seed(ValueScanner {
                 path: &mut *self.path,
                 found: &mut *self.found,
                 shape,

@@ -48,7 +48,7 @@ const YOUNG: Duration = Duration::from_secs(10);
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-struct Heard {
+struct NodeContact {
     /// When the node was last heard, not counting the leader's pauses.
     at: Duration,
     /// Its recent delay.
@@ -89,7 +89,7 @@ pub struct FailureDetector {
     /// The last time at which this server was, or may have been, the only one. Pauses are not
     /// subtracted here.
     alone: Duration,
-    nodes: AHashMap<String, Heard>,
+    nodes: AHashMap<String, NodeContact>,
     doubtful: bool,
 }
 
@@ -115,7 +115,7 @@ impl FailureDetector {
     pub fn expect(&mut self, node: &str, now: Duration) {
         if !self.nodes.contains_key(node) {
             let now = self.awake(now);
-            let heard = Heard {
+            let heard = NodeContact {
                 at: now.max(YOUNG) + SETTLE,
                 delay: Duration::ZERO,
                 latency: Latency::default(),
@@ -216,7 +216,7 @@ impl FailureDetector {
         }
         self.swept = now;
         let now = self.awake(now);
-        let is_late = |heard: &Heard| {
+        let is_late = |heard: &NodeContact| {
             let allowed = LATE + heard.latency.allowance();
             now.saturating_sub(heard.at) > allowed || heard.refused.is_some()
         };

@@ -53,13 +53,13 @@ pub(crate) fn out_queue() -> (mpsc::Sender<Out>, mpsc::Receiver<Out>) {
 
 /// The sending end of an [`Inbox`].
 #[derive(Debug)]
-pub(crate) struct Filler {
+pub(crate) struct InboxSender {
     pieces: mpsc::Sender<Bytes>,
     reset: CancellationToken,
     ended: bool,
 }
 
-impl Filler {
+impl InboxSender {
     /// Queues data, waiting for room. Discards it if the inbox was dropped.
     pub(crate) async fn fill(&self, mut bytes: Bytes) {
         while !bytes.is_empty() {
@@ -76,7 +76,7 @@ impl Filler {
     }
 }
 
-impl Drop for Filler {
+impl Drop for InboxSender {
     fn drop(&mut self) {
         if !self.ended {
             self.reset.cancel();
@@ -248,10 +248,10 @@ pub(crate) fn stream(
     id: u32,
     out: &mpsc::Sender<Out>,
     windows: Option<&Windows>,
-) -> (Filler, Inbox, Outbox) {
+) -> (InboxSender, Inbox, Outbox) {
     let (filling, pieces) = mpsc::channel(INBOX_PIECES);
     let reset = CancellationToken::new();
-    let filler = Filler {
+    let filler = InboxSender {
         pieces: filling,
         reset: reset.clone(),
         ended: false,

@@ -42,7 +42,7 @@ impl DomainCounts<'_> {
     }
 }
 
-struct Around<'a> {
+struct AffinityState<'a> {
     pod: &'a PodInfo,
     namespaces: &'a Namespaces,
     near: Vec<(DomainCounts<'a>, Query)>,
@@ -72,7 +72,7 @@ impl PreFilter for InterPodAffinity {
         let preferred = company.preferred.iter();
         let preferred = preferred
             .filter_map(|(weight, term)| Some((*weight, seen(Query::of_term(term), term)?.0)));
-        let mut around = Around {
+        let mut around = AffinityState {
             pod,
             namespaces: cache.namespaces(),
             near: near.collect(),
@@ -104,7 +104,7 @@ impl PreFilter for InterPodAffinity {
     }
 }
 
-impl Around<'_> {
+impl AffinityState<'_> {
     /// How many of `gone` a query counts.
     fn among(&self, gone: &[Arc<PodInfo>], query: &Query) -> i64 {
         let counted = gone.iter().filter(|pod| query.counts(pod, self.namespaces));
@@ -131,7 +131,7 @@ impl Around<'_> {
     }
 }
 
-impl View for Around<'_> {
+impl View for AffinityState<'_> {
     fn domains(&self) -> Vec<&str> {
         let own = self.near.iter().chain(&self.apart).map(|(seen, _)| seen);
         let others = self.against.iter().map(|(seen, _)| seen);

@@ -28,7 +28,7 @@ struct Domains<'a> {
     weight: i64,
 }
 
-struct Around<'a> {
+struct SpreadState<'a> {
     namespaces: &'a Namespaces,
     demanded: Vec<Domains<'a>>,
     preferred: Vec<Domains<'a>>,
@@ -50,7 +50,7 @@ impl PreFilter for PodTopologySpread {
                 .filter_map(|spread| domains(pod, cache, spread))
                 .collect()
         };
-        Some(Box::new(Around {
+        Some(Box::new(SpreadState {
             namespaces: cache.namespaces(),
             demanded: all(true),
             preferred: all(false),
@@ -77,7 +77,7 @@ fn domains<'a>(pod: &'a PodInfo, cache: &'a Cache, spread: &'a Spread) -> Option
     })
 }
 
-impl View for Around<'_> {
+impl View for SpreadState<'_> {
     fn domains(&self) -> Vec<&str> {
         let all = self.demanded.iter().chain(&self.preferred);
         all.map(|domains| &*domains.spread.term.domain).collect()

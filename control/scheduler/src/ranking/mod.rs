@@ -22,7 +22,7 @@ use crate::framework::{Plugins, Reason, Scale};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 use crate::random::Random;
-use order::{First, Judge, Labels, Order};
+use order::{First, Labels, NodeEvaluator, Order};
 
 /// The maximum number of shared rankings. One is needed per combination of requirements among
 /// workloads that scale up concurrently, and takes about 500 KB for 5,000 nodes. Both kinds of
@@ -77,7 +77,7 @@ impl Ranking {
     }
 
     /// Evaluates the changed nodes again. Returns `None` if there are too many tiers.
-    fn catch_up(&mut self, cache: &Cache, judge: &mut Judge<'_>) -> Option<()> {
+    fn catch_up(&mut self, cache: &Cache, judge: &mut NodeEvaluator<'_>) -> Option<()> {
         let (nodes, journal) = (cache.nodes(), cache.journal());
         let news = self.seen.and_then(|seen| journal.since(seen));
         let few = news.filter(|news| news.len() < nodes.len());
@@ -101,7 +101,7 @@ impl Ranking {
     }
 
     /// Ranks all nodes in scope from scratch.
-    fn begin(&mut self, cache: &Cache, judge: &mut Judge<'_>) -> Option<()> {
+    fn begin(&mut self, cache: &Cache, judge: &mut NodeEvaluator<'_>) -> Option<()> {
         self.order.clear();
         let nodes = cache.nodes();
         match self.scope {
@@ -114,7 +114,7 @@ impl Ranking {
         }
     }
 
-    fn look(&mut self, at: usize, nodes: &[NodeInfo], judge: &mut Judge<'_>) -> Option<()> {
+    fn look(&mut self, at: usize, nodes: &[NodeInfo], judge: &mut NodeEvaluator<'_>) -> Option<()> {
         let (index, node) = (u32::try_from(at).ok()?, &nodes[at]);
         if self.scope == Scope::Home && !node.knows(&self.like) {
             self.order.remove(index);
@@ -245,7 +245,7 @@ impl Rankings {
                 })
             }
         };
-        let mut judge = Judge {
+        let mut judge = NodeEvaluator {
             plugins,
             views,
             random,

@@ -99,7 +99,7 @@ impl Order {
         node: &NodeInfo,
         like: &PodInfo,
         labels: &Labels,
-        judge: &mut Judge<'_>,
+        judge: &mut NodeEvaluator<'_>,
     ) -> Option<()> {
         self.remove(at);
         let Some(score) = judge.score(like, node) else {
@@ -166,7 +166,7 @@ impl Order {
 }
 
 /// Runs the plugins on one node.
-pub(super) struct Judge<'a> {
+pub(super) struct NodeEvaluator<'a> {
     pub plugins: &'a Plugins,
     pub views: &'a Views<'a>,
     pub random: &'a mut Random,
@@ -176,7 +176,7 @@ pub(super) struct Judge<'a> {
     pub relative: &'a mut Vec<i64>,
 }
 
-impl Judge<'_> {
+impl NodeEvaluator<'_> {
     fn standing(&self, node: &NodeInfo, labels: &[String]) -> u64 {
         if labels.is_empty() {
             return 0;

@@ -5,17 +5,17 @@
 //! - [`pull`] downloads into the [`store`], with credentials from [`secrets`].
 //! - [`unpacked`] and [`spin`] compile the programs of images with more than one file.
 //! - [`collect`] keeps the store within its budget, and [`ahead`] precompiles after an upgrade, as [`mod@preload`] does before a reload.
-//! - [`pull_limiter`] keeps a slow registry from delaying other registries' images, and [`room`] keeps
+//! - [`pull_limiter`] keeps a slow registry from delaying other registries' images, and [`budget`] keeps
 //!   slow compilations from delaying small images.
 
 mod ahead;
+mod budget;
 pub(crate) mod collect;
 mod files;
 mod preload;
 mod prepared;
 mod pull;
 mod pull_limiter;
-mod room;
 pub(crate) mod secrets;
 mod shared_code;
 mod spin;
@@ -31,13 +31,13 @@ pub(crate) use unpacked::Unpacked;
 
 use crate::pod::desired::PullPolicy;
 use crate::pod::state::HoldReason;
+use budget::ImageBudget;
 use euston_client::{EventRecorder, EventType};
 use euston_images::{Puller, Reference};
 use euston_sandbox::{Image, Runtime};
 use k8s_openapi::api::core::v1::ObjectReference;
 use parking_lot::Mutex;
 use pull_limiter::PullLimiter;
-use room::Room;
 use secrets::PullSecrets;
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -136,7 +136,7 @@ struct Shared {
     registries: Puller,
     store: Store,
     turns: PullLimiter,
-    room: Room,
+    room: ImageBudget,
     slots: Mutex<HashMap<String, Arc<tokio::sync::Mutex<Slot>>>>,
     /// Open bundles, by content.
     bundles: Mutex<HashMap<String, Arc<Unpacked>>>,
@@ -167,7 +167,7 @@ impl Images {
             registries,
             store: Store::open(dir)?,
             turns: PullLimiter::default(),
-            room: Room::default(),
+            room: ImageBudget::default(),
             slots: Mutex::default(),
             bundles: Mutex::default(),
             changes: watch::Sender::new(0),

@@ -5,8 +5,8 @@ use super::desired::{DesiredContainer, DesiredState, Role};
 use super::probe::ProbeKind;
 use super::restart::Next;
 use super::state::{
-    Begun, ContainerView, EndCause, Hold, HoldReason, Observed, Resize, Setup, Stage, Terminated,
-    Withdrawal,
+    AppliedSpec, ContainerView, EndCause, Hold, HoldReason, Observed, Resize, Setup, Stage,
+    Terminated, Withdrawal,
 };
 use std::time::Duration;
 
@@ -151,7 +151,7 @@ pub(crate) fn plan(desire: &DesiredState, observed: &mut Observed, now: Now) -> 
         }
         Setup::Done => {}
     }
-    if begin_anew(desire, observed, now, &mut plan) {
+    if restart_all(desire, observed, now, &mut plan) {
         return plan;
     }
     // Once a main container has started, a restarting sidecar blocks no other container.
@@ -314,16 +314,16 @@ fn back_off(
 
 /// Handles a container rule that restarts all containers of the pod (KEP-5532). Returns whether
 /// such a restart is in progress.
-fn begin_anew(desire: &DesiredState, observed: &mut Observed, now: Now, plan: &mut Plan) -> bool {
+fn restart_all(desire: &DesiredState, observed: &mut Observed, now: Now, plan: &mut Plan) -> bool {
     let asks = |desired: &DesiredContainer, view: &ContainerView| {
         matches!(&view.stage, Stage::Exited(ended)
             if !view.again && desired.restart.after(ended.exit_code) == Next::AllAgain)
     };
     let all = || desire.containers.iter();
-    observed.anew |= all()
+    observed.is_restarting_all |= all()
         .zip(&observed.containers)
         .any(|(desired, view)| asks(desired, view));
-    if !observed.anew {
+    if !observed.is_restarting_all {
         return false;
     }
     let others = |desired: &DesiredContainer| desired.role != Role::Ephemeral;
@@ -345,7 +345,7 @@ fn begin_anew(desire: &DesiredState, observed: &mut Observed, now: Now, plan: &m
     if !at_rest {
         return true;
     }
-    observed.anew = false;
+    observed.is_restarting_all = false;
     for (desired, view) in all().zip(&mut observed.containers) {
         if let Stage::Exited(ended) = &view.stage
             && others(desired)
@@ -367,7 +367,7 @@ fn start(desired: &DesiredContainer, view: &mut ContainerView, index: usize, pla
         index,
         attempt: view.attempt(),
     });
-    view.begun = Some(Begun {
+    view.begun = Some(AppliedSpec {
         image: desired.image.clone(),
         resources: desired.resources.clone(),
     });

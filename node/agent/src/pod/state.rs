@@ -22,7 +22,7 @@ pub(crate) struct Observed {
     pub(crate) since: Duration,
     pub(crate) active_before: Duration,
     /// All containers are being restarted, because of one container's restart rule.
-    pub(crate) anew: bool,
+    pub(crate) is_restarting_all: bool,
     /// Its resources on this node are being released, or have been.
     pub(crate) releasing: bool,
     pub(crate) released: bool,
@@ -51,7 +51,7 @@ pub(crate) struct ContainerView {
     pub(crate) image_id: Option<String>,
     pub(crate) container_id: Option<String>,
     /// The image and resources of its current or last start.
-    pub(crate) begun: Option<Begun>,
+    pub(crate) begun: Option<AppliedSpec>,
     /// It is started again whatever its policy says, since its spec has changed.
     pub(crate) again: bool,
     pub(crate) crash: Backoff,
@@ -60,7 +60,7 @@ pub(crate) struct ContainerView {
 
 /// The mutable parts of a container's spec, as currently applied.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Begun {
+pub(crate) struct AppliedSpec {
     pub(crate) image: String,
     pub(crate) resources: Resources,
 }
@@ -316,7 +316,7 @@ impl Observed {
             ending: None,
             since: now.mono,
             active_before: Duration::ZERO,
-            anew: false,
+            is_restarting_all: false,
             releasing: false,
             released: false,
         }

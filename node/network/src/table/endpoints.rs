@@ -56,7 +56,7 @@ impl Drop for InFlight {
 
 /// This node's name and zone.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Here {
+pub(crate) struct LocalTopology {
     pub(crate) node: Arc<str>,
     /// The node's label `topology.kubernetes.io/zone`.
     pub(crate) zone: Option<Box<str>>,
@@ -64,7 +64,7 @@ pub(crate) struct Here {
 
 /// Which endpoints topology hints prefer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Near {
+enum HintScope {
     /// Those with a hint for this node.
     Node,
     /// Those with a hint for its zone.
@@ -73,11 +73,11 @@ enum Near {
     All,
 }
 
-impl Near {
+impl HintScope {
     /// Hints apply only if every ready endpoint has one and some are for this node or zone.
     /// Otherwise traffic could go nowhere, or all to one endpoint. Follows kube-proxy
     /// (`pkg/proxy/topology.go`).
-    fn of<'a>(here: &Here, ready: impl Iterator<Item = &'a Backend> + Clone) -> Self {
+    fn of<'a>(here: &LocalTopology, ready: impl Iterator<Item = &'a Backend> + Clone) -> Self {
         for near in [Self::Node, Self::Zone] {
             let complete = ready.clone().all(|backend| match near {
                 Self::Node => !backend.hints.nodes.is_empty(),
@@ -90,7 +90,7 @@ impl Near {
         Self::All
     }
 
-    fn has(self, here: &Here, backend: &Backend) -> bool {
+    fn has(self, here: &LocalTopology, backend: &Backend) -> bool {
         let hints = &backend.hints;
         match self {
             Self::Node => hints.nodes.iter().any(|node| **node == *here.node),
@@ -170,7 +170,7 @@ impl EndpointSet {
     /// Computes the set. `before` is the set that it replaces: endpoints that stay keep their
     /// counts of requests in flight.
     pub(crate) fn compute<'a>(
-        here: &Here,
+        here: &LocalTopology,
         def: &ServiceDef,
         slices: impl Iterator<Item = &'a SliceDef> + Clone,
         before: &EndpointSet,
@@ -193,7 +193,7 @@ impl EndpointSet {
             }
         };
         let ready = slices.clone().flat_map(|slice| &slice.backends);
-        let near = Near::of(here, ready.filter(|backend| backend.ready));
+        let near = HintScope::of(here, ready.filter(|backend| backend.ready));
         // The same rule for this node alone, for local traffic policies.
         let node = &*here.node;
         let is_here = |backend: &&Backend| place(node, backend) == Location::ThisNode;
@@ -244,7 +244,7 @@ impl EndpointSet {
                         port.local.push(Arc::clone(&endpoint));
                     }
                     if takes(backend) {
-                        if near != Near::All && backend.ready && near.has(here, backend) {
+                        if near != HintScope::All && backend.ready && near.has(here, backend) {
                             port.near.push(Arc::clone(&endpoint));
                         }
                         port.all.push(endpoint);

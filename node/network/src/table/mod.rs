@@ -34,7 +34,7 @@ use crate::workload::Workload;
 use affinity::Sessions;
 use ahash::{AHashMap, AHashSet, RandomState};
 use arc_swap::ArcSwap;
-use endpoints::Here;
+use endpoints::LocalTopology;
 use euston_api::scaling::SCALED_BY;
 use k8s_openapi::api::core::v1::Service as ApiService;
 use k8s_openapi::api::discovery::v1::EndpointSlice as ApiSlice;
@@ -216,7 +216,7 @@ struct Writer {
 /// The service table of one node.
 pub struct ServiceTable {
     /// Changed under the writer's lock.
-    here: ArcSwap<Here>,
+    here: ArcSwap<LocalTopology>,
     own: OnceLock<Own>,
     index: ArcSwap<Index>,
     writer: Mutex<Writer>,
@@ -241,7 +241,7 @@ pub struct ServiceTable {
 impl ServiceTable {
     /// An empty table, as seen from the named node.
     pub fn new(node: &str) -> Self {
-        let here = Here {
+        let here = LocalTopology {
             node: node.into(),
             zone: None,
         };
@@ -270,7 +270,7 @@ impl ServiceTable {
         if here.zone.as_deref() == zone {
             return;
         }
-        self.here.store(Arc::new(Here {
+        self.here.store(Arc::new(LocalTopology {
             node: here.node.clone(),
             zone: zone.map(Box::from),
         }));

@@ -6,8 +6,8 @@ use super::bucket_client::Calls;
 use async_trait::async_trait;
 use bytes::Bytes;
 use euston_api::keyvalue::{
-    ANNOTATION, Answer, DEFAULT_BUCKET, DEFAULT_BUCKET_ALIAS, Delete, Found, Get, Increment, List,
-    Pair, Set, Swap, Verb, declared,
+    ANNOTATION, CallResponse, DEFAULT_BUCKET, DEFAULT_BUCKET_ALIAS, Delete, Found, Get, Increment,
+    List, Pair, Set, Swap, Verb, declared,
 };
 use euston_api::names;
 use euston_sandbox::{KeyValue, KeyValueError, LogLevel, Output, Swapped, Versioned};
@@ -77,7 +77,7 @@ struct Buckets {
 }
 
 impl Buckets {
-    async fn call(&self, bucket: &str, verb: Verb) -> Result<Answer, KeyValueError> {
+    async fn call(&self, bucket: &str, verb: Verb) -> Result<CallResponse, KeyValueError> {
         let result = self.calls.call(&self.namespace, bucket, verb).await;
         result.map_err(|error| KeyValueError::Other(error.to_string()))
     }

@@ -4,7 +4,7 @@ use super::batch;
 use super::class::Contention;
 use super::rounds::Rounds;
 use super::scheduler::FairScheduler;
-use super::ticker::Pulse;
+use super::ticker::RunningGuests;
 use crate::error::SandboxError;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(crate) struct Lanes {
     pub(super) rounds: Arc<Rounds>,
     pub(super) turns: FairScheduler,
     pub(super) contention: Contention,
-    pub(super) pulse: Arc<Pulse>,
+    pub(super) pulse: Arc<RunningGuests>,
 }
 
 impl Lanes {
@@ -66,7 +66,7 @@ pub(crate) struct Threads {
 
 impl Threads {
     /// Starts `workers` threads of each kind.
-    pub(crate) fn start(workers: usize, pulse: Arc<Pulse>) -> Result<Self, SandboxError> {
+    pub(crate) fn start(workers: usize, pulse: Arc<RunningGuests>) -> Result<Self, SandboxError> {
         let start = |name: &str, on_start: fn()| {
             Builder::new_multi_thread()
                 .worker_threads(workers)

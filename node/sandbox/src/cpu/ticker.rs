@@ -25,7 +25,7 @@ const REPORT_TICKS: u32 = 128;
 
 /// Counts the guests that are on a CPU; shared with every guest.
 #[derive(Debug)]
-pub(crate) struct Pulse {
+pub(crate) struct RunningGuests {
     /// Guests that are being polled right now.
     running: AtomicUsize,
     asleep: AtomicBool,
@@ -37,7 +37,7 @@ pub(crate) struct Pulse {
 }
 
 /// Held while a guest is on a CPU.
-pub(crate) struct Running<'a>(&'a Pulse);
+pub(crate) struct Running<'a>(&'a RunningGuests);
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
@@ -45,7 +45,7 @@ impl Drop for Running<'_> {
     }
 }
 
-impl Pulse {
+impl RunningGuests {
     /// Marks a guest as running, which makes the epoch advance.
     pub(crate) fn running(&self, needs_short_slices: bool) -> Running<'_> {
         // Sequentially consistent with the ticker's store to `asleep` and its load of `running`:
@@ -66,7 +66,7 @@ impl Pulse {
 /// The ticker's handle; its thread ends when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Ticker {
-    pulse: Arc<Pulse>,
+    pulse: Arc<RunningGuests>,
 }
 
 impl Ticker {
@@ -75,7 +75,7 @@ impl Ticker {
         engines: impl IntoIterator<Item = Engine>,
         report: impl Fn() + Send + 'static,
     ) -> Result<Self, SandboxError> {
-        let pulse = Arc::new(Pulse {
+        let pulse = Arc::new(RunningGuests {
             running: AtomicUsize::new(0),
             asleep: AtomicBool::new(false),
             wants_short: AtomicBool::new(false),
@@ -129,7 +129,7 @@ impl Ticker {
         Ok(Self { pulse })
     }
 
-    pub(crate) fn pulse(&self) -> Arc<Pulse> {
+    pub(crate) fn pulse(&self) -> Arc<RunningGuests> {
         Arc::clone(&self.pulse)
     }
 }

@@ -3,7 +3,7 @@
 use crate::admission::{Demand, Memory, Ticket};
 use crate::container::Shared;
 use crate::error::HandleError;
-use crate::pool::Room;
+use crate::pool::SlotPermit;
 use crate::runtime::FOREVER;
 use crate::spec::Queue;
 use http::HeaderMap;
@@ -157,7 +157,7 @@ impl Gate {
         shared: &Shared,
         origin: Origin,
         deadline: Instant,
-    ) -> Result<((OwnedSemaphorePermit, Room), Option<Ticket>), HandleError> {
+    ) -> Result<((OwnedSemaphorePermit, SlotPermit), Option<Ticket>), HandleError> {
         tokio::select! {
             biased;
             () = shared.kill.cancelled() => Err(HandleError::Stopped),
@@ -177,7 +177,7 @@ impl Gate {
         &self,
         shared: &Shared,
         deadline: Instant,
-    ) -> Result<Room, HandleError> {
+    ) -> Result<SlotPermit, HandleError> {
         let (host, slots) = (&shared.host, shared.image.slots());
         if let Some(room) = host.pool.try_take(&shared.holder, slots) {
             return Ok(room);

@@ -18,7 +18,7 @@ const MESSAGE_REVISIONS: usize = 256;
 
 /// A watch's filters and options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Wants {
+pub(super) struct WatchSettings {
     puts: bool,
     deletes: bool,
     prev_kv: bool,
@@ -28,7 +28,7 @@ pub(super) struct Wants {
     pub(super) progress: bool,
 }
 
-impl Wants {
+impl WatchSettings {
     pub(super) fn of(request: &WatchCreateRequest) -> Self {
         let without = |filter: FilterType| request.filters.contains(&filter.into());
         Self {
@@ -60,13 +60,13 @@ pub(super) struct Found {
 
 pub(super) struct Watch {
     watcher: Watcher,
-    pub(super) wants: Wants,
+    pub(super) wants: WatchSettings,
     /// Something was sent since progress was last reported.
     pub(super) told: bool,
 }
 
 impl Watch {
-    pub(super) fn new(watcher: Watcher, wants: Wants) -> Self {
+    pub(super) fn new(watcher: Watcher, wants: WatchSettings) -> Self {
         Self {
             watcher,
             wants,
@@ -188,7 +188,7 @@ mod tests {
                 filters: filters.iter().map(|filter| (*filter).into()).collect(),
                 ..WatchCreateRequest::default()
             };
-            let wants = Wants::of(&request);
+            let wants = WatchSettings::of(&request);
             assert_eq!((wants.puts, wants.deletes), (puts, deletes), "{filters:?}");
         };
         check(&[], true, true);

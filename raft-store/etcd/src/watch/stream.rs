@@ -11,7 +11,7 @@ use raft_store::{Error, Revision, WatchError};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::{Status, Streaming};
 
-use super::one::{Found, Wants, Watch, pieces};
+use super::one::{Found, Watch, WatchSettings, pieces};
 use super::ready::{Flag, ReadyList};
 use crate::config::OVERHEAD_BYTES;
 use crate::context::Context;
@@ -108,7 +108,7 @@ impl Watches {
 
     fn create(&mut self, request: WatchCreateRequest) {
         let revision = self.context.store.revision();
-        let wants = Wants::of(&request);
+        let wants = WatchSettings::of(&request);
         let start = u64::try_from(request.start_revision).unwrap_or(1);
         let opened = self.id_for(request.watch_id).and_then(|id| {
             let range = translate::watch_range(request.key, request.range_end);

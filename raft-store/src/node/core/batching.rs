@@ -36,7 +36,7 @@ pub(super) struct Forwarded {
 
 /// The condition that ends a batch's wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::node) struct Patience {
+pub(in crate::node) struct BatchCondition {
     /// The deadline.
     pub(in crate::node) until: Duration,
     /// The number of further proposals that ends the wait early.
@@ -99,15 +99,20 @@ impl ProposalBatcher {
 
     /// What the forwarded and `own` proposals should wait for; `None` if they should not wait.
     /// `writes` is whether this member's disk is busy.
-    pub(super) fn patience(&self, own: usize, writes: bool, now: Duration) -> Option<Patience> {
-        let under_way = self.under_way.as_ref().map(|batch| Patience {
+    pub(super) fn patience(
+        &self,
+        own: usize,
+        writes: bool,
+        now: Duration,
+    ) -> Option<BatchCondition> {
+        let under_way = self.under_way.as_ref().map(|batch| BatchCondition {
             until: batch.since + if writes { DISK } else { COMPANY },
             enough: usize::MAX,
         });
         // Three quarters of a batch as large as the last two.
         let expected = self.answered.iter().sum::<usize>() * 3 / 8;
         let enough = expected.saturating_sub(self.forwarded.len() + own);
-        let likely = (enough > 0).then(|| Patience {
+        let likely = (enough > 0).then(|| BatchCondition {
             until: self.answered_at + COMPANY.min(COMPANY_EACH * expected as u32),
             enough,
         });
@@ -131,7 +136,7 @@ mod tests {
         let mut gathering = ProposalBatcher::default();
         assert_eq!(gathering.patience(0, false, micros(0)), None);
         gathering.begin(7, 1, micros(100));
-        let patience = Patience {
+        let patience = BatchCondition {
             until: micros(3100),
             enough: usize::MAX,
         };
@@ -153,7 +158,7 @@ mod tests {
                 gathering.answered(count, micros(1000));
             }
             let found = gathering.patience(here, false, micros(at));
-            let expect = expect.map(|(until, enough)| Patience {
+            let expect = expect.map(|(until, enough)| BatchCondition {
                 until: micros(until),
                 enough,
             });

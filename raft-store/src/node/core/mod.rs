@@ -32,19 +32,19 @@ use super::log::Position;
 use super::proposals::{Pending, Proposals, Taken};
 use super::reads::{Reads, Waiting};
 use super::snapshot::Meta;
-use super::{Reply, Room, Shared, change};
+use super::{QueuePermit, Reply, Shared, change};
 use crate::error::{Error, StopCause};
 use crate::kv::Revision;
 use crate::lessor::Lessor;
 
 use append::Commands;
-use batching::{Forwarded, Patience, ProposalBatcher};
+use batching::{BatchCondition, Forwarded, ProposalBatcher};
 pub(crate) use election::LEASE_TICKS;
 pub(super) use election::TURNS_END_TICKS;
 pub(crate) use interfaces::Arrived;
 pub(super) use interfaces::{Disk, Outlet};
 use peers::Peers;
-use renewals::{Asker, Renewal};
+use renewals::{QueryOrigin, Renewal};
 use timing::Timing;
 use unwritten::Unwritten;
 
@@ -136,7 +136,7 @@ struct PendingQuery {
     reply: oneshot::Sender<Result<LeaderResponse, Error>>,
     sent: Option<Duration>,
     /// Its place in the queue, until it is answered.
-    _room: Option<Room>,
+    _room: Option<QueuePermit>,
 }
 
 impl<D: Disk, O: Outlet> Core<D, O> {
@@ -269,7 +269,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
     }
 
     /// What proposals wait for; `None` if new ones proceed immediately.
-    pub(super) fn patience(&self) -> Option<Patience> {
+    pub(super) fn patience(&self) -> Option<BatchCondition> {
         // In a group of one, batching would save only syncs, which are shared anyway.
         let alone = self.raft.raft.prs().is_singleton();
         let patience = self.gathering.patience(
@@ -318,7 +318,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
     }
 
     /// Queues a proposal.
-    pub(super) fn propose(&mut self, proposal: Proposal, reply: Reply, room: Option<Room>) {
+    pub(super) fn propose(&mut self, proposal: Proposal, reply: Reply, room: Option<QueuePermit>) {
         self.proposals.add(proposal, reply, room);
         self.retry = true;
     }
@@ -334,7 +334,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         &mut self,
         question: LeaderQuery,
         reply: oneshot::Sender<Result<LeaderResponse, Error>>,
-        room: Option<Room>,
+        room: Option<QueuePermit>,
     ) {
         self.last_question += 1;
         let asked = PendingQuery {
@@ -372,7 +372,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 }
             }
             Frame::LeaderQuery { id, question } => {
-                if let Some(answer) = self.take_question(Asker::There(from, id), question) {
+                if let Some(answer) = self.take_question(QueryOrigin::There(from, id), question) {
                     self.outlet
                         .frame(from, Frame::LeaderResponse { id, answer });
                 }

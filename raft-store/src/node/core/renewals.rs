@@ -18,7 +18,7 @@ const RENEWALS_MAX: usize = 100_000;
 
 /// The origin of a query.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Asker {
+pub(super) enum QueryOrigin {
     /// This member, with the query's ID.
     Here(u64),
     /// Another member, with its ID and that of its query.
@@ -27,7 +27,7 @@ pub(super) enum Asker {
 
 /// A renewal that waits for confirmation.
 pub(super) struct Renewal {
-    asker: Asker,
+    asker: QueryOrigin,
     lease: i64,
     term: u64,
     confirmed: oneshot::Receiver<Result<Revision, Error>>,
@@ -37,7 +37,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
     /// Responds to a query; `None` if the response has to wait.
     pub(super) fn take_question(
         &mut self,
-        asker: Asker,
+        asker: QueryOrigin,
         question: LeaderQuery,
     ) -> Option<LeaderResponse> {
         let LeaderQuery::KeepAlive(lease) = question else {
@@ -78,8 +78,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 Ok(Ok(_)) => {
                     let answer = self.answer_question(LeaderQuery::KeepAlive(renewal.lease));
                     match renewal.asker {
-                        Asker::Here(id) => self.answered(id, answer),
-                        Asker::There(member, id) => {
+                        QueryOrigin::Here(id) => self.answered(id, answer),
+                        QueryOrigin::There(member, id) => {
                             self.outlet
                                 .frame(member, Frame::LeaderResponse { id, answer });
                         }

@@ -2,7 +2,7 @@
 
 use raft::eraftpb::Message;
 
-use super::{Asker, Core, Disk, Outlet};
+use super::{Core, Disk, Outlet, QueryOrigin};
 use crate::command;
 use crate::error::Error;
 use crate::node::frame::{Frame, LeaderQuery, LeaderResponse, Proposal, ProposalId, Refusal};
@@ -172,7 +172,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 asked.sent = Some(self.now);
             }
             if self.is_leader() {
-                if let Some(answer) = self.take_question(Asker::Here(id), question) {
+                if let Some(answer) = self.take_question(QueryOrigin::Here(id), question) {
                     self.answered(id, answer);
                 }
             } else if let Some(leader) = self.leader() {

@@ -27,7 +27,7 @@ pub struct Review {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Question<'a> {
+struct ReviewRequest<'a> {
     api_version: String,
     kind: &'static str,
     request: Request<'a>,
@@ -90,7 +90,7 @@ impl Review {
     /// 500 if JSON encoding fails, which does not happen in practice.
     pub fn new(known: &RequestVariables, version: &'static str) -> Result<Self> {
         let uid = Uuid::new_v4().to_string();
-        let question = Question {
+        let question = ReviewRequest {
             api_version: format!("{GROUP}/{version}"),
             kind: KIND,
             request: Request {

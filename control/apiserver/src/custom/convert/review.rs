@@ -21,7 +21,7 @@ pub const VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Question<'a> {
+struct ReviewRequest<'a> {
     api_version: String,
     kind: &'static str,
     request: Request<'a>,
@@ -80,7 +80,7 @@ pub fn version_of(json: &[u8]) -> Option<Cow<'_, str>> {
 /// # Errors
 /// If JSON encoding fails, which does not happen in practice.
 pub fn question(version: &str, uid: &str, into: &str, objects: &[Object]) -> Result<Bytes, String> {
-    let question = Question {
+    let question = ReviewRequest {
         api_version: format!("{GROUP}/{version}"),
         kind: KIND,
         request: Request {

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use super::{Discovery, documents};
-use crate::aggregate::{Aggregated, Told};
+use crate::aggregate::{Aggregated, DiscoveryResults};
 use crate::openapi::OpenApi;
 use crate::resources::table::{ServedResources, Table};
 
@@ -22,7 +22,7 @@ pub struct DiscoverySnapshot {
 }
 
 impl DiscoverySnapshot {
-    fn new(rows: &ServedResources, told: &Told, before: Option<&OpenApi>) -> Self {
+    fn new(rows: &ServedResources, told: &DiscoveryResults, before: Option<&OpenApi>) -> Self {
         let docs = rows.kinds().map(|kind| documents::resource_doc(kind));
         let answering = told.versions.iter().filter(|of| of.resources.is_some());
         let others = answering.map(|of| format!("apis/{}/{}", of.group, of.version));

@@ -17,7 +17,7 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use euston_api::keyvalue::{
-    Answer, BUCKETS, Call, Delete, GROUP, Get, List, MEDIA_TYPE, Pair, Set, Verb,
+    BUCKETS, Call, CallResponse, Delete, GROUP, Get, List, MEDIA_TYPE, Pair, Set, Verb,
 };
 use euston_api::names;
 use euston_model::error::{ApiError, Result};
@@ -76,8 +76,8 @@ pub fn timed_out() -> ApiError {
 
 /// The form of the response.
 enum Form {
-    /// An [`Answer`].
-    Answer,
+    /// An [`CallResponse`].
+    CallResponse,
     /// The value of one key.
     Value(String),
     /// Keys as JSON, with the bucket's time to live.
@@ -182,7 +182,7 @@ async fn read(method: &http::Method, query: &Query, body: Body) -> Result<(Verb,
     let key = text("key");
     let one = || vec![key.clone()];
     Ok(match method.as_str() {
-        "POST" => (decode(body::read(body).await?)?, Form::Answer),
+        "POST" => (decode(body::read(body).await?)?, Form::CallResponse),
         "GET" | "HEAD" if key.is_empty() => {
             let list = List {
                 after: query.get("after").map(str::to_owned),
@@ -270,7 +270,7 @@ impl<'a> Admitted<'a> {
     ///
     /// # Errors
     /// Those of [`Reader::get`] and [`PendingWrite::result`].
-    pub async fn finish(self, reader: &mut Reader<'_>) -> Result<Answer> {
+    pub async fn finish(self, reader: &mut Reader<'_>) -> Result<CallResponse> {
         match self.operation {
             Operation::Get(get) => reader.get(self.namespace, self.bucket, get).await,
             Operation::List(list) => reader.list(self.namespace, self.bucket, list).await,
@@ -283,10 +283,10 @@ fn respond(
     resource: Resource<'_>,
     bucket: &ObjectKey,
     form: Form,
-    mut answer: Answer,
+    mut answer: CallResponse,
 ) -> Result<Response> {
     match form {
-        Form::Answer => Ok(respond::typed(
+        Form::CallResponse => Ok(respond::typed(
             StatusCode::OK,
             MEDIA_TYPE,
             answer.encode_to_vec(),

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use euston_api::keyvalue::{Answer, CALL_BYTES_MAX, DATA, Delete, Found, List, Verb};
+use euston_api::keyvalue::{CALL_BYTES_MAX, CallResponse, DATA, Delete, Found, List, Verb};
 use euston_model::buckets::NamespaceUsage;
 use euston_model::error::{ApiError, Result};
 use parking_lot::Mutex;
@@ -66,14 +66,14 @@ pub struct KeyValue {
 }
 
 /// The handle of a queued write. Dropping it cancels the write, unless its commit has begun.
-pub struct PendingWrite(oneshot::Receiver<Result<Answer>>);
+pub struct PendingWrite(oneshot::Receiver<Result<CallResponse>>);
 
 impl PendingWrite {
     /// Waits for the commit.
     ///
     /// # Errors
     /// 403 if a limit would be exceeded, 422 for a value that is not a number; the store's.
-    pub async fn result(self) -> Result<Answer> {
+    pub async fn result(self) -> Result<CallResponse> {
         let closed = |_| ApiError::unavailable("the API server is shutting down");
         self.0.await.map_err(closed)?
     }
@@ -84,7 +84,7 @@ struct Waiting {
     write: Write,
     /// The namespace's key, which must exist for the write to succeed.
     guard: String,
-    reply: oneshot::Sender<Result<Answer>>,
+    reply: oneshot::Sender<Result<CallResponse>>,
 }
 
 impl Waiting {
@@ -96,7 +96,7 @@ impl Waiting {
         (sizes.len(), bytes.sum())
     }
 
-    fn answer(self, answer: Result<Answer>) {
+    fn answer(self, answer: Result<CallResponse>) {
         // The caller may have stopped waiting.
         let _ = self.reply.send(answer);
     }
@@ -197,7 +197,7 @@ impl KeyValue {
             };
             // With this clock, expired keys are listed too.
             let mut reader = Reader::new(&self.store, || 0);
-            let Answer { keys, more, .. } = reader.list(namespace, bucket, list).await?;
+            let CallResponse { keys, more, .. } = reader.list(namespace, bucket, list).await?;
             after = keys.last().cloned();
             if !keys.is_empty() {
                 let verb = Verb::Delete(Delete { keys });

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use euston_api::keyvalue::{Answer, Delete, Found, QUOTA_BYTES, QUOTA_KEYS, Verb};
+use euston_api::keyvalue::{CallResponse, Delete, Found, QUOTA_BYTES, QUOTA_KEYS, Verb};
 use euston_model::buckets::{BucketUsage, NamespaceUsage, total};
 
 /// What the buckets of a namespace may hold together.
@@ -38,7 +38,7 @@ pub type BucketKey = (String, String);
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
     /// It is part of the plan.
-    Done(Answer),
+    Done(CallResponse),
     /// It changes nothing, for this reason.
     Refused(Refusal),
     /// It depends on a version that the plan itself makes, and has to come after it.
@@ -90,7 +90,7 @@ impl Plan {
     /// Adds a write, as a whole or not at all.
     pub fn add(&mut self, write: &Write) -> Outcome {
         let mut steps: Vec<(&str, Option<Bytes>)> = Vec::new();
-        let mut answer = Answer::default();
+        let mut answer = CallResponse::default();
         match &write.verb {
             Verb::Get(_) | Verb::List(_) => {}
             Verb::Set(set) => {

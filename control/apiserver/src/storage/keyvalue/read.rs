@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use euston_api::keyvalue::{Answer, CALL_BYTES_MAX, Get, List, PAGE_KEYS_MAX};
+use euston_api::keyvalue::{CALL_BYTES_MAX, CallResponse, Get, List, PAGE_KEYS_MAX};
 use euston_model::error::{ApiError, Result};
 use raft_store::{Consistency, KeyRange, RangeRequest, Revision, Store};
 
@@ -60,9 +60,9 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// 413 for a response that is too large; the store's.
-    pub async fn get(&mut self, namespace: &str, bucket: &str, get: Get) -> Result<Answer> {
+    pub async fn get(&mut self, namespace: &str, bucket: &str, get: Get) -> Result<CallResponse> {
         let revision = self.revision().await?;
-        let mut answer = Answer::default();
+        let mut answer = CallResponse::default();
         let mut bytes = 0;
         for key in &get.keys {
             let request = RangeRequest {
@@ -92,7 +92,12 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// The store's.
-    pub async fn list(&mut self, namespace: &str, bucket: &str, list: List) -> Result<Answer> {
+    pub async fn list(
+        &mut self,
+        namespace: &str,
+        bucket: &str,
+        list: List,
+    ) -> Result<CallResponse> {
         self.revision().await?;
         let within = path(namespace, bucket, "");
         let mut range = KeyRange::prefix(format!("{within}{}", list.prefix));
@@ -104,7 +109,7 @@ impl<'a> Reader<'a> {
             0 => PAGE_KEYS_MAX,
             limit => limit.min(PAGE_KEYS_MAX),
         };
-        let mut answer = Answer::default();
+        let mut answer = CallResponse::default();
         // Expired keys leave room in a page, which is filled from the next.
         for page_keys in std::iter::once(limit).chain(std::iter::repeat(PAGE_KEYS_MAX)) {
             let request = RangeRequest {

@@ -20,7 +20,7 @@ async fn servers(dir: &std::path::Path) -> (Store, [KeyValue; 2]) {
     (store, both)
 }
 
-async fn call(server: &KeyValue, bucket: &str, verb: Verb) -> Result<Answer> {
+async fn call(server: &KeyValue, bucket: &str, verb: Verb) -> Result<CallResponse> {
     match verb {
         Verb::Get(get) => server.reader().get("a", bucket, get).await,
         Verb::List(list) => server.reader().list("a", bucket, list).await,

@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 
-use super::syntax::{Each, Expr, What, parse};
+use super::syntax::{Comprehension, ComprehensionKind, Expr, parse};
 use super::types::{BOOL, INT, STRING, Type};
 use super::value::Value;
 use super::{facts, library};
@@ -104,7 +104,7 @@ impl<'s> Checker<'s> {
             Expr::Object(name, entries) => self.object(name, entries),
             Expr::Bind(name, value, body) => self.bind(name, value, body),
             Expr::OptMap(of, name, body, flat) => self.optional_map(of, name, body, *flat),
-            Expr::Each(each) => self.each(each),
+            Expr::Comprehension(each) => self.each(each),
             Expr::Call(name, target, args) => self.call(name, target.as_deref_mut(), args),
         };
         result.map(|of| {
@@ -209,7 +209,7 @@ impl<'s> Checker<'s> {
         Ok(Type::optional(if flat { self.unwrap(body)? } else { body }))
     }
 
-    fn each(&mut self, each: &mut Each) -> Result<Type<'s>> {
+    fn each(&mut self, each: &mut Comprehension) -> Result<Type<'s>> {
         let (single, key, value) = match self.expr(&mut each.over)? {
             Type::List(item) => ((*item).clone(), INT, *item),
             Type::Map(key, value) => ((*key).clone(), *key, *value),
@@ -232,17 +232,21 @@ impl<'s> Checker<'s> {
             self.condition(&bound, filter)?;
         }
         let body = match each.what {
-            What::All | What::Exists | What::ExistsOne | What::Filter => {
-                self.condition(&bound, &mut each.body)?
-            }
+            ComprehensionKind::All
+            | ComprehensionKind::Exists
+            | ComprehensionKind::ExistsOne
+            | ComprehensionKind::Filter => self.condition(&bound, &mut each.body)?,
             _ => self.with(&bound, &mut each.body)?,
         };
         match (each.what, body) {
-            (What::All | What::Exists | What::ExistsOne, _) => Ok(BOOL),
-            (What::Filter | What::SortBy, _) => Ok(Type::list(single)),
-            (What::Map, body) => Ok(Type::list(body)),
-            (What::TransformMap, body) => Ok(Type::map(key, body)),
-            (What::TransformMapEntry, body @ Type::Map(..)) => Ok(body),
+            (
+                ComprehensionKind::All | ComprehensionKind::Exists | ComprehensionKind::ExistsOne,
+                _,
+            ) => Ok(BOOL),
+            (ComprehensionKind::Filter | ComprehensionKind::SortBy, _) => Ok(Type::list(single)),
+            (ComprehensionKind::Map, body) => Ok(Type::list(body)),
+            (ComprehensionKind::TransformMap, body) => Ok(Type::map(key, body)),
+            (ComprehensionKind::TransformMapEntry, body @ Type::Map(..)) => Ok(body),
             (_, body) if body.is_unknown() => Ok(Type::map(Type::Free, Type::Free)),
             (_, body) => self.mismatch(expected("map", &body)),
         }

@@ -8,7 +8,7 @@
 //! which rejects fewer rules.
 
 use super::library;
-use super::syntax::{Each, Expr, What};
+use super::syntax::{Comprehension, ComprehensionKind, Expr};
 use super::types::property;
 use super::value::Value;
 use crate::schema::{Additional, Schema, Type};
@@ -74,57 +74,57 @@ fn at(each: f64, size: u64) -> u64 {
 
 /// The type of a value.
 #[derive(Debug, Clone)]
-enum Of<'s> {
+enum ValueType<'s> {
     /// A value described by a schema node. The flag is true for a whole resource.
     FieldPath(&'s Schema, bool),
     /// The metadata of a whole object.
     Metadata,
     Text,
-    List(Box<Guess<'s>>),
-    Map(Box<Guess<'s>>),
+    List(Box<ValueEstimate<'s>>),
+    Map(Box<ValueEstimate<'s>>),
     /// A number, time, boolean or opaque value.
     Single,
 }
 
 /// The estimated type, size and cost of a value.
 #[derive(Debug, Clone)]
-struct Guess<'s> {
+struct ValueEstimate<'s> {
     /// The cost of computing it.
     cost: u64,
     size: Size,
-    of: Of<'s>,
+    of: ValueType<'s>,
 }
 
-impl<'s> Guess<'s> {
+impl<'s> ValueEstimate<'s> {
     fn single(cost: u64) -> Self {
-        Guess {
+        ValueEstimate {
             cost,
             size: Size::ONE,
-            of: Of::Single,
+            of: ValueType::Single,
         }
     }
 
     fn text(cost: u64, size: Size) -> Self {
-        Guess {
+        ValueEstimate {
             cost,
             size,
-            of: Of::Text,
+            of: ValueType::Text,
         }
     }
 
-    fn list(cost: u64, size: Size, item: Guess<'s>) -> Self {
-        Guess {
+    fn list(cost: u64, size: Size, item: ValueEstimate<'s>) -> Self {
+        ValueEstimate {
             cost,
             size,
-            of: Of::List(Box::new(item)),
+            of: ValueType::List(Box::new(item)),
         }
     }
 
     fn place(schema: &'s Schema, whole: bool) -> Self {
-        Guess {
+        ValueEstimate {
             cost: 0,
             size: Size::up_to(elements_max(schema)),
-            of: Of::FieldPath(schema, whole),
+            of: ValueType::FieldPath(schema, whole),
         }
     }
 
@@ -135,8 +135,8 @@ impl<'s> Guess<'s> {
 
     fn is_text(&self) -> bool {
         match &self.of {
-            Of::Text => true,
-            Of::FieldPath(schema, _) => {
+            ValueType::Text => true,
+            ValueType::FieldPath(schema, _) => {
                 schema.of == Some(Type::String)
                     && !matches!(
                         schema.values.format.as_deref(),
@@ -149,8 +149,8 @@ impl<'s> Guess<'s> {
 
     fn is_list(&self) -> bool {
         match &self.of {
-            Of::List(_) => true,
-            Of::FieldPath(schema, _) => schema.of == Some(Type::Array),
+            ValueType::List(_) => true,
+            ValueType::FieldPath(schema, _) => schema.of == Some(Type::Array),
             _ => false,
         }
     }
@@ -158,37 +158,39 @@ impl<'s> Guess<'s> {
     /// The key of a map; for a list the index.
     fn key(&self) -> Self {
         match self.is_list() {
-            true => Guess::single(0),
+            true => ValueEstimate::single(0),
             // Kubernetes gives keys no length.
-            false => Guess::text(0, Size::up_to(0)),
+            false => ValueEstimate::text(0, Size::up_to(0)),
         }
     }
 
     /// The estimate for an item of a list or a value of a map.
     fn item(&self) -> Self {
         match &self.of {
-            Of::List(item) | Of::Map(item) => item.as_ref().clone().costing(0),
-            Of::FieldPath(schema, _) => match (&schema.items, &schema.additional) {
-                (Some(of), _) | (None, Some(Additional::Of(of))) => Guess::place(of, of.embedded),
-                _ => Guess::single(0),
+            ValueType::List(item) | ValueType::Map(item) => item.as_ref().clone().costing(0),
+            ValueType::FieldPath(schema, _) => match (&schema.items, &schema.additional) {
+                (Some(of), _) | (None, Some(Additional::Of(of))) => {
+                    ValueEstimate::place(of, of.embedded)
+                }
+                _ => ValueEstimate::single(0),
             },
-            _ => Guess::single(0),
+            _ => ValueEstimate::single(0),
         }
     }
 
     fn field(&self, name: &str) -> Self {
-        let unbounded = || Guess::text(0, Size::up_to(REQUEST - 2));
+        let unbounded = || ValueEstimate::text(0, Size::up_to(REQUEST - 2));
         match &self.of {
-            Of::Metadata => unbounded(),
-            Of::FieldPath(_, true) if name == "metadata" => Guess {
+            ValueType::Metadata => unbounded(),
+            ValueType::FieldPath(_, true) if name == "metadata" => ValueEstimate {
                 cost: 0,
                 size: Size::up_to(0),
-                of: Of::Metadata,
+                of: ValueType::Metadata,
             },
-            Of::FieldPath(_, true) if matches!(name, "apiVersion" | "kind") => unbounded(),
-            Of::FieldPath(schema, _) => {
+            ValueType::FieldPath(_, true) if matches!(name, "apiVersion" | "kind") => unbounded(),
+            ValueType::FieldPath(schema, _) => {
                 match property(schema, name) {
-                    Some(of) => Guess::place(of, of.embedded),
+                    Some(of) => ValueEstimate::place(of, of.embedded),
                     // Kubernetes does not resolve a map key as a field. A number or boolean then
                     // has a size, and comparing it has a cost.
                     None => {
@@ -273,7 +275,7 @@ pub(super) fn occurrences_max(schema: &Schema) -> u64 {
 
 /// The worst-case cost of an expression over `self` and `oldSelf` of a schema.
 pub(super) fn worst(expr: &Expr, schema: &Schema, whole: bool) -> u64 {
-    let this = Guess::place(schema, whole);
+    let this = ValueEstimate::place(schema, whole);
     let variables = ["self", "oldSelf"].map(|name| (name.to_owned(), this.clone()));
     let mut costs = Costs {
         variables: variables.into(),
@@ -282,11 +284,11 @@ pub(super) fn worst(expr: &Expr, schema: &Schema, whole: bool) -> u64 {
 }
 
 struct Costs<'s> {
-    variables: Vec<(String, Guess<'s>)>,
+    variables: Vec<(String, ValueEstimate<'s>)>,
 }
 
 impl<'s> Costs<'s> {
-    fn with(&mut self, bound: Vec<(String, Guess<'s>)>, expr: &Expr) -> Guess<'s> {
+    fn with(&mut self, bound: Vec<(String, ValueEstimate<'s>)>, expr: &Expr) -> ValueEstimate<'s> {
         let depth = self.variables.len();
         self.variables.extend(bound);
         let guess = self.of(expr);
@@ -294,32 +296,34 @@ impl<'s> Costs<'s> {
         guess
     }
 
-    fn of(&mut self, expr: &Expr) -> Guess<'s> {
+    fn of(&mut self, expr: &Expr) -> ValueEstimate<'s> {
         match expr {
             Expr::Literal(value) => match value {
-                Value::String(text) => Guess::text(0, Size::exactly(text.chars().count() as u64)),
-                Value::Pattern(literal) => {
-                    Guess::text(0, Size::exactly(literal.source.chars().count() as u64))
+                Value::String(text) => {
+                    ValueEstimate::text(0, Size::exactly(text.chars().count() as u64))
                 }
-                Value::Bytes(bytes) => Guess::text(0, Size::exactly(bytes.len() as u64)),
-                _ => Guess::single(0),
+                Value::Pattern(literal) => {
+                    ValueEstimate::text(0, Size::exactly(literal.source.chars().count() as u64))
+                }
+                Value::Bytes(bytes) => ValueEstimate::text(0, Size::exactly(bytes.len() as u64)),
+                _ => ValueEstimate::single(0),
             },
             Expr::Ident(name) => match self.variables.iter().rev().find(|(n, _)| n == name) {
                 Some((_, guess)) => guess.clone().costing(1),
-                None => Guess::single(1),
+                None => ValueEstimate::single(1),
             },
             Expr::Select(of, field, _) => {
                 let of = self.of(of);
                 of.field(field).costing(of.cost.saturating_add(1))
             }
-            Expr::Has(of, _) => Guess::single(self.of(of).cost),
+            Expr::Has(of, _) => ValueEstimate::single(self.of(of).cost),
             Expr::Index(of, index, _) => {
                 let (of, index) = (self.of(of), self.of(index));
                 let cost = of.cost.saturating_add(index.cost).saturating_add(1);
                 of.item().costing(cost)
             }
             Expr::And(a, b) | Expr::Or(a, b) => {
-                Guess::single(self.of(a).cost.saturating_add(self.of(b).cost))
+                ValueEstimate::single(self.of(a).cost.saturating_add(self.of(b).cost))
             }
             Expr::Conditional(of) => {
                 let [condition, then, otherwise] = of.as_ref();
@@ -332,22 +336,27 @@ impl<'s> Costs<'s> {
                 } else {
                     then
                 };
-                Guess {
+                ValueEstimate {
                     cost,
                     size,
                     of: larger.of,
                 }
             }
             Expr::List(items) => {
-                let items: Vec<Guess> = items.iter().map(|(_, item)| self.of(item)).collect();
+                let items: Vec<ValueEstimate> =
+                    items.iter().map(|(_, item)| self.of(item)).collect();
                 let size = Size::exactly(items.len() as u64);
                 let cost = (items.iter()).fold(LIST, |sum, item| sum.saturating_add(item.cost));
                 let largest = items.into_iter().max_by_key(|item| item.size.max);
-                Guess::list(cost, size, largest.unwrap_or_else(|| Guess::single(0)))
+                ValueEstimate::list(
+                    cost,
+                    size,
+                    largest.unwrap_or_else(|| ValueEstimate::single(0)),
+                )
             }
             Expr::Map(entries) | Expr::Object(_, entries) => {
                 let mut cost = MAP;
-                let mut largest = Guess::single(0);
+                let mut largest = ValueEstimate::single(0);
                 for (_, key, value) in entries {
                     let value = self.of(value);
                     cost = (cost.saturating_add(self.of(key).cost)).saturating_add(value.cost);
@@ -355,10 +364,10 @@ impl<'s> Costs<'s> {
                         largest = value;
                     }
                 }
-                Guess {
+                ValueEstimate {
                     cost,
                     size: Size::exactly(entries.len() as u64),
-                    of: Of::Map(Box::new(largest)),
+                    of: ValueType::Map(Box::new(largest)),
                 }
             }
             Expr::Bind(name, value, body) => {
@@ -375,13 +384,13 @@ impl<'s> Costs<'s> {
                 let cost = body.cost.saturating_add(spent);
                 body.costing(cost)
             }
-            Expr::Each(each) => self.each(each),
+            Expr::Comprehension(each) => self.each(each),
             Expr::Call(name, target, args) => self.call(name, target.as_deref(), args),
         }
     }
 
     /// The cost of a macro, which cel-go expands to a loop with an accumulator.
-    fn each(&mut self, each: &Each) -> Guess<'s> {
+    fn each(&mut self, each: &Comprehension) -> ValueEstimate<'s> {
         let over = self.of(&each.over);
         let (key, item) = (over.key(), over.item());
         let bound = match each.names.as_slice() {
@@ -396,45 +405,51 @@ impl<'s> Costs<'s> {
         let filter = (each.filter.as_ref()).map(|filter| self.with(bound.clone(), filter).cost);
         let body = self.with(bound, &each.body);
         let gather = match each.what {
-            What::All => 3,
-            What::Exists => 4,
-            What::ExistsOne => 2,
-            What::Filter => 13,
-            What::Map | What::SortBy => 12,
-            What::TransformMap | What::TransformMapEntry => 3,
+            ComprehensionKind::All => 3,
+            ComprehensionKind::Exists => 4,
+            ComprehensionKind::ExistsOne => 2,
+            ComprehensionKind::Filter => 13,
+            ComprehensionKind::Map | ComprehensionKind::SortBy => 12,
+            ComprehensionKind::TransformMap | ComprehensionKind::TransformMapEntry => 3,
         };
         let step = (body.cost.saturating_add(gather)).saturating_add(filter.unwrap_or(0));
         let around = match each.what {
-            What::All | What::Exists => 1,
-            What::ExistsOne => 2,
-            What::TransformMap | What::TransformMapEntry => MAP + 1,
-            What::Map | What::Filter | What::SortBy => LIST + 1,
+            ComprehensionKind::All | ComprehensionKind::Exists => 1,
+            ComprehensionKind::ExistsOne => 2,
+            ComprehensionKind::TransformMap | ComprehensionKind::TransformMapEntry => MAP + 1,
+            ComprehensionKind::Map | ComprehensionKind::Filter | ComprehensionKind::SortBy => {
+                LIST + 1
+            }
         };
         let rounds = over.size.max.saturating_mul(step);
         let cost = (over.cost.saturating_add(around)).saturating_add(rounds);
         let size = Size::up_to(over.size.max);
         match each.what {
-            What::All | What::Exists | What::ExistsOne => Guess::single(cost),
-            What::Filter if !over.is_list() => Guess::list(cost, size, key),
-            What::Filter | What::SortBy => Guess::list(cost, size, item),
-            What::Map => Guess::list(cost, size, body),
-            What::TransformMapEntry => Guess {
+            ComprehensionKind::All | ComprehensionKind::Exists | ComprehensionKind::ExistsOne => {
+                ValueEstimate::single(cost)
+            }
+            ComprehensionKind::Filter if !over.is_list() => ValueEstimate::list(cost, size, key),
+            ComprehensionKind::Filter | ComprehensionKind::SortBy => {
+                ValueEstimate::list(cost, size, item)
+            }
+            ComprehensionKind::Map => ValueEstimate::list(cost, size, body),
+            ComprehensionKind::TransformMapEntry => ValueEstimate {
                 cost,
                 size,
                 of: body.of,
             },
-            What::TransformMap => Guess {
+            ComprehensionKind::TransformMap => ValueEstimate {
                 cost,
                 size,
-                of: Of::Map(Box::new(body)),
+                of: ValueType::Map(Box::new(body)),
             },
         }
     }
 
-    fn call(&mut self, name: &str, target: Option<&Expr>, args: &[Expr]) -> Guess<'s> {
+    fn call(&mut self, name: &str, target: Option<&Expr>, args: &[Expr]) -> ValueEstimate<'s> {
         let module = library::module(target, name);
         let target = target.filter(|_| module.is_none()).map(|of| self.of(of));
-        let args: Vec<Guess> = args.iter().map(|arg| self.of(arg)).collect();
+        let args: Vec<ValueEstimate> = args.iter().map(|arg| self.of(arg)).collect();
         let own = function(module, name, target.as_ref(), &args);
         let cost = (target.iter().chain(&args)).fold(own.cost, |sum, g| sum.saturating_add(g.cost));
         own.costing(cost)
@@ -445,51 +460,55 @@ impl<'s> Costs<'s> {
 fn function<'s>(
     module: Option<&str>,
     name: &str,
-    target: Option<&Guess<'s>>,
-    args: &[Guess<'s>],
-) -> Guess<'s> {
+    target: Option<&ValueEstimate<'s>>,
+    args: &[ValueEstimate<'s>],
+) -> ValueEstimate<'s> {
     // A comparison scans the shorter operand.
-    let compare = |a: &Guess, b: &Guess| at(TEXT, a.size.max.min(b.size.max));
+    let compare = |a: &ValueEstimate, b: &ValueEstimate| at(TEXT, a.size.max.min(b.size.max));
     // Add one, because matching an empty string also has a cost.
-    let search = |text: &Guess, pattern: &Guess| {
+    let search = |text: &ValueEstimate, pattern: &ValueEstimate| {
         let text = at(TEXT, text.size.max.saturating_add(1));
         text.saturating_mul(at(PATTERN, pattern.size.max))
     };
-    let pairs = |a: &Guess, b: &Guess| a.size.max.saturating_mul(b.size.max).saturating_add(1);
+    let pairs = |a: &ValueEstimate, b: &ValueEstimate| {
+        a.size.max.saturating_mul(b.size.max).saturating_add(1)
+    };
     match (name, target, args) {
         ("contains" | "intersects", None, [a, b]) if module == Some("sets") => {
-            Guess::single(pairs(a, b))
+            ValueEstimate::single(pairs(a, b))
         }
         ("equivalent", None, [a, b]) if module == Some("sets") => {
-            Guess::single(pairs(a, b).saturating_mul(2))
+            ValueEstimate::single(pairs(a, b).saturating_mul(2))
         }
-        ("==" | "!=", None, [a, b]) => Guess::single(compare(a, b)),
+        ("==" | "!=", None, [a, b]) => ValueEstimate::single(compare(a, b)),
         ("<" | "<=" | ">" | ">=", None, [a, b]) if a.is_text() || b.is_text() => {
-            Guess::single(compare(a, b))
+            ValueEstimate::single(compare(a, b))
         }
         ("+", None, [a, b]) if a.is_list() || b.is_list() => {
-            Guess::list(1, a.size.plus(b.size), a.item())
+            ValueEstimate::list(1, a.size.plus(b.size), a.item())
         }
         ("+", None, [a, b]) if a.is_text() || b.is_text() => {
             let size = a.size.plus(b.size);
-            Guess::text(at(TEXT, size.max), size)
+            ValueEstimate::text(at(TEXT, size.max), size)
         }
-        ("in", None, [_, list]) if list.is_list() => Guess::single(list.size.max),
+        ("in", None, [_, list]) if list.is_list() => ValueEstimate::single(list.size.max),
         ("dyn", None, [of]) => of.clone().costing(1),
-        ("startsWith" | "endsWith", Some(_), [part]) => Guess::single(at(TEXT, part.size.max)),
+        ("startsWith" | "endsWith", Some(_), [part]) => {
+            ValueEstimate::single(at(TEXT, part.size.max))
+        }
         ("contains", Some(text), [part]) => {
             let cost = at(TEXT, text.size.max).saturating_mul(at(TEXT, part.size.max));
-            Guess::single(cost)
+            ValueEstimate::single(cost)
         }
         ("matches", Some(text), [pattern]) | ("matches", None, [text, pattern]) => {
-            Guess::single(search(text, pattern))
+            ValueEstimate::single(search(text, pattern))
         }
         ("find", Some(text), [pattern, ..]) => {
-            Guess::text(search(text, pattern), Size::up_to(text.size.max))
+            ValueEstimate::text(search(text, pattern), Size::up_to(text.size.max))
         }
         ("findAll", Some(text), [pattern, ..]) => {
             let size = Size::up_to(text.size.max);
-            Guess::list(search(text, pattern), size, Guess::text(0, size))
+            ValueEstimate::list(search(text, pattern), size, ValueEstimate::text(0, size))
         }
         ("isSorted" | "sum" | "max" | "min" | "indexOf" | "lastIndexOf", Some(of), _) => {
             let cost = if of.is_list() {
@@ -505,19 +524,23 @@ fn function<'s>(
             };
             match name {
                 "max" | "min" => of.item().costing(cost),
-                _ => Guess::single(cost),
+                _ => ValueEstimate::single(cost),
             }
         }
         ("lowerAscii" | "upperAscii" | "substring" | "trim", Some(text), _) => {
-            Guess::text(at(TEXT, text.size.max), text.size)
+            ValueEstimate::text(at(TEXT, text.size.max), text.size)
         }
         ("replace", Some(text), [before, after, ..]) => {
             let size = replaced(text.size, before.size, after.size);
-            Guess::text(at(2.0 * TEXT, text.size.max), size)
+            ValueEstimate::text(at(2.0 * TEXT, text.size.max), size)
         }
         ("split", Some(text), _) => {
             let size = Size::up_to(text.size.max);
-            Guess::list(at(2.0 * TEXT, text.size.max), size, Guess::text(0, size))
+            ValueEstimate::list(
+                at(2.0 * TEXT, text.size.max),
+                size,
+                ValueEstimate::text(0, size),
+            )
         }
         ("join", Some(list), between) => {
             let mut size = list.size.times(list.item().size);
@@ -528,17 +551,17 @@ fn function<'s>(
                 };
                 size = size.plus(gaps.times(between.size));
             }
-            Guess::text(at(TEXT, size.max), size)
+            ValueEstimate::text(at(TEXT, size.max), size)
         }
-        ("string", None, [of]) if of.is_text() => Guess::text(1, of.size),
+        ("string", None, [of]) if of.is_text() => ValueEstimate::text(1, of.size),
         // The longest string form of a number, time or quantity.
-        ("string", None, [_]) => Guess::text(1, Size::up_to(32)),
+        ("string", None, [_]) => ValueEstimate::text(1, Size::up_to(32)),
         ("format", Some(text), [args]) => {
             let size = args.size.times(args.item().size).plus(text.size);
-            Guess::text(at(TEXT, text.size.max), size)
+            ValueEstimate::text(at(TEXT, text.size.max), size)
         }
         ("url" | "quantity" | "isQuantity" | "cidr" | "isIP" | "isCIDR" | "ip", None, [text]) => {
-            Guess::single(at(TEXT, text.size.max))
+            ValueEstimate::single(at(TEXT, text.size.max))
         }
         // Parses a string argument, then compares two addresses of at most 16 bytes.
         ("containsIP" | "containsCIDR", Some(_), [other]) => {
@@ -547,7 +570,7 @@ fn function<'s>(
             } else {
                 0
             };
-            Guess::single(read.saturating_add(7))
+            ValueEstimate::single(read.saturating_add(7))
         }
         ("orValue" | "value", Some(of), _) => of.clone().costing(1),
         ("of" | "ofNonZeroValue", None, [of]) if module == Some("optional") => {
@@ -557,11 +580,11 @@ fn function<'s>(
             "charAt" | "getHost" | "getHostname" | "getScheme" | "getPort" | "getEscapedPath",
             Some(of),
             _,
-        ) => Guess::text(1, Size::up_to(of.size.max)),
+        ) => ValueEstimate::text(1, Size::up_to(of.size.max)),
         ("slice" | "reverse" | "distinct" | "sort" | "flatten", Some(of), _) if of.is_list() => {
-            Guess::list(1, Size::up_to(of.size.max), of.item())
+            ValueEstimate::list(1, Size::up_to(of.size.max), of.item())
         }
-        _ => Guess::single(1),
+        _ => ValueEstimate::single(1),
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::library;
-use super::syntax::{Each, Expr, What};
+use super::syntax::{Comprehension, ComprehensionKind, Expr};
 use super::value::{Key, Value};
 use crate::pattern::Pattern;
 
@@ -179,7 +179,7 @@ impl Evaluation {
                 Value::Bool(false) => self.value(&of[2]),
                 _ => Err(Error::overload()),
             },
-            Expr::Each(each) => self.each(each),
+            Expr::Comprehension(each) => self.each(each),
             Expr::Bind(name, value, body) => {
                 let value = self.value(value)?;
                 self.with(name, value, |e| e.value(body))
@@ -257,7 +257,7 @@ impl Evaluation {
     }
 
     /// A macro over a list or map.
-    fn each(&mut self, each: &Each) -> Result<Value> {
+    fn each(&mut self, each: &Comprehension) -> Result<Value> {
         let over = self.value(&each.over)?;
         let pairs: Vec<(Value, Value)> = match &over {
             Value::List(items) => (0..).map(Value::Int).zip(items.iter().cloned()).collect(),
@@ -294,7 +294,10 @@ impl Evaluation {
                 Err(error) => Err(error),
             };
             self.variables.truncate(depth);
-            let quantified = matches!(each.what, What::All | What::Exists);
+            let quantified = matches!(
+                each.what,
+                ComprehensionKind::All | ComprehensionKind::Exists
+            );
             let outcome = match outcome {
                 Ok(outcome) => outcome,
                 // A later item may decide.
@@ -308,18 +311,24 @@ impl Evaluation {
                 continue;
             };
             match (each.what, outcome) {
-                (What::All, Value::Bool(false)) => return Ok(Value::Bool(false)),
-                (What::Exists, Value::Bool(true)) => return Ok(Value::Bool(true)),
-                (What::ExistsOne, Value::Bool(true)) => found += 1,
-                (What::Filter, Value::Bool(true)) if is_map => items.push(key),
-                (What::Filter, Value::Bool(true)) => items.push(value),
-                (What::All | What::Exists | What::ExistsOne | What::Filter, Value::Bool(_)) => {}
-                (What::Map, outcome) => items.push(outcome),
-                (What::SortBy, outcome) => keyed.push((outcome, value)),
-                (What::TransformMap, outcome) => {
+                (ComprehensionKind::All, Value::Bool(false)) => return Ok(Value::Bool(false)),
+                (ComprehensionKind::Exists, Value::Bool(true)) => return Ok(Value::Bool(true)),
+                (ComprehensionKind::ExistsOne, Value::Bool(true)) => found += 1,
+                (ComprehensionKind::Filter, Value::Bool(true)) if is_map => items.push(key),
+                (ComprehensionKind::Filter, Value::Bool(true)) => items.push(value),
+                (
+                    ComprehensionKind::All
+                    | ComprehensionKind::Exists
+                    | ComprehensionKind::ExistsOne
+                    | ComprehensionKind::Filter,
+                    Value::Bool(_),
+                ) => {}
+                (ComprehensionKind::Map, outcome) => items.push(outcome),
+                (ComprehensionKind::SortBy, outcome) => keyed.push((outcome, value)),
+                (ComprehensionKind::TransformMap, outcome) => {
                     entries.insert(Key::of(&key).ok_or_else(Error::overload)?, outcome);
                 }
-                (What::TransformMapEntry, Value::Map(added)) => {
+                (ComprehensionKind::TransformMapEntry, Value::Map(added)) => {
                     self.spend(added.len() as u64)?;
                     for (key, value) in added.iter() {
                         if entries.insert(key.clone(), value.clone()).is_some() {
@@ -337,12 +346,14 @@ impl Evaluation {
             return Err(error);
         }
         Ok(match each.what {
-            What::All => Value::Bool(true),
-            What::Exists => Value::Bool(false),
-            What::ExistsOne => Value::Bool(found == 1),
-            What::Map | What::Filter => Value::list(items),
-            What::TransformMap | What::TransformMapEntry => Value::Map(Arc::new(entries)),
-            What::SortBy => {
+            ComprehensionKind::All => Value::Bool(true),
+            ComprehensionKind::Exists => Value::Bool(false),
+            ComprehensionKind::ExistsOne => Value::Bool(found == 1),
+            ComprehensionKind::Map | ComprehensionKind::Filter => Value::list(items),
+            ComprehensionKind::TransformMap | ComprehensionKind::TransformMapEntry => {
+                Value::Map(Arc::new(entries))
+            }
+            ComprehensionKind::SortBy => {
                 let mut comparable = true;
                 keyed.sort_by(|(a, _), (b, _)| {
                     a.order(b).unwrap_or_else(|| {

@@ -39,7 +39,7 @@ pub(super) enum Expr {
     Or(Box<Expr>, Box<Expr>),
     Conditional(Box<[Expr; 3]>),
     /// A macro over the items of a list or the entries of a map.
-    Each(Box<Each>),
+    Comprehension(Box<Comprehension>),
     /// `cel.bind(name, value, in)`
     Bind(String, Box<Expr>, Box<Expr>),
     /// `o.optMap(name, e)`; true for `optFlatMap`.
@@ -47,8 +47,8 @@ pub(super) enum Expr {
 }
 
 #[derive(Debug)]
-pub(super) struct Each {
-    pub(super) what: What,
+pub(super) struct Comprehension {
+    pub(super) what: ComprehensionKind,
     pub(super) over: Expr,
     /// One variable for the item (or key), or two for index (or key) and item.
     pub(super) names: Vec<String>,
@@ -57,7 +57,7 @@ pub(super) struct Each {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum ComprehensionKind {
     All,
     Exists,
     ExistsOne,
@@ -608,22 +608,22 @@ impl Parser<'_> {
             ));
         }
         let (what, names, filtered) = match (name.as_str(), args.len()) {
-            ("all", 2) => (What::All, 1, false),
-            ("all", 3) => (What::All, 2, false),
-            ("exists", 2) => (What::Exists, 1, false),
-            ("exists", 3) => (What::Exists, 2, false),
-            ("exists_one" | "existsOne", 2) => (What::ExistsOne, 1, false),
-            ("exists_one" | "existsOne", 3) => (What::ExistsOne, 2, false),
-            ("map", 2) => (What::Map, 1, false),
-            ("map", 3) => (What::Map, 1, true),
-            ("filter", 2) => (What::Filter, 1, false),
-            ("sortBy", 2) => (What::SortBy, 1, false),
-            ("transformList", 3) => (What::Map, 2, false),
-            ("transformList", 4) => (What::Map, 2, true),
-            ("transformMap", 3) => (What::TransformMap, 2, false),
-            ("transformMap", 4) => (What::TransformMap, 2, true),
-            ("transformMapEntry", 3) => (What::TransformMapEntry, 2, false),
-            ("transformMapEntry", 4) => (What::TransformMapEntry, 2, true),
+            ("all", 2) => (ComprehensionKind::All, 1, false),
+            ("all", 3) => (ComprehensionKind::All, 2, false),
+            ("exists", 2) => (ComprehensionKind::Exists, 1, false),
+            ("exists", 3) => (ComprehensionKind::Exists, 2, false),
+            ("exists_one" | "existsOne", 2) => (ComprehensionKind::ExistsOne, 1, false),
+            ("exists_one" | "existsOne", 3) => (ComprehensionKind::ExistsOne, 2, false),
+            ("map", 2) => (ComprehensionKind::Map, 1, false),
+            ("map", 3) => (ComprehensionKind::Map, 1, true),
+            ("filter", 2) => (ComprehensionKind::Filter, 1, false),
+            ("sortBy", 2) => (ComprehensionKind::SortBy, 1, false),
+            ("transformList", 3) => (ComprehensionKind::Map, 2, false),
+            ("transformList", 4) => (ComprehensionKind::Map, 2, true),
+            ("transformMap", 3) => (ComprehensionKind::TransformMap, 2, false),
+            ("transformMap", 4) => (ComprehensionKind::TransformMap, 2, true),
+            ("transformMapEntry", 3) => (ComprehensionKind::TransformMapEntry, 2, false),
+            ("transformMapEntry", 4) => (ComprehensionKind::TransformMapEntry, 2, true),
             _ => return Ok(Expr::Call(name, Some(Box::new(target)), args)),
         };
         let bound = args[..names]
@@ -633,7 +633,7 @@ impl Parser<'_> {
         let mut rest = args.drain(names..);
         let filter = if filtered { rest.next() } else { None };
         let body = rest.next().ok_or_else(|| self.unexpected())?;
-        Ok(Expr::Each(Box::new(Each {
+        Ok(Expr::Comprehension(Box::new(Comprehension {
             what,
             over: target,
             names: bound,
@@ -690,7 +690,7 @@ impl Expr {
                 .flat_map(|(_, key, value)| [key, value])
                 .collect(),
             Expr::Conditional(of) => of.iter().collect(),
-            Expr::Each(each) => [&each.over, &each.body]
+            Expr::Comprehension(each) => [&each.over, &each.body]
                 .into_iter()
                 .chain(&each.filter)
                 .collect(),

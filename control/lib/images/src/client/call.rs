@@ -10,7 +10,7 @@ use kube::client::Body;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::ImageError;
-use super::error::About;
+use super::error::ErrorContext;
 use super::read::{Reader, SMALL_BYTES_MAX, Via};
 use crate::layout::{Layer, Manifest};
 use crate::{Digest, Reference, Version};
@@ -21,7 +21,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(240);
 /// A request in progress, with the action and image for its error messages.
 pub(super) struct Call<'a> {
     pub(super) client: &'a kube::Client,
-    pub(super) about: About,
+    pub(super) about: ErrorContext,
 }
 
 impl Call<'_> {

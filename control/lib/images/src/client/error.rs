@@ -153,7 +153,7 @@ pub(crate) fn chain(error: &(dyn Error + 'static)) -> String {
 
 /// The action and image that error messages name.
 #[derive(Clone, Debug)]
-pub(crate) struct About {
+pub(crate) struct ErrorContext {
     pub(crate) action: &'static str,
     pub(crate) reference: String,
     /// The registry's host; `None` is the cluster's own.
@@ -162,7 +162,7 @@ pub(crate) struct About {
     pub(crate) known: bool,
 }
 
-impl About {
+impl ErrorContext {
     pub(crate) fn damaged(&self, why: impl fmt::Display) -> ImageError {
         ImageError::Damaged {
             action: self.action,

@@ -4,9 +4,9 @@
 //! puller -> found (index, layout) -> read (manifests, blobs) -> arriving (verified) -> a file or bundle
 //! ```
 
-mod arriving;
 mod call;
 mod capabilities;
+mod chunk_reader;
 mod cluster_hosts;
 mod error;
 mod found;
@@ -27,7 +27,7 @@ use crate::layout::Layout;
 use crate::{Digest, Reference};
 use call::Call;
 pub use cluster_hosts::names_server;
-use error::About;
+use error::ErrorContext;
 pub use error::ImageError;
 pub use found::{Found, FoundFiles};
 pub use manage::Listed;
@@ -140,8 +140,8 @@ impl ImageClient {
     }
 }
 
-fn about(action: &'static str, reference: String) -> About {
-    About {
+fn about(action: &'static str, reference: String) -> ErrorContext {
+    ErrorContext {
         action,
         reference,
         host: None,

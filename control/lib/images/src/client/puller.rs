@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use super::cluster_hosts::ClusterHosts;
-use super::error::About;
+use super::error::ErrorContext;
 use super::read::{Reader, Via};
 use super::remote_registries::{RemoteRegistries, repository};
 use super::{CredentialProviders, Found, FoundFiles, ImageError, RegistrySettings};
@@ -175,7 +175,7 @@ impl Puller {
         keyring: &Keyring,
         send: impl Fn(Reader) -> F,
     ) -> Result<(Reader, T, Option<Credential>), ImageError> {
-        let about = About {
+        let about = ErrorContext {
             action,
             reference: reference.to_string(),
             host: reference.host.clone(),
@@ -191,7 +191,7 @@ impl Puller {
                 let Some(copy) = mirror.rewrite(reference) else {
                     continue;
                 };
-                let about = About {
+                let about = ErrorContext {
                     host: copy.host.clone(),
                     ..about.clone()
                 };
@@ -233,7 +233,7 @@ impl Puller {
         };
         let reader = Reader {
             via: Via::Cluster(cluster.clone()),
-            about: About {
+            about: ErrorContext {
                 host: None,
                 ..about
             },
@@ -246,7 +246,7 @@ impl Puller {
     /// Tries the keyring's credentials and then the providers', until one is accepted.
     async fn request_external<T, F: Future<Output = Result<T, ImageError>>>(
         &self,
-        about: &About,
+        about: &ErrorContext,
         plain: bool,
         reference: &Reference,
         keyring: &Keyring,
@@ -261,7 +261,7 @@ impl Puller {
                 let session = self.elsewhere.session(host, plain, name, credential).await;
                 let reader = Reader {
                     via: Via::Other(Arc::new(session.map_err(|e| about.damaged(e))?)),
-                    about: About {
+                    about: ErrorContext {
                         known,
                         ..about.clone()
                     },

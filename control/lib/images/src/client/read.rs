@@ -10,8 +10,8 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Limited};
 
-use super::arriving::{self, Arriving};
-use super::error::About;
+use super::chunk_reader::{self, ChunkReader};
+use super::error::ErrorContext;
 use super::{ImageError, remote_registries::Session};
 use crate::layout::{DOCKER_LIST, DOCKER_MANIFEST, Descriptor, INDEX, MANIFEST, Manifest};
 use crate::rootfs::UnpackError;
@@ -43,7 +43,7 @@ pub(super) enum Via {
 #[derive(Clone)]
 pub(super) struct Reader {
     pub(super) via: Via,
-    pub(super) about: About,
+    pub(super) about: ErrorContext,
     /// The repository.
     pub(super) name: String,
 }
@@ -175,7 +175,7 @@ impl Reader {
     ) -> Result<T, ImageError> {
         let path = format!("/v2/{}/blobs/{}", self.name, layer.digest);
         let body = self.request(Method::GET, &path, None).await?.into_body();
-        let (pieces, mut arriving) = Arriving::new(layer.size, layer.digest.algorithm());
+        let (pieces, mut arriving) = ChunkReader::new(layer.size, layer.digest.algorithm());
         let work = tokio::task::spawn_blocking(move || {
             match take(&mut arriving) {
                 // The rest of the blob cannot change this error.
@@ -183,7 +183,7 @@ impl Reader {
                 taken => Ok((taken, arriving.finish())),
             }
         });
-        let (sent, worked) = tokio::join!(arriving::feed(body, pieces, ANSWER_TIMEOUT), work);
+        let (sent, worked) = tokio::join!(chunk_reader::feed(body, pieces, ANSWER_TIMEOUT), work);
         let (taken, arrived) = worked
             .map_err(|e| self.about.damaged(e))?
             .map_err(|e| self.unpack_error(e))?;

@@ -25,7 +25,7 @@ use serde::Deserialize;
 use tokio::sync::OnceCell;
 
 use super::ImageError;
-use super::error::{About, chain};
+use super::error::{ErrorContext, chain};
 use super::read::{ANSWER_TIMEOUT, ReplyBody};
 use super::settings::RegistrySettings;
 use super::throttle::{Account, Throttle};
@@ -189,7 +189,7 @@ impl Session {
         method: &Method,
         path: &str,
         accept: Option<&str>,
-        about: &About,
+        about: &ErrorContext,
     ) -> Result<Response<ReplyBody>, ImageError> {
         let first = self.once(method, path, accept, about).await?;
         if first.status() != StatusCode::UNAUTHORIZED {
@@ -219,7 +219,7 @@ impl Session {
         method: &Method,
         path: &str,
         accept: Option<&str>,
-        about: &About,
+        about: &ErrorContext,
     ) -> Result<Response<ReplyBody>, ImageError> {
         let mut request = self
             .http
@@ -236,7 +236,11 @@ impl Session {
     }
 
     /// Fetches a token from the realm that the challenge names.
-    async fn token(&self, challenge: Challenge, about: &About) -> Result<String, ImageError> {
+    async fn token(
+        &self,
+        challenge: Challenge,
+        about: &ErrorContext,
+    ) -> Result<String, ImageError> {
         /// Some token servers set both fields.
         #[derive(Deserialize)]
         struct TokenResponse {
@@ -306,7 +310,7 @@ impl Session {
     async fn send(
         &self,
         mut request: RequestBuilder,
-        about: &About,
+        about: &ErrorContext,
     ) -> Result<Response<ReplyBody>, ImageError> {
         let account: Account = (self.base.clone(), self.credential.clone());
         let mut attempts = RETRIES.start();

@@ -9,7 +9,7 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, Method};
 use serde_json::json;
 
-use super::copies::{Effort, Incoming};
+use super::copies::{Incoming, SearchLimit};
 use super::error::OciError;
 use super::protocol::{CONTENT_DIGEST, Query, next_page};
 use super::route::{self, Route};
@@ -106,12 +106,12 @@ impl Registry {
         let (digest, entry) = repository
             .find(version)
             .ok_or_else(|| OciError::manifest_unknown(name, version))?;
-        let head = head.then_some(Effort::All);
+        let head = head.then_some(SearchLimit::All);
         self.content(digest, &entry.media_type, head).await
     }
 
     async fn get_blob(&self, digest: Digest, head: bool) -> Result<Response, OciError> {
-        let head = head.then_some(Effort::Majority);
+        let head = head.then_some(SearchLimit::Majority);
         self.content(digest, "application/octet-stream", head).await
     }
 
@@ -120,7 +120,7 @@ impl Registry {
         &self,
         digest: Digest,
         media_type: &str,
-        head: Option<Effort>,
+        head: Option<SearchLimit>,
     ) -> Result<Response, OciError> {
         let copies = &self.inner.copies;
         let found = if let Some(effort) = head {

@@ -84,7 +84,7 @@ pub(super) async fn disarm(
     State(inner): State<Arc<Inner>>,
     request: Request,
 ) -> Result<Json<AlarmList>> {
-    let Asker { user, from } = asked_by(&request)?;
+    let Administrator { user, from } = asked_by(&request)?;
     tracing::info!(%user, %from, "clearing the store's alarms");
     inner.group.disarm().await?;
     Ok(Json(inner.group.alarms().await?))
@@ -97,24 +97,24 @@ async fn current(inner: &Inner) -> Result<Json<MemberList>> {
 }
 
 /// An administrator.
-struct Asker {
+struct Administrator {
     user: String,
     from: String,
 }
 
-fn asked_by(request: &Request) -> Result<Asker> {
+fn asked_by(request: &Request) -> Result<Administrator> {
     only_masters(request)?;
-    Ok(Asker {
+    Ok(Administrator {
         user: peer(request)?.common_name.clone(),
         from: from(request),
     })
 }
 
 /// Finds the member that an administrator's request names, and logs the request.
-async fn meant(inner: &Inner, which: &str, by: Asker, what: &str) -> Result<Member> {
+async fn meant(inner: &Inner, which: &str, by: Administrator, what: &str) -> Result<Member> {
     let members = inner.group.members().await?;
     let member = plan::find(which, &members)?.clone();
-    let Asker { user, from } = by;
+    let Administrator { user, from } = by;
     tracing::info!(%what, id = %member.id, name = %member.name, %user, %from, "a membership change was requested");
     Ok(member)
 }

@@ -16,7 +16,7 @@ use super::headers::Headers;
 use super::machine::{Event, Machine, Violation};
 use super::window::Windows;
 use crate::alive::{Activity, IDLE_MAX, LINGER, PING_EVERY};
-use crate::mux::{self, Filler, Inbox, Out, Outbox};
+use crate::mux::{self, Inbox, InboxSender, Out, Outbox};
 
 /// The number of opened streams that the session has not accepted yet. When it is reached, reading
 /// stops.
@@ -151,7 +151,7 @@ async fn reading(
 ) -> Result<(), End> {
     let mut decoder = Decoder::default();
     let mut input = BytesMut::with_capacity(READ_BYTES);
-    let mut fillers: HashMap<u32, Filler> = HashMap::new();
+    let mut fillers: HashMap<u32, InboxSender> = HashMap::new();
     loop {
         while let Some(frame) = decoder.decode(&mut input)? {
             let events = shared.machine.lock().take(frame)?;
@@ -171,7 +171,7 @@ async fn apply(
     shared: &Shared,
     welcome: fn(&Headers) -> bool,
     opened: &mpsc::Sender<Opened>,
-    fillers: &mut HashMap<u32, Filler>,
+    fillers: &mut HashMap<u32, InboxSender>,
 ) -> Result<(), End> {
     match event {
         Event::Open { id, headers } => {

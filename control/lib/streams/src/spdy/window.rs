@@ -23,7 +23,7 @@ pub(crate) struct Overflow;
 
 /// The window sizes.
 #[derive(Debug)]
-struct Ledger {
+struct WindowSizes {
     /// Whether the peer uses flow control, so that windows are enforced.
     binding: bool,
     initial: i64,
@@ -31,7 +31,7 @@ struct Ledger {
     streams: HashMap<u32, i64>,
 }
 
-impl Ledger {
+impl WindowSizes {
     fn new() -> Self {
         Self {
             binding: false,
@@ -96,14 +96,14 @@ impl Ledger {
 /// The windows of one connection. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) struct Windows {
-    ledger: Arc<Mutex<Ledger>>,
+    ledger: Arc<Mutex<WindowSizes>>,
     wider: Arc<Notify>,
 }
 
 impl Windows {
     pub(crate) fn new() -> Self {
         Self {
-            ledger: Arc::new(Mutex::new(Ledger::new())),
+            ledger: Arc::new(Mutex::new(WindowSizes::new())),
             wider: Arc::new(Notify::new()),
         }
     }
@@ -151,7 +151,7 @@ impl Windows {
 
     fn change(
         &self,
-        change: impl FnOnce(&mut Ledger) -> Result<(), Overflow>,
+        change: impl FnOnce(&mut WindowSizes) -> Result<(), Overflow>,
     ) -> Result<(), Overflow> {
         let result = change(&mut self.ledger.lock());
         self.wider.notify_waiters();
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn peers_without_windows_are_sent_everything() {
-        let mut ledger = Ledger::new();
+        let mut ledger = WindowSizes::new();
         for _ in 0..100 {
             assert_eq!(ledger.take(1, 32 << 10), Some(32 << 10));
         }
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn windows_bind_once_the_peer_keeps_them_and_count_from_the_first_byte() {
-        let mut ledger = Ledger::new();
+        let mut ledger = WindowSizes::new();
         assert_eq!(ledger.take(1, 60 << 10), Some(60 << 10));
         ledger.grant(0, 100).unwrap();
         assert_eq!(ledger.take(1, 60 << 10), Some(4 << 10));
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_new_initial_window_changes_running_streams() {
-        let mut ledger = Ledger::new();
+        let mut ledger = WindowSizes::new();
         ledger.grant(0, 1 << 20).unwrap();
         assert_eq!(ledger.take(1, 64 << 10), Some(64 << 10));
         ledger.set_initial((64 << 10) + 7).unwrap();
@@ -203,13 +203,13 @@ mod tests {
 
     #[test]
     fn windows_never_overflow() {
-        let mut ledger = Ledger::new();
+        let mut ledger = WindowSizes::new();
         ledger.take(1, 1);
         assert_eq!(ledger.grant(1, 0x7fff_ffff), Err(Overflow));
-        let mut ledger = Ledger::new();
+        let mut ledger = WindowSizes::new();
         assert_eq!(ledger.grant(0, 0x7fff_ffff), Err(Overflow));
-        assert_eq!(Ledger::new().set_initial(0x8000_0000), Err(Overflow));
-        assert_eq!(Ledger::new().grant(9, 0x7fff_ffff), Ok(()));
+        assert_eq!(WindowSizes::new().set_initial(0x8000_0000), Err(Overflow));
+        assert_eq!(WindowSizes::new().grant(9, 0x7fff_ffff), Ok(()));
     }
 
     #[tokio::test]

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::channel::{self, BadMessage, ClientMessage, Form};
 use crate::alive::{Activity, IDLE_MAX, LINGER, PING_EVERY};
-use crate::mux::{self, Filler, Inbox, Out, Outbox};
+use crate::mux::{self, Inbox, InboxSender, Out, Outbox};
 
 /// The message size limit and read buffer for clients that only receive. It is small because there
 /// may be thousands of them.
@@ -119,7 +119,7 @@ async fn run(
     io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     config: WebSocketConfig,
     dialect: Dialect,
-    fillers: Vec<Option<Filler>>,
+    fillers: Vec<Option<InboxSender>>,
     messages: impl Stream<Item = Message> + Send,
     session: impl Send,
 ) -> Result<(), End> {
@@ -199,7 +199,7 @@ async fn goodbye(
 async fn reading(
     mut stream: impl Stream<Item = Result<Message, WsError>> + Unpin,
     dialect: Dialect,
-    mut fillers: Vec<Option<Filler>>,
+    mut fillers: Vec<Option<InboxSender>>,
     activity: &Activity,
 ) -> Result<(), End> {
     while let Some(message) = stream.next().await {

@@ -182,7 +182,7 @@ fn perform(
     let done = match task {
         Task::IsDir(path) => return i32::from(!volumes.is_dir(path)),
         Task::Pack { tar, paths, known } => {
-            let archive = Later {
+            let archive = SkipWriter {
                 output: output(StdStream::Stdout),
                 known: *known,
             };
@@ -256,12 +256,12 @@ impl Write for Printer {
 }
 
 /// Skips the first bytes that are written.
-struct Later<W> {
+struct SkipWriter<W> {
     output: W,
     known: u64,
 }
 
-impl<W: Write> Write for Later<W> {
+impl<W: Write> Write for SkipWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.known == 0 {
             return self.output.write(bytes);

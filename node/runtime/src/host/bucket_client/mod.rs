@@ -13,7 +13,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use euston_api::keyvalue::{Answer, BatchCall, Call, Verb};
+use euston_api::keyvalue::{BatchCall, Call, CallResponse, Verb};
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
@@ -63,7 +63,7 @@ impl Calls {
         namespace: &str,
         bucket: &str,
         verb: Verb,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<CallResponse, CallError> {
         verb.check().map_err(CallError::NotApplied)?;
         let reads = verb.reads();
         let call = BatchCall {
@@ -111,7 +111,7 @@ impl Calls {
         call: &BatchCall,
         reads: bool,
         slot: &Arc<OwnedSemaphorePermit>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<CallResponse, Failure> {
         match self.batcher.send(call, reads, slot).await {
             Some(result) => result,
             // Boxed: it is rare, and much larger than the rest of this future.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use euston_api::keyvalue::{
-    Answer, BATCH_MEDIA_TYPE, BATCH_PATH, Batch, BatchCall, BatchResponse, CallOutcome, CallResult,
-    MEDIA_TYPE, path,
+    BATCH_MEDIA_TYPE, BATCH_PATH, Batch, BatchCall, BatchResponse, CallOutcome, CallResponse,
+    CallResult, MEDIA_TYPE, path,
 };
 use euston_client::errors;
 use http::header::CONTENT_TYPE;
@@ -35,7 +35,7 @@ pub(super) enum Failure {
 }
 
 /// The result of a batched call. `None` if it changed nothing and needs a request of its own.
-pub(super) type BatchedResult = Option<Result<Answer, Failure>>;
+pub(super) type BatchedResult = Option<Result<CallResponse, Failure>>;
 
 /// The part of the API server's error `Status` that is needed.
 #[derive(Default, Deserialize)]
@@ -72,13 +72,16 @@ pub(super) fn timeout_message() -> String {
 }
 
 /// Sends a call to its bucket's path, which servers of every release have.
-pub(super) async fn send_one(client: &kube::Client, call: &BatchCall) -> Result<Answer, Failure> {
+pub(super) async fn send_one(
+    client: &kube::Client,
+    call: &BatchCall,
+) -> Result<CallResponse, Failure> {
     let path = path(&call.namespace, &call.bucket);
     let response = post(client, &path, MEDIA_TYPE, call.call.clone()).await?;
     if response.status() != StatusCode::OK {
         return Err(Failure::of_response(&response));
     }
-    Answer::decode(response.into_body()).map_err(Failure::invalid_response)
+    CallResponse::decode(response.into_body()).map_err(Failure::invalid_response)
 }
 
 /// Sends a batch, and returns one result per call. An error applies to all calls.
@@ -106,7 +109,7 @@ pub(super) async fn send_batch(
 
 fn interpret(result: CallResult) -> BatchedResult {
     match result.outcome {
-        Some(CallOutcome::Answer(answer)) => Some(Ok(answer)),
+        Some(CallOutcome::Response(answer)) => Some(Ok(answer)),
         Some(CallOutcome::Failure(error)) => Some(Err(Failure::of_code(error.code, error.message))),
         Some(CallOutcome::Omitted(())) => None,
         None => Some(Err(Failure::invalid_response("unknown outcome"))),

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::batcher::{BATCHED_BYTES_MAX, DELAY_MAX, SUSPENSION};
 use super::*;
 
-type Guest = JoinHandle<Result<Answer, CallError>>;
+type Guest = JoinHandle<Result<CallResponse, CallError>>;
 
 struct Fixture {
     calls: Arc<Calls>,
@@ -120,15 +120,15 @@ fn set(bytes: usize) -> Verb {
     Verb::Set(Set { pairs })
 }
 
-fn answer(number: i64) -> Answer {
-    Answer {
+fn answer(number: i64) -> CallResponse {
+    CallResponse {
         number,
-        ..Answer::default()
+        ..CallResponse::default()
     }
 }
 
 fn ok(number: i64) -> Option<CallOutcome> {
-    Some(CallOutcome::Answer(answer(number)))
+    Some(CallOutcome::Response(answer(number)))
 }
 
 fn failed(code: u32) -> Option<CallOutcome> {

@@ -1,7 +1,7 @@
 //! `wasi:sockets` 0.2: datagrams.
 
 use super::p2::{family, trap};
-use super::udp::{Talk, UdpSocket};
+use super::udp::{DatagramChannel, UdpSocket};
 use super::{SocketsView, options};
 use async_trait::async_trait;
 use std::future::poll_fn;
@@ -21,11 +21,11 @@ const AT_ONCE_BYTES: usize = 64 << 10;
 type Socket = Resource<udp::UdpSocket>;
 
 /// The incoming datagram stream.
-struct Incoming(Talk);
+struct Incoming(DatagramChannel);
 
 /// The outgoing datagram stream.
 struct Outgoing {
-    talk: Talk,
+    talk: DatagramChannel,
     /// Datagrams that the guest was told it may send.
     permitted: usize,
 }

@@ -79,8 +79,8 @@ impl UdpSocket {
     }
 
     /// A handle for sending and receiving, with the current peer.
-    pub(super) fn talk(&self) -> Result<Talk, Errno> {
-        Ok(Talk {
+    pub(super) fn talk(&self) -> Result<DatagramChannel, Errno> {
+        Ok(DatagramChannel {
             port: self.port.clone().ok_or(Errno::NOTCONN)?,
             peer: self.peer,
             ipv6: self.ipv6,
@@ -90,13 +90,13 @@ impl UdpSocket {
 
 /// Sends and receives datagrams. Keeps the port bound.
 #[derive(Clone)]
-pub(super) struct Talk {
+pub(super) struct DatagramChannel {
     port: Arc<dyn Datagrams>,
     peer: Option<SocketAddr>,
     ipv6: bool,
 }
 
-impl Talk {
+impl DatagramChannel {
     pub(super) fn send(&self, to: Option<SocketAddr>, bytes: Bytes) -> Result<(), Errno> {
         let to = match (to, self.peer) {
             (Some(to), Some(peer)) if to != peer => return Err(Errno::INVAL),

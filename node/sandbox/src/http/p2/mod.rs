@@ -3,7 +3,7 @@
 pub(crate) mod idle;
 mod request_body;
 mod response;
-mod wear;
+mod usage;
 
 use crate::admission::Ticket;
 use crate::container::Shared;
@@ -15,7 +15,7 @@ use crate::http::body::Body;
 use crate::http::gate::{Counted, Origin};
 use crate::http::serve::{broken_off, deadline, refused, with_authority};
 use crate::image::Http;
-use crate::pool::Room;
+use crate::pool::SlotPermit;
 use crate::state::{Guest, Limited};
 use http_body_util::BodyExt;
 use request_body::BodyGuard;
@@ -29,25 +29,25 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
+use usage::InstanceUsage;
 use wasmtime::Store;
 use wasmtime_wasi_http::WasiHttpView;
 use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
 use wasmtime_wasi_http::p2::bindings::{Proxy, ProxyPre};
-use wear::Wear;
 
 struct Instance {
     store: Store<Guest>,
     /// `None` until it is instantiated.
     proxy: Option<Proxy>,
-    wear: Wear,
+    wear: InstanceUsage,
     /// Released after the store.
-    _room: Room,
+    _room: SlotPermit,
 }
 
 /// Where a request runs.
 enum Placement {
     Reused(Box<Instance>),
-    New(Room, Option<Ticket>),
+    New(SlotPermit, Option<Ticket>),
 }
 
 /// Handles a request. `token` keeps the container from ending meanwhile.
@@ -200,7 +200,7 @@ impl Instance {
     async fn new(
         shared: &Shared,
         pre: &ProxyPre<Guest>,
-        room: Room,
+        room: SlotPermit,
         ticket: Option<Ticket>,
     ) -> Result<Box<Self>, HandleError> {
         let store = shared.template.component_store(pre.engine()).await;
@@ -209,7 +209,7 @@ impl Instance {
         Ok(Box::new(Self {
             store,
             proxy: None,
-            wear: Wear::default(),
+            wear: InstanceUsage::default(),
             _room: room,
         }))
     }
@@ -236,7 +236,7 @@ impl Instance {
             none => {
                 // Boxed, because it would be most of every request's future.
                 let proxy = in_box(|| pre.instantiate_async(&mut *store)).await?;
-                self.wear = Wear::new(store.data().limits.memory().held);
+                self.wear = InstanceUsage::new(store.data().limits.memory().held);
                 none.insert(proxy)
             }
         };

@@ -1,6 +1,6 @@
 //! The body of a guest's response.
 
-use super::ledger::Held;
+use super::open_requests::Held;
 use super::sandbox::SharedState;
 use crate::container::Shared;
 use crate::error::HandleError;

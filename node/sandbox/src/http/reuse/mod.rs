@@ -4,7 +4,7 @@
 //! - [`warm`] lists the sandboxes with spare capacity, and hands requests to them;
 //! - [`sandbox`] drives one sandbox from its first request to its end;
 //! - [`driver`] lets a request's own task poll that sandbox;
-//! - [`ledger`] tracks a sandbox's requests and deadlines;
+//! - [`open_requests`] tracks a sandbox's requests and deadlines;
 //! - [`body`] is the body of a response.
 //!
 //! A request goes to a sandbox of its container that has spare capacity. If there is none, or that
@@ -13,7 +13,7 @@
 
 mod body;
 mod driver;
-mod ledger;
+mod open_requests;
 mod sandbox;
 pub(crate) mod warm;
 
@@ -23,7 +23,7 @@ use crate::http::body::Body;
 use crate::http::gate::Origin;
 use crate::http::serve::{deadline, with_url};
 use crate::state::Guest;
-use ledger::InFlightRequest;
+use open_requests::InFlightRequest;
 use sandbox::Resources;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

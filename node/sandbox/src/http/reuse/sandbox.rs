@@ -2,7 +2,7 @@
 
 use super::Job;
 use super::body::{ResponseBody, Source};
-use super::ledger::{self, InFlightRequest, Ledger, Verdict};
+use super::open_requests::{self, InFlightRequest, OpenRequests, Verdict};
 use super::warm::{Slot, Warm};
 use crate::admission::Ticket;
 use crate::container::Shared;
@@ -14,7 +14,7 @@ use crate::http::IDLE;
 use crate::http::body::{Body, BoxError};
 use crate::http::gather::Gathered;
 use crate::http::serve::{broken_off, refused};
-use crate::pool::Room;
+use crate::pool::SlotPermit;
 use crate::state::{Guest, Limited};
 use futures::stream::{FuturesUnordered, StreamExt};
 use http_body_util::BodyExt;
@@ -43,11 +43,11 @@ type Head = Result<http::Response<HyperOutgoingBody>, HandleError>;
 #[derive(Default)]
 pub(super) struct SharedState {
     slot: Arc<Slot>,
-    ledger: Mutex<Ledger>,
+    ledger: Mutex<OpenRequests>,
     /// Response bodies that are being read.
     bodies: Mutex<Vec<Arc<Mutex<Source>>>>,
     /// Responses of the poll in progress. They are sent at its end, by when most bodies are complete.
-    outbox: Mutex<Vec<(ledger::Head, http::Response<Gathered<ResponseBody>>)>>,
+    outbox: Mutex<Vec<(open_requests::Head, http::Response<Gathered<ResponseBody>>)>>,
     /// The guest is blocked or idle, so it can take another request.
     settled: AtomicBool,
     /// A request timed out, so the sandbox gets no more.
@@ -127,7 +127,7 @@ impl Drop for Closing<'_> {
 
 /// What a new sandbox was granted.
 pub(super) struct Resources {
-    pub(super) room: Room,
+    pub(super) room: SlotPermit,
     pub(super) ticket: Option<Ticket>,
     pub(super) start: Option<StartPermit>,
 }

@@ -20,7 +20,7 @@ use crate::resources::Resource;
 use crate::storage::Entry;
 
 pub use chunks::respond;
-pub use options::{ListOptions, Moment, refuse};
+pub use options::{ListOptions, ListRevision, refuse};
 
 /// How long a read waits for a revision that the client says it has seen.
 pub const WAIT_FOR_VERSION: Duration = Duration::from_secs(3);
@@ -64,7 +64,7 @@ pub async fn page(
     let within = selection.key_prefix();
     let mut start = within.clone();
     match &options.moment {
-        Moment::Continued(text) => {
+        ListRevision::Continued(text) => {
             let token = Continue::decode(text, &within).ok_or_else(|| {
                 ApiError::bad_request(format!("continue key is not valid: {text:?}"))
             })?;
@@ -78,16 +78,16 @@ pub async fn page(
                 None => registry.storage().fresh().await?,
             }
         }
-        &Moment::Exact(revision) => {
+        &ListRevision::Exact(revision) => {
             let read = history(registry, resource, selection, options.limit);
             return read.page(&within, start, revision, false).await;
         }
-        Moment::Any => 0,
-        Moment::MostRecent => {
+        ListRevision::Any => 0,
+        ListRevision::MostRecent => {
             registry.fresh(resource).await?;
             0
         }
-        &Moment::NotOlderThan(version) => {
+        &ListRevision::NotOlderThan(version) => {
             let storage = registry.storage();
             storage.wait_for(version, WAIT_FOR_VERSION).await?
         }

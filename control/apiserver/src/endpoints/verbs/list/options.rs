@@ -11,7 +11,7 @@ use crate::endpoints::request::Query;
 
 /// The revision that a list must reflect.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Moment {
+pub enum ListRevision {
     /// The latest, including every write acknowledged before the request.
     MostRecent,
     /// Any cached revision.
@@ -28,7 +28,7 @@ pub enum Moment {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListOptions {
     /// The required revision.
-    pub moment: Moment,
+    pub moment: ListRevision,
     /// Objects in a page; 0 for all.
     pub limit: usize,
 }
@@ -53,18 +53,18 @@ impl ListOptions {
                 ));
             }
             return Ok(ListOptions {
-                moment: Moment::Continued(token.to_owned()),
+                moment: ListRevision::Continued(token.to_owned()),
                 limit,
             });
         }
         let moment = match version.map(parse_resource_version).transpose()? {
-            None => Moment::MostRecent,
+            None => ListRevision::MostRecent,
             Some(version) => match query.get("resourceVersionMatch") {
-                Some("Exact") => Moment::Exact(version),
-                _ if version == 0 => Moment::Any,
+                Some("Exact") => ListRevision::Exact(version),
+                _ if version == 0 => ListRevision::Any,
                 // Legacy semantics from before `resourceVersionMatch`: a paged list is exact.
-                None if limit > 0 => Moment::Exact(version),
-                _ => Moment::NotOlderThan(version),
+                None if limit > 0 => ListRevision::Exact(version),
+                _ => ListRevision::NotOlderThan(version),
             },
         };
         Ok(ListOptions { moment, limit })
@@ -120,10 +120,10 @@ pub fn refuse(errors: &ErrorList) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::Moment::{Any, Continued, Exact, MostRecent, NotOlderThan};
+    use super::ListRevision::{Any, Continued, Exact, MostRecent, NotOlderThan};
     use super::*;
 
-    fn check(query: &str, expect: std::result::Result<Moment, (u16, &str)>) {
+    fn check(query: &str, expect: std::result::Result<ListRevision, (u16, &str)>) {
         let got = ListOptions::parse(&Query::parse(Some(query)));
         match (got, expect) {
             (Ok(options), Ok(moment)) => assert_eq!(options.moment, moment, "{query}"),

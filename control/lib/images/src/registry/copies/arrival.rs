@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::io::ReaderStream;
 
-use super::search::{Effort, Holder, Missing};
+use super::search::{Holder, Missing, SearchLimit};
 use super::{Copies, within};
 use crate::Digest;
 use crate::registry::blobs::READ_BYTES;
@@ -155,7 +155,7 @@ impl Copies {
         if self.blobs.keep(&digest).await?.is_some() {
             return Ok(None);
         }
-        let mut search = self.search(digest, Effort::All);
+        let mut search = self.search(digest, SearchLimit::All);
         let mut attempt = 0;
         loop {
             let holder = search.next().await?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 
 pub(super) use arrival::Incoming;
-pub(super) use search::{Effort, Missing};
+pub(super) use search::{Missing, SearchLimit};
 pub(super) use spread::TooFew;
 
 use super::Limits;
@@ -71,7 +71,7 @@ impl Copies {
     }
 
     /// The size of a blob on any server. This restarts the blob's grace period there.
-    pub(super) async fn size(&self, digest: Digest, effort: Effort) -> Result<u64, Missing> {
+    pub(super) async fn size(&self, digest: Digest, effort: SearchLimit) -> Result<u64, Missing> {
         match self.blobs.keep(&digest).await? {
             Some(size) => Ok(size),
             None => Ok(self.search(digest, effort).next().await?.size),

@@ -28,7 +28,7 @@ impl From<io::Error> for Missing {
 
 /// When a search gives up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::registry) enum Effort {
+pub(in crate::registry) enum SearchLimit {
     /// When every server has answered or timed out. A blob that was just uploaded is on only one.
     All,
     /// Soon after most have said that they lack the blob. For a client that will then upload it, which repairs it although a
@@ -38,7 +38,7 @@ pub(in crate::registry) enum Effort {
 
 /// The responses so far.
 #[derive(Debug)]
-struct Tally {
+struct SearchResponses {
     /// The number of servers, including this one.
     servers: usize,
     /// Those that do not have it.
@@ -49,7 +49,7 @@ struct Tally {
     referenced: bool,
 }
 
-impl Tally {
+impl SearchResponses {
     /// The result, if it is certain or the remaining responses are unlikely to change it.
     ///
     /// An unreferenced blob counts as missing once a majority lacks it, so that a client's check
@@ -79,20 +79,20 @@ type PeerResponse = (String, Result<Option<u64>, PeerError>);
 pub(super) struct Search {
     /// Tasks, so that the requests proceed while the caller fetches from a server that has responded.
     asked: JoinSet<PeerResponse>,
-    tally: Tally,
+    tally: SearchResponses,
     /// How long to wait for remaining responses that are unlikely to matter.
     patience: Duration,
 }
 
 impl Copies {
     /// Queries all other servers concurrently for a blob that this one lacks.
-    pub(super) fn search(&self, digest: Digest, effort: Effort) -> Search {
+    pub(super) fn search(&self, digest: Digest, effort: SearchLimit) -> Search {
         let peers = self.peers.list();
-        let tally = Tally {
+        let tally = SearchResponses {
             servers: peers.len() + 1,
             without: 1,
             failed: Vec::new(),
-            referenced: effort == Effort::All && self.is_referenced(&digest),
+            referenced: effort == SearchLimit::All && self.is_referenced(&digest),
         };
         let ask = |peer: String| {
             let (peers, limit) = (self.peers.clone(), self.limits.sibling_idle);
@@ -105,8 +105,8 @@ impl Copies {
             asked: peers.into_iter().map(ask).collect(),
             tally,
             patience: match effort {
-                Effort::All => self.limits.sibling_idle,
-                Effort::Majority => self.limits.sibling_idle / 10,
+                SearchLimit::All => self.limits.sibling_idle,
+                SearchLimit::Majority => self.limits.sibling_idle / 10,
             },
         }
     }
@@ -148,7 +148,7 @@ mod tests {
     fn a_blob_is_given_up_when_no_answer_is_likely_to_change_that() {
         let check = |servers, without, failed: usize, referenced, all, expect: Option<bool>| {
             let failed = vec!["x".to_owned(); failed];
-            let tally = Tally {
+            let tally = SearchResponses {
                 servers,
                 without,
                 failed,

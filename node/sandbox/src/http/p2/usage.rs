@@ -8,13 +8,13 @@ const GROWTH_DIVISOR: u64 = 3;
 
 /// How much an instance has been used.
 #[derive(Debug, Default)]
-pub(super) struct Wear {
+pub(super) struct InstanceUsage {
     requests: usize,
     initial_bytes: u64,
     bytes: u64,
 }
 
-impl Wear {
+impl InstanceUsage {
     /// For an instance that holds `bytes` before its first request.
     pub(super) fn new(bytes: u64) -> Self {
         Self {
@@ -44,7 +44,7 @@ mod tests {
 
     /// The requests that an instance of 10 bytes handles under a limit of 100.
     fn lifetime(leak: u64, free_share: u64, requests_max: usize) -> u64 {
-        let mut wear = Wear::new(10);
+        let mut wear = InstanceUsage::new(10);
         let memory = |requests| Memory {
             held: 10 + leak * requests,
             limit: 100,

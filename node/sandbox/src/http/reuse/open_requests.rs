@@ -41,7 +41,7 @@ impl InFlightRequest {
 
 /// A sandbox's requests that have no response yet, and its overall deadline.
 #[derive(Default)]
-pub(super) struct Ledger {
+pub(super) struct OpenRequests {
     requests: Vec<InFlightRequest>,
     last: u64,
     /// The latest deadline of all requests since the sandbox was last idle.
@@ -63,8 +63,8 @@ pub(super) enum Verdict {
     Overdue,
 }
 
-impl Ledger {
-    /// Registers a request, and returns its ID for [`Ledger::end`].
+impl OpenRequests {
+    /// Registers a request, and returns its ID for [`OpenRequests::end`].
     pub(super) fn begin(&mut self, mut pending: InFlightRequest) -> u64 {
         self.last += 1;
         pending.id = self.last;
@@ -159,7 +159,7 @@ mod tests {
 
     const LATE: HandleError = HandleError::Timeout(Duration::from_secs(1));
 
-    fn begin(ledger: &mut Ledger, deadline: Instant) -> (u64, Caller) {
+    fn begin(ledger: &mut OpenRequests, deadline: Instant) -> (u64, Caller) {
         let (head, answer) = oneshot::channel();
         let permit = Arc::new(Semaphore::new(1)).try_acquire_owned();
         let held = (permit.expect("a permit"), TaskTracker::new().token());
@@ -169,7 +169,7 @@ mod tests {
         )
     }
 
-    fn look(ledger: &mut Ledger, now: Instant, streaming: bool) -> Verdict {
+    fn look(ledger: &mut OpenRequests, now: Instant, streaming: bool) -> Verdict {
         let mut cx = Context::from_waker(futures::task::noop_waker_ref());
         ledger.look(&mut cx, now, streaming, || LATE)
     }
@@ -178,7 +178,7 @@ mod tests {
     fn a_sandbox_ends_after_its_deadlines() {
         let now = Instant::now();
         let after = |seconds| now + Duration::from_secs(seconds);
-        let mut ledger = Ledger::default();
+        let mut ledger = OpenRequests::default();
         assert_eq!(look(&mut ledger, now, false), Verdict::Idle);
 
         let (first, _waits) = begin(&mut ledger, after(1));
@@ -200,7 +200,7 @@ mod tests {
     fn callers_that_leave_are_noticed_and_those_that_stay_get_the_reason() {
         let now = Instant::now();
         let then = now + Duration::from_secs(1);
-        let mut ledger = Ledger::default();
+        let mut ledger = OpenRequests::default();
         let (_, left) = begin(&mut ledger, then);
         let (_, mut stays) = begin(&mut ledger, then);
         drop(left);

@@ -11,12 +11,12 @@ const SMALL_MIB: u32 = 256;
 /// The budget of other images: two of the maximum size.
 const LARGE_MIB: u32 = 1_024;
 
-pub(super) struct Room {
+pub(super) struct ImageBudget {
     small: Semaphore,
     large: Semaphore,
 }
 
-impl Default for Room {
+impl Default for ImageBudget {
     fn default() -> Self {
         Self {
             small: Semaphore::new(SMALL_MIB as usize),
@@ -25,7 +25,7 @@ impl Default for Room {
     }
 }
 
-impl Room {
+impl ImageBudget {
     /// Reserves memory for an image of this size, until the permit is dropped.
     pub(super) async fn take(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
         let (room, most) = match bytes < SMALL_BYTES {
@@ -44,7 +44,7 @@ mod tests {
     use futures::FutureExt;
 
     /// Reserves memory if it is available now.
-    fn take(room: &Room, bytes: u64) -> Option<SemaphorePermit<'_>> {
+    fn take(room: &ImageBudget, bytes: u64) -> Option<SemaphorePermit<'_>> {
         // Otherwise tokio's cooperative scheduling would eventually return `Pending`.
         let take = tokio::task::unconstrained(room.take(bytes));
         take.now_or_never().flatten()
@@ -52,7 +52,7 @@ mod tests {
 
     #[tokio::test]
     async fn large_images_leave_small_ones_their_room() {
-        let room = Room::default();
+        let room = ImageBudget::default();
         let mut held = Vec::new();
         // One that is larger than all room there is gets all of it.
         held.push(take(&room, u64::MAX).expect("room for a large one"));

@@ -19,7 +19,7 @@ const PIECES_MAX: usize = 32;
 type Piece = Result<Bytes, String>;
 
 /// The reading end.
-pub(super) struct Arriving {
+pub(super) struct ChunkReader {
     pieces: mpsc::Receiver<Piece>,
     now: Bytes,
     hash: Hasher,
@@ -28,7 +28,7 @@ pub(super) struct Arriving {
     ended: bool,
 }
 
-impl Arriving {
+impl ChunkReader {
     /// Both ends, for a blob of this many bytes.
     pub(super) fn new(size: u64, algorithm: Algorithm) -> (mpsc::Sender<Piece>, Self) {
         let (sender, pieces) = mpsc::channel(PIECES_MAX);
@@ -72,7 +72,7 @@ impl Arriving {
     }
 }
 
-impl Read for Arriving {
+impl Read for ChunkReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.now.is_empty() && !self.ended {
             self.next()?;
