@@ -106,15 +106,16 @@ impl<'a> Service<'a> {
             .ok()
     }
 
-    /// Takes the data directory.
+    /// Takes the data directory. Only the future creates it, so that a start with invalid flags changes nothing.
     pub(crate) fn lock(&self, dir: &Path) -> impl Future<Output = anyhow::Result<DataDir>> + use<> {
-        let (opened, is_reloading) = (DataDir::open(Some(dir), ""), self.is_reloading());
+        let (dir, is_reloading) = (dir.to_owned(), self.is_reloading());
         async move {
+            let opened = DataDir::open(Some(&dir), "")?;
             if is_reloading {
                 // It is private already, and guests run.
-                return opened?.acquire().await;
+                return opened.acquire().await;
             }
-            let place = opened?.lock().await?;
+            let place = opened.lock().await?;
             Status::remove(place.path());
             Ok(place)
         }
