@@ -230,7 +230,7 @@ impl Decoder {
                 Shape::One(form) => self
                     .merged(&found, &mut joined)
                     .and_then(|value| self.value(form, value, field.lean, depth)),
-                Shape::List(form) => self.list(form, &found, depth).map(|()| true),
+                Shape::List(form) => self.list(form, &found, depth),
                 Shape::Map(form) => self.map(form, &found, depth).map(|()| true),
                 Shape::Inline(_) => Ok(false),
             };
@@ -260,7 +260,8 @@ impl Decoder {
         Ok(())
     }
 
-    fn list(&mut self, form: Form, found: &Found<'_>, depth: usize) -> Result<()> {
+    /// Returns whether the list has items. A packed one may have none, which is the same as an absent field.
+    fn list(&mut self, form: Form, found: &Found<'_>, depth: usize) -> Result<bool> {
         self.out.push(b'[');
         let mut index = 0;
         for value in found.occurrences() {
@@ -283,7 +284,7 @@ impl Decoder {
             }
         }
         self.out.push(b']');
-        Ok(())
+        Ok(index > 0)
     }
 
     fn map(&mut self, form: Form, found: &Found<'_>, depth: usize) -> Result<()> {

@@ -67,6 +67,7 @@ fn numbers_may_be_packed() {
     let groups = json!({ "supplementalGroups": [1, 300, 2] });
     let packed = b"\x22\x04\x01\xac\x02\x02";
     assert_eq!(to_json(of, packed), groups);
+    assert_eq!(to_json(of, b"\x22\0"), json!({}));
     assert_eq!(to_json(of, &to_protobuf(of, &groups)), groups);
 }
 
