@@ -83,6 +83,18 @@ mod tests {
     }
 
     #[test]
+    fn a_number_keeps_its_last_digit() {
+        for text in [
+            "6.666666666666667e+44",
+            "0.21291890726713458",
+            "90.71428571428571",
+        ] {
+            let (value, _) = decode::<serde_json::Value>(text.as_bytes(), None).unwrap();
+            assert_eq!(value.as_f64(), text.parse().ok(), "{text}");
+        }
+    }
+
+    #[test]
     fn unknown_duplicate_and_mistyped_fields_are_named_by_path() {
         check(r#"{"kind":"Deployment","apiVersion":"apps/v1"}"#, Ok(&[]));
         check(r#"{"spek":{}}"#, Ok(&[r#"unknown field "spek""#]));
