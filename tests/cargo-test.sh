@@ -23,6 +23,8 @@ record() {
     program=${1##*/}
     name=$CARGO_PKG_NAME/${program%-*}
     [[ " ${exclusive[*]} " != *" $name "* ]] || group=exclusive
+    # These tests wait for their clusters much of the time, so one per core would leave the cores idle.
+    [[ $name != euston-tests/e2e ]] || export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))}
     job=$queue/$group/$program
     mkdir -p "$job"
     echo "$name" >"$job/name"
